@@ -43,11 +43,14 @@ export class LocalCluster implements Cluster, Disposable {
     const node = this.#node(name);
     let results: Result[] = [];
     this.#nowMs += stepMs;
-    node.transact(() => {
-      node.connection.beginClient();
-      results = statements.map((sql) => toResult(node.connection.run({ sql }).rows));
-      return node.connection.endClient();
-    }, foreignKeys);
+    node.transact(
+      () => {
+        node.connection.beginClient();
+        results = statements.map((sql) => toResult(node.connection.run({ sql }).rows));
+        return node.connection.endClient();
+      },
+      { foreignKeys },
+    );
     return { txId: node.lastTxId, results };
   }
 

@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A member, a
+ * publication (a read-only subset of a database) or a collection (a union of several) pulls changed rows from its source. This file queues
+ * both kinds of work on the writer thread.
+ */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { decodeRecords, readRange } from '../../log/interface.ts';
@@ -30,16 +35,16 @@ import type { HubLocation, MergeRequest } from './types.ts';
 
 /** The records of a member with what it had seen, and with times on the clock of the hub. */
 function* memberRecords({ records, seen = [], clockOffsetMs = 0 }: MergeRequest): Generator<MemberRecord> {
-  const known = seen.map(({ fromTxId, txId, term }) => ({
+  const seenPositions = seen.map(({ fromTxId, txId, term }) => ({
     fromTxId,
     position: txId === 0 ? undefined : { txId, term },
   }));
   let next = 0;
   for (const record of decodeRecords(records)) {
-    while ((known[next]?.fromTxId ?? Number.POSITIVE_INFINITY) <= record.txId) {
+    while ((seenPositions[next]?.fromTxId ?? Number.POSITIVE_INFINITY) <= record.txId) {
       next += 1;
     }
-    yield { ...onHubClock(record, clockOffsetMs), seen: known[next - 1]?.position };
+    yield { ...onHubClock(record, clockOffsetMs), seen: seenPositions[next - 1]?.position };
   }
 }
 
@@ -62,69 +67,72 @@ export class MergeWork {
   #connection: PrimaryConnection | undefined;
   #merger: RecordMerger | undefined;
   #positions: MergePositions | undefined;
-  /** By the name of the source; see `HubLocation` for `opening`. */
+  /** By the name of the source. An applier is replaced when its source was opened again, which changes `openingId`. */
   readonly #appliers = new Map<string, { readonly opening: number; readonly applier: HubChangeApplier }>();
-  readonly #functions: ResolverFunctions;
+  readonly #resolverFunctions: ResolverFunctions;
   /** Whether a merge was refused before. Later merges then use a savepoint, so that a refusal does not roll back the whole batch again. */
   #hasRefused = false;
   #isClosed = false;
-  #hasEnded = false;
+  #hasLeftMultiPrimary = false;
 
   constructor(options: MergeWorkOptions) {
     this.#options = options;
     const { runtime, start, onResolverFailure: onFailure } = options.services;
     const directory = path.join(path.dirname(start.directory), 'resolvers');
-    this.#functions = new ResolverFunctions({ runtime, directory, onFailure });
+    this.#resolverFunctions = new ResolverFunctions({ runtime, directory, onFailure });
   }
 
   /**
    * Merges records in order. After an error, no later one is merged: it would never be sent again.
-   * @param isTogether whether one transaction can contain several
+   * @param options.combinesRecords whether one transaction of the hub can contain several records
    */
-  merge(request: MergeRequest, call: Call, isTogether = true): void {
+  merge(request: MergeRequest, call: Call, { combinesRecords = true } = {}): void {
     const { databaseId, scope } = request;
     const { runtime, floor } = this.#options.services;
+    // This throws if the free disk space is below its minimum.
     floor.check();
-    const all =
-      isTogether && scope === undefined
+    const runs =
+      combinesRecords && scope === undefined
         ? splitIntoMergeRuns(memberRecords(request))
         : Array.from(memberRecords(request), (one) => [one]);
-    const last = transactionOf(all.at(-1)?.at(-1) ?? noTransaction);
-    let waiting = all.length;
+    const last = transactionOf(runs.at(-1)?.at(-1) ?? noTransaction);
+    let unansweredRuns = runs.length;
     // Each member has its own lane in the writer's queue, so members and clients are served round-robin.
     const user = `member ${Buffer.from(databaseId).toString('hex')}`;
     let failure: QuorateError | undefined;
     const fail = (error: QuorateError) => {
       if (failure === undefined) {
         failure = error;
-        const { starting } = this.#functions;
+        const { starting } = this.#resolverFunctions;
         this.#hasRefused ||= isRefusal(error);
-        const isRepeated = starting !== undefined || (isTogether && isRefusal(error));
+        const shouldRetry = starting !== undefined || (combinesRecords && isRefusal(error));
         // Repeating the request is safe, because records that are already merged are skipped.
-        void (isRepeated
-          ? Promise.resolve(starting).then(() => this.#mergeAgain(request, call, isTogether && starting !== undefined))
+        void (shouldRetry
+          ? Promise.resolve(starting).then(() =>
+              this.#mergeAgain(request, call, { combinesRecords: combinesRecords && starting !== undefined }),
+            )
           : call.fail(error));
       }
     };
     const succeed = () => {
-      waiting -= 1;
-      if (waiting === 0 && failure === undefined) {
+      unansweredRuns -= 1;
+      if (unansweredRuns === 0 && failure === undefined) {
         call.succeed(last);
       }
     };
-    for (const together of all) {
+    for (const runRecords of runs) {
       const run: PendingTransaction['run'] = (connection, next) => {
         if (failure !== undefined) {
           throw failure;
         }
-        if (together === all[0]) {
-          this.#requireContinued(connection, request, all.flat());
+        if (runRecords === runs[0]) {
+          this.#requireContinuesLastMerged(connection, request, runs.flat());
         }
-        this.#functions.beginTransaction();
+        this.#resolverFunctions.beginTransaction();
         const now = { timeMs: Math.floor(runtime.clock.nowMs()), timeCounter: maxCounter };
         return mergeRecords(connection, this.#mergerOf(connection), {
           databaseId,
-          records: together,
+          records: runRecords,
           scope,
           now,
           next,
@@ -135,13 +143,13 @@ export class MergeWork {
       };
       this.#enqueue({ run, user, foreignKeys: true, succeed, fail });
     }
-    if (all.length === 0) {
+    if (runs.length === 0) {
       call.succeed(last);
     }
   }
 
   /** Refuses records that do not continue the last merged transaction. Two copies of a member may send from the same point at once. */
-  #requireContinued(
+  #requireContinuesLastMerged(
     connection: PrimaryConnection,
     { databaseId, after }: MergeRequest,
     records: readonly MemberRecord[],
@@ -155,12 +163,12 @@ export class MergeWork {
     }
   }
 
-  #mergeAgain(request: MergeRequest, call: Call, isTogether: boolean): void {
+  #mergeAgain(request: MergeRequest, call: Call, options: { readonly combinesRecords: boolean }): void {
     try {
       if (this.#isClosed) {
         throw steppedDown();
       }
-      this.merge(request, call, isTogether);
+      this.merge(request, call, options);
     } catch (error) {
       call.fail(asQuorateError(error));
     }
@@ -171,20 +179,20 @@ export class MergeWork {
    * @param rest what remains of a round that needs several transactions
    */
   take(hub: HubLocation, call: Call, rest?: ApplyContinuation): void {
-    if (this.#hasEnded) {
+    if (this.#hasLeftMultiPrimary) {
       return call.fail(steppedDown());
     }
     const { positions, floor, runtime } = this.#options.services;
     let report: AppliedRows | undefined;
-    const run: PendingTransaction['run'] = (connection, _next, isFirst) => {
+    const run: PendingTransaction['run'] = (connection, _next, { isFirst }) => {
       floor.check();
-      connection.beginClient(undefined, isFirst);
+      connection.beginClient({ mayUndoBatch: isFirst });
       const records: HubReplica['records'] = (...range) => readRange(runtime.files, hub.logDirectory, ...range);
-      const take = () => {
+      const applyChanges = () => {
         report = this.#applierOf(connection, hub).apply({ ...hub, records }, rest);
       };
-      // No client of a publication waits for the end of a large transaction.
-      hub.isPublished ? duringLongWork(positions, take) : take();
+      // A publication has no writing clients that would wait, so a large transaction is announced as long work instead of a stall.
+      hub.isPublished ? duringLongWork(positions, applyChanges) : applyChanges();
       return connection.endClient();
     };
     const succeed = () => {
@@ -206,10 +214,10 @@ export class MergeWork {
     }
   }
 
-  /** See `Merging.end`. */
+  /** Removes the tables and positions of multi-primary replication, so that this becomes an ordinary database. */
   end(call: Call): void {
-    // Refuse later calls of `take`, which would create the removed tables again.
-    this.#hasEnded = true;
+    // Refuse later calls of `pullChanges`, which would create the removed tables again.
+    this.#hasLeftMultiPrimary = true;
     const run = (connection: PrimaryConnection) => {
       connection.beginClient();
       endPart(connection.merging);
@@ -217,14 +225,17 @@ export class MergeWork {
     };
     const succeed = () => call.succeed(undefined);
     const fail = (error: QuorateError) => {
-      this.#hasEnded = false;
+      this.#hasLeftMultiPrimary = false;
       call.fail(error);
     };
     this.#enqueue({ run, foreignKeys: false, succeed, fail });
   }
 
-  /** See `Merging.noteHubKey`. */
-  noteHubKey(key: string, mayCommit: boolean, call: Call): void {
+  /**
+   * On a member: stores whether the hub may have committed a forwarded transaction with this idempotency key. While it may, a local
+   * transaction with the key has no effect.
+   */
+  noteHubKey(key: string, { mayCommit }: { readonly mayCommit: boolean }, call: Call): void {
     const run: PendingTransaction['run'] = (connection, { timeMs }) => {
       connection.beginClient();
       // The time 0 marks the key as expired, so that it can be used again.
@@ -240,18 +251,18 @@ export class MergeWork {
 
   #mergerOf(connection: PrimaryConnection): RecordMerger {
     this.#useConnection(connection);
-    this.#merger ??= new RecordMerger(connection.merging, this.#options.history, this.#functions.resolve);
+    this.#merger ??= new RecordMerger(connection.merging, this.#options.history, this.#resolverFunctions.resolve);
     return this.#merger;
   }
 
   #applierOf(connection: PrimaryConnection, { opening, source }: HubLocation): HubChangeApplier {
     this.#useConnection(connection);
     const name = source?.name ?? '';
-    const known = this.#appliers.get(name);
-    if (known?.opening === opening) {
-      return known.applier;
+    const cached = this.#appliers.get(name);
+    if (cached?.opening === opening) {
+      return cached.applier;
     }
-    known?.applier[Symbol.dispose]();
+    cached?.applier[Symbol.dispose]();
     const applier = new HubChangeApplier(connection.merging, this.#options.history, this.#options.databaseId);
     this.#appliers.set(name, { opening, applier });
     return applier;
@@ -266,7 +277,7 @@ export class MergeWork {
 
   close(): void {
     this.#isClosed = true;
-    this.#functions[Symbol.dispose]();
+    this.#resolverFunctions[Symbol.dispose]();
     this.#dropConnectionState();
   }
 

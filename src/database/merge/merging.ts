@@ -1,3 +1,9 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A member, a
+ * publication (a read-only subset of a database) or a collection (a union of several) pulls changed rows from its source. This file
+ * implements these operations for one database on the node's main thread: it reads positions and records itself, and sends all writes to
+ * the writer thread.
+ */
 import path from 'node:path';
 import { databaseIdBytes, decodeRecords, type LogRecord } from '../../log/interface.ts';
 import type { Position } from '../../position/interface.ts';
@@ -22,7 +28,7 @@ import { logPath } from '../database-files.ts';
 import type { DatabaseFailure, ReplicationSource } from '../types.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
-import type { FollowedHub, LocalRecords, MergeContext, Merging, TakeOptions, TakeReport } from './types.ts';
+import type { FollowedHub, LocalRecords, LoggedPull, MergeContext, Merging, TakeOptions, TakeReport } from './types.ts';
 
 /** The parts of a database that merging reads. */
 interface MergedDatabase {
@@ -61,40 +67,40 @@ function divergenceFailure(members: readonly string[]): DatabaseFailure {
 /** The node's side of merging; the writer thread does the work (`MergeWork`). */
 export class DatabaseMerging implements Merging {
   readonly #database: MergedDatabase;
-  readonly #client: () => WriterClient;
+  readonly #writerClient: () => WriterClient;
   #failure: DatabaseFailure | undefined;
-  /** Numbers of the opened hubs. */
-  readonly #openings = new WeakMap<FollowedHub, number>();
-  #lastOpening = 0;
+  /** A number for each opened instance of a hub's replica, by which the writer notices that the replica was opened again. */
+  readonly #openingIds = new WeakMap<FollowedHub, number>();
+  #lastOpeningId = 0;
   readonly #monotonicMs: () => number;
   /** When each member has last reported a diverged copy. */
-  readonly #diverged = new Map<string, number>();
+  readonly #divergenceReportedAtMs = new Map<string, number>();
 
   constructor(database: MergedDatabase, client: () => WriterClient, monotonicMs: () => number) {
     this.#monotonicMs = monotonicMs;
     this.#database = database;
-    this.#client = client;
+    this.#writerClient = client;
   }
 
   /** The role of this database in multi-primary replication. The writer publishes when there is none, which saves opening the file. */
   part(): MultiPart | undefined {
     const { name, filePath, databaseId = new Uint8Array(), sharedPositions } = this.#database;
-    const isAlone = new SharedPositions(sharedPositions).get('alone') === 1;
-    return isAlone ? undefined : partOfFile(filePath, { name, databaseId });
+    const isOrdinary = new SharedPositions(sharedPositions).get('alone') === 1;
+    return isOrdinary ? undefined : partOfFile(filePath, { name, databaseId });
   }
 
   get failure(): DatabaseFailure | undefined {
-    for (const [member, atMs] of this.#diverged) {
+    for (const [member, atMs] of this.#divergenceReportedAtMs) {
       if (this.#monotonicMs() - atMs > divergenceExpiryMs) {
-        this.#diverged.delete(member);
+        this.#divergenceReportedAtMs.delete(member);
       }
     }
-    const diverged = [...this.#diverged.keys()].sort();
+    const diverged = [...this.#divergenceReportedAtMs.keys()].sort();
     return diverged.length > 0 ? divergenceFailure(diverged) : (this.#failure ?? this.#ruleFailure());
   }
 
   reportDiverged(member: string): void {
-    this.#diverged.set(member, this.#monotonicMs());
+    this.#divergenceReportedAtMs.set(member, this.#monotonicMs());
   }
 
   /** Finds a conflict rule that a change of the schema has broken. It is cheap enough to check for each status. */
@@ -108,7 +114,7 @@ export class DatabaseMerging implements Merging {
   }
 
   merge(databaseId: Uint8Array, records: Uint8Array, context: MergeContext = {}): Promise<MergedTransaction> {
-    return this.#client().call('merge', { ...context, databaseId, records });
+    return this.#writerClient().call('merge', { ...context, databaseId, records });
   }
 
   scope(records: Uint8Array): SubscriberScope {
@@ -135,24 +141,24 @@ export class DatabaseMerging implements Merging {
 
   take(hub: FollowedHub, options: TakeOptions = {}): Promise<TakeReport> {
     const databaseId = hub.databaseId ?? new Uint8Array(databaseIdBytes);
-    const opening = this.#openings.get(hub) ?? ++this.#lastOpening;
-    this.#openings.set(hub, opening);
+    const opening = this.#openingIds.get(hub) ?? ++this.#lastOpeningId;
+    this.#openingIds.set(hub, opening);
     const logDirectory = logPath(path.dirname(hub.filePath));
-    return this.#client().call('take', { databaseId, opening, file: hub.filePath, logDirectory, ...options });
+    return this.#writerClient().call('take', { databaseId, opening, file: hub.filePath, logDirectory, ...options });
   }
 
   end(): Promise<void> {
-    return this.#client().call('endMerging');
+    return this.#writerClient().call('endMerging');
   }
 
-  noteHubKey(key: string, mayCommit: boolean): Promise<void> {
-    return this.#client().call('noteHubKey', key, mayCommit);
+  noteHubKey(key: string, { mayCommit }: { readonly mayCommit: boolean }): Promise<void> {
+    return this.#writerClient().call('noteHubKey', key, mayCommit);
   }
 
   async localRecords(after: Position, maxBytes: number): Promise<LocalRecords | undefined> {
     const { source } = this.#database;
     const { appliedTxId, termStarts } = new SharedPositions(this.#database.sharedPositions).history;
-    // Shared positions are ahead of the records that the source can read.
+    // The position in shared memory can be ahead of the records that can be read from the log for replication.
     const lastTxId = Math.min(appliedTxId, source.exportableTxId());
     const firstTxId = source.firstTxId();
     const fromTxId = Math.max(firstTxId, lastMerged(after, { firstTxId, lastTxId }, termStarts) + 1);
@@ -160,8 +166,8 @@ export class DatabaseMerging implements Merging {
       return undefined;
     }
     const { bytes } = await source.read(fromTxId, maxBytes);
-    const kept: Uint8Array[] = [];
-    const taken: LocalRecords['taken'][number][] = [];
+    const localRecords: Uint8Array[] = [];
+    const pulls: LoggedPull[] = [];
     let end = after;
     let last: LogRecord | undefined;
     let offset = 0;
@@ -170,14 +176,20 @@ export class DatabaseMerging implements Merging {
       if (txId <= lastTxId) {
         end = { txId, term };
         if (hasLocalChanges(operations)) {
-          kept.push(bytes.subarray(offset, offset + sizeBytes));
+          localRecords.push(bytes.subarray(offset, offset + sizeBytes));
           last = record;
         }
         const positions = appliedHubPositions(operations);
-        taken.push(...(positions === undefined ? [] : [{ txId, ...positions }]));
+        pulls.push(...(positions === undefined ? [] : [{ txId, ...positions }]));
       }
       offset += sizeBytes;
     }
-    return { records: Buffer.concat(kept), count: kept.length, last: last && transactionOf(last), end, taken };
+    return {
+      records: Buffer.concat(localRecords),
+      count: localRecords.length,
+      last: last && transactionOf(last),
+      end,
+      taken: pulls,
+    };
   }
 }

@@ -31,10 +31,10 @@ test('a function in a file decides, and one that fails or never ends is left out
     writeFileSync(path.join(folder.path, name), source);
   }
   let hint: string | undefined;
-  const decide = async (file: string, answerMs = 60_000) => {
+  const decide = async (file: string, budgetMs = 60_000) => {
     const failures: (QuorateError | undefined)[] = [];
     const options = { runtime, directory: folder.path, onFailure: (failure?: QuorateError) => failures.push(failure) };
-    using functions = new ResolverFunctions({ ...options, answerMs });
+    using functions = new ResolverFunctions({ ...options, budgetMs });
     assert.throws(() => functions.resolve(file, conflict), /is starting/);
     await functions.starting;
     const row = functions.resolve(file, conflict);

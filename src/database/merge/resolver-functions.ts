@@ -1,6 +1,6 @@
 /**
- * Runs the JavaScript functions with which users resolve conflicts on a hub. Each has a worker thread, so that the writer can wait for it
- * with a time limit and terminate it.
+ * Runs the JavaScript functions with which users resolve conflicts on a multi-primary hub, the database that merges the writes of the other
+ * primaries. Each function has a worker thread, so that the writer can wait for it with a time limit and terminate it.
  */
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -10,8 +10,8 @@ import { type Runtime, siblingModule, type Timers } from '../../runtime/interfac
 import type { PlainRow, RowConflict, RowFunction } from '../../sqlite/interface.ts';
 
 /**
- * How long the writer waits for the decisions of one transaction, in milliseconds. A primary that is silent for half of its lease,
- * by default 750 ms, does not renew it.
+ * How long the writer waits for the decisions of one transaction, in milliseconds. The wait must be short, because a primary whose writer
+ * is blocked for half of its lease, by default 750 ms, does not renew the lease.
  */
 const defaultBudgetMs = 500;
 
@@ -25,7 +25,7 @@ interface ResolverFunctionsOptions {
   /** Called with the last failure, and when there is none any more. */
   readonly onFailure: (failure: QuorateError | undefined) => void;
   /** Time for the decisions of one transaction, in milliseconds. */
-  readonly answerMs?: number;
+  readonly budgetMs?: number;
 }
 
 /** The functions that decide conflicts on a hub. They start when they are first needed. */
@@ -50,7 +50,7 @@ export class ResolverFunctions implements Disposable {
   }
 
   readonly resolve: RowFunction = (file, conflict) => {
-    const { answerMs = defaultBudgetMs } = this.#options;
+    const { budgetMs = defaultBudgetMs } = this.#options;
     const running = this.#running.get(file);
     if (running === undefined && this.#nowMs < (this.#pausedUntilMs.get(file) ?? 0)) {
       return undefined;
@@ -61,8 +61,8 @@ export class ResolverFunctions implements Disposable {
     }
     const sinceMs = this.#nowMs;
     try {
-      const row = running.resolve(conflict, Math.max(0, answerMs - this.#spentMs));
-      this.#succeeded();
+      const row = running.resolve(conflict, Math.max(0, budgetMs - this.#spentMs));
+      this.#clearExpiredFailure();
       return row;
     } catch (thrown) {
       const error = asQuorateError(thrown);
@@ -70,7 +70,7 @@ export class ResolverFunctions implements Disposable {
         this.#running.delete(file);
         this.#pausedUntilMs.set(file, this.#nowMs + cooldownMs);
       }
-      this.#failed(error);
+      this.#reportFailure(error);
       return undefined;
     } finally {
       this.#spentMs += this.#nowMs - sinceMs;
@@ -91,14 +91,14 @@ export class ResolverFunctions implements Disposable {
       }
     } catch (error) {
       this.#pausedUntilMs.set(file, this.#nowMs + cooldownMs);
-      this.#failed(asQuorateError(error));
+      this.#reportFailure(asQuorateError(error));
     } finally {
       this.starting = undefined;
     }
   }
 
   /** Reports at most one failure per cooldown, because many conflicts can fail in the same way. */
-  #failed(error: QuorateError): void {
+  #reportFailure(error: QuorateError): void {
     if (this.#nowMs >= (this.#reportedUntilMs ?? 0)) {
       this.#reportedUntilMs = this.#nowMs + cooldownMs;
       this.#options.runtime.logger.warn({ code: error.code, hint: error.hint }, error.message);
@@ -106,7 +106,7 @@ export class ResolverFunctions implements Disposable {
     }
   }
 
-  #succeeded(): void {
+  #clearExpiredFailure(): void {
     if (this.#reportedUntilMs !== undefined && this.#nowMs >= this.#reportedUntilMs) {
       this.#reportedUntilMs = undefined;
       this.#options.onFailure(undefined);
@@ -136,25 +136,25 @@ export interface ResolverStart {
 export type ResolverAnswer = { readonly row: unknown } | { readonly error: string };
 
 /** How long a thread may take to load the file, in milliseconds. */
-const startMs = 20_000;
+const startTimeoutMs = 20_000;
 
 /** Maximum memory of a function, in MiB. */
-const memoryMb = 64;
+const maxMemoryMb = 64;
 
-const entry = siblingModule('resolver-thread', import.meta.url);
+const threadEntry = siblingModule('resolver-thread', import.meta.url);
 
 /** The function of a resolver, on a thread of its own, which can be ended at any time. */
 export class ResolverFunction implements Disposable {
   readonly #file: string;
   readonly #worker: Worker;
   readonly #port: MessagePort;
-  readonly #answered: Int32Array;
+  readonly #answeredFlag: Int32Array;
 
   private constructor(file: string, worker: Worker, { port, answered }: Omit<ResolverStart, 'url'>) {
     this.#file = file;
     this.#worker = worker;
     this.#port = port;
-    this.#answered = answered;
+    this.#answeredFlag = answered;
   }
 
   /** @throws QuorateError INVALID_ARGUMENT if the file has no such function */
@@ -162,20 +162,22 @@ export class ResolverFunction implements Disposable {
     const { port1: port, port2 } = new MessageChannel();
     const answered = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
     const workerData: ResolverStart = { url: pathToFileURL(file).href, port: port2, answered };
-    const worker = new Worker(entry, {
+    const worker = new Worker(threadEntry, {
       workerData,
       transferList: [port2],
       name: 'quorate resolver',
-      resourceLimits: { maxOldGenerationSizeMb: memoryMb },
+      resourceLimits: { maxOldGenerationSizeMb: maxMemoryMb },
     });
     const started = Promise.withResolvers<void>();
-    const limit = timers.after(startMs, () => started.reject(failed(file, `it was not loaded within ${startMs} ms`)));
+    const limit = timers.after(startTimeoutMs, () =>
+      started.reject(resolverError(file, `it was not loaded within ${startTimeoutMs} ms`)),
+    );
     worker.on('message', () => started.resolve());
     worker.on('error', (error) => {
       // Node.js adds the name of the module above.
       const [reason = ''] = asQuorateError(error).message.split(' imported from ');
       const isMissing = reason.includes(`'${file}'`);
-      started.reject(failed(file, reason, isMissing ? missingHint : resolverHint));
+      started.reject(resolverError(file, reason, isMissing ? missingHint : resolverHint));
     });
     const running = new ResolverFunction(file, worker, { port, answered });
     try {
@@ -194,9 +196,9 @@ export class ResolverFunction implements Disposable {
    * @throws QuorateError INVALID_ARGUMENT if it fails; QUERY_TIMEOUT after `limitMs`, and then it cannot be used again
    */
   resolve(conflict: RowConflict, limitMs: number): PlainRow {
-    Atomics.store(this.#answered, 0, 0);
+    Atomics.store(this.#answeredFlag, 0, 0);
     this.#port.postMessage(conflict);
-    if (Atomics.wait(this.#answered, 0, 0, limitMs) === 'timed-out') {
+    if (Atomics.wait(this.#answeredFlag, 0, 0, limitMs) === 'timed-out') {
       this[Symbol.dispose]();
       throw new QuorateError('QUERY_TIMEOUT', `${path.basename(this.#file)} has not decided in time`, {
         hint: resolverHint,
@@ -204,11 +206,11 @@ export class ResolverFunction implements Disposable {
     }
     const answer = receiveMessageOnPort(this.#port)?.message as ResolverAnswer;
     if ('error' in answer) {
-      throw failed(this.#file, answer.error);
+      throw resolverError(this.#file, answer.error);
     }
-    const problem = problemOf(answer.row, conflict);
+    const problem = describeInvalidRow(answer.row, conflict);
     if (problem !== undefined) {
-      throw failed(this.#file, problem);
+      throw resolverError(this.#file, problem);
     }
     return answer.row as PlainRow;
   }
@@ -225,12 +227,12 @@ const resolverHint =
 const missingHint =
   'The file does not exist. A hub needs it in the folder databases/NAME/resolvers of its data folder.';
 
-function failed(file: string, reason: string, hint = resolverHint): QuorateError {
+function resolverError(file: string, reason: string, hint = resolverHint): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `${path.basename(file)} has failed: ${reason}`, { hint });
 }
 
 /** Why a returned value is not a row of the conflict. */
-function problemOf(row: unknown, { current }: RowConflict): string | undefined {
+function describeInvalidRow(row: unknown, { current }: RowConflict): string | undefined {
   if (typeof row !== 'object' || row === null) {
     return 'it returned no row';
   }

@@ -1,4 +1,7 @@
-/** Entry of the thread that runs the function of a resolver. The writer waits for each answer. */
+/**
+ * Entry of the worker thread that runs a resolver: a user's function that decides conflicts between the primaries of a multi-primary
+ * database. The writer thread blocks on the shared flag `answered` until each answer was posted.
+ */
 import process from 'node:process';
 import { parentPort, workerData } from 'node:worker_threads';
 import type { ResolverAnswer, ResolverStart } from './resolver-functions.ts';

@@ -1,3 +1,8 @@
+/**
+ * The interface of a database for multi-primary replication. Members are writable copies of a hub: they push their transactions, the hub
+ * merges them, and they pull the changed rows. A publication (a read-only subset of a database) and a collection (a union of several) pull
+ * from their sources in the same way. A subscriber is a member that has only a publication of the hub.
+ */
 import type { Position } from '../../position/interface.ts';
 import type {
   AppliedHubPositions,
@@ -12,9 +17,9 @@ import type {
 } from '../../sqlite/interface.ts';
 import type { DatabaseFailure } from '../types.ts';
 
-/** Merges the transactions of members on the hub, and takes the hub's rows on members; see docs/multi-primary.md. */
+/** Merges the transactions of members on the hub, and pulls the hub's rows on members; see docs/multi-primary.md. */
 export interface Merging {
-  /** Part of this database in multi-primary replication, as its content says; undefined if it has none. */
+  /** Role of this database in multi-primary replication, as its content says; undefined if it has none. */
   part(): MultiPart | undefined;
   /**
    * On the hub: a member with a diverged copy, the last failure of a function that decides conflicts, or a rule that has no effect since a
@@ -33,14 +38,14 @@ export interface Merging {
   scope(records: Uint8Array): SubscriberScope;
   /** On the hub: the last merged transaction of a member; `txId` 0 before the first. */
   merged(databaseId: Uint8Array): Promise<MergedTransaction>;
-  /** On a member or in a publication: how far it has taken the rows of another database. */
+  /** On a member or in a publication: how far it has pulled the rows of another database. */
   taken(sourceId: Uint8Array): Promise<MergePosition>;
   /**
    * On a member: checks that what the hub has merged is a transaction of this copy.
    * @throws QuorateError DIVERGED if it is one of another copy
    */
   requireOwn(merged: MergedTransaction): Promise<void>;
-  /** On a member: takes what the hub's replica on this node has committed. In a publication: the published part of its source. */
+  /** On a member: applies what the hub's replica on this node has committed. In a publication: the published part of its source. */
   take(hub: FollowedHub, options?: TakeOptions): Promise<TakeReport>;
   /**
    * Removes everything that belongs to multi-primary replication from the content. Afterwards, `Leadership.reopen` makes this an ordinary
@@ -51,7 +56,7 @@ export interface Merging {
    * On a member: remembers that the hub may commit a transaction with this idempotency key, or that it certainly has not. While it may, a
    * local transaction with this key has no effect, and is answered with position 0.
    */
-  noteHubKey(key: string, mayCommit: boolean): Promise<void>;
+  noteHubKey(key: string, options: { readonly mayCommit: boolean }): Promise<void>;
   /** On a member: committed local transactions after a position of its log, for the hub; undefined if there are none. */
   localRecords(after: Position, maxBytes: number): Promise<LocalRecords | undefined>;
 }
@@ -70,8 +75,8 @@ export interface MergeContext {
   /** A `SubscriberScope` as JSON, if it is a subscriber of a publication. */
   readonly scope?: string | undefined;
   /**
-   * What the member had seen of the hub before its transactions from a number on, oldest first. Without it, or with transaction 0, values
-   * are compared.
+   * For the member's transactions from `fromTxId` on, the last position of the hub that it had pulled; oldest first. Without it, or with
+   * transaction 0, the hub detects conflicts by comparing old values.
    */
   readonly seen?: readonly (Position & { readonly fromTxId: number })[] | undefined;
   /** How much later it is on the hub than on the clock of the member, in milliseconds. */
@@ -88,15 +93,15 @@ export interface MergeRequest extends MergeContext {
 export interface TakeOptions {
   /** Changes what a publication contains. @throws QuorateError INVALID_ARGUMENT if that is impossible */
   readonly publication?: Publication;
-  /** In a database that collects several sources: the one that the other database has. */
+  /** In a collection: the source whose rows are pulled. */
   readonly source?: CollectedSource | undefined;
-  /** This database is a publication or collects several sources. Otherwise it takes everything. */
+  /** This database is a publication or collects several sources. Otherwise it pulls everything. */
   readonly isPublished?: boolean;
   /** Compare all rows, and correct those that differ. */
   readonly isVerified?: boolean;
-  /** The hub's replica has discarded transactions that may have been taken, for example because the hub was put back from a copy. */
+  /** The hub's replica has discarded transactions that may have been pulled, for example because the hub was put back from a copy. */
   readonly isRewound?: boolean;
-  /** In a publication: do only a part of a long copy. The next call continues. */
+  /** In a publication: return after a portion of a long copy, once its progress is stored. The next call continues. */
   readonly isPart?: boolean;
 }
 
@@ -108,10 +113,14 @@ export interface HubLocation extends TakeOptions {
   /** Its SQLite file. */
   readonly file: string;
   readonly logDirectory: string;
-  /** See `HubReplica`. */
+  /** Whether to apply the changes in several transactions, because one was too large. */
   readonly isSplit?: boolean;
 }
 
+/** A transaction of a member that has pulled rows, with the position of the hub that the member had before and after it. */
+export type LoggedPull = AppliedHubPositions & { readonly txId: number };
+
+/** Records of a member's log for the next push to the hub. */
 export interface LocalRecords {
   /** Consecutive complete records. Those without local changes are left out, so it can be empty. */
   readonly records: Uint8Array;
@@ -121,11 +130,11 @@ export interface LocalRecords {
   readonly last: MergedTransaction | undefined;
   /** The last transaction that was read, whether it is among the records or not. */
   readonly end: Position;
-  /** Where rows of the hub were taken between these transactions, and up to which one of the hub before and after that. */
-  readonly taken: readonly (AppliedHubPositions & { readonly txId: number })[];
+  /** The records among those that were read which pulled rows of the hub. */
+  readonly taken: readonly LoggedPull[];
 }
 
-/** The result of taking the hub's rows. */
+/** The result of pulling the hub's rows. */
 export interface TakeReport {
   /** Transaction of the hub up to which this database has its content. */
   readonly hub: Position;
@@ -136,6 +145,6 @@ export interface TakeReport {
   readonly compared: ComparedRows;
   /** Rows with changes that the hub has not merged yet. */
   readonly pendingRows: number;
-  /** Only for a part of a copy. */
+  /** Set only while a copy is incomplete. */
   readonly progress?: CopyProgress | undefined;
 }

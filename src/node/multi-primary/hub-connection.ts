@@ -1,3 +1,7 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file is the
+ * client with which a member pushes (sends) its transactions to the hub.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { Database, Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -36,7 +40,7 @@ export function attributeToHub(error: unknown): unknown {
 export class HubConnection implements Disposable {
   readonly #upstreams: Pick<UpstreamClients, 'connect'>;
   readonly #clock: Clock;
-  #open: { readonly connection: Connection; readonly upstream: Upstream | undefined } | undefined;
+  #cachedConnection: { readonly connection: Connection; readonly upstream: Upstream | undefined } | undefined;
   #clockSample: ClockSample | undefined;
 
   constructor(upstreams: Pick<UpstreamClients, 'connect'>, clock: Clock) {
@@ -54,24 +58,24 @@ export class HubConnection implements Disposable {
       return await mergeInto(hub, pushed);
     }
     try {
-      return await this.#push(hub, pushed, signal);
+      return await this.#pushOnce(hub, pushed, signal);
     } catch (error) {
       if (!isQuorateError(error) || error.code !== 'UNAUTHENTICATED') {
         throw error;
       }
       // The token may have expired. The failed attempt has discarded it, so this one logs in again.
-      return await this.#push(hub, pushed, signal);
+      return await this.#pushOnce(hub, pushed, signal);
     }
   }
 
-  async #push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+  async #pushOnce(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     const connection = await this.#connect(hub);
     try {
       const ageMs = this.#clock.monotonicMs() - (this.#clockSample?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
       if (pushed.records.length > 0 && ageMs > maxClockSampleAgeMs) {
-        await this.#call(connection, { ...pushed, records: new Uint8Array(), seen: [] }, signal);
+        await this.#sendPush(connection, { ...pushed, records: new Uint8Array(), seen: [] }, signal);
       }
-      return await this.#call(connection, pushed, signal);
+      return await this.#sendPush(connection, pushed, signal);
     } catch (error) {
       this[Symbol.dispose]();
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
@@ -81,7 +85,7 @@ export class HubConnection implements Disposable {
     }
   }
 
-  async #call({ client, database }: Connection, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+  async #sendPush({ client, database }: Connection, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
     const { databaseId, merged, records, seen = [], isDiverged } = pushed;
     const sentAtMs = Math.floor(this.#clock.nowMs());
     const start = {
@@ -113,16 +117,16 @@ export class HubConnection implements Disposable {
   /** Reuses the connection until the replica follows another address. */
   async #connect(hub: Database): Promise<Connection> {
     const { upstream } = hub.settings.replication;
-    if (this.#open === undefined || !isDeepStrictEqual(upstream, this.#open.upstream)) {
+    if (this.#cachedConnection === undefined || !isDeepStrictEqual(upstream, this.#cachedConnection.upstream)) {
       this[Symbol.dispose]();
-      this.#open = { connection: await this.#upstreams.connect(hub), upstream };
+      this.#cachedConnection = { connection: await this.#upstreams.connect(hub), upstream };
     }
-    return this.#open.connection;
+    return this.#cachedConnection.connection;
   }
 
   [Symbol.dispose](): void {
-    this.#open?.connection.client[Symbol.dispose]();
-    this.#open = undefined;
+    this.#cachedConnection?.connection.client[Symbol.dispose]();
+    this.#cachedConnection = undefined;
     this.#clockSample = undefined;
   }
 }

@@ -52,9 +52,9 @@ class Member {
       },
     },
     merging: {
-      take: () => (this.takeError === undefined ? Promise.resolve(this.taken) : Promise.reject(this.takeError)),
-      taken: () => Promise.resolve({ merged: this.taken.hub, own: this.taken.merged }),
-      requireOwn: async (merged: MergedTransaction) => {
+      pullChanges: () => (this.takeError === undefined ? Promise.resolve(this.taken) : Promise.reject(this.takeError)),
+      pulledPosition: () => Promise.resolve({ merged: this.taken.hub, own: this.taken.merged }),
+      requireOwnTransaction: async (merged: MergedTransaction) => {
         const own = this.log[merged.txId - 1] && recordAt(merged.txId);
         requireOwnTransaction(merged, { txId: this.log.length, term: 1 }, own);
       },
@@ -67,7 +67,7 @@ class Member {
     if (next > this.log.length) {
       return undefined;
     }
-    const read = { end: at(next), taken: [] };
+    const read = { end: at(next), pulls: [] };
     return this.log[txId] === 'local'
       ? { ...read, records: recordAt(next).bytes, count: 1, last: at(next) }
       : { ...read, records: new Uint8Array(), count: 0, last: undefined };
@@ -86,7 +86,7 @@ class Hub {
     name: 'shop',
     settings: {},
     merging: {
-      merged: () => Promise.resolve(this.#last),
+      lastMergedOf: () => Promise.resolve(this.#last),
       merge: async (_databaseId: Uint8Array, records: Uint8Array) => {
         const received = [...decodeRecords(records)].map(({ txId }) => txId);
         this.merged.push(...received.filter((txId) => txId > this.#last.txId));
@@ -138,7 +138,7 @@ const replicaFor = (member: Member) =>
       firstTxId: () => 1,
     },
     merging: {
-      merged: async () => {
+      lastMergedOf: async () => {
         member.shown.push(member.taken.merged);
         return member.taken.merged;
       },

@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The node of a
+ * member also has an ordinary replica of the hub, from which the member pulls changed rows. A subscriber is a member that has only a
+ * publication, which is a subset of the hub.
+ */
 import type { ReplicationLimits } from '../../config/interface.ts';
 import type { Database, LocalRecords, Position, TakeReport } from '../../database/interface.ts';
 import { errorCodes, QuorateError } from '../../errors/interface.ts';
@@ -18,7 +23,7 @@ import { WokenTask } from './woken-task.ts';
 /**
  * Minimum time between two pushes, and between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows.
  */
-const pauseMs = 10;
+const minIntervalMs = 10;
 
 /** Size of the records that are pushed at once, in bytes; a larger record is pushed alone. */
 const maxPushBytes = 1024 * 1024;
@@ -27,7 +32,7 @@ const maxPushBytes = 1024 * 1024;
 const checkIntervalMs = 2_000;
 
 /** The name under which this link keeps the log of the hub's replica from being pruned. */
-const readerName = 'multi-primary';
+const retentionName = 'multi-primary';
 
 const zeroPosition: Position = { txId: 0, term: 0 };
 
@@ -36,7 +41,9 @@ export interface MemberLinkOptions {
   readonly hubName: string;
   /** The replica of the hub on this node. */
   readonly hub: () => OtherDatabase | undefined;
+  /** Keeps the addresses of the nodes of the hub's failover group. */
   readonly nodes: Pick<HubNodes, 'check' | 'changed'>;
+  /** Gives the other nodes of the member's failover group a replica of the hub. */
   readonly sharing: Pick<HubSharing, 'check'>;
   readonly connection: Pick<HubConnection, 'push' | typeof Symbol.dispose>;
   readonly runtime: Runtime;
@@ -60,8 +67,8 @@ export interface MemberStatus {
 
 /**
  * Keeps a member in sync with its hub, with three background tasks. One pushes the transactions of the member's clients from its log to the
- * hub. One pulls changed rows from the replica of the hub on this node (`Merging.take`). One periodically checks the addresses of the hub
- * and wakes the other two.
+ * hub. One pulls changed rows from the replica of the hub on this node (`Merging.pullChanges`). One periodically checks the addresses of
+ * the hub and wakes the other two.
  *
  * Sending each transaction once is not enough: the hub can lose merged transactions in a failover, and a member can be restored from an old
  * copy or run twice. So every push names the transaction that the member believes was merged last, and the hub answers with the real one.
@@ -78,7 +85,7 @@ export class HubLink implements AsyncDisposable {
   #subscription: { readonly hub: Database; readonly unsubscribe: () => void } | undefined;
   #lastPull: TakeReport | undefined;
   /** The last transaction of this member that the hub has merged, according to the hub's last answer. */
-  #merged = noTransaction;
+  #lastMerged = noTransaction;
   /** For a subscriber: its last merged transaction according to the local replica of the publication. */
   #mergedInPublication = noTransaction;
   /** The position in the member's log after which the next push reads. Earlier transactions are merged or need not be pushed. */
@@ -92,25 +99,28 @@ export class HubLink implements AsyncDisposable {
    * counted from there.
    */
   #forkPoint: 'unknown' | 'found' | 'counted' = 'unknown';
-  /** How often the hub's replica had rejoined at the last pull. A rejoin can discard transactions whose rows were already pulled. */
-  #rejoins: number;
-  readonly #pending: PendingCount;
-  readonly #seen: SeenPositions;
+  /**
+   * How often the hub's replica had rejoined its upstream at the last pull, by being rewound or copied again. That can discard transactions
+   * whose rows were already pulled.
+   */
+  #rejoinsAtLastPull: number;
+  readonly #pendingCount: PendingCount;
+  readonly #seenPositions: SeenPositions;
 
   constructor(options: MemberLinkOptions) {
     const { runtime, limits, database } = options;
     this.#options = options;
-    this.#rejoins = options.hub()?.rejoins ?? 0;
-    this.#pending = new PendingCount(database);
-    this.#seen = new SeenPositions(database);
-    this.#pushTask = new WokenTask({ runtime, pauseMs, ...limits, run: (signal) => this.#push(signal) });
-    this.#pullTask = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#pullUnlessForked() });
-    this.#unsubscribe = database.source.subscribe(() => this.#pushTask.wake(), false);
+    this.#rejoinsAtLastPull = options.hub()?.rejoins ?? 0;
+    this.#pendingCount = new PendingCount(database);
+    this.#seenPositions = new SeenPositions(database);
+    this.#pushTask = new WokenTask({ runtime, pauseMs: minIntervalMs, ...limits, run: (signal) => this.#push(signal) });
+    this.#pullTask = new WokenTask({ runtime, pauseMs: minIntervalMs, ...limits, run: () => this.#pullUnlessForked() });
+    this.#unsubscribe = database.source.subscribe(() => this.#pushTask.wake(), { readsAtOnce: false });
     this.#checkTask = new WokenTask({
       runtime,
       pauseMs: checkIntervalMs,
       ...limits,
-      run: (signal) => this.#check(signal),
+      run: (signal) => this.#runPeriodicCheck(signal),
     });
     this.#checkTask.wake();
     this.#pullTask.wake();
@@ -124,8 +134,8 @@ export class HubLink implements AsyncDisposable {
     return {
       state: isRefused ? 'refused' : isConnected ? 'connected' : 'unreachable',
       error: error ?? this.#pullTask.error,
-      pendingTransactions: this.#pending.transactions,
-      pendingSinceMs: this.#pending.sinceMs,
+      pendingTransactions: this.#pendingCount.transactions,
+      pendingSinceMs: this.#pendingCount.sinceMs,
       takenTxId: this.#lastPull?.hub.txId ?? 0,
       mergedTxId: this.#pushCursor.txId,
     };
@@ -153,7 +163,7 @@ export class HubLink implements AsyncDisposable {
     return found.opened;
   }
 
-  async #check(signal: AbortSignal): Promise<void> {
+  async #runPeriodicCheck(signal: AbortSignal): Promise<void> {
     for (const task of [this.#checkTask, this.#pullTask, this.#pushTask]) {
       task.wake();
     }
@@ -169,9 +179,9 @@ export class HubLink implements AsyncDisposable {
     if (this.#forkError !== undefined) {
       if (this.#forkPoint === 'found') {
         this.#forkPoint = 'counted';
-        this.#pending.clear();
+        this.#pendingCount.clear();
       }
-      return await this.#pending.update(this.#pushCursor);
+      return await this.#pendingCount.update(this.#pushCursor);
     }
     const { error } = this.#pullTask;
     if (this.#lastPull === undefined && error === undefined) {
@@ -186,7 +196,7 @@ export class HubLink implements AsyncDisposable {
       await this.#pushAll(signal);
     } catch (error) {
       this.#forkError ??= isOtherCopy(error) ? error : undefined;
-      await this.#pending.update(this.#pushCursor);
+      await this.#pendingCount.update(this.#pushCursor);
       throw error;
     }
   }
@@ -200,8 +210,8 @@ export class HubLink implements AsyncDisposable {
         return;
       }
       const { records = new Uint8Array() } = batch ?? {};
-      const seen = await (batch && this.#seen.of(batch, this.#pushCursor, hub.databaseId ?? new Uint8Array()));
-      await this.#continueAfter(await this.#send(hub, { records, seen }, signal), batch);
+      const seen = await (batch && this.#seenPositions.of(batch, this.#pushCursor, hub.databaseId ?? new Uint8Array()));
+      await this.#movePushCursor(await this.#send(hub, { records, seen }, signal), batch);
     }
   }
 
@@ -209,18 +219,18 @@ export class HubLink implements AsyncDisposable {
    * Moves the push cursor according to the hub's answer: forward if the batch was merged, back if the hub has lost transactions.
    * @throws QuorateError DIVERGED if the hub has answered with a transaction of another copy of this member
    */
-  async #continueAfter(merged: MergedTransaction, batch: LocalRecords | undefined): Promise<void> {
+  async #movePushCursor(merged: MergedTransaction, batch: LocalRecords | undefined): Promise<void> {
     const { last = noTransaction, count = 0, end = this.#pushCursor } = batch ?? {};
     if (!isSameTransaction(merged, last)) {
       await this.#options.database.merging.requireOwn(merged);
     }
     // A hub that has lost merged transactions in a failover gets them again.
-    const isBehind = laterPosition(merged, this.#merged) !== merged;
+    const isBehind = laterPosition(merged, this.#lastMerged) !== merged;
     // The hub merges nothing if this member has expected another transaction.
     const isMerged = laterPosition(merged, last) === merged;
-    this.#pending.merged(isMerged ? count : 0);
+    this.#pendingCount.merged(isMerged ? count : 0);
     this.#pushCursor = isBehind ? merged : laterPosition(isMerged ? end : this.#pushCursor, merged);
-    this.#merged = merged;
+    this.#lastMerged = merged;
     this.#mustQueryHub = false;
   }
 
@@ -231,7 +241,7 @@ export class HubLink implements AsyncDisposable {
   ): Promise<MergedTransaction> {
     const { database, connection } = this.#options;
     const { databaseId = new Uint8Array() } = database;
-    return connection.push(hub, { ...pushed, databaseId, merged: this.#merged }, signal);
+    return connection.push(hub, { ...pushed, databaseId, merged: this.#lastMerged }, signal);
   }
 
   /** The next transactions for the hub; undefined if there are none. */
@@ -240,14 +250,14 @@ export class HubLink implements AsyncDisposable {
     for (;;) {
       const batch = await merging.localRecords(this.#pushCursor, maxPushBytes);
       if (batch === undefined) {
-        this.#pending.clear();
+        this.#pendingCount.clear();
         return undefined;
       }
       if (batch.records.length > 0) {
-        this.#pending.sinceMs = decodeRecord(batch.records).timeMs;
+        this.#pendingCount.sinceMs = decodeRecord(batch.records).timeMs;
         return batch;
       }
-      this.#seen.skip(batch, this.#pushCursor);
+      this.#seenPositions.skip(batch, this.#pushCursor);
       this.#pushCursor = batch.end;
     }
   }
@@ -284,19 +294,19 @@ export class HubLink implements AsyncDisposable {
     const { database } = this.#options;
     this.#subscribeTo(hub);
     const { rejoins = 0 } = this.#options.hub() ?? {};
-    const isRewound = rejoins !== this.#rejoins;
+    const isRewound = rejoins !== this.#rejoinsAtLastPull;
     const { txId, term } = hub.visiblePosition();
     // Until a replica that rejoins follows the hub again, it may still show the transactions that it discards.
     if (isRewound ? !this.#isHubReachable : txId === this.#lastPull?.hub.txId && term === this.#lastPull.hub.term) {
       return;
     }
     const report = await database.merging.take(hub, { isRewound });
-    this.#rejoins = rejoins;
+    this.#rejoinsAtLastPull = rejoins;
     if (this.#lastPull === undefined) {
       const mergedInReplica = await hub.merging.merged(database.databaseId ?? new Uint8Array());
       await database.merging.requireOwn(mergedInReplica);
       this.#pushCursor = laterPosition(this.#pushCursor, report.merged);
-      this.#merged = laterPosition(this.#merged, mergedInReplica);
+      this.#lastMerged = laterPosition(this.#lastMerged, mergedInReplica);
     }
     const hasNewTerm = report.hub.term !== this.#lastPull?.hub.term;
     if (hasNewTerm || isRewound || (await this.#hasLostMerges(hub))) {
@@ -305,7 +315,7 @@ export class HubLink implements AsyncDisposable {
     }
     this.#lastPull = report;
     // Keep the replica's log from here on, because the next pull reads it.
-    hub.source.keep(readerName, Math.max(hub.source.firstTxId(), report.hub.txId + 1));
+    hub.source.keep(retentionName, Math.max(hub.source.firstTxId(), report.hub.txId + 1));
     if (hasNewTerm) {
       // The hub's group may have changed. Learn its nodes now, because they cannot be asked for once the hub has failed.
       this.#options.nodes.changed();
@@ -338,7 +348,7 @@ export class HubLink implements AsyncDisposable {
     this.#subscription?.unsubscribe();
     await Promise.all([this.#pushTask, this.#pullTask, this.#checkTask].map((task) => task[Symbol.asyncDispose]()));
     // Release the log of the hub's replica: another node may be the member's primary now, and nothing here reads that log any more.
-    this.#options.hub()?.opened?.source.keep(readerName, undefined);
+    this.#options.hub()?.opened?.source.keep(retentionName, undefined);
     this.#options.connection[Symbol.dispose]();
   }
 }

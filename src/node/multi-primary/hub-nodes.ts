@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The node of a
+ * member also has an ordinary replica of the hub, from which the member pulls changed rows. This file keeps that replica connected when the
+ * node that it follows fails.
+ */
 import path from 'node:path';
 import * as v from 'valibot';
 import type { Database } from '../../database/interface.ts';
@@ -44,26 +49,26 @@ export interface HubNodesOptions {
 export class HubNodes {
   readonly #options: HubNodesOptions;
   readonly #backoff: Backoff;
-  #known: readonly NodeAddress[];
-  #isCurrent = false;
+  #addresses: readonly NodeAddress[];
+  #areAddressesCurrent = false;
   /** When another node is tried, by the monotonic clock; undefined while the node is reachable. */
   #switchAtMs: number | undefined;
 
   constructor(options: HubNodesOptions) {
     const { runtime, file, patienceMs = defaultSwitchDelayMs } = options;
     this.#options = options;
-    this.#known = file.read() ?? [];
+    this.#addresses = file.read() ?? [];
     this.#backoff = createBackoff(runtime.random, patienceMs, maxSwitchDelayMs);
   }
 
   /** The addresses of the hub's nodes; empty unless the hub has a failover group. */
   get known(): readonly NodeAddress[] {
-    return this.#known;
+    return this.#addresses;
   }
 
   /** Call this when the hub may have other nodes than before. */
   changed(): void {
-    this.#isCurrent = false;
+    this.#areAddressesCurrent = false;
   }
 
   /** Refreshes the addresses while the hub is reachable, and switches to another node while it is not. Call this regularly. */
@@ -76,7 +81,7 @@ export class HubNodes {
     if (hasContact(status)) {
       this.#switchAtMs = undefined;
       this.#backoff.reset();
-      await (this.#isCurrent ? undefined : this.#discoverNodes(hub.opened));
+      await (this.#areAddressesCurrent ? undefined : this.#discoverNodes(hub.opened));
     } else if (status.state === 'backing-off' && status.lastError?.code === 'UNAVAILABLE') {
       await this.#switchUpstream(hub);
     }
@@ -84,19 +89,19 @@ export class HubNodes {
 
   async #discoverNodes(hub: Database): Promise<void> {
     const groups = await this.#options.upstreams.use(hub, (client, name) => client.groups.list(name).catch(() => []));
-    const members = groups.flatMap((group) => group.members).filter(({ witness }) => !witness);
+    const groupMembers = groups.flatMap((group) => group.members).filter(({ witness }) => !witness);
     const { upstream } = hub.settings.replication;
-    // The configured address may be another name for a member, and the only one that works from here.
-    const own = upstream === undefined || members.length === 0 ? [] : [upstream];
-    const found = [...own, ...members].map(({ host, port }) => ({ host, port }));
-    const known = found.filter((one, i) => found.findIndex((other) => isSameAddress(one, other)) === i);
-    this.#isCurrent = true;
+    // The configured address may be another name for a node of the group, and the only one that works from here.
+    const configured = upstream === undefined || groupMembers.length === 0 ? [] : [upstream];
+    const found = [...configured, ...groupMembers].map(({ host, port }) => ({ host, port }));
+    const addresses = found.filter((one, i) => found.findIndex((other) => isSameAddress(one, other)) === i);
+    this.#areAddressesCurrent = true;
     if (
-      known.length !== this.#known.length ||
-      !known.every((one) => this.#known.some((other) => isSameAddress(one, other)))
+      addresses.length !== this.#addresses.length ||
+      !addresses.every((one) => this.#addresses.some((other) => isSameAddress(one, other)))
     ) {
-      this.#known = known;
-      this.#options.file.write(known);
+      this.#addresses = addresses;
+      this.#options.file.write(addresses);
     }
   }
 
@@ -104,11 +109,12 @@ export class HubNodes {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     this.#switchAtMs ??= nowMs + this.#backoff.nextDelayMs();
     const { upstream } = hub.opened?.settings.replication ?? {};
-    if (nowMs < this.#switchAtMs || upstream === undefined || this.#known.length < 2) {
+    if (nowMs < this.#switchAtMs || upstream === undefined || this.#addresses.length < 2) {
       return;
     }
     this.#switchAtMs = nowMs + this.#backoff.nextDelayMs();
-    const next = this.#known[(this.#known.findIndex((one) => isSameAddress(one, upstream)) + 1) % this.#known.length];
+    const next =
+      this.#addresses[(this.#addresses.findIndex((one) => isSameAddress(one, upstream)) + 1) % this.#addresses.length];
     await hub.update(({ replication, ...settings }) => ({
       ...settings,
       replication: { ...replication, upstream: { ...upstream, ...next } },

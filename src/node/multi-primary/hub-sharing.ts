@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The node of a
+ * member also has an ordinary replica of the hub, from which the member pulls changed rows. If the member has a failover group, this file
+ * creates and deletes that replica on the other nodes of the group.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import type { Upstream } from '../../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -15,13 +20,14 @@ export interface HubSharingOptions {
   readonly hub: () => OtherDatabase | undefined;
   /** Nodes of the hub's failover group. */
   readonly nodes: () => readonly NodeAddress[];
+  /** The other nodes of the member's failover group. */
   readonly others: () => readonly OtherNode[];
   readonly upstreams: Pick<UpstreamClients, 'connectTo' | 'resolve'>;
   readonly logger: Logger;
 }
 
 /** What another node of the group knows about the hub. */
-interface SharedHub {
+interface HubSettings {
   readonly upstream: Upstream;
   readonly nodes: readonly NodeAddress[];
 }
@@ -32,8 +38,8 @@ interface SharedHub {
  */
 export class HubSharing {
   readonly #options: HubSharingOptions;
-  readonly #shared = new Map<string, SharedHub>();
-  readonly #failed = new Set<string>();
+  readonly #sentByNodeId = new Map<string, HubSettings>();
+  readonly #failedNodeIds = new Set<string>();
 
   constructor(options: HubSharingOptions) {
     this.#options = options;
@@ -49,29 +55,29 @@ export class HubSharing {
     }
     const wanted = { upstream: upstreams.resolve(upstream), nodes: nodes() };
     for (const node of others()) {
-      if (!isDeepStrictEqual(this.#shared.get(node.nodeId), wanted)) {
-        await this.#share(node, wanted);
+      if (!isDeepStrictEqual(this.#sentByNodeId.get(node.nodeId), wanted)) {
+        await this.#sendHubSettings(node, wanted);
       }
     }
   }
 
-  async #share({ nodeId, upstream: node }: OtherNode, wanted: SharedHub): Promise<void> {
+  async #sendHubSettings({ nodeId, upstream: node }: OtherNode, wanted: HubSettings): Promise<void> {
     const { database, hubName, hub, upstreams, logger } = this.#options;
     try {
       using client = (await upstreams.connectTo(node)).client;
-      if (!isDeepStrictEqual(this.#shared.get(nodeId)?.upstream, wanted.upstream)) {
-        await follow(client, { name: hubName, databaseId: hub()?.opened?.databaseId }, wanted.upstream);
-        this.#shared.set(nodeId, { ...wanted, nodes: [] });
+      if (!isDeepStrictEqual(this.#sentByNodeId.get(nodeId)?.upstream, wanted.upstream)) {
+        await ensureHubReplica(client, { name: hubName, databaseId: hub()?.opened?.databaseId }, wanted.upstream);
+        this.#sentByNodeId.set(nodeId, { ...wanted, nodes: [] });
       }
-      if (!isDeepStrictEqual(this.#shared.get(nodeId), wanted)) {
+      if (!isDeepStrictEqual(this.#sentByNodeId.get(nodeId), wanted)) {
         await client.multi.setHubNodes(database, wanted.nodes);
-        this.#shared.set(nodeId, wanted);
+        this.#sentByNodeId.set(nodeId, wanted);
       }
-      this.#failed.delete(nodeId);
+      this.#failedNodeIds.delete(nodeId);
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
-      if (!this.#failed.has(nodeId)) {
-        this.#failed.add(nodeId);
+      if (!this.#failedNodeIds.has(nodeId)) {
+        this.#failedNodeIds.add(nodeId);
         logger.warn({ database: hubName, nodeId, code, error }, 'another node of the group does not know the hub yet');
       }
     }
@@ -85,7 +91,7 @@ interface HubReplica {
 }
 
 /** Creates the replica on another node, or changes what it follows. @throws QuorateError DATABASE_EXISTS … */
-async function follow(client: NodeClient, replica: HubReplica, upstream: Upstream): Promise<void> {
+async function ensureHubReplica(client: NodeClient, replica: HubReplica, upstream: Upstream): Promise<void> {
   const { host, port, database, username, password } = upstream;
   const primary = { primaryHost: host, primaryPort: port, primaryDatabase: database };
   const replication = { ...primary, primaryUsername: username, primaryPassword: password };
@@ -115,8 +121,9 @@ async function hasReplica(client: NodeClient, { name, databaseId }: HubReplica):
     throw error;
   });
   const [found] = databases;
-  const isOther = databaseId !== undefined && found?.databaseId.length === 16 && !found.databaseId.equals(databaseId);
-  if (found?.role === 'primary' || isOther) {
+  const isOtherDatabase =
+    databaseId !== undefined && found?.databaseId.length === 16 && !found.databaseId.equals(databaseId);
+  if (found?.role === 'primary' || isOtherDatabase) {
     throw new QuorateError('DATABASE_EXISTS', `that node has another database named ${name}`, {
       hint: `Delete it there: quorate database delete ${name}`,
     });
@@ -125,7 +132,10 @@ async function hasReplica(client: NodeClient, { name, databaseId }: HubReplica):
 }
 
 /** Deletes the replicas of the hub on other nodes, when the member has left it. Those that are unreachable keep it. */
-export async function endSharing({ others, upstreams, logger }: EndedSharing, replica: HubReplica): Promise<void> {
+export async function endSharing(
+  { others, upstreams, logger }: DeleteHubReplicasOptions,
+  replica: HubReplica,
+): Promise<void> {
   for (const { upstream } of others) {
     try {
       using client = (await upstreams.connectTo(upstream)).client;
@@ -138,6 +148,6 @@ export async function endSharing({ others, upstreams, logger }: EndedSharing, re
   }
 }
 
-interface EndedSharing extends Pick<HubSharingOptions, 'upstreams' | 'logger'> {
+interface DeleteHubReplicasOptions extends Pick<HubSharingOptions, 'upstreams' | 'logger'> {
   readonly others: readonly OtherNode[];
 }

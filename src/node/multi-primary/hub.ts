@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file handles
+ * a push, the request in which a member sends them: it merges them on this node, or forwards them to the primary of the hub. A subscriber
+ * is a member that has only a publication (a subset of the hub), and pushes to that.
+ */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { PushResponse, PushStart } from '../../proto/interface.ts';
@@ -11,22 +16,23 @@ import { publishedHub } from './subscriptions.ts';
 /**
  * Merges transactions of a member and returns its last merged one. A replica passes them on to its upstream, so that members can
  * connect to any node of the hub's group. The server of a publication passes those of subscribers on to the hub.
- * @param start `sentAtMs` is the time on the clock of the member now
- * @param isForwarded whether another node of the group has passed them on; they are not passed on again
+ * @param start the header of the push. Its `sentAtMs` is the current time on the member's clock, and `seen` says up to which position of
+ * the hub the member had pulled before each transaction
+ * @param options.isForwarded whether another node of the group has passed them on; they are not passed on again
  * @throws QuorateError PERMISSION_DENIED if the member was removed; WRONG_ROLE, UNAVAILABLE …
  */
 export async function mergePushed(
   node: Node,
   start: PushStart,
   records: Uint8Array,
-  isForwarded: boolean,
+  { isForwarded }: { readonly isForwarded: boolean },
 ): Promise<PushResponse> {
   const database = await node.databases.wake(start.database);
   const hub = publishedHub(node, start.database);
   if (hub !== undefined) {
     const scope = JSON.stringify(database.merging.scope(records));
     const seen = await seenThrough(database, start.seen, hub.databaseId ?? new Uint8Array());
-    return await mergePushed(node, { ...start, database: hub.name, scope, seen }, records, false);
+    return await mergePushed(node, { ...start, database: hub.name, scope, seen }, records, { isForwarded: false });
   }
   if (node.databases.get(start.database).specification.kind === 'member') {
     // A member pushes only the writes of its own clients, so transactions merged into it would never reach the real hub.
@@ -35,7 +41,7 @@ export async function mergePushed(
     });
   }
   if (database.settings.role === 'primary') {
-    return await mergeHere(database, start, records, node.runtime.clock);
+    return await mergeOnPrimary(database, start, records, node.runtime.clock);
   }
   if (isForwarded) {
     throw new QuorateError('UNAVAILABLE', `the hub of ${start.database} is changing its primary`, {
@@ -45,7 +51,12 @@ export async function mergePushed(
   return await node.upstreams.use(database, (client, name) => client.multi.push({ ...start, database: name }, records));
 }
 
-async function mergeHere(hub: Database, start: PushStart, records: Uint8Array, clock: Clock): Promise<PushResponse> {
+async function mergeOnPrimary(
+  hub: Database,
+  start: PushStart,
+  records: Uint8Array,
+  clock: Clock,
+): Promise<PushResponse> {
   const { databaseId, scope, seen, sentAtMs, isDiverged, minClockOffsetMs: minMs } = start;
   const merged = { txId: start.mergedTxId, term: start.mergedTerm, fingerprint: start.mergedFingerprint };
   const clockOffsetMs = sentAtMs === 0 ? 0 : certainOffsetMs({ minMs, maxMs: clock.nowMs() - sentAtMs });

@@ -1,3 +1,7 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. Most writes of
+ * clients commit on the member itself. This file forwards those that only the hub may run.
+ */
 import type {
   BeginOptions,
   Database,
@@ -41,48 +45,49 @@ export class MemberWriter implements Writer {
   async transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
     const { database } = this.#options;
     const { key } = options ?? {};
-    const runOnHub = (reason: QuorateError) => this.#onHub(reason, (writer) => writer.transact(statements, options));
-    let done: Awaited<ReturnType<typeof runOnHub>>;
+    const runOnHub = (reason: QuorateError) =>
+      this.#forwardToHub(reason, (writer) => writer.transact(statements, options));
+    let hubOutcome: Awaited<ReturnType<typeof runOnHub>>;
     try {
       const result = await database.writer.transact(statements, options);
       if (!isKeyPendingOnHub(result, key)) {
         return result;
       }
-      done = await runOnHub(earlierAttemptInDoubt());
+      hubOutcome = await runOnHub(earlierAttemptInDoubt());
     } catch (error) {
       if (!mustRunOnHub(error)) {
         throw error;
       }
-      done = await this.#withHubKey(key, () => runOnHub(error));
+      hubOutcome = await this.#withForwardedKey(key, () => runOnHub(error));
     }
-    return { ...done.result, position: await this.#awaitLocally(done.hub, done.result.position) };
+    return { ...hubOutcome.result, position: await this.#waitUntilPulled(hubOutcome.hub, hubOutcome.result.position) };
   }
 
   /**
    * Runs an action by which the hub may commit a transaction with this idempotency key. The key is marked on the member first, so that a
-   * retry after an unknown outcome goes to the hub and does not take effect twice (I9). See `Merging.noteHubKey`.
+   * retry after an unknown outcome goes to the hub and does not take effect twice (I9).
    */
-  async #withHubKey<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
+  async #withForwardedKey<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
     const { merging } = this.#options.database;
-    await (key === undefined ? undefined : merging.noteHubKey(key, true));
+    await (key === undefined ? undefined : merging.noteHubKey(key, { mayCommit: true }));
     try {
       return await action();
     } catch (error) {
-      const isCertain = errorCodes[asQuorateError(error).code].outcome !== 'unknown';
-      await (key !== undefined && isCertain ? merging.noteHubKey(key, false) : undefined);
+      const isCertainlyNotCommitted = errorCodes[asQuorateError(error).code].outcome !== 'unknown';
+      await (key !== undefined && isCertainlyNotCommitted ? merging.noteHubKey(key, { mayCommit: false }) : undefined);
       throw error;
     }
   }
 
   async begin(options?: BeginOptions): Promise<InteractiveTransaction> {
     const beginOnHub = async (reason: QuorateError): Promise<InteractiveTransaction> => {
-      const { hub, result: transaction } = await this.#onHub(reason, (writer) => writer.begin(options));
+      const { hub, result: transaction } = await this.#forwardToHub(reason, (writer) => writer.begin(options));
       return {
         position: transaction.position,
         run: (...statement) => transaction.run(...statement),
         describe: (sql) => transaction.describe(sql),
         commit: async (key) =>
-          await this.#awaitLocally(hub, await this.#withHubKey(key, () => transaction.commit(key))),
+          await this.#waitUntilPulled(hub, await this.#withForwardedKey(key, () => transaction.commit(key))),
         rollback: () => transaction.rollback(),
       };
     };
@@ -90,7 +95,7 @@ export class MemberWriter implements Writer {
   }
 
   /** @param reason why the transaction cannot run here */
-  async #onHub<Result>(
+  async #forwardToHub<Result>(
     reason: QuorateError,
     action: (writer: Writer) => Promise<Result>,
   ): Promise<{ readonly hub: Database; readonly result: Result }> {
@@ -108,7 +113,7 @@ export class MemberWriter implements Writer {
   }
 
   /** Waits until a transaction of the hub is visible on this member, and returns the member's own position at that moment. */
-  async #awaitLocally(hub: Database, position: Position): Promise<Position> {
+  async #waitUntilPulled(hub: Database, position: Position): Promise<Position> {
     const { database, waitMs } = this.#options;
     try {
       await hub.waitFor(position, waitMs);
@@ -129,7 +134,7 @@ export class MemberWriter implements Writer {
   }
 }
 
-/** Whether only the hub knows what became of an earlier transaction with this key; see `Merging.noteHubKey`. */
+/** Whether only the hub knows what became of an earlier transaction with this key; see `Merging.markForwardedKey`. */
 function isKeyPendingOnHub({ results, position }: TransactResult, key: string | undefined): boolean {
   return key !== undefined && results.length === 0 && position.txId === 0;
 }
@@ -142,8 +147,8 @@ function earlierAttemptInDoubt(): QuorateError {
 
 /** @param reason COMMIT_IN_DOUBT remains: the transaction may already have taken effect */
 function hubUnreachable({ code, message, details }: QuorateError, cause?: QuorateError): QuorateError {
-  const known = code === 'COMMIT_IN_DOUBT' ? code : 'UNAVAILABLE';
-  return new QuorateError(known, `${message}, and the hub cannot be reached now`, {
+  const resultCode = code === 'COMMIT_IN_DOUBT' ? code : 'UNAVAILABLE';
+  return new QuorateError(resultCode, `${message}, and the hub cannot be reached now`, {
     cause,
     hint: 'Try again when it is connected. Other changes are possible meanwhile.',
     details,
@@ -157,7 +162,7 @@ const replayableKinds: ReadonlySet<StatementKind> = new Set(['pragma', 'transact
 class MemberTransaction implements InteractiveTransaction {
   readonly #beginOnHub: (reason: QuorateError) => Promise<InteractiveTransaction>;
   #transaction: InteractiveTransaction;
-  #canMove = true;
+  #canMoveToHub = true;
   /** The pragmas and savepoints so far, which run again on the hub if the transaction moves there. */
   readonly #toReplay: Statement[] = [];
 
@@ -178,13 +183,13 @@ class MemberTransaction implements InteractiveTransaction {
     const kind = classify(statement.sql);
     try {
       const result = await this.#transaction.run(statement, options);
-      this.#canMove &&= kind === 'read' || replayableKinds.has(kind);
-      if (this.#canMove && replayableKinds.has(kind)) {
+      this.#canMoveToHub &&= kind === 'read' || replayableKinds.has(kind);
+      if (this.#canMoveToHub && replayableKinds.has(kind)) {
         this.#toReplay.push(statement);
       }
       return result;
     } catch (error) {
-      if (!this.#canMove || !mustRunOnHub(error)) {
+      if (!this.#canMoveToHub || !mustRunOnHub(error)) {
         throw error;
       }
       await this.#moveToHub(error);
@@ -194,7 +199,7 @@ class MemberTransaction implements InteractiveTransaction {
 
   async #moveToHub(reason: QuorateError): Promise<void> {
     const onHub = await this.#beginOnHub(reason);
-    this.#canMove = false;
+    this.#canMoveToHub = false;
     const local = this.#transaction;
     this.#transaction = onHub;
     await local.rollback();

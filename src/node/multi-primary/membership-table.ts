@@ -1,4 +1,8 @@
-/** Adds and removes rows of `quorate_members`, the table in which a hub lists its members. */
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file adds
+ * and removes rows of `quorate_members`, the table in which a hub lists its members. The slot of a member is a number that selects the
+ * ranges from which it takes automatic keys.
+ */
 import type { Position, Writer } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
@@ -14,7 +18,7 @@ export interface NewMember {
   readonly name: string;
   readonly databaseId: Uint8Array;
   readonly nowMs: number;
-  /** Only for a subscriber of a publication. */
+  /** Only for a subscriber, a member that has only this publication (a subset of the hub). */
   readonly publication?: string | undefined;
 }
 
@@ -28,7 +32,7 @@ export async function checkNewMember(hub: NodeClient, database: string, name: st
     throw registrationError(error, name);
   });
   if (results[0]?.rows.length === 1) {
-    throw nameTaken(name);
+    throw nameTakenError(name);
   }
 }
 
@@ -70,12 +74,12 @@ function registrationError(error: unknown, name: string): unknown {
     });
   }
   if (error.code === 'CONSTRAINT_VIOLATION') {
-    return nameTaken(name, error);
+    return nameTakenError(name, error);
   }
   return error;
 }
 
-function nameTaken(name: string, cause?: unknown): QuorateError {
+function nameTakenError(name: string, cause?: unknown): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `the hub already has a member named ${name}`, {
     cause,
     hint: `If that member is gone, run this on the hub: quorate multi remove DATABASE ${name}. Otherwise add --member NAME.`,

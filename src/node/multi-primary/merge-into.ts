@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file is the
+ * hub's side of a push: it merges the records only if they continue the last transaction that it has merged of that member, which it
+ * recognizes by number, term and fingerprint (the start of its hash).
+ */
 import type { Database, MergeContext, Position } from '../../database/interface.ts';
 import { decodeRecords } from '../../log/interface.ts';
 import { laterPosition } from '../../position/interface.ts';

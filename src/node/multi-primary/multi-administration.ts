@@ -1,3 +1,9 @@
+/**
+ * The commands `quorate multi create`, `join` and `leave`. In multi-primary replication, the members are writable copies of a hub database,
+ * and the hub merges their transactions. The node of a member also has an ordinary replica of the hub, from which the member pulls changed
+ * rows. A publication is a read-only subset of a database, a subscriber is a copy of a publication, and a collection combines several
+ * databases.
+ */
 import path from 'node:path';
 import * as v from 'valibot';
 import type { Database } from '../../database/interface.ts';
@@ -38,7 +44,7 @@ interface CopiedMember {
 export class MultiAdministration {
   readonly #node: Node;
   /** Names of the members that are being created. */
-  readonly #joining = new Set<string>();
+  readonly #joiningNames = new Set<string>();
 
   constructor(node: Node) {
     this.#node = node;
@@ -62,6 +68,7 @@ export class MultiAdministration {
         hint: 'A hub must be a primary. Run this on its server.',
       });
     }
+    // Every known replica must run a version that can read the records of a hub.
     requireReaders('multi-primary replication', database.gauges.knownReplicas());
     await this.#refuseVirtualTables(database);
     // Remove the tables that an interrupted earlier attempt may have left.
@@ -98,16 +105,16 @@ export class MultiAdministration {
   async join(request: JoinMultiRequest): Promise<void> {
     const { databases } = this.#node;
     databases.checkNew(request.database);
-    if (this.#joining.has(request.database)) {
+    if (this.#joiningNames.has(request.database)) {
       throw new QuorateError('OVERLOADED', `this server is already joining the hub of ${request.database}`, {
         hint: 'Wait until the other command has ended.',
       });
     }
-    this.#joining.add(request.database);
+    this.#joiningNames.add(request.database);
     try {
       await databases.get(hubNameOf(request.database)).use((hub) => this.#join(hub, request));
     } finally {
-      this.#joining.delete(request.database);
+      this.#joiningNames.delete(request.database);
     }
   }
 
@@ -116,18 +123,18 @@ export class MultiAdministration {
     const databaseId = runtime.random.bytes(16);
     const newMember = { name: member || identity.nodeName, databaseId, nowMs: runtime.clock.nowMs() };
     const file = newMemberFile(runtime, hub);
-    const unfinished = file.read();
-    await (unfinished ? this.#rollBackJoin(hub, Buffer.from(unfinished, 'hex')) : undefined);
-    await this.#checkHub(hub, newMember, isSubscriber);
+    const unfinishedMemberId = file.read();
+    await (unfinishedMemberId ? this.#rollBackJoin(hub, Buffer.from(unfinishedMemberId, 'hex')) : undefined);
+    await this.#requireHubAcceptsJoin(hub, newMember, { isSubscriber });
     hub.requireContent();
     const writer = upstreams.writer(hub);
     file.write(Buffer.from(databaseId).toString('hex'));
     try {
       const { lastKeys, ...position } = isSubscriber
-        ? await this.#subscribe(hub, newMember)
+        ? await this.#sendSubscribeRequest(hub, newMember)
         : { ...(await registerMember(writer, newMember)), lastKeys: [] };
       await hub.waitFor(position, registrationTimeoutMs);
-      await this.#copy(name, hub, { databaseId, lastKeys });
+      await this.#createMemberFromHub(name, hub, { databaseId, lastKeys });
       file.write('');
     } catch (error) {
       await this.#rollBackJoin(hub, databaseId);
@@ -147,20 +154,24 @@ export class MultiAdministration {
    * Registers or unregisters a writing subscriber with the server of its publication.
    * @param name empty for a subscriber that leaves
    */
-  #subscribe(hub: Database, { name: member, databaseId }: Pick<NewMember, 'name' | 'databaseId'>) {
+  #sendSubscribeRequest(hub: Database, { name: member, databaseId }: Pick<NewMember, 'name' | 'databaseId'>) {
     const request = { databaseId: Buffer.from(databaseId), member };
     return this.#node.upstreams.use(hub, (client, database) => client.multi.subscribe({ ...request, database }));
   }
 
   async #unregister(hub: Database, databaseId: Uint8Array): Promise<void> {
     if (hub.gauges.isPartial) {
-      await this.#subscribe(hub, { name: '', databaseId });
+      await this.#sendSubscribeRequest(hub, { name: '', databaseId });
     } else {
       await unregisterMember(this.#node.upstreams.writerOfPrimary(hub), databaseId);
     }
   }
 
-  async #checkHub(hub: Database, { name, databaseId }: NewMember, isSubscriber: boolean): Promise<void> {
+  async #requireHubAcceptsJoin(
+    hub: Database,
+    { name, databaseId }: NewMember,
+    { isSubscriber }: { readonly isSubscriber: boolean },
+  ): Promise<void> {
     const start = {
       databaseId: Buffer.from(databaseId),
       mergedTxId: 0,
@@ -181,7 +192,7 @@ export class MultiAdministration {
     }
   }
 
-  async #copy(name: string, hub: Database, { databaseId, lastKeys }: CopiedMember): Promise<void> {
+  async #createMemberFromHub(name: string, hub: Database, { databaseId, lastKeys }: CopiedMember): Promise<void> {
     const settings = { role: 'primary', replication: { enabled: false } } as const;
     await addCopy(this.#node.databases, name, { source: hub, databaseId, settings }, ({ file, position }) =>
       initializeMemberFile(file, { source: hub.databaseId ?? new Uint8Array(), position, lastKeys }),
@@ -190,7 +201,7 @@ export class MultiAdministration {
 
   /**
    * Turns a member, a hub without members, a publication or a subscriber into an ordinary primary.
-   * @throws QuorateError WRONG_ROLE if it has members or takes no part; without `force`, UNAVAILABLE as `requireMerged` does
+   * @throws QuorateError WRONG_ROLE if it has members or none of these roles; without `force`, UNAVAILABLE as `requireMerged` does
    */
   async leave({ database: name, force }: LeaveMultiRequest): Promise<void> {
     const { databases } = this.#node;
@@ -207,10 +218,11 @@ export class MultiAdministration {
         replication: { enabled: false },
       }));
     }
+    // `part` is the role of the database: hub, member, publication or collection.
     const { part } = managed.specification;
     switch (part?.kind) {
       case 'hub':
-        await this.#refuseMembers(database);
+        await this.#refuseIfHasMembers(database);
         break;
       case 'member':
         await (force ? undefined : requireMerged(this.#node, database, part.hub));
@@ -220,13 +232,13 @@ export class MultiAdministration {
         // A subscriber's table of members lists those of its publisher, so they do not prevent leaving. The other two conditions recognize
         // a subscriber that an interrupted attempt has already made a primary.
         const isCopy = isSubscriber || part.source === name || !databases.has(part.source);
-        await (force || isCopy ? undefined : this.#refuseMembers(database, part.source));
+        await (force || isCopy ? undefined : this.#refuseIfHasMembers(database, part.source));
         break;
       }
       case 'collection':
         break;
       default:
-        if (kind === 'primary' && (await this.#hasLeft(name))) {
+        if (kind === 'primary' && (await this.#hasUnfinishedLeave(name))) {
           return await this.#deleteHubReplicas(name);
         }
         throw new QuorateError('WRONG_ROLE', `${name} on this server is no primary of a multi-primary database`, {
@@ -239,7 +251,7 @@ export class MultiAdministration {
   }
 
   /** Whether a primary was a member until an interrupted `leave`, which has not deleted the replica of the hub. */
-  async #hasLeft(name: string): Promise<boolean> {
+  async #hasUnfinishedLeave(name: string): Promise<boolean> {
     const replica = this.#node.databases.find(hubNameOf(name));
     return replica?.specification.kind === 'replica' && exchangesRows(await replica.wake());
   }
@@ -260,7 +272,7 @@ export class MultiAdministration {
   }
 
   /** @param hub its name, if the database is a publication of it */
-  async #refuseMembers({ name, writer }: Database, hub: string = name): Promise<void> {
+  async #refuseIfHasMembers({ name, writer }: Database, hub: string = name): Promise<void> {
     const tables = await writer.transact([{ sql: "SELECT 1 FROM sqlite_schema WHERE name = 'quorate_members'" }]);
     if (tables.results[0]?.rows.length === 0) {
       // A publication without writing subscribers has no table of members.
@@ -319,13 +331,13 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
         throw error;
       }
       const pending = databases.get(database.name).following.member?.pendingTransactions ?? 0;
-      throw leaveRefused(node, database.name, hubName, { member, pending, cause: asQuorateError(error) });
+      throw leaveRefusedError(node, database.name, hubName, { member, pending, cause: asQuorateError(error) });
     });
     if (count === 0) {
       return;
     }
     if (runtime.clock.nowMs() > deadlineMs) {
-      throw leaveRefused(node, database.name, hubName, { member, pending: count });
+      throw leaveRefusedError(node, database.name, hubName, { member, pending: count });
     }
     await runtime.timers.sleep(pollIntervalMs);
   }
@@ -349,7 +361,12 @@ interface LeaveObstacle {
   readonly cause?: QuorateError;
 }
 
-function leaveRefused({ databases }: Node, name: string, hubName: string, { member, pending, cause }: LeaveObstacle) {
+function leaveRefusedError(
+  { databases }: Node,
+  name: string,
+  hubName: string,
+  { member, pending, cause }: LeaveObstacle,
+) {
   const hubDatabase = databases.find(hubName)?.settings?.replication.upstream?.database ?? name;
   const unit = pending === 1 ? 'transaction' : 'transactions';
   const problems = [

@@ -1,8 +1,12 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A transaction is
+ * pending until the hub has merged it. Their number and age are shown in the status of the member.
+ */
 import type { Database, Position } from '../../database/interface.ts';
 import { decodeRecord } from '../../log/interface.ts';
 
 /** Size of the records that are counted at once, in bytes. */
-const stepBytes = 1024 * 1024;
+const readChunkBytes = 1024 * 1024;
 
 /**
  * Counts the transactions of a member that its hub has not merged. The count is incremental, so each record is read only once however long
@@ -21,8 +25,8 @@ export class PendingCount {
   }
 
   /**
-   * The number of pending transactions. All that follow the last counted one are assumed to come from clients, because few pulls happen
-   * while the hub merges nothing.
+   * The number of pending transactions. All that follow the last counted one are assumed to come from clients, because the member pulls
+   * few of the hub's rows while the hub merges nothing.
    */
   get transactions(): number {
     return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#lastCounted.txId);
@@ -35,9 +39,9 @@ export class PendingCount {
       this.#lastCounted = merged;
     }
     for (
-      let batch = await merging.localRecords(this.#lastCounted, stepBytes);
+      let batch = await merging.localRecords(this.#lastCounted, readChunkBytes);
       batch !== undefined;
-      batch = await merging.localRecords(this.#lastCounted, stepBytes)
+      batch = await merging.localRecords(this.#lastCounted, readChunkBytes)
     ) {
       if (this.sinceMs === 0 && batch.count > 0) {
         this.sinceMs = decodeRecord(batch.records).timeMs;

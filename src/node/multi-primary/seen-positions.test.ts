@@ -18,7 +18,7 @@ class Log {
   readonly database = {
     source: { firstTxId: () => this.firstTxId },
     merging: {
-      taken: async () => ({ merged: at(this.#takenBefore(this.records.length + 1)) }),
+      pulledPosition: async () => ({ merged: at(this.#takenBefore(this.records.length + 1)) }),
       localRecords: async ({ txId }: Position) => this.batch(txId, 2),
     },
   } as unknown as Database;

@@ -1,8 +1,13 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A member pulls
+ * the hub's rows in transactions of its own, whose records say which position of the hub it had before and after. This file reads from them
+ * what the member had seen when it wrote.
+ */
 import type { Database, LocalRecords, Position } from '../../database/interface.ts';
 import type { SeenHub } from '../../proto/interface.ts';
 
 /** Size of the records that are read at once while searching, in bytes. */
-const stepBytes = 256 * 1024;
+const readChunkBytes = 256 * 1024;
 
 type SearchedDatabase = Pick<Database, 'merging'>;
 
@@ -13,7 +18,7 @@ type SearchedDatabase = Pick<Database, 'merging'>;
 export class SeenPositions {
   readonly #member: SearchedDatabase;
   /** The end of the last batch, and the hub position that the member had seen there. It saves a search in the log for the next batch. */
-  #last: { readonly end: Position; readonly seen: Position } | undefined;
+  #lastBatch: { readonly end: Position; readonly seen: Position } | undefined;
 
   constructor(member: SearchedDatabase) {
     this.#member = member;
@@ -25,37 +30,41 @@ export class SeenPositions {
    * @param hubId id of the hub's database
    */
   async of(batch: LocalRecords, after: Position, hubId: Uint8Array): Promise<SeenHub[]> {
-    const known = batch.taken[0]?.before ?? this.#after(after);
-    const first = known ?? (await seenAfter(this.#member, batch.end, hubId)).seen;
-    this.#last = { end: after, seen: first };
+    const known = batch.taken[0]?.before ?? this.#cachedSeenAt(after);
+    const first = known ?? (await findSeenPosition(this.#member, batch.end, hubId)).seen;
+    this.#lastBatch = { end: after, seen: first };
     this.skip(batch, after);
     return [{ fromTxId: 0, ...first }, ...batch.taken.map(({ txId, after: next }) => ({ fromTxId: txId, ...next }))];
   }
 
   /** Advances past a batch that is not sent. */
   skip({ taken, end }: LocalRecords, after: Position): void {
-    const seen = taken.at(-1)?.after ?? this.#after(after);
-    this.#last = seen && { end, seen };
+    const seen = taken.at(-1)?.after ?? this.#cachedSeenAt(after);
+    this.#lastBatch = seen && { end, seen };
   }
 
-  #after({ txId, term }: Position): Position | undefined {
-    const { end, seen } = this.#last ?? {};
+  #cachedSeenAt({ txId, term }: Position): Position | undefined {
+    const { end, seen } = this.#lastBatch ?? {};
     return end?.txId === txId && end.term === term ? seen : undefined;
   }
 }
 
-interface SeenAfter {
+interface SeenPosition {
   readonly seen: Position;
   /** The next transaction that pulled rows. `seen` holds for all transactions before it. */
   readonly untilTxId: number;
 }
 
 /** The position up to which a database had pulled the rows of another one, at the time of one of its own transactions. */
-async function seenAfter({ merging }: SearchedDatabase, own: Position, hubId: Uint8Array): Promise<SeenAfter> {
+async function findSeenPosition(
+  { merging }: SearchedDatabase,
+  localPosition: Position,
+  hubId: Uint8Array,
+): Promise<SeenPosition> {
   // Read the current position before the log. If a pull moves it in between, the record of that pull has the earlier value.
   const { merged: current } = await merging.taken(hubId);
-  for (let after = own; ; ) {
-    const batch = await merging.localRecords(after, stepBytes);
+  for (let after = localPosition; ; ) {
+    const batch = await merging.localRecords(after, readChunkBytes);
     const [next] = batch?.taken ?? [];
     if (batch === undefined || next !== undefined) {
       return { seen: next?.before ?? current, untilTxId: next?.txId ?? Number.POSITIVE_INFINITY };
@@ -65,8 +74,8 @@ async function seenAfter({ merging }: SearchedDatabase, own: Position, hubId: Ui
 }
 
 /**
- * Translates the positions of a publication that a subscriber had seen into positions of the hub. A position that the publication's log no
- * longer covers becomes 0.
+ * A subscriber is a member that pulls from a publication, which is a subset of the hub with a log of its own. This translates the positions
+ * of the publication that it had seen into positions of the hub. A position that the publication's log no longer covers becomes 0.
  */
 export async function seenThrough(
   publication: Pick<Database, 'merging' | 'source'>,
@@ -74,13 +83,13 @@ export async function seenThrough(
   hubId: Uint8Array,
 ): Promise<SeenHub[]> {
   const found: SeenHub[] = [];
-  let last: SeenAfter | undefined;
+  let last: SeenPosition | undefined;
   for (const { fromTxId, txId, term } of seen) {
-    const isKnown = txId > 0 && txId + 1 >= publication.source.firstTxId() && Number.isSafeInteger(txId + 1);
-    if (isKnown && (last === undefined || txId >= last.untilTxId)) {
-      last = await seenAfter(publication, { txId, term }, hubId);
+    const isInLog = txId > 0 && txId + 1 >= publication.source.firstTxId() && Number.isSafeInteger(txId + 1);
+    if (isInLog && (last === undefined || txId >= last.untilTxId)) {
+      last = await findSeenPosition(publication, { txId, term }, hubId);
     }
-    found.push({ fromTxId, ...(isKnown && last !== undefined ? last.seen : { txId: 0, term: 0 }) });
+    found.push({ fromTxId, ...(isInLog && last !== undefined ? last.seen : { txId: 0, term: 0 }) });
   }
   return found;
 }

@@ -1,4 +1,8 @@
-/** The publisher's side of subscribers that write: it registers them as members of the hub from which their publication is made. */
+/**
+ * A publication is a read-only subset of a database, and a subscriber is a copy of it on another server. A subscriber that writes must be a
+ * member of the published database, a multi-primary hub that merges its transactions. This file registers and removes such members on the
+ * publisher's side.
+ */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { databaseIdBytes } from '../../log/interface.ts';
@@ -39,13 +43,13 @@ export function publishedHub({ databases }: Node, name: string): Database | unde
 
 /**
  * Adds or removes a subscriber of a publication that writes: a member of the hub, which gets only the published part.
- * @param isForwarded whether another node has passed this on; it is not passed on again
+ * @param options.isForwarded whether another node has passed this on; it is not passed on again
  * @throws QuorateError WRONG_ROLE, INVALID_ARGUMENT, UNAVAILABLE …
  */
 export async function subscribe(
   node: Node,
   request: SubscribeRequest,
-  isForwarded: boolean,
+  { isForwarded }: { readonly isForwarded: boolean },
 ): Promise<SubscribeResponse> {
   const { databases, upstreams, runtime } = node;
   const { database: name, databaseId, member } = request;
@@ -59,7 +63,7 @@ export async function subscribe(
     }
     return await upstreams.use(publication, (client, database) => client.multi.subscribe({ ...request, database }));
   }
-  requireOwnId(databaseId, [hub, publication]);
+  requireDistinctId(databaseId, [hub, publication]);
   const writer = upstreams.writerOfPrimary(hub);
   const nowMs = runtime.clock.nowMs();
   const position =
@@ -67,6 +71,7 @@ export async function subscribe(
       ? await unregisterMember(writer, databaseId, name)
       : await registerMember(writer, { name: member, databaseId, nowMs, publication: name });
   await hub.waitFor(position, registrationTimeoutMs);
+  // Changes of the definition of a publication run one at a time.
   await databases.get(name).definitions.run(async () => {
     const { publication: current } = publication.merging.scope(new Uint8Array());
     await publication.merging.take(hub, {
@@ -74,12 +79,12 @@ export async function subscribe(
       ...(!hasSubscribers(current) && { publication: withSubscribers(name, current) }),
     });
   });
-  const lastKeys = member === '' ? [] : await findLastKeys(publication, writer);
+  const lastKeys = member === '' ? [] : await findLargestKeys(publication, writer);
   return { ...publication.visiblePosition(), lastKeys };
 }
 
 /** Refuses an invalid id, and the id of the hub or the publication: that database would mistake itself for the member. */
-function requireOwnId(databaseId: Buffer, others: readonly Database[]): void {
+function requireDistinctId(databaseId: Buffer, others: readonly Database[]): void {
   const isTaken = others.some((other) => databaseId.equals(other.databaseId ?? new Uint8Array()));
   if (databaseId.length !== databaseIdBytes || isTaken) {
     throw new QuorateError('INVALID_ARGUMENT', 'the subscriber has no valid database id of its own', {
@@ -89,7 +94,7 @@ function requireOwnId(databaseId: Buffer, others: readonly Database[]): void {
 }
 
 /** The largest key of each published table, also of rows that are not published. */
-async function findLastKeys({ writer }: Database, hub: Database['writer']): Promise<LastKey[]> {
+async function findLargestKeys({ writer }: Database, hub: Database['writer']): Promise<LastKey[]> {
   const { results } = await writer.transact([{ sql: rowidTablesSql }]);
   const tables = results[0]?.rows.map(([table]) => String(table)) ?? [];
   const keys = tables.map((table) => ({ sql: `SELECT max(_rowid_) FROM ${quoteIdentifier(table)}` }));

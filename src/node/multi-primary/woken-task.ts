@@ -12,13 +12,16 @@ export interface WokenTaskOptions {
   readonly run: (signal: AbortSignal) => Promise<void>;
 }
 
-/** Runs an action soon after it is woken, one run at a time. A run that fails is repeated after a growing delay. */
+/**
+ * A background task that runs soon after it is woken, one run at a time. All wake-ups before a run are coalesced into that run. A run that
+ * fails is repeated with backoff.
+ */
 export class WokenTask implements AsyncDisposable {
   readonly #options: WokenTaskOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
   #running: Promise<void> | undefined;
-  #isWokenAgain = false;
+  #wasWokenWhileRunning = false;
   #error: QuorateError | undefined;
 
   constructor(options: WokenTaskOptions) {
@@ -36,9 +39,10 @@ export class WokenTask implements AsyncDisposable {
   /** Runs the action soon; after a failure, when its delay has passed. */
   wake(): void {
     if (this.#running === undefined) {
+      // If a run is scheduled already, it keeps its time.
       this.#schedule.within(this.#options.pauseMs, () => this.#start());
     } else {
-      this.#isWokenAgain = true;
+      this.#wasWokenWhileRunning = true;
     }
   }
 
@@ -50,7 +54,7 @@ export class WokenTask implements AsyncDisposable {
   }
 
   #start(): void {
-    this.#isWokenAgain = false;
+    this.#wasWokenWhileRunning = false;
     this.#running = this.#run();
   }
 
@@ -67,7 +71,7 @@ export class WokenTask implements AsyncDisposable {
       this.#schedule.within(delayMs, () => this.#start());
     }
     this.#running = undefined;
-    if (this.#isWokenAgain) {
+    if (this.#wasWokenWhileRunning) {
       this.wake();
     }
   }

@@ -1,3 +1,8 @@
+/**
+ * The commands that create, change and verify publications, and that add and remove the sources of collections. A publication is a
+ * read-only database with chosen tables, columns and rows of another one on the same node, its source. A collection combines the rows of
+ * several sources. Both get their rows by pulling them from a source (`Merging.pullChanges`).
+ */
 import { Database, type DatabaseContext, type TakeOptions, type TakeReport } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type {
@@ -35,14 +40,16 @@ export class PublicationAdministration {
     const managed = databases.get(request.source);
     const statements = publicationStatements(publicationOf(request));
     const settings = { role: 'primary', term: firstTerm, replication: { enabled: false } } as const;
-    const make = async (source: Database, context: DatabaseContext) => {
+    const createPublication = async (source: Database, context: DatabaseContext) => {
       await using database = await Database.create(context, settings);
       await database.writer.transact(statements);
       // Reopening makes the database read from its content that it is a publication.
       await database.leadership.reopen();
       await database.merging.take(source, { isPublished: true, isPart: true });
     };
-    await managed.use((source) => databases.add(request.database, 'importing', (context) => make(source, context)));
+    await managed.use((source) =>
+      databases.add(request.database, 'importing', (context) => createPublication(source, context)),
+    );
   }
 
   /** Changes what a publication contains. @throws QuorateError WRONG_ROLE, INVALID_ARGUMENT … */
@@ -50,8 +57,10 @@ export class PublicationAdministration {
     const { database, source } = request;
     const definition = publicationOf(request);
     const managed = this.#node.databases.get(database);
+    // Changes of the definition of a publication run one at a time.
     await managed.definitions.run(async () => {
       const { publication: current } = (await this.#requirePublication(database, source)).scope(new Uint8Array());
+      // Subscribers that write need the tables of members and conflicts, so the new definition keeps them.
       await this.#pull(request, {
         publication: hasSubscribers(current) ? withSubscribers(database, definition) : definition,
       });
@@ -85,10 +94,10 @@ export class PublicationAdministration {
   async #pull(
     { database: name, source }: VerifyPublicationRequest,
     options: TakeOptions,
-    from: string = source,
+    sourceDatabase: string = source,
   ): Promise<TakeReport> {
     const merging = await this.#requirePublication(name, source);
-    return await merging.take(await this.#node.databases.wake(from), { ...options, isPublished: true });
+    return await merging.take(await this.#node.databases.wake(sourceDatabase), { ...options, isPublished: true });
   }
 
   /** @throws QuorateError WRONG_ROLE */
@@ -143,7 +152,7 @@ export class CollectionAdministration {
     }
     const { part } = databases.get(name).specification;
     if (part?.kind !== 'collection' || !part.sources.includes(source)) {
-      await this.#change(name, async (change) => await change({ name: source, change: 'empty' }));
+      await this.#changeSources(name, async (changeSource) => await changeSource({ name: source, change: 'empty' }));
     }
   }
 
@@ -154,7 +163,7 @@ export class CollectionAdministration {
   async remove(request: SourceRequest): Promise<void> {
     const { databases } = this.#node;
     const { database: name, source } = request;
-    const isLast = await this.#change(name, async (change, sources) => {
+    const wasLastSource = await this.#changeSources(name, async (changeSource, sources) => {
       if (!sources.includes(source)) {
         throw new QuorateError('INVALID_ARGUMENT', `${name} has no source ${source}`, {
           hint: `It has: ${sources.join(', ')}`,
@@ -162,12 +171,12 @@ export class CollectionAdministration {
       }
       if (sources.length > 1) {
         // If this is interrupted, the source still exists, and its rows come back.
-        await change({ name: source, change: 'empty' });
-        await change({ name: source, change: 'removed' });
+        await changeSource({ name: source, change: 'empty' });
+        await changeSource({ name: source, change: 'removed' });
       }
       return sources.length === 1;
     });
-    if (isLast) {
+    if (wasLastSource) {
       await databases.delete(name);
     }
     const replica = databases.find(sourceDatabaseOf(request));
@@ -177,9 +186,12 @@ export class CollectionAdministration {
   }
 
   /** Runs an action that changes the sources of a collection, while the collection pulls no rows. */
-  #change<Result>(
+  #changeSources<Result>(
     name: string,
-    action: (change: (source: CollectedSource) => Promise<unknown>, sources: readonly string[]) => Promise<Result>,
+    action: (
+      changeSource: (source: CollectedSource) => Promise<unknown>,
+      sources: readonly string[],
+    ) => Promise<Result>,
   ): Promise<Result> {
     const managed = this.#node.databases.get(name);
     return managed.reconfigure(async (database) => {

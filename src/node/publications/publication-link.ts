@@ -1,3 +1,7 @@
+/**
+ * A publication is a read-only database with chosen tables, columns and rows of another one on the same node, its source. A collection
+ * combines the rows of several sources. This file has the background task that copies the changes of a source into them.
+ */
 import type { ReplicationLimits } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -42,28 +46,33 @@ export interface PublicationState {
 }
 
 /**
- * Keeps a publication up to date: whenever its source, a database on the same node, changes, it pulls the changed rows (`Merging.take`). A
- * collection has one link for each source.
+ * Keeps a publication up to date: whenever its source, a database on the same node, changes, it pulls the changed rows
+ * (`Merging.pullChanges`). A collection has one link for each source.
  */
 export class PublicationLink implements AsyncDisposable {
   readonly #options: PublicationLinkOptions;
   readonly #pullTask: WokenTask;
   readonly #checkTask: WokenTask;
   #subscription: { readonly source: Database; readonly unsubscribe: () => void } | undefined;
-  #takenTxId = 0;
+  #pulledTxId = 0;
   #progress: CopyProgress | undefined;
 
   constructor(options: PublicationLinkOptions) {
     const { runtime, limits } = options;
     this.#options = options;
     this.#pullTask = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#pull() });
-    this.#checkTask = new WokenTask({ runtime, pauseMs: checkIntervalMs, ...limits, run: async () => this.#check() });
+    this.#checkTask = new WokenTask({
+      runtime,
+      pauseMs: checkIntervalMs,
+      ...limits,
+      run: async () => this.#wakeIfBehind(),
+    });
     this.#pullTask.wake();
     this.#checkTask.wake();
   }
 
   get state(): PublicationState {
-    const takenTxId = this.#takenTxId;
+    const takenTxId = this.#pulledTxId;
     const progress = this.#progress;
     const error = this.#pullTask.error ?? this.#upstreamError;
     const { sourceName: source } = this.#options;
@@ -84,14 +93,14 @@ export class PublicationLink implements AsyncDisposable {
   }
 
   /** The name under which this link keeps the source's log from being pruned. */
-  get #readerName(): string {
+  get #retentionName(): string {
     return `publication ${this.#options.database.name}`;
   }
 
-  #check(): void {
+  #wakeIfBehind(): void {
     this.#checkTask.wake();
     const source = this.#options.source()?.opened;
-    if (source !== this.#subscription?.source || source?.visiblePosition().txId !== this.#takenTxId) {
+    if (source !== this.#subscription?.source || source?.visiblePosition().txId !== this.#pulledTxId) {
       this.#pullTask.wake();
     }
   }
@@ -121,20 +130,21 @@ export class PublicationLink implements AsyncDisposable {
       })
       .catch((error: unknown) => {
         throw isQuorateError(error) && error.code === 'INVALID_ARGUMENT' && collected === undefined
-          ? this.#outdatedDefinition(error)
+          ? this.#outdatedDefinitionError(error)
           : error;
       });
     this.#progress = progress;
-    this.#takenTxId = hub.txId;
+    this.#pulledTxId = hub.txId;
     if (progress !== undefined) {
       this.#pullTask.wake();
     }
-    // The stored position can be up to `maxUnstoredTransactions` transactions behind, and a pull after a restart reads the source's log from there.
-    source.source.keep(this.#readerName, Math.max(source.source.firstTxId(), hub.txId - maxUnstoredTransactions));
+    // Keeps the source's log from being pruned. The stored position can be up to `maxUnstoredTransactions` transactions behind, and a pull
+    // after a restart reads the log from there.
+    source.source.keep(this.#retentionName, Math.max(source.source.firstTxId(), hub.txId - maxUnstoredTransactions));
   }
 
   /** The error for a source whose schema no longer fits the definition of the publication. */
-  #outdatedDefinition(cause: QuorateError): QuorateError {
+  #outdatedDefinitionError(cause: QuorateError): QuorateError {
     const { database, sourceName } = this.#options;
     const name = database.name.replace(`${sourceName}-`, '');
     const hint = `The schema of ${sourceName} has changed. Define the publication again: quorate publication change ${sourceName} ${name} --table …`;
@@ -146,12 +156,15 @@ export class PublicationLink implements AsyncDisposable {
       this.#subscription?.unsubscribe();
       const wake = () => this.#pullTask.wake();
       // A primary reports its commits, and a replica what it has applied.
-      const unsubscribers = source && [source.source.subscribe(wake, false), source.sink.subscribe(wake)];
+      const unsubscribers = source && [
+        source.source.subscribe(wake, { readsAtOnce: false }),
+        source.sink.subscribe(wake),
+      ];
       const unsubscribe = () => {
         for (const end of unsubscribers ?? []) {
           end();
         }
-        source?.source.keep(this.#readerName, undefined);
+        source?.source.keep(this.#retentionName, undefined);
       };
       this.#subscription = source && { source, unsubscribe };
     }

@@ -1,3 +1,7 @@
+/**
+ * Checks whether a replica may become primary if its database copies rows from another one. A multi-primary member is a writable copy of a
+ * hub, a publication is a read-only subset of its source, and a collection combines several sources. This role is the `part` of a database.
+ */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { mergedTransaction, sourceOf } from '../../sqlite/interface.ts';

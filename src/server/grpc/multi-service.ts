@@ -48,7 +48,7 @@ export function multiService(context: RpcContext): Methods<MultiServer> {
     subscribe: {
       may: onDatabase('write'),
       audit: 'multi.subscribe',
-      run: (request, { identity }) => subscribe(node, request, identity.isNode),
+      run: (request, { identity }) => subscribe(node, request, { isForwarded: identity.isNode }),
     },
     push: push(context),
     setHubNodes: {
@@ -81,7 +81,7 @@ async function receivePush(context: RpcContext, call: PushCall): Promise<PushRes
     // Only the server of a publication sends a scope.
     const check = ({ database, scope }: PushStart) => identity.require(database, scope === '' ? 'write' : 'admin');
     const { start, records } = await receive(call, received, check, context.node.runtime.clock);
-    return await mergePushed(context.node, start, records, identity.isNode);
+    return await mergePushed(context.node, start, records, { isForwarded: identity.isNode });
   } finally {
     received.end();
   }

@@ -1,6 +1,10 @@
 /**
  * Writes the hub's rows into a member, publication or collection during one transaction of `HubChangeApplier`: either rows that the hub's
  * log names, or those that a comparison of whole tables finds. It orders the writes so that unique constraints and foreign keys hold.
+ *
+ * The hub is the database that this one copies from: for a multi-primary member, the database that merges its writes; for a publication (a
+ * read-only subset) or a collection (a union of databases), its source. A row is pending while it has a local write that the hub has not
+ * merged yet. Rows are named by strings made of table name and key (`rowId`).
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
@@ -37,7 +41,7 @@ import type { HubSnapshot } from './hub-file.ts';
 import type { MergePosition } from './merge-positions.ts';
 import { SameKeyRows } from './same-key-rows.ts';
 
-interface RoundParts {
+interface RoundContext {
   readonly connection: MergeConnection;
   readonly rows: CapturedRows;
   readonly pending: PendingRows;
@@ -52,16 +56,16 @@ interface RoundParts {
 export const rowCostFraction = 1 / 16_384;
 
 /** Maximum number of rows that one transaction compares, because clients wait while it runs. */
-const maxCompared = 50_000;
+const maxComparedRows = 50_000;
 
 /** The limit for an atomic round. It needs one because the source cannot reset its WAL while its snapshot is read. */
-const maxComparedAtomic = 10_000_000;
+const maxComparedRowsAtomic = 10_000_000;
 
 /** The rows and keys that are no longer pending, because the hub has merged their changes. */
 export interface Released {
-  /** See `PendingRows.release`. */
+  /** Formerly pending rows that may differ from the hub's, and must be fetched again. */
   readonly rows: readonly string[];
-  /** See `PendingRows.releaseKeys`. */
+  /** Primary keys that merged local transactions had deleted or changed. */
   readonly keys: readonly string[];
 }
 
@@ -84,17 +88,17 @@ interface DeferredWrites {
  * them.
  */
 export class ApplyRound {
-  readonly #parts: RoundParts;
-  readonly #sameKey: SameKeyRows;
+  readonly #context: RoundContext;
+  readonly #sameKeyRows: SameKeyRows;
   /** Rows that this transaction has overwritten with the hub's content. */
-  readonly #applied = new Set<string>();
+  readonly #overwrittenRows = new Set<string>();
   /** Rows with foreign keys that were inserted or updated, in this order. */
   readonly #writtenChildren: string[] = [];
   /** Tables that have lost a row or a unique value, by their folded names. */
   readonly #tablesWithDeletions = new Set<string>();
   #deletionCount = 0;
-  readonly #readers = new Map<TableShape, RowReader>();
-  readonly #unique = new Map<TableShape, ReadonlySet<number>>();
+  readonly #hubReaders = new Map<TableShape, RowReader>();
+  readonly #uniqueColumns = new Map<TableShape, ReadonlySet<number>>();
   readonly #orphanStatements = new Map<string, StatementSync>();
   /** Number of rows that have changed. */
   changes = 0;
@@ -103,19 +107,22 @@ export class ApplyRound {
   /** The size of the written rows, including their fixed cost. */
   #writtenBytes = 0;
 
-  constructor(parts: RoundParts) {
-    this.#parts = parts;
-    this.#sameKey = new SameKeyRows(parts);
+  constructor(context: RoundContext) {
+    this.#context = context;
+    this.#sameKeyRows = new SameKeyRows(context);
   }
 
   /**
    * The rows of the hub that may have been skipped while these rows and keys were pending (see `SameKeyRows`). Apply them before the
-   * released rows.
+   * rows that are no longer pending.
    * @param replaced tables whose rows are all compared, and whose keys may have other columns now
    */
   skippedRowsFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
     const kept = keys.filter((key) => !replaced.has(tableOf(key)));
-    return [...rows.flatMap((row) => this.#sameKey.ofRow(row)), ...kept.flatMap((key) => this.#sameKey.ofKey(key))];
+    return [
+      ...rows.flatMap((row) => this.#sameKeyRows.ofRow(row)),
+      ...kept.flatMap((key) => this.#sameKeyRows.ofKey(key)),
+    ];
   }
 
   /**
@@ -123,8 +130,8 @@ export class ApplyRound {
    * @param inserted the content of new rows, which need not be the latest
    */
   apply(rows: Iterable<string>, inserted: ReadonlyMap<string, StoredRow> = new Map()): boolean {
-    const wanted = this.#insertNewRows(this.#withChildren(rows), inserted);
-    if (this.#parts.isAtomic) {
+    const wanted = this.#insertNewRows(this.#addPublishedChildren(rows), inserted);
+    if (this.#context.isAtomic) {
       this.#overwriteAll(wanted);
       return true;
     }
@@ -136,12 +143,12 @@ export class ApplyRound {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
-      if (this.#parts.pending.postpone(id)) {
+      if (this.#context.pending.postpone(id)) {
         continue;
       }
-      if (this.#sameKey.isPending(id, () => row ?? this.#readHubRow(id))) {
-        this.#skip(id);
-      } else if (row === undefined || !this.#insertNew(id, row)) {
+      if (this.#sameKeyRows.isPending(id, () => row ?? this.#readHubRow(id))) {
+        this.#skipHubRow(id);
+      } else if (row === undefined || !this.#tryInsertNew(id, row)) {
         others.push(id);
       }
     }
@@ -149,9 +156,9 @@ export class ApplyRound {
   }
 
   /** Skips a row of the hub whose key is pending here. A local row with the same rowid is deleted, because the hub no longer has it. */
-  #skip(id: string): void {
+  #skipHubRow(id: string): void {
     const location = this.#locationOf(id);
-    const local = location && this.#parts.rows.read(location.table, location.key);
+    const local = location && this.#context.rows.read(location.table, location.key);
     if (location !== undefined && local !== undefined) {
       this.changes++;
       this.#delete(location.table, local);
@@ -165,9 +172,9 @@ export class ApplyRound {
   }
 
   /** Inserts a row without reading it from the hub. Returns false if that violates a constraint. */
-  #insertNew(id: string, row: StoredRow): boolean {
-    const table = this.#parts.connection.catalogue.current.tables.get(tableOf(id));
-    if (table?.kind !== 'ordinary' || this.#parts.rows.attempt(table, wholeRow(rowItems.insert, row)) !== true) {
+  #tryInsertNew(id: string, row: StoredRow): boolean {
+    const table = this.#context.connection.catalogue.current.tables.get(tableOf(id));
+    if (table?.kind !== 'ordinary' || this.#context.rows.attempt(table, wholeRow(rowItems.insert, row)) !== true) {
       return false;
     }
     this.changes++;
@@ -187,10 +194,10 @@ export class ApplyRound {
     if (name === undefined) {
       return undefined;
     }
-    const table = this.#parts.connection.catalogue.current.tables.get(name);
+    const table = this.#context.connection.catalogue.current.tables.get(name);
     let last = after;
     do {
-      if (this.#isFull) {
+      if (this.#isTransactionFull) {
         return { tables, after: last };
       }
       last = table?.kind === 'ordinary' ? this.#compareChunk(table, last, others) : undefined;
@@ -200,33 +207,33 @@ export class ApplyRound {
 
   /**
    * Compares the next chunk of rows, and overwrites those that differ. Returns the last compared key; undefined at the end of the table.
-   * @param later tables whose rows are all compared later
+   * @param laterTables tables whose rows are all compared later
    */
-  #compareChunk(table: TableShape, after: Comparison['after'], later: readonly string[]): Comparison['after'] {
-    const { connection, snapshot, maxBytes } = this.#parts;
+  #compareChunk(table: TableShape, after: Comparison['after'], laterTables: readonly string[]): Comparison['after'] {
+    const { connection, snapshot, maxBytes } = this.#context;
     const hub = { db: snapshot.db, table: this.#hubTable(table) };
-    const part = new ComparedChunk({ db: connection.db, table: this.#rowsOfHub(table) }, hub, after, maxBytes);
-    const { missing, changed } = part;
-    this.compared += part.count;
-    const different = this.#withChildren([...part.extra(), ...changed, ...missing.keys()], later);
+    const chunk = new ComparedChunk({ db: connection.db, table: this.#localRowsFromHub(table) }, hub, after, maxBytes);
+    const { missing, changed } = chunk;
+    this.compared += chunk.count;
+    const different = this.#addPublishedChildren([...chunk.extra(), ...changed, ...missing.keys()], laterTables);
     this.#overwriteAll(this.#insertNewRows(different, missing));
     for (const row of missing.values()) {
-      this.#writtenBytes += sizeOf(row) + rowCostFraction * maxBytes;
+      this.#writtenBytes += rowSizeBytes(row) + rowCostFraction * maxBytes;
     }
-    return part.last;
+    return chunk.last;
   }
 
   /** Whether the other rows must wait for the next transaction. */
-  get #isFull(): boolean {
-    const { isAtomic, maxBytes } = this.#parts;
+  get #isTransactionFull(): boolean {
+    const { isAtomic, maxBytes } = this.#context;
     return isAtomic
-      ? this.compared >= maxComparedAtomic
-      : this.compared >= maxCompared || this.#writtenBytes >= maxBytes;
+      ? this.compared >= maxComparedRowsAtomic
+      : this.compared >= maxComparedRows || this.#writtenBytes >= maxBytes;
   }
 
   /** Overwrites all pending rows of a table with the hub's content. */
   overwritePending(table: string): void {
-    this.#overwriteAll(this.#withChildren([...this.#parts.pending].filter((row) => tableOf(row) === table)));
+    this.#overwriteAll(this.#addPublishedChildren([...this.#context.pending].filter((row) => tableOf(row) === table)));
   }
 
   /**
@@ -234,7 +241,7 @@ export class ApplyRound {
    * keys. The table may have had another name when they were written.
    */
   retirePendingKeys(name: string): void {
-    const { pending, connection } = this.#parts;
+    const { pending, connection } = this.#context;
     const { tables } = connection.catalogue.current;
     const table = tables.get(name);
     const rows = [...pending].filter((row) => tableOf(row) === name || !tables.has(tableOf(row)));
@@ -247,18 +254,21 @@ export class ApplyRound {
 
   /**
    * Repairs foreign keys: overwrites rows with the hub's content until no applied or pending row lacks its parent.
-   * @param isComplete whether all rows of the hub were applied; then only pending rows can cause a violation
+   * @param options.isComplete whether all rows of the hub were applied; then only pending rows can cause a violation
    */
-  restoreParents(isComplete: boolean): void {
-    const { pending, connection } = this.#parts;
-    if (this.#parts.snapshot.published !== undefined || (isComplete && pending.size === 0)) {
+  restoreParents({ isComplete }: { readonly isComplete: boolean }): void {
+    const { pending, connection } = this.#context;
+    if (this.#context.snapshot.published !== undefined || (isComplete && pending.size === 0)) {
       return;
     }
-    for (let next = 0, known = -1; next < this.#writtenChildren.length || known < this.#deletionCount; ) {
+    for (
+      let next = 0, checkedDeletionCount = -1;
+      next < this.#writtenChildren.length || checkedDeletionCount < this.#deletionCount;
+    ) {
       for (; next < this.#writtenChildren.length; next++) {
         this.#restoreParentsOf(this.#writtenChildren[next] as string);
       }
-      known = this.#deletionCount;
+      checkedDeletionCount = this.#deletionCount;
       const isChild = ({ foreignKeys }: TableShape) =>
         foreignKeys.some((key) => this.#tablesWithDeletions.has(foldCase(key.parent)));
       const children = [...connection.catalogue.current.tables.values()].filter(isChild).map(({ name }) => name);
@@ -271,43 +281,49 @@ export class ApplyRound {
   }
 
   close(): void {
-    this.#sameKey.close();
-    for (const reader of this.#readers.values()) {
+    this.#sameKeyRows.close();
+    for (const reader of this.#hubReaders.values()) {
       reader.close();
     }
   }
 
   #locationOf(row: string): RowLocation | undefined {
-    const table = this.#parts.connection.catalogue.current.tables.get(tableOf(row));
+    const table = this.#context.connection.catalogue.current.tables.get(tableOf(row));
     const key = table?.kind === 'ordinary' ? keyIn(table, row) : undefined;
     return table && key && { table, key };
   }
 
   #readHubRow(id: string): StoredRow | undefined {
     const location = this.#locationOf(id);
-    return location && this.#reader(location.table).read(location.key);
+    return location && this.#hubReader(location.table).read(location.key);
   }
 
-  #reader(table: TableShape): RowReader {
-    const reader = this.#readers.get(table) ?? new RowReader(this.#parts.snapshot.db, this.#hubTable(table));
-    this.#readers.set(table, reader);
+  #hubReader(table: TableShape): RowReader {
+    const reader = this.#hubReaders.get(table) ?? new RowReader(this.#context.snapshot.db, this.#hubTable(table));
+    this.#hubReaders.set(table, reader);
     return reader;
   }
 
   /** Where the hub's rows of a table are read. */
   #hubTable(table: TableShape): Parameters<typeof readRows>[1] {
-    return { ...this.#rowsOfHub(table), schema: this.#parts.snapshot.published === undefined ? 'main' : 'temp' };
+    return {
+      ...this.#localRowsFromHub(table),
+      schema: this.#context.snapshot.published === undefined ? 'main' : 'temp',
+    };
   }
 
   /** The local rows of a table that come from this hub: all of them, unless this database collects several sources. */
-  #rowsOfHub(table: TableShape): Parameters<typeof readRows>[1] {
-    const { published } = this.#parts.snapshot;
+  #localRowsFromHub(table: TableShape): Parameters<typeof readRows>[1] {
+    const { published } = this.#context.snapshot;
     return published?.collected === undefined ? table : { ...table, source: published.source };
   }
 
-  /** Adds the children that a publication contains through these rows, except in tables that a comparison will read anyway. */
-  #withChildren(rows: Iterable<string>, compared: readonly string[] = []): Iterable<string> {
-    return this.#parts.snapshot.published?.withChildren(rows, new Set(compared)) ?? rows;
+  /**
+   * In a publication, a child row can be published because its foreign-key parent is. Adds such children of these rows, except in tables
+   * that a comparison will read anyway.
+   */
+  #addPublishedChildren(rows: Iterable<string>, compared: readonly string[] = []): Iterable<string> {
+    return this.#context.snapshot.published?.withChildren(rows, new Set(compared)) ?? rows;
   }
 
   /** Overwrites these rows regardless of the size limit, except those that another call has overwritten or is about to insert. */
@@ -315,7 +331,7 @@ export class ApplyRound {
     const all = [...rows];
     for (let next = 0; next < all.length; ) {
       const some = all.slice(next, next + 1 / rowCostFraction);
-      next += this.#overwrite(some, this.#writtenBytes + this.#parts.maxBytes);
+      next += this.#overwrite(some, this.#writtenBytes + this.#context.maxBytes);
     }
   }
 
@@ -323,8 +339,8 @@ export class ApplyRound {
    * Gives rows the hub's content until the transaction has this size, at least one. Returns their number. Deletes come first and
    * inserts last, so that unique values can move between rows.
    */
-  #overwrite(rows: readonly string[], maxBytes = this.#parts.maxBytes): number {
-    const later: DeferredWrites = { updates: [], inserts: [] };
+  #overwrite(rows: readonly string[], maxBytes = this.#context.maxBytes): number {
+    const deferred: DeferredWrites = { updates: [], inserts: [] };
     const skipped: string[] = [];
     let count = 0;
     for (const id of rows) {
@@ -332,20 +348,20 @@ export class ApplyRound {
         break;
       }
       count += 1;
-      const location = this.#applied.has(id) ? undefined : this.#locationOf(id);
-      this.#applied.add(id);
-      skipped.push(...(location !== undefined && this.#parts.pending.has(id) ? this.#sameKey.ofRow(id) : []));
-      this.#parts.pending.displace(id);
+      const location = this.#overwrittenRows.has(id) ? undefined : this.#locationOf(id);
+      this.#overwrittenRows.add(id);
+      skipped.push(...(location !== undefined && this.#context.pending.has(id) ? this.#sameKeyRows.ofRow(id) : []));
+      this.#context.pending.displace(id);
       if (location !== undefined) {
-        this.#replace(id, location, later);
+        this.#planOverwrite(id, location, deferred);
       }
     }
-    for (const write of [...later.updates, ...later.inserts]) {
+    for (const write of [...deferred.updates, ...deferred.inserts]) {
       write();
     }
     this.#overwriteAll(
       this.#insertNewRows(
-        skipped.filter((id) => !this.#applied.has(id)),
+        skipped.filter((id) => !this.#overwrittenRows.has(id)),
         new Map(),
       ),
     );
@@ -353,34 +369,34 @@ export class ApplyRound {
   }
 
   /** Deletes a row if it cannot be updated, and adds the write that gives it the hub's content. */
-  #replace(id: string, { table, key }: RowLocation, later: DeferredWrites): void {
-    const local = this.#parts.rows.read(table, key);
-    const row = this.#reader(table).read(key);
+  #planOverwrite(id: string, { table, key }: RowLocation, deferred: DeferredWrites): void {
+    const local = this.#context.rows.read(table, key);
+    const row = this.#hubReader(table).read(key);
     if (isSameRow(local, row)) {
       return;
     }
     this.changes++;
-    this.#writtenBytes += sizeOf(local) + sizeOf(row) + rowCostFraction * this.#parts.maxBytes;
+    this.#writtenBytes += rowSizeBytes(local) + rowSizeBytes(row) + rowCostFraction * this.#context.maxBytes;
     const update = local && row && this.#updateOf(table, local, row);
     if (local !== undefined && update === undefined) {
       this.#delete(table, local);
     }
     if (row === undefined) {
-      retireKey(this.#parts, table, key);
+      retireKey(this.#context, table, key);
     } else {
       this.#trackWrittenChild(id, table);
       if (update === undefined) {
-        later.inserts.push(() => this.#insert(table, row));
+        deferred.inserts.push(() => this.#insert(table, row));
       } else {
-        later.updates.push(() => this.#write(table, update));
+        deferred.updates.push(() => this.#write(table, update));
       }
     }
   }
 
   /** The update from one content to another; undefined if it changes a unique value. */
   #updateOf(table: TableShape, { key, values }: StoredRow, row: StoredRow): RowChange | undefined {
-    const unique = this.#unique.get(table) ?? uniqueColumns(this.#parts.connection.db, table);
-    this.#unique.set(table, unique);
+    const unique = this.#uniqueColumns.get(table) ?? uniqueColumns(this.#context.connection.db, table);
+    this.#uniqueColumns.set(table, unique);
     const changes = valueChanges(values, row.values);
     return changes.some(({ column }) => unique.has(column))
       ? undefined
@@ -388,7 +404,7 @@ export class ApplyRound {
   }
 
   #write(table: TableShape, change: RowChange): void {
-    const outcome = this.#parts.rows.attempt(table, change);
+    const outcome = this.#context.rows.attempt(table, change);
     if (typeof outcome === 'object') {
       throw outcome;
     }
@@ -401,29 +417,29 @@ export class ApplyRound {
    */
   #insert(table: TableShape, row: StoredRow): void {
     for (;;) {
-      const outcome = this.#parts.rows.attempt(table, wholeRow(rowItems.insert, row));
+      const outcome = this.#context.rows.attempt(table, wholeRow(rowItems.insert, row));
       if (typeof outcome !== 'object') {
         return;
       }
-      this.#displace(table, row, outcome);
+      this.#overwriteClashingRows(table, row, outcome);
     }
   }
 
-  #displace(table: TableShape, row: StoredRow, cause: QuorateError): void {
-    const clashing = conflictingRow(this.#parts.connection.db, table, row, cause.message);
-    const before = this.#applied.size;
+  #overwriteClashingRows(table: TableShape, row: StoredRow, cause: QuorateError): void {
+    const clashing = conflictingRow(this.#context.connection.db, table, row, cause.message);
+    const before = this.#overwrittenRows.size;
     // SQLite does not say which row clashes in an index of an expression.
     const rows = clashing === undefined ? this.#differentRows(table) : [rowId(table.name, clashing.key)];
-    this.#overwriteAll(this.#withChildren(rows.filter((id) => !this.#applied.has(id))));
-    if (this.#applied.size === before) {
+    this.#overwriteAll(this.#addPublishedChildren(rows.filter((id) => !this.#overwrittenRows.has(id))));
+    if (this.#overwrittenRows.size === before) {
       throw cause;
     }
   }
 
   /** The rows of this database that differ from the hub's. */
   #differentRows(table: TableShape): string[] {
-    return [...readRows(this.#parts.connection.db, this.#rowsOfHub(table))].flatMap((row) =>
-      isSameRow(this.#reader(table).read(row.key), row) ? [] : [rowId(table.name, row.key)],
+    return [...readRows(this.#context.connection.db, this.#localRowsFromHub(table))].flatMap((row) =>
+      isSameRow(this.#hubReader(table).read(row.key), row) ? [] : [rowId(table.name, row.key)],
     );
   }
 
@@ -436,8 +452,8 @@ export class ApplyRound {
         return;
       }
       // A row of the hub has its parent there, so the parent was deleted here, or is not applied yet.
-      const wanted = this.#applied.has(row) ? this.#parentOnHub(location, missing) : row;
-      if (wanted === undefined || this.#applied.has(wanted)) {
+      const wanted = this.#overwrittenRows.has(row) ? this.#parentOnHub(location, missing) : row;
+      if (wanted === undefined || this.#overwrittenRows.has(wanted)) {
         return;
       }
       this.#overwrite([wanted]);
@@ -445,7 +461,7 @@ export class ApplyRound {
   }
 
   #isOrphan({ table, key }: RowLocation, foreignKey: ForeignKeyShape): boolean {
-    const { db } = this.#parts.connection;
+    const { db } = this.#context.connection;
     const { condition, parameters } = bound(table.keyColumns, '=', key);
     const sql = `${orphanSql(table, foreignKey, this.#parentOf(foreignKey))} AND ${condition}`;
     const statement = this.#orphanStatements.get(sql) ?? db.prepare(sql);
@@ -454,20 +470,20 @@ export class ApplyRound {
   }
 
   #parentOf({ parent }: ForeignKeyShape): TableShape | undefined {
-    const { tables } = this.#parts.connection.catalogue.current;
+    const { tables } = this.#context.connection.catalogue.current;
     return [...tables.values()].find(({ foldedName }) => foldedName === foldCase(parent));
   }
 
   #parentOnHub({ table, key }: RowLocation, foreignKey: ForeignKeyShape): string | undefined {
     const parent = this.#parentOf(foreignKey);
-    const child = this.#parts.rows.read(table, key);
+    const child = this.#context.rows.read(table, key);
     if (parent === undefined || child === undefined) {
       return undefined;
     }
     const names = foreignKey.parentColumns.length > 0 ? foreignKey.parentColumns : parent.primaryKey;
     const where = names.flatMap((name) => columnNamed(parent, name)?.column ?? []);
     const values = foreignKey.columns.map((name) => valueNamed(table, child, name));
-    const found = readRowWith(this.#parts.snapshot.db, parent, where, values);
+    const found = readRowWith(this.#context.snapshot.db, parent, where, values);
     return found && rowId(parent.name, found.key);
   }
 }
@@ -491,6 +507,7 @@ export interface Comparison {
   readonly after: readonly StoredValue[] | undefined;
 }
 
+/** The number of rows that a comparison has read, and how many of them differed. */
 export interface ComparedRows {
   readonly rows: number;
   readonly different: number;
@@ -501,15 +518,17 @@ export interface ComparedRows {
  * it again.
  */
 export interface ApplyContinuation {
-  /** Position of the hub whose later changes must still be applied. */
+  /** The position of the hub that the round has reached. The changes after it must still be applied. */
   readonly reached: Position;
   readonly comparison: Comparison | undefined;
   readonly compared: ComparedRows;
 }
 
 /** Resumes a round, from the stored position if another round has advanced that further in between. */
-export function continued(rest: ApplyContinuation, stored: MergePosition | undefined): ApplyContinuation {
-  return stored === undefined ? rest : { ...rest, reached: laterPosition(rest.reached, stored.merged) };
+export function continued(continuation: ApplyContinuation, stored: MergePosition | undefined): ApplyContinuation {
+  return stored === undefined
+    ? continuation
+    : { ...continuation, reached: laterPosition(continuation.reached, stored.merged) };
 }
 
 /** Whether nothing is left to apply from a snapshot. */
@@ -554,14 +573,14 @@ export class ComparedChunk {
   readonly count: number;
 
   /** @param maxBytes size of the local rows after which the chunk ends */
-  constructor(own: TableLocation, hub: TableLocation, after: Comparison['after'], maxBytes: number) {
-    const ownRows = readChunk(own, { after }, comparisonChunkRows, maxBytes);
+  constructor(local: TableLocation, hub: TableLocation, after: Comparison['after'], maxBytes: number) {
+    const localRows = readChunk(local, { after }, comparisonChunkRows, maxBytes);
     // If both sides are equal, this ends with the same row.
-    const hubRows = readChunk(hub, { after, through: ownRows.last }, 2 * comparisonChunkRows, 2 * maxBytes);
-    const { name } = own.table;
-    const isShorter = hubRows.last !== undefined && ownRows.rows.length > 0;
-    const { rows } = isShorter ? readChunk(own, { after, through: hubRows.last }) : ownRows;
-    this.last = hubRows.last ?? ownRows.last;
+    const hubRows = readChunk(hub, { after, through: localRows.last }, 2 * comparisonChunkRows, 2 * maxBytes);
+    const { name } = local.table;
+    const hubChunkEndsFirst = hubRows.last !== undefined && localRows.rows.length > 0;
+    const { rows } = hubChunkEndsFirst ? readChunk(local, { after, through: hubRows.last }) : localRows;
+    this.last = hubRows.last ?? localRows.last;
     this.#extra = new Map(rows.map((row) => [rowId(name, row.key), row]));
     for (const row of hubRows.rows) {
       const id = rowId(name, row.key);
@@ -595,12 +614,12 @@ function readChunk(
   maxRows = Number.POSITIVE_INFINITY,
   maxBytes = Number.POSITIVE_INFINITY,
 ): RowChunk {
-  const plain = firstOf(readPlainRows(db, table, interval), maxRows, maxBytes);
-  return plain ?? (firstOf(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
+  const plain = collectChunk(readPlainRows(db, table, interval), maxRows, maxBytes);
+  return plain ?? (collectChunk(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
 }
 
 /** Collects rows up to a limit. Returns undefined if `readPlainRows` could not read one of them exactly. */
-function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): RowChunk | undefined {
+function collectChunk(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): RowChunk | undefined {
   const rows: StoredRow[] = [];
   let bytes = 0;
   for (const row of all) {
@@ -608,7 +627,7 @@ function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes
       return undefined;
     }
     rows.push(row);
-    bytes += sizeOf(row);
+    bytes += rowSizeBytes(row);
     if (rows.length >= maxRows || bytes >= maxBytes) {
       return { rows, last: row.key };
     }
@@ -617,7 +636,7 @@ function firstOf(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes
 }
 
 /** The approximate size of a row in the log, in bytes. */
-function sizeOf(row: StoredRow | undefined): number {
+function rowSizeBytes(row: StoredRow | undefined): number {
   let bytes = 0;
   for (const values of row === undefined ? [] : [row.key, row.values]) {
     for (const value of values) {

@@ -1,3 +1,8 @@
+/**
+ * Row-level reads and writes for multi-primary replication, on the connection of a primary. The hub uses them to merge the transactions of
+ * its members (writable copies), and members use them to apply the hub's rows. Each write is captured, which means recorded for the log, so
+ * replicas get it like the write of a client.
+ */
 import type { DatabaseSync } from 'node:sqlite';
 import type { QuorateError } from '../../errors/interface.ts';
 import { TableWriter } from '../apply/table-writer.ts';
@@ -30,9 +35,9 @@ export interface MergeConnection {
   readonly catalogue: TableCatalogue;
   readonly capture: ChangeCapture;
   readonly savepoints: SavepointStack;
-  /** Number of batches that were rolled back. */
+  /** Number of commit batches that were rolled back. */
   readonly rollbacks: number;
-  /** Whether a known replica has a released version that does not report its versions. */
+  /** Whether a known replica runs an old release of Quorate, one that does not report its versions. */
   hasEarlierReplicas(): boolean;
   /** Runs a statement in the open client transaction, even one that changes the schema of a member. */
   run(statement: Statement): StatementResult;
@@ -50,7 +55,10 @@ interface ApplyContext {
   readonly snapshot: { readonly published?: unknown };
 }
 
-/** Keeps a subscriber from reusing the key of a row that it no longer sees, because the row may still exist on the hub. */
+/**
+ * Keeps a subscriber (a copy of a published subset of the hub) from reusing the key of a row that it no longer sees, because the row may
+ * still exist on the hub.
+ */
 export function retireKey(
   { connection, snapshot }: ApplyContext,
   table: TableShape,
@@ -79,19 +87,19 @@ export function capturedSince({ capture, catalogue }: MergeConnection, offset: n
   return found;
 }
 
-interface OpenTable {
+interface PreparedTable {
   readonly writer: TableWriter;
   readonly reader: RowReader;
   readonly writes: WriteSet;
   readonly hasDependents: boolean;
-  /** Reads only the rowid of a keyed shape; prepared when needed. */
+  /** Looks up the hidden rowid of a row by its primary key; prepared when needed. */
   rowids?: RowReader;
 }
 
 /** Reads and writes single rows of a primary in its open client transaction. Changes are captured like those of clients. */
 export class CapturedRows {
   readonly #connection: MergeConnection;
-  readonly #tables = new Map<TableShape, OpenTable>();
+  readonly #tables = new Map<TableShape, PreparedTable>();
   #schema: SchemaSnapshot | undefined;
 
   constructor(connection: MergeConnection) {
@@ -100,22 +108,25 @@ export class CapturedRows {
 
   /** The row with exactly this key. */
   read(table: TableShape, key: readonly StoredValue[]): StoredRow | undefined {
-    return this.#open(table).reader.read(key);
+    return this.#prepareTable(table).reader.read(key);
   }
 
-  /** The key by which the log identifies a row; undefined if a keyed shape has no such row. */
+  /**
+   * The key by which the log identifies a row. If `table.stored` is set, `key` is the primary key and the result is the hidden rowid, or
+   * undefined if there is no such row.
+   */
   storedKey(table: MergedShape, key: readonly StoredValue[]): readonly StoredValue[] | undefined {
     if (table.stored === undefined) {
       return key;
     }
-    const open = this.#open(table);
-    open.rowids ??= new RowReader(this.#connection.db, rowidsOf(table));
-    return open.rowids.read(key)?.values;
+    const prepared = this.#prepareTable(table);
+    prepared.rowids ??= new RowReader(this.#connection.db, rowidsOf(table));
+    return prepared.rowids.read(key)?.values;
   }
 
   /** Whether foreign-key actions of a table can change other rows. */
   hasDependents(table: TableShape): boolean {
-    return this.#open(table).hasDependents;
+    return this.#prepareTable(table).hasDependents;
   }
 
   /** Applies a change: false if no row has its key and old values, the error if it violates a constraint. */
@@ -127,7 +138,7 @@ export class CapturedRows {
     if (change.kind !== rowItems.update) {
       return this.#apply(table, change);
     }
-    const to = stored && this.#freeRowid(stored, change);
+    const to = stored && this.#requestedRowidIfFree(stored, change);
     if (stored !== undefined && to !== undefined) {
       const [from] = this.storedKey(table, change.key) ?? [];
       return from !== undefined && this.#apply(stored.table, storedUpdate(stored, change, { from, to }));
@@ -144,20 +155,20 @@ export class CapturedRows {
     const { table } = stored;
     if (typeof change.rowid === 'bigint') {
       const outcome = this.#apply(table, storedInsert(stored, change, change.rowid));
-      if (outcome === true || this.#freeRowid(stored, change) !== undefined) {
+      if (outcome === true || this.#requestedRowidIfFree(stored, change) !== undefined) {
         return outcome;
       }
     }
     return this.#apply(table, storedInsert(stored, change, this.#connection.capture.keys?.next(table) ?? null));
   }
 
-  #freeRowid({ table }: StoredLayout, { rowid }: MergedChange): bigint | undefined {
+  #requestedRowidIfFree({ table }: StoredLayout, { rowid }: MergedChange): bigint | undefined {
     return typeof rowid === 'bigint' && this.read(table, [rowid]) === undefined ? rowid : undefined;
   }
 
   #apply(table: TableShape, change: RowChange): boolean | QuorateError {
     const connection = this.#connection;
-    const { writer, writes } = this.#open(table);
+    const { writer, writes } = this.#prepareTable(table);
     connection.capture.triggers.install(writes.tables);
     if (table.autoincrement) {
       connection.markSequenceChanged(table.name);
@@ -174,23 +185,23 @@ export class CapturedRows {
     }
   }
 
-  #open(table: TableShape): OpenTable {
+  #prepareTable(table: TableShape): PreparedTable {
     const { db, catalogue } = this.#connection;
     if (this.#schema !== catalogue.current) {
       this.#schema = catalogue.current;
       this.close();
     }
-    let open = this.#tables.get(table);
-    if (open === undefined) {
-      open = {
+    let prepared = this.#tables.get(table);
+    if (prepared === undefined) {
+      prepared = {
         writer: new TableWriter(db, table),
         reader: new RowReader(db, table),
         writes: directWrite(catalogue.current, table, allDependentsOf(table, catalogue.current)),
         hasDependents: dependentsOf(table, catalogue.current).length > 0,
       };
-      this.#tables.set(table, open);
+      this.#tables.set(table, prepared);
     }
-    return open;
+    return prepared;
   }
 
   /** Closes the prepared statements. */

@@ -1,3 +1,8 @@
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. While it merges
+ * one, its foreign-key actions (such as ON DELETE CASCADE) can change other rows than they did on the member. This file finds these
+ * differences.
+ */
 import { rowItems } from '../operations/operation-format.ts';
 import { changedValues, isRekeyed } from '../operations/row-changes.ts';
 import { encodeValues, readableValues } from '../operations/row-image.ts';
@@ -10,15 +15,15 @@ import { identityOf, type TableChange } from './row-identity.ts';
  */
 export class Cascades {
   readonly #memberChanges: () => Iterable<TableChange>;
-  readonly #hasUnseen: (change: TableChange) => boolean;
+  readonly #hasUnseenWrites: (change: TableChange) => boolean;
   /** The effects of all changes of the member; read when needed. */
-  #expected: ReadonlySet<string> | undefined;
+  #memberEffects: ReadonlySet<string> | undefined;
   /** How often foreign-key actions on the hub have already made each of the member's updates. */
   readonly #appliedUpdates = new Map<string, number>();
 
-  /** @param hasUnseen whether others have written what a change affects, and the member had not seen that */
-  constructor(memberChanges: () => Iterable<TableChange>, hasUnseen: (change: TableChange) => boolean) {
-    this.#hasUnseen = hasUnseen;
+  /** @param hasUnseenWrites whether others have written what a change affects, and the member had not seen that */
+  constructor(memberChanges: () => Iterable<TableChange>, hasUnseenWrites: (change: TableChange) => boolean) {
+    this.#hasUnseenWrites = hasUnseenWrites;
     this.#memberChanges = memberChanges;
   }
 
@@ -29,8 +34,8 @@ export class Cascades {
   conflictOf(cascaded: TableChange): Conflict | undefined {
     const { table, change } = cascaded;
     const effect = effectOf(cascaded);
-    this.#expected ??= new Set(Array.from(this.#memberChanges(), effectOf));
-    if (this.#expected.has(effect) && !this.#hasUnseen(cascaded)) {
+    this.#memberEffects ??= new Set(Array.from(this.#memberChanges(), effectOf));
+    if (this.#memberEffects.has(effect) && !this.#hasUnseenWrites(cascaded)) {
       if (change.kind === rowItems.update) {
         this.#appliedUpdates.set(effect, (this.#appliedUpdates.get(effect) ?? 0) + 1);
       }
@@ -54,7 +59,7 @@ export class Cascades {
 
   /**
    * Whether a foreign-key action has already made this update, so that it must be skipped; each action counts once. The log has the update
-   * of a child before that of its parent, so the update was parked until the action had run.
+   * of a child before that of its parent, so the update was set aside for a retry until the action had run.
    */
   hasMade(change: TableChange): boolean {
     const effect = this.#appliedUpdates.size === 0 ? '' : effectOf(change);

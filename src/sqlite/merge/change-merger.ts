@@ -1,6 +1,7 @@
 /**
- * The merge on the hub. Members write to databases of their own, also while they are disconnected, and send their transactions later. The
- * hub decides each conflict once, in the order of its log, and the members then copy its result (hub-change-applier.ts).
+ * The merge on the hub of multi-primary replication. Its members are writable copies of it: they accept writes also while they are
+ * disconnected, and send their transactions later. The hub decides each conflict once, in the order of its log, and the members then copy
+ * its result (hub-change-applier.ts).
  *
  * The obvious approach is to replay each row change if the row still has the old values that the member logged. That fails in three ways.
  * Equal values do not prove that nobody has written in between, because a value can change and change back. The log names most rows by
@@ -18,6 +19,9 @@
  * Writes that lose become conflicts, including rows that a foreign-key action changes only on the hub, so that nothing is dropped silently
  * (I6). record-merger.ts stores the conflicts and the member's new position in the same transaction as the rows, so that no transaction is
  * merged twice.
+ *
+ * A subscriber is a member that has only a publication, which is a subset of the hub's rows and columns. Two rows are joined when the
+ * member and another writer have inserted the same key, and the hub makes one row of them.
  */
 import type { QuorateError } from '../../errors/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
@@ -55,7 +59,7 @@ export interface MergeParts {
 
 interface MemberChanges {
   readonly changes: readonly TableChange[];
-  /** The changes as the record has them, before deletions and inserts are joined to updates. See `SourceSchemas.loggedChangesOf`. */
+  /** The changes as the record has them, before deletions and inserts are joined to updates. See `SchemaTranslator.loggedChangesOf`. */
   readonly logged: () => readonly TableChange[];
   /** Only for subscribers of a publication. */
   readonly limits: SubscriberLimits | undefined;
@@ -69,20 +73,20 @@ export class ChangeMerger {
   readonly #rows: CapturedRows;
   readonly #resolver: RowResolver;
   readonly #changes: readonly TableChange[];
-  readonly #limits: SubscriberLimits | undefined;
+  readonly #subscriberLimits: SubscriberLimits | undefined;
   readonly #cascades: Cascades;
   readonly #parked = new ParkedChanges();
-  /** The rows that the transaction inserts and deletes again, computed on first use. See `temporaryRows`. */
-  #temporary: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
+  /** The rows that the transaction inserts and deletes again, computed on first use. See `findTemporaryRows`. */
+  #temporaryRows: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
   /** Changes of temporary rows whose keys the hub has given to other rows. */
-  readonly #skipped = new Set<RowChange>();
+  readonly #skippedChanges = new Set<RowChange>();
 
   constructor({ connection, rows, resolver }: MergeParts, { changes, logged, limits }: MemberChanges) {
     this.#connection = connection;
     this.#rows = rows;
     this.#resolver = resolver;
     this.#changes = changes;
-    this.#limits = limits;
+    this.#subscriberLimits = limits;
     this.#cascades = new Cascades(
       () => [...logged(), ...changes],
       ({ table, change }) => resolver.unseenIn(table, change) !== undefined,
@@ -94,7 +98,7 @@ export class ChangeMerger {
       this.#applyOrPark(table, change);
     }
     this.#parked.retry((table, change) => this.#apply(table, change));
-    this.#exchangeParked();
+    this.#applyParkedSwaps();
     this.#refuseParked();
   }
 
@@ -117,11 +121,11 @@ export class ChangeMerger {
 
   /** Applies a change and resolves its conflicts. Returns the violated constraint, if any; then nothing has changed. */
   #apply(table: TableShape, change: MergedChange): QuorateError | undefined {
-    if (this.#skipped.has(change) || this.#cascades.hasMade({ table, change })) {
+    if (this.#skippedChanges.has(change) || this.#cascades.hasMade({ table, change })) {
       return undefined;
     }
     if (change.hasStaleRowid) {
-      return this.#applyExactly(table, change);
+      return this.#applyWithoutMerging(table, change);
     }
     // A deletion also removes the values of columns that the member does not know.
     const affected = change.kind === rowItems.delete ? this.#withAllColumns(table) : table;
@@ -130,7 +134,7 @@ export class ChangeMerger {
     if (outcome === true) {
       return undefined;
     }
-    const collationMatch = change.kind === rowItems.insert ? undefined : this.#withHubKey(table, change);
+    const collationMatch = change.kind === rowItems.insert ? undefined : this.#retargetToCollationMatch(table, change);
     if (collationMatch !== undefined) {
       return this.#apply(table, collationMatch);
     }
@@ -146,19 +150,20 @@ export class ChangeMerger {
 
   /** The table with all its current columns. For a subscriber it stays as it is, so that conflicts do not reveal unpublished columns. */
   #withAllColumns(table: MergedShape): TableShape {
-    const current = this.#limits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
+    const current =
+      this.#subscriberLimits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
     return (current && table.stored ? keyedShape(current) : current) ?? table;
   }
 
   /** Redirects a change to the hub's row whose key is equal under its collation, such as NOCASE, if no row has exactly its key. */
-  #withHubKey(table: TableShape, change: MergedChange): MergedChange | undefined {
+  #retargetToCollationMatch(table: TableShape, change: MergedChange): MergedChange | undefined {
     const isMissing = table.keyedByPrimaryKey && this.#hubRow(table, change) === undefined;
-    const found = isMissing ? this.#withEqualKey(table, change) : undefined;
+    const found = isMissing ? this.#findByCollation(table, change) : undefined;
     return found && { ...change, key: found.key, isCollationMatch: true };
   }
 
   /** Applies a change whose rowid may belong to another row only if it fits without merging. */
-  #applyExactly(table: TableShape, change: MergedChange): QuorateError | undefined {
+  #applyWithoutMerging(table: TableShape, change: MergedChange): QuorateError | undefined {
     const isOccupied = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
     const outcome = !isOccupied && this.#write(table, change);
     if (outcome === false) {
@@ -211,12 +216,14 @@ export class ChangeMerger {
     }
     if (isRewritten && unseen?.isReplaced) {
       this.#resolver.trackJoin({ table, key });
-    } else if (findsOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
-      return this.#updateDeleted(table, change, { isRestored: false });
+    } else if (keyLeadsToOtherRow(change, unseen) || (unseen?.isReplaced && !this.#resolver.updateWins(table))) {
+      return this.#mergeUpdateOfDeletedRow(table, change, { isRestored: false });
     }
     if (current === undefined) {
-      const isWhole = change.changed.length === table.valueColumns.length;
-      return this.#updateDeleted(table, change, { isRestored: isWhole && this.#resolver.updateWins(table) });
+      const hasAllColumns = change.changed.length === table.valueColumns.length;
+      return this.#mergeUpdateOfDeletedRow(table, change, {
+        isRestored: hasAllColumns && this.#resolver.updateWins(table),
+      });
     }
     const values = change.changed.map((column, i) => {
       const before = change.before[i] ?? null;
@@ -233,7 +240,7 @@ export class ChangeMerger {
   }
 
   /** Handles an update of a row that the hub has deleted: either the update is lost, or it inserts the row again (`isRestored`). */
-  #updateDeleted(
+  #mergeUpdateOfDeletedRow(
     table: MergedShape,
     change: MergedChange,
     { isRestored }: { isRestored: boolean },
@@ -257,25 +264,29 @@ export class ChangeMerger {
     ]);
   }
 
-  #mergeDelete(known: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
-    const table = this.#withAllColumns(known);
-    if (unseen?.isReplaced || findsOtherRow(change, unseen)) {
+  #mergeDelete(
+    memberTable: TableShape,
+    change: MergedChange,
+    unseen: UnseenChanges | undefined,
+  ): QuorateError | undefined {
+    const table = this.#withAllColumns(memberTable);
+    if (unseen?.isReplaced || keyLeadsToOtherRow(change, unseen)) {
       return undefined;
     }
     const current = this.#hubRow(table, change);
     if (current === undefined) {
-      return this.#deleteMissing(known, change);
+      return this.#mergeDeleteOfMissingRow(memberTable, change);
     }
     const row = { table, key: current.key };
-    const isChanged = this.#hubRow(known, change)?.values.some((value, i) => !isSame(value, change.before[i]));
+    const isChanged = this.#hubRow(memberTable, change)?.values.some((value, i) => !isSame(value, change.before[i]));
     const isChangedByOthers = isChanged || unseen !== undefined;
     // The member has deleted its own new row, and has never seen the one that it was merged with.
-    const isNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
-    if (isNewer || (isChangedByOthers && this.#resolver.updateWins(table))) {
+    const isHubRowNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
+    if (isHubRowNewer || (isChangedByOthers && this.#resolver.updateWins(table))) {
       this.conflicts.push({
         table: table.name,
         key: readableValues(table.keyColumns, current.key),
-        rule: isNewer ? 'later' : 'update-wins',
+        rule: isHubRowNewer ? 'later' : 'update-wins',
         kept: wholeValues(table, current),
         lost: null,
         writers: this.#resolver.writersOf(row, { isMemberKept: false }),
@@ -293,11 +304,11 @@ export class ChangeMerger {
    * Handles a deletion that finds no row. A table rebuild may have given the row another key, which the log does not show. Then the row
    * would survive unnoticed, so this is a conflict unless the log explains why the row is missing.
    */
-  #deleteMissing(table: TableShape, change: MergedChange): undefined {
+  #mergeDeleteOfMissingRow(table: TableShape, change: MergedChange): undefined {
     if (change.hasStaleKey && !this.#resolver.explainsMissing({ table, key: change.key })) {
       const conflict = renumberedRow(table.name, { table, change });
       // Subscribers do not see the rule `schema`. It would tell them which keys belong to no hidden row.
-      this.conflicts.push(this.#limits === undefined ? conflict : { ...conflict, rule: 'schema' });
+      this.conflicts.push(this.#subscriberLimits === undefined ? conflict : { ...conflict, rule: 'schema' });
     }
     return undefined;
   }
@@ -316,11 +327,11 @@ export class ChangeMerger {
 
   /** Merges an insert with the hub's row that has the same key. Without other rules, the later row wins as a whole. */
   #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
-    const current = this.#hubRow(table, change) ?? this.#withEqualKey(table, change);
+    const current = this.#hubRow(table, change) ?? this.#findByCollation(table, change);
     if (current === undefined) {
       return outcome === false ? undefined : outcome;
     }
-    if (this.#skipsTemporary(change)) {
+    if (this.#skipIfTemporaryRow(change)) {
       return undefined;
     }
     const row = { table, key: current.key };
@@ -335,10 +346,15 @@ export class ChangeMerger {
     const update = updateOf({ flags: newKey.length > 0 ? changeFlags.rekeyed : 0, key: current.key, newKey }, written);
     const keptKey = isLatest ? change.key : current.key;
     const key = readableValues(table.keyColumns, keptKey);
-    const whole = (part: ReadableRow | null, { rule }: Conflict) =>
-      part && rule === 'later' ? withHiddenKey(table, keptKey, part) : part;
+    const withKeyIfWholeRow = (rowValues: ReadableRow | null, { rule }: Conflict) =>
+      rowValues && rule === 'later' ? withHiddenKey(table, keptKey, rowValues) : rowValues;
     const lost = conflicts.map(
-      (one): Conflict => ({ ...one, key, kept: whole(one.kept, one), lost: whole(one.lost, one) }),
+      (one): Conflict => ({
+        ...one,
+        key,
+        kept: withKeyIfWholeRow(one.kept, one),
+        lost: withKeyIfWholeRow(one.lost, one),
+      }),
     );
     if (!hasIdenticalKey) {
       const spelling = readableValues(table.keyColumns, isLatest ? current.key : change.key);
@@ -351,26 +367,26 @@ export class ChangeMerger {
   }
 
   /** The row whose key is the same for the collations of its columns, such as NOCASE. */
-  #withEqualKey(table: TableShape, { key }: RowChange): StoredRow | undefined {
+  #findByCollation(table: TableShape, { key }: RowChange): StoredRow | undefined {
     const found = table.keyedByPrimaryKey ? readRow(this.#connection.db, table, key) : undefined;
-    return found && this.#limits?.refusalOf(table, found.key) === undefined ? found : undefined;
+    return found && this.#subscriberLimits?.refusalOf(table, found.key) === undefined ? found : undefined;
   }
 
   /**
    * If the transaction deletes this inserted row again, skips all its changes, which would otherwise update and delete the hub's row with
    * the same key. Returns whether it has.
    */
-  #skipsTemporary(insert: RowChange): boolean {
-    this.#temporary ??= temporaryRows(this.#changes);
-    const later = this.#temporary.get(insert);
+  #skipIfTemporaryRow(insert: RowChange): boolean {
+    this.#temporaryRows ??= temporaryRows(this.#changes);
+    const later = this.#temporaryRows.get(insert);
     for (const change of later ?? []) {
-      this.#skipped.add(change);
+      this.#skippedChanges.add(change);
     }
     return later !== undefined;
   }
 
   /** Applies the parked updates together, in case they only block each other by swapping unique values. */
-  #exchangeParked(): void {
+  #applyParkedSwaps(): void {
     const isUpdate = ({ change }: Parked) => change.kind === rowItems.update && !isRekeyed(change);
     const updates = [...this.#parked.rows].flat().filter(isUpdate);
     if (updates.length > 1 && exchangeValues(this.#connection, this.#rows, updates)) {
@@ -381,7 +397,7 @@ export class ChangeMerger {
 
   #refuseParked(): void {
     for (const changes of this.#parked.rows) {
-      this.#refuse(changes);
+      this.#logRefusedChanges(changes);
       for (const { table, change } of changes) {
         if (change.kind !== rowItems.insert || this.#hubRow(table, change) === undefined) {
           this.#resolver.trackRefusal({ table, change });
@@ -391,7 +407,7 @@ export class ChangeMerger {
   }
 
   /** Logs the changes of one row that a constraint has refused. */
-  #refuse(changes: readonly Parked[]): void {
+  #logRefusedChanges(changes: readonly Parked[]): void {
     const [first] = changes;
     const last = changes.at(-1);
     if (first === undefined || last === undefined) {
@@ -450,7 +466,10 @@ export class ChangeMerger {
 }
 
 /** Whether a key that was looked up on the hub leads to a different row that others have created since, for example with a reused rowid. */
-function findsOtherRow({ inferredFrom, isCollationMatch }: MergedChange, unseen: UnseenChanges | undefined): boolean {
+function keyLeadsToOtherRow(
+  { inferredFrom, isCollationMatch }: MergedChange,
+  unseen: UnseenChanges | undefined,
+): boolean {
   const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isCollationMatch && unseen?.isInserted);
   return isCreated === true && unseen?.isJoined !== true;
 }

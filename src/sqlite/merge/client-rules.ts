@@ -1,6 +1,9 @@
 /**
  * Refuses writes of clients that the role of the database does not allow: any write to a publication or collection, schema changes on a
  * member, rows that another member owns, and rows of a subscriber that are outside its publication.
+ *
+ * The role is called the "part" of the database. A hub merges the writes of its members, which are writable copies of it. A publication is
+ * a read-only subset of another database, a subscriber is a copy of a publication, and a collection combines the rows of several databases.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
@@ -36,8 +39,8 @@ export class ClientRules {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #part: MultiPart;
-  readonly #owners: OwnerCheck | undefined;
-  readonly #subscription: SubscriptionCheck;
+  readonly #ownerCheck: OwnerCheck | undefined;
+  readonly #subscriptionCheck: SubscriptionCheck;
   /** On a hub: tables with hidden rowids that statements have dropped or renamed, by their folded names. Some may have been undone. */
   readonly #droppedOrRenamed = new Map<string, TableShape>();
 
@@ -45,15 +48,15 @@ export class ClientRules {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#part = part;
-    this.#owners = part.kind === 'member' ? new OwnerCheck(db, catalogue, part) : undefined;
-    this.#subscription = new SubscriptionCheck(db, catalogue);
+    this.#ownerCheck = part.kind === 'member' ? new OwnerCheck(db, catalogue, part) : undefined;
+    this.#subscriptionCheck = new SubscriptionCheck(db, catalogue);
   }
 
   /** @throws QuorateError UNSUPPORTED_STATEMENT */
   checkSchema(client: ClientTransaction | undefined, before: SchemaSnapshot, after: SchemaSnapshot): void {
     if (client?.isMerging === false) {
-      this.#refusePublication();
-      checkMergedSchema(this.#part, before, after);
+      this.#refuseIfReadOnly();
+      checkSchemaChange(this.#part, before, after);
     }
     for (const table of this.#part.kind === 'hub' ? before.tables.values() : []) {
       if (!after.tables.has(table.name) && hasHiddenRowid(table)) {
@@ -85,17 +88,17 @@ export class ClientRules {
   /** Call this at the end of a transaction. @throws QuorateError UNSUPPORTED_STATEMENT */
   checkOwners({ isMerging }: ClientTransaction, { writer, length }: CaptureBuffer): void {
     if (isMerging) {
-      this.#owners?.invalidate();
-      this.#subscription.invalidate();
+      this.#ownerCheck?.invalidate();
+      this.#subscriptionCheck.invalidate();
     } else if (length > 0) {
-      this.#refusePublication();
+      this.#refuseIfReadOnly();
       const operations = writer.bytes.subarray(0, length);
-      this.#owners?.check(operations);
-      this.#subscription.check(operations);
+      this.#ownerCheck?.check(operations);
+      this.#subscriptionCheck.check(operations);
     }
   }
 
-  #refusePublication(): void {
+  #refuseIfReadOnly(): void {
     if (this.#part.kind === 'collection') {
       throw unsupported('this database collects the rows of others, so it accepts no writes', {
         hint: 'Write to its sources. The changes then arrive here.',
@@ -118,7 +121,7 @@ function unsupported(message: string, options: ConstructorParameters<typeof Quor
  * @throws QuorateError UNSUPPORTED_STATEMENT for a schema change that a client must not make here; with the detail `hub` if it
  * can make it on the hub
  */
-function checkMergedSchema(part: MultiPart, before: SchemaSnapshot, after: SchemaSnapshot): void {
+function checkSchemaChange(part: MultiPart, before: SchemaSnapshot, after: SchemaSnapshot): void {
   if (part.kind === 'member' && !after.rows.equals(before.rows)) {
     throw before.tables.has(publicationTable)
       ? unsupported('this database takes its schema from a publication', {
@@ -150,7 +153,7 @@ export const ownersTableSql = `CREATE TABLE IF NOT EXISTS quorate_owners (
 
 const tableName = 'quorate_owners';
 
-type Member = Extract<MultiPart, { readonly kind: 'member' }>;
+type MemberPart = Extract<MultiPart, { readonly kind: 'member' }>;
 
 interface OwnerRule {
   readonly owner: string | null;
@@ -159,7 +162,7 @@ interface OwnerRule {
 
 interface Owners {
   /** Name of this member. */
-  readonly self: unknown;
+  readonly memberName: unknown;
   /** By the name of the table in lower case. */
   readonly rules: ReadonlyMap<string, OwnerRule>;
 }
@@ -168,11 +171,11 @@ interface Owners {
 class OwnerCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  readonly #member: Member;
+  readonly #member: MemberPart;
   /** Cached until the next `invalidate`. */
   #owners: Owners | undefined;
 
-  constructor(db: DatabaseSync, catalogue: TableCatalogue, member: Member) {
+  constructor(db: DatabaseSync, catalogue: TableCatalogue, member: MemberPart) {
     this.#db = db;
     this.#catalogue = catalogue;
     this.#member = member;
@@ -189,12 +192,13 @@ class OwnerCheck {
       return;
     }
     this.#owners ??= this.#read();
-    const { self, rules } = this.#owners;
+    const { memberName, rules } = this.#owners;
     for (const { table, change } of rowChanges(operations)) {
       const rule = rules.get(foldCase(table.name));
-      const owner = rule && this.#ownersOf(table.name, change, rule).find((name) => name !== null && name !== self);
+      const owner =
+        rule && this.#ownersOf(table.name, change, rule).find((name) => name !== null && name !== memberName);
       if (owner !== undefined) {
-        throw ownedByOther(table.name, owner, this.#member.hub);
+        throw ownedByOtherError(table.name, owner, this.#member.hub);
       }
     }
   }
@@ -202,7 +206,7 @@ class OwnerCheck {
   #read(): Owners {
     const member = this.#db.prepare('SELECT name FROM main.quorate_members WHERE slot = ?').get(this.#member.slot);
     const rules = ownerRules(this.#db).set(tableName, { owner: 'hub', column: null });
-    return { self: member?.['name'], rules };
+    return { memberName: member?.['name'], rules };
   }
 
   /** The owners of a row before and after a change. */
@@ -211,18 +215,24 @@ class OwnerCheck {
     if (column === null || table === undefined) {
       return [owner];
     }
-    const inKey = positionOf(table.keyColumns, column);
+    const keyPosition = positionOf(table.keyColumns, column);
     const position = positionOf(table.valueColumns, column);
-    if (inKey < 0 && position < 0) {
+    if (keyPosition < 0 && position < 0) {
       // The column was dropped. Until there is another rule, the hub owns the rows.
       return ['hub'];
     }
     const values =
-      inKey < 0 ? this.#valuesAt(table, change, position) : keysOf(change).map((key) => key[inKey] ?? null);
+      keyPosition < 0
+        ? this.#columnValuesBeforeAndAfter(table, change, position)
+        : keysOf(change).map((key) => key[keyPosition] ?? null);
     return values.map((value) => readableValue(value));
   }
 
-  #valuesAt(table: TableShape, { kind, key, changed, before, after }: RowChange, position: number): StoredValue[] {
+  #columnValuesBeforeAndAfter(
+    table: TableShape,
+    { kind, key, changed, before, after }: RowChange,
+    position: number,
+  ): StoredValue[] {
     if (kind !== rowItems.update) {
       return [(kind === rowItems.insert ? after : before)[position] ?? null];
     }
@@ -254,7 +264,7 @@ export function ownedRows({ db, catalogue }: MergeConnection, member: string): R
   return owned;
 }
 
-function ownedByOther(table: string, owner: unknown, hub: string): QuorateError {
+function ownedByOtherError(table: string, owner: unknown, hub: string): QuorateError {
   const name = owner === 'hub' ? 'the hub' : String(owner);
   return unsupported(`rows of ${table} belong to ${name}, not to this member`, {
     hint: 'Send the whole transaction at once, so that it can run on the hub. To see the owners: quorate multi own DATABASE',
@@ -273,7 +283,7 @@ class SubscriptionCheck {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   #cached: CachedPublication | undefined;
-  #isCurrent = false;
+  #isCacheValid = false;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue) {
     this.#db = db;
@@ -282,7 +292,7 @@ class SubscriptionCheck {
 
   /** Call this when a transaction has applied changes of the publication, which may include a new definition. */
   invalidate(): void {
-    this.#isCurrent = false;
+    this.#isCacheValid = false;
   }
 
   /** Call this at the end of a transaction. @throws QuorateError CONSTRAINT_VIOLATION, UNSUPPORTED_STATEMENT */
@@ -300,18 +310,18 @@ class SubscriptionCheck {
       }
       const key = isRekeyed(change) ? change.newKey : change.key;
       if (change.kind !== rowItems.delete && rows.has(table.name, key) === false) {
-        throw notPublished(publication, table.name);
+        throw notPublishedError(publication, table.name);
       }
     }
   }
 
   #read(): CachedPublication {
     const schema = this.#catalogue.current;
-    if (this.#cached !== undefined && this.#isCurrent && this.#cached.schema === schema) {
+    if (this.#cached !== undefined && this.#isCacheValid && this.#cached.schema === schema) {
       return this.#cached;
     }
     const publication = readPublication(this.#db, this.#catalogue) as Publication;
-    this.#isCurrent = true;
+    this.#isCacheValid = true;
     if (this.#cached?.schema !== schema || !isDeepStrictEqual(publication, this.#cached.publication)) {
       this.#cached = { publication, schema, rows: this.#rowsOf(publication) };
     }
@@ -319,23 +329,23 @@ class SubscriptionCheck {
   }
 
   #rowsOf(publication: Publication): PublishedRows {
-    const own = { db: this.#db, catalogue: this.#catalogue };
+    const local = { db: this.#db, catalogue: this.#catalogue };
     // The condition may need columns that are not published. Then the server decides.
-    const isKnown = ({ name, where }: PublishedTable) => {
+    const canEvaluateLocally = ({ name, where }: PublishedTable) => {
       try {
-        return findTables(own, { ...publication, tables: [{ name, where }] }).length > 0;
+        return findTables(local, { ...publication, tables: [{ name, where }] }).length > 0;
       } catch {
         return false;
       }
     };
     const tables = publication.tables.map(({ name, where, through }) => {
-      return { name, through, where: isKnown({ name, where }) ? where : undefined };
+      return { name, through, where: canEvaluateLocally({ name, where }) ? where : undefined };
     });
-    return new PublishedRows(this.#db, findTables(own, { ...publication, tables }));
+    return new PublishedRows(this.#db, findTables(local, { ...publication, tables }));
   }
 }
 
-function notPublished({ source, tables }: Publication, name: string): QuorateError {
+function notPublishedError({ source, tables }: Publication, name: string): QuorateError {
   const { where, through } = tables.find((table) => foldCase(table.name) === foldCase(name)) ?? {};
   const rules = [
     ...(where === undefined ? [] : [`where ${where}`]),

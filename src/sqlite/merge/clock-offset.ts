@@ -1,4 +1,8 @@
-/** Estimates the offset between a member's clock and the hub's, so that a wrong clock does not decide which write is the later one. */
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The later of two
+ * conflicting writes wins by default, so this file estimates the offset between a member's clock and the hub's: a wrong clock must not
+ * decide which write is the later one.
+ */
 import type { SourceRecord } from '../operations/row-changes.ts';
 
 /**
@@ -26,6 +30,6 @@ export function certainOffsetMs({ maxMs, minMs = maxMs - maxDelayMs }: OffsetBou
 
 /** A record of a member with the time that the hub's clock showed. @param offsetMs how much later it is on the hub */
 export function onHubClock(record: SourceRecord, offsetMs: number): SourceRecord {
-  const isExact = Math.abs(offsetMs) < minOffsetMs;
-  return isExact ? record : { ...record, timeMs: Math.max(0, Math.floor(record.timeMs + offsetMs)) };
+  const isNegligible = Math.abs(offsetMs) < minOffsetMs;
+  return isNegligible ? record : { ...record, timeMs: Math.max(0, Math.floor(record.timeMs + offsetMs)) };
 }

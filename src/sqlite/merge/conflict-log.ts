@@ -1,5 +1,8 @@
-/** Builds the conflicts of a merge, and writes them to `quorate_conflicts` on the hub (I6). `src/admin/conflicts.ts` reads them. */
-
+/**
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file builds
+ * the conflicts of a merge, and writes them to `quorate_conflicts` on the hub, so that no write is dropped silently (I6).
+ * `src/admin/conflicts.ts` reads them.
+ */
 import { formerRowid, type Writer, type Writers } from '../../admin/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
@@ -14,7 +17,7 @@ import { byPrimaryKey, type MergedChange, type MergedShape, type TableChange } f
 
 /**
  * The members of a multi-primary database. It is an ordinary table, which is replicated to members. `publication` is the database that a
- * member has subscribed to, if it has only a part of the hub.
+ * member has subscribed to, if it has only a subset of the hub. `slot` selects the blocks from which it takes automatic keys.
  */
 export const membersTableSql = `CREATE TABLE quorate_members (
   slot INTEGER PRIMARY KEY CHECK (slot BETWEEN 1 AND 63),
@@ -26,8 +29,8 @@ export const membersTableSql = `CREATE TABLE quorate_members (
 /**
  * Writes that lost a conflict. `key`, `kept` and `lost` are JSON objects with the values of columns. `kept` is null if the row is
  * gone, `lost` if the lost write was a deletion. `{"sum":"-3"}` is a difference, in a column with the rule `sum`.
- * `applied_at` is the time when the lost write was made again. `publication` shows a conflict to subscribers: see `conflictsOf`.
- * `writers` is a `Writers`, which subscribers do not see.
+ * `applied_at` is the time when the lost write was made again. `publication` shows a conflict to subscribers: see `conflictTagOf`.
+ * `writers` says as JSON who wrote the kept and the lost values. Subscribers, which have only a published subset, do not see it.
  */
 export const conflictsTableSql = `CREATE TABLE quorate_conflicts (
   id INTEGER PRIMARY KEY AUTOINCREMENT,
@@ -71,7 +74,7 @@ export interface Conflict {
 /** Writes conflicts into `quorate_conflicts`. */
 export class ConflictLog {
   readonly #connection: MergeConnection;
-  #untilPrune = pruneInterval;
+  #conflictsUntilPrune = pruneInterval;
 
   constructor(connection: MergeConnection) {
     this.#connection = connection;
@@ -98,9 +101,9 @@ export class ConflictLog {
       sql: `INSERT INTO quorate_conflicts (${names.join(', ')}) VALUES (?${', ?'.repeat(names.length - 1)})`,
       parameters: Object.values(row),
     });
-    this.#untilPrune -= 1;
-    if (this.#untilPrune === 0) {
-      this.#untilPrune = pruneInterval;
+    this.#conflictsUntilPrune -= 1;
+    if (this.#conflictsUntilPrune === 0) {
+      this.#conflictsUntilPrune = pruneInterval;
       this.#connection.run({
         sql: `DELETE FROM quorate_conflicts WHERE id <=
           (SELECT id FROM quorate_conflicts ORDER BY id DESC LIMIT 1 OFFSET ${maxConflicts})`,
@@ -173,12 +176,12 @@ export function unknownTable(name: string, logged: RowChange, before?: TableShap
 /**
  * The conflict of a change whose rowid or key no longer leads to its row since a rebuild. The conflict's key includes the old values, so
  * that a person can recognize the row.
- * @param known further values that the row had
+ * @param formerValues further values that the row had
  */
-export function renumberedRow(name: string, { table, change }: TableChange, known: ReadableRow = {}): Conflict {
+export function renumberedRow(name: string, { table, change }: TableChange, formerValues: ReadableRow = {}): Conflict {
   const columns = change.kind === rowItems.update ? change.changed : [...table.valueColumns.keys()];
   const oldValues = change.kind === rowItems.insert ? {} : readableColumns(table, columns, change.before);
-  const key = { ...readableValues(table.keyColumns, change.key), ...known, ...oldValues };
+  const key = { ...readableValues(table.keyColumns, change.key), ...formerValues, ...oldValues };
   const lost = change.kind === rowItems.delete ? null : valuesAfter(table, change);
   return { table: name, key, rule: 'rebuilt', kept: null, lost };
 }

@@ -1,8 +1,7 @@
 /**
- * Finds in the log of the hub what rows contained before a rebuild renumbered them. An update has only the rowid and the changed values, which
- * do not let a person recognize the row of its conflict.
+ * Finds in the log of a multi-primary hub what rows contained before a table rebuild renumbered their rowids. An update from a member (a
+ * writable copy of the hub) has only the rowid and the changed values, which do not let a person recognize the row in the conflict log.
  */
-
 import type { ReadableRow } from '../../formats/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -22,21 +21,23 @@ import { foldCase } from '../sql/tokenizer.ts';
 import { readableColumns } from './conflict-log.ts';
 
 /** Maximum size of the records that are read for a table, because clients of the hub wait while they are read. */
-const maxBytes = 16 * 1024 * 1024;
+const maxReadBytes = 16 * 1024 * 1024;
 
 /** Number of tables in the LRU cache. A member that was offline sends many transactions that have seen the same rows. */
-const maxTables = 4;
+const maxCachedTables = 4;
 
 /** Number of transactions of the hub after which unused rows are released. */
 const maxIdleTransactions = 1000;
 
 /** For each rowid, the known values of its row by column position. */
-type Rows = Map<StoredValue | undefined, Map<number, StoredValue>>;
+type ValuesByRowid = Map<StoredValue | undefined, Map<number, StoredValue>>;
 
 /** Reconstructs and caches the rows of a table as a member has seen them. */
 export class FormerRows {
   readonly #history: RecordHistory;
-  readonly #tables = new BoundedCache<string, { readonly rows: Rows; readonly usedTxId: number }>(maxTables);
+  readonly #tables = new BoundedCache<string, { readonly rows: ValuesByRowid; readonly lastUsedTxId: number }>(
+    maxCachedTables,
+  );
 
   constructor(history: RecordHistory) {
     this.#history = history;
@@ -50,18 +51,18 @@ export class FormerRows {
    */
   valuesOf(table: TableShape, { key, changed, before }: RowChange, seenTxId: number): ReadableRow {
     const id = `${seenTxId} ${table.name}`;
-    const rows = this.#tables.get(id)?.rows ?? rowsAfter(this.#recordsOf(table, seenTxId), table.name);
-    this.#tables.setNewest(id, { rows, usedTxId: this.#history.lastTxId });
+    const rows = this.#tables.get(id)?.rows ?? replayRecords(this.#recordsOf(table, seenTxId), table.name);
+    this.#tables.setNewest(id, { rows, lastUsedTxId: this.#history.lastTxId });
     this.release();
     const values = rows.get(key[0]) ?? new Map<number, StoredValue>();
-    const fits = changed.every((column, i) => !values.has(column) || isSame(values.get(column), before[i]));
-    return fits ? readableColumns(table, [...values.keys()], [...values.values()]) : {};
+    const matchesOldValues = changed.every((column, i) => !values.has(column) || isSame(values.get(column), before[i]));
+    return matchesOldValues ? readableColumns(table, [...values.keys()], [...values.values()]) : {};
   }
 
   /** Evicts tables that are idle. */
   release(): void {
-    for (const [id, { usedTxId }] of this.#tables) {
-      if (this.#history.lastTxId - usedTxId > maxIdleTransactions) {
+    for (const [id, { lastUsedTxId }] of this.#tables) {
+      if (this.#history.lastTxId - lastUsedTxId > maxIdleTransactions) {
         this.#tables.delete(id);
       }
     }
@@ -73,7 +74,7 @@ export class FormerRows {
     let bytes = 0;
     for (const record of newestFirst(this.#history, lastTxId)) {
       bytes += record.operations.length;
-      if (bytes > maxBytes || replaces(record, table)) {
+      if (bytes > maxReadBytes || changesTableDefinition(record, table)) {
         break;
       }
       found.push(record);
@@ -97,7 +98,7 @@ function* newestFirst(history: RecordHistory, lastTxId: number): Generator<Sourc
         break;
       }
       // Keeps only the newest records, and one more, at which the caller stops.
-      while (bytes - (records[0]?.operations.length ?? 0) > maxBytes) {
+      while (bytes - (records[0]?.operations.length ?? 0) > maxReadBytes) {
         bytes -= records.shift()?.operations.length ?? 0;
       }
     }
@@ -105,24 +106,24 @@ function* newestFirst(history: RecordHistory, lastTxId: number): Generator<Sourc
   }
 }
 
-function replaces({ operations }: SourceRecord, { foldedName }: TableShape): boolean {
+function changesTableDefinition({ operations }: SourceRecord, { foldedName }: TableShape): boolean {
   const successors = changesSchema(operations) ? [...tableSuccessors(operations)] : [];
   return successors.some(([before, { name = before }]) => before === foldedName || foldCase(name) === foldedName);
 }
 
-function rowsAfter(records: readonly SourceRecord[], name: string): Rows {
-  const rows: Rows = new Map();
+function replayRecords(records: readonly SourceRecord[], name: string): ValuesByRowid {
+  const rows: ValuesByRowid = new Map();
   for (const { operations } of records) {
     for (const { table, change } of rowChanges(operations)) {
       if (table.name === name) {
-        apply(rows, change);
+        replayChange(rows, change);
       }
     }
   }
   return rows;
 }
 
-function apply(rows: Rows, change: RowChange): void {
+function replayChange(rows: ValuesByRowid, change: RowChange): void {
   const { kind, key, newKey, changed, after } = change;
   const values = (kind === rowItems.update && rows.get(key[0])) || new Map<number, StoredValue>();
   rows.delete(key[0]);

@@ -3,6 +3,10 @@
  * changed, and their content is read from a snapshot of the hub's file on this node. If the log cannot say that, all rows are compared.
  *
  * A round applies one snapshot. A large round takes several transactions, each of which returns where the next one continues.
+ *
+ * A multi-primary member is a writable copy whose transactions the hub merges; a row is pending until the hub has merged its last local
+ * write. A publication is a read-only subset of its source, and a collection combines several sources. In a stored `MergePosition`,
+ * `merged` is the last applied transaction of the hub, and `own` the last local one that the hub has.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
@@ -74,7 +78,7 @@ export const maxUnstoredTransactions = 1000;
 const defaultMaxBytes = 16 * 1024 * 1024;
 
 /** Estimated memory for the id of a changed row. */
-const rowNameBytes = 64;
+const rowIdBytes = 64;
 
 /**
  * Applies the hub's changes to this database, inside an open client transaction with foreign keys off.
@@ -90,11 +94,11 @@ export class HubChangeApplier implements Disposable {
   readonly #pending: PendingRows;
   readonly #positions: MergePositions;
   readonly #state: StateTable;
-  readonly #hub = new HubFile();
+  readonly #hubFile = new HubFile();
   readonly #maxBytes: number;
-  readonly #content: SourceContent;
+  readonly #sourceContent: SourceContent;
   /** For a publication: the source has changed nothing published between the stored position `since` and `through`. */
-  #unchanged: { readonly since: number; readonly through: Position } | undefined;
+  #unchangedRange: { readonly since: number; readonly through: Position } | undefined;
   /** The last transaction that the hub has shown as merged, and that was found in the log of this member. */
   #verifiedMerged = noTransaction;
 
@@ -110,7 +114,7 @@ export class HubChangeApplier implements Disposable {
     this.#history = history;
     this.#databaseId = databaseId;
     this.#rows = new CapturedRows(connection);
-    this.#content = new SourceContent(connection);
+    this.#sourceContent = new SourceContent(connection);
     this.#pending = new PendingRows(history, new SourceSchemas(connection));
     this.#positions = new MergePositions(connection.db);
     this.#state = new StateTable(connection.db);
@@ -118,15 +122,21 @@ export class HubChangeApplier implements Disposable {
 
   /** Runs one transaction of a round. @param rest where the previous transaction has stopped, if it has not applied everything */
   apply(hub: HubReplica, rest?: ApplyContinuation): AppliedRows {
-    const content = this.#content.find(hub);
+    const content = this.#sourceContent.find(hub);
     assertInvariant(content !== undefined || !hub.isPublished, 'a publication has a definition');
     if (hub.isRewound && rest === undefined) {
       this.#forgetPosition(hub);
     }
-    return this.#hub.read(hub.file, (snapshot) => this.#applySnapshot(hub, content?.of(snapshot) ?? snapshot, rest));
+    // For a publication or collection, `content.of` restricts the snapshot to the rows and columns that this database should have.
+    return this.#hubFile.read(hub.file, (snapshot) =>
+      this.#applySnapshot(hub, content?.of(snapshot) ?? snapshot, rest),
+    );
   }
 
-  /** Forces a full comparison after the hub was rewound, because new transactions may reuse the numbers of those that were applied. */
+  /**
+   * Forces a full comparison after the hub was rewound to an older state, because new transactions may reuse the numbers of those that were
+   * applied.
+   */
   #forgetPosition(hub: HubReplica): void {
     const before = this.#positions.find(positionId(hub));
     if (before !== undefined) {
@@ -140,11 +150,10 @@ export class HubChangeApplier implements Disposable {
     this.#requireOwnHistory(hub, snapshot, before);
     const mergedTxId = this.#mergedTxId(before, snapshot, termStarts);
     const mergedAtEnd = { txId: mergedTxId, term: termAt(mergedTxId, termStarts) };
-    const { isLogTruncated, lacksLog } = this.#checkLog(before, snapshot);
-    const start = rest
-      ? continued(rest, before)
-      : this.#startOf(before, snapshot, isLogTruncated || hub.publication !== undefined || hub.isVerified);
-    if (isBehind(snapshot, start.reached)) {
+    const { isLogTruncated, hubMayLackChanges } = this.#checkLogCoverage(before, snapshot);
+    const mustCompareAllRows = isLogTruncated || hub.publication !== undefined || hub.isVerified;
+    const start = rest ? continued(rest, before) : this.#roundStartOf(before, snapshot, { mustCompareAllRows });
+    if (isSnapshotBehind(snapshot, start.reached)) {
       return { ...noChanges, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size };
     }
     if (!this.#readPending(snapshot, Math.min(before?.own.txId ?? mergedTxId, mergedTxId))) {
@@ -154,24 +163,24 @@ export class HubChangeApplier implements Disposable {
       hub,
       snapshot,
       start,
-      lacksLog,
+      hubMayLackChanges,
       mergedAtEnd,
       isAtomic: isAtomic(hub, snapshot, before),
       mergedBefore: before?.own ?? mergedAtEnd,
       ownHistory: { appliedTxId: this.#history.lastTxId, termStarts },
     });
-    const taken = { rows, compared: next.compared, hub: next.reached, merged, pendingRows: this.#pending.size };
-    const mayAdvanceOwn = isAllApplied && (next.comparison === undefined || !lacksLog);
+    const result = { rows, compared: next.compared, hub: next.reached, merged, pendingRows: this.#pending.size };
+    const mayAdvanceLocalPosition = isAllApplied && (next.comparison === undefined || !hubMayLackChanges);
     const after: MergePosition = {
       merged: next.comparison === undefined ? next.reached : unknownPosition,
-      own: mayAdvanceOwn ? this.#logRetentionPosition(merged, termStarts, snapshot) : (before?.own ?? merged),
+      own: mayAdvanceLocalPosition ? this.#logRetentionPosition(merged, termStarts, snapshot) : (before?.own ?? merged),
     };
     const progress = snapshot.published && this.#storeProgress(before, next, snapshot);
-    if (!this.#isUnchanged(before, next, snapshot)) {
+    if (!this.#canSkipStoringPosition(before, next, snapshot)) {
       this.#storePosition(hub, before, after);
     }
     const isComplete = isAllApplied && isCaughtUp(next, snapshot);
-    return { ...taken, rest: isComplete ? undefined : next, progress };
+    return { ...result, rest: isComplete ? undefined : next, progress };
   }
 
   /** Reads which rows clients have changed after `txId`; a publication has none. Returns false if more of the log remains to be read. */
@@ -190,23 +199,23 @@ export class HubChangeApplier implements Disposable {
     return mayChange && storeCopyProgress(this.#connection, source, next) ? copyProgress(snapshot, next) : undefined;
   }
 
-  #startOf(
+  #roundStartOf(
     before: MergePosition | undefined,
     snapshot: HubSnapshot,
-    isCompared: boolean | undefined,
+    { mustCompareAllRows }: { readonly mustCompareAllRows: boolean | undefined },
   ): ApplyContinuation {
-    const isInterrupted = before?.merged.txId === unknownPosition.txId && !isCompared;
+    const isInterrupted = before?.merged.txId === unknownPosition.txId && !mustCompareAllRows;
     const { source } = snapshot.published ?? {};
     const interrupted =
       isInterrupted && source !== undefined ? storedCopyProgress(this.#connection, source) : undefined;
     if (interrupted !== undefined) {
       return interrupted;
     }
-    const { since, through } = this.#unchanged ?? {};
-    const isKnown = through !== undefined && since === before?.merged.txId;
+    const { since, through } = this.#unchangedRange ?? {};
+    const canSkipAhead = through !== undefined && since === before?.merged.txId;
     return {
-      reached: isKnown ? through : (before?.merged ?? unknownPosition),
-      comparison: isCompared ? fullComparison(snapshot) : undefined,
+      reached: canSkipAhead ? through : (before?.merged ?? unknownPosition),
+      comparison: mustCompareAllRows ? fullComparison(snapshot) : undefined,
       compared: noChanges.compared,
     };
   }
@@ -215,12 +224,12 @@ export class HubChangeApplier implements Disposable {
    * Whether a publication need not store its new position, because nothing in it has changed. Otherwise each write to the source would
    * be a transaction in all of its publications.
    */
-  #isUnchanged(before: MergePosition | undefined, next: ApplyContinuation, snapshot: HubSnapshot): boolean {
+  #canSkipStoringPosition(before: MergePosition | undefined, next: ApplyContinuation, snapshot: HubSnapshot): boolean {
     const since = before?.merged.txId ?? unknownPosition.txId;
     const isWithinLimit = since <= next.reached.txId && next.reached.txId - since < maxUnstoredTransactions;
     const hasChanges = snapshot.published === undefined || this.#connection.capture.buffer.length > 0;
     const isUnchanged = !hasChanges && isCaughtUp(next, snapshot) && isWithinLimit;
-    this.#unchanged = isUnchanged ? { since, through: next.reached } : undefined;
+    this.#unchangedRange = isUnchanged ? { since, through: next.reached } : undefined;
     return isUnchanged;
   }
 
@@ -288,21 +297,21 @@ export class HubChangeApplier implements Disposable {
 
   /**
    * Finds out whether the log begins after changes whose result on the hub is not known here (`isLogTruncated`), or that the hub may lack
-   * (`lacksLog`). This is so on a replica that was copied before the hub had merged them, and has become primary since.
+   * (`hubMayLackChanges`). This is so on a replica that was copied before the hub had merged them, and has become primary since.
    */
-  #checkLog(before: MergePosition | undefined, snapshot: HubSnapshot) {
+  #checkLogCoverage(before: MergePosition | undefined, snapshot: HubSnapshot) {
     const { firstTxId } = this.#history;
     const { txId } = snapshot.merged(this.#databaseId);
     const isMember = before !== undefined && snapshot.published === undefined;
     const isLogTruncated = isMember && before.own.txId + 1 < firstTxId;
-    return { isLogTruncated, lacksLog: isLogTruncated && txId + 1 < firstTxId };
+    return { isLogTruncated, hubMayLackChanges: isLogTruncated && txId + 1 < firstTxId };
   }
 
   /** Reads from the hub's log which rows have changed since the last round, and releases the pending rows that the hub has merged. */
   #readHubChanges(begin: RoundStart, schema: HubSchemaApplier): ReadChanges {
     const { hub, snapshot, start, mergedBefore, mergedAtEnd, ownHistory } = begin;
     const limits = begin.isAtomic
-      ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowNameBytes }
+      ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowIdBytes }
       : { maxBytes: this.#maxBytes, rowBytes: rowCostFraction * this.#maxBytes };
     const changes = HubChanges.after(start.reached, {
       hub,
@@ -354,16 +363,20 @@ export class HubChangeApplier implements Disposable {
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
         changes?.remade.has(table.foldedName),
       );
-      const uncertain = new Set([...changed, ...remade.map(({ name }) => name)]);
+      const tablesToCompare = new Set([...changed, ...remade.map(({ name }) => name)]);
       // When a publication's table is created again, the children of its former rows are in no record, so only a full comparison finds
       // them.
-      const isLost = snapshot.published !== undefined && collected === undefined && schema.created.size > 0;
-      const wanted = changes === undefined || isLost ? fullComparison(snapshot) : extended(start.comparison, uncertain);
+      const mayHaveOrphanedChildren =
+        snapshot.published !== undefined && collected === undefined && schema.created.size > 0;
+      const wanted =
+        changes === undefined || mayHaveOrphanedChildren
+          ? fullComparison(snapshot)
+          : extended(start.comparison, tablesToCompare);
       const { comparison, compared } = compareRows(round, wanted, begin);
       const reached = changes === undefined ? positionOf(snapshot) : isAllApplied ? changes.through : start.reached;
       const next = { reached, comparison, compared };
       const isComplete = isAllApplied && isCaughtUp(next, snapshot);
-      round.restoreParents(isComplete);
+      round.restoreParents({ isComplete });
       if (isComplete) {
         schema.applyOtherObjects((table) => round.overwritePending(table));
         copyMemberPositions(connection, this.#positions, snapshot);
@@ -396,8 +409,8 @@ export class HubChangeApplier implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#content[Symbol.dispose]();
-    this.#hub[Symbol.dispose]();
+    this.#sourceContent[Symbol.dispose]();
+    this.#hubFile[Symbol.dispose]();
     this.#rows.close();
   }
 }
@@ -407,7 +420,7 @@ const noChanges = { rows: 0, compared: { rows: 0, different: 0 } };
 /** Marks a database whose rows must all be compared. No hub has this transaction. */
 const unknownPosition: Position = { txId: Number.MAX_SAFE_INTEGER, term: 0 };
 
-function unknownChanges(): QuorateError {
+function missingChangesError(): QuorateError {
   return new QuorateError('DIVERGED', 'the hub lacks changes that are older than the log of this copy of the member', {
     hint: 'Make a node primary that has been in the group for longer: quorate switchover DATABASE --to NODE. If there is none, keep the content as an ordinary database: quorate multi leave DATABASE --force',
   });
@@ -425,13 +438,13 @@ function renumberedTables({ catalogue }: MergeConnection, changes: HubChanges | 
 function compareRows(
   round: ApplyRound,
   wanted: Comparison | undefined,
-  { lacksLog, start: { compared: before } }: RoundStart,
+  { hubMayLackChanges, start: { compared: before } }: RoundStart,
 ): Pick<ApplyContinuation, 'comparison' | 'compared'> {
-  const { changes: taken } = round;
+  const { changes: changesBefore } = round;
   const comparison = wanted && round.compare(wanted);
-  const different = round.changes - taken;
-  if (lacksLog && different > 0) {
-    throw unknownChanges();
+  const different = round.changes - changesBefore;
+  if (hubMayLackChanges && different > 0) {
+    throw missingChangesError();
   }
   return { comparison, compared: { rows: before.rows + round.compared, different: before.different + different } };
 }
@@ -453,7 +466,7 @@ interface RoundStart {
   /** See `isAtomic`. */
   readonly isAtomic: boolean;
   /** Whether the log begins after changes that the hub may lack. */
-  readonly lacksLog: boolean;
+  readonly hubMayLackChanges: boolean;
   /** The last transaction of this database that the hub had merged before the round, and at the position of the snapshot. */
   readonly mergedBefore: Position;
   readonly mergedAtEnd: Position;
@@ -475,7 +488,7 @@ interface RoundEnd {
  * Whether this node's copy of the hub is older than what the member has applied already, as can happen after a failover of the member. The
  * round must then wait, so that older content does not replace newer rows.
  */
-function isBehind({ position, termStarts }: HubSnapshot, reached: Position): boolean {
+function isSnapshotBehind({ position, termStarts }: HubSnapshot, reached: Position): boolean {
   const isKnown = reached.txId !== unknownPosition.txId;
   return isKnown && locate(reached, { appliedTxId: position.txId, termStarts }) === 'ahead';
 }
@@ -502,7 +515,7 @@ const membersTable = 'quorate_members';
  */
 function copyMemberPositions(
   { db, catalogue, capture }: MergeConnection,
-  own: MergePositions,
+  positions: MergePositions,
   source: HubSnapshot,
 ): void {
   const members =
@@ -510,11 +523,11 @@ function copyMemberPositions(
       ? db.prepare(`SELECT database_id FROM main.${membersTable}`).all()
       : [];
   for (const { database_id: id } of members) {
-    const before = own.find(id as Uint8Array) ?? never;
+    const before = positions.find(id as Uint8Array) ?? never;
     const after = memberPosition(source.merged(id as Uint8Array));
     if (!isSamePosition(before, after)) {
       const altered = { timeMs: 0, timeCounter: 0, alteredFrom: before.merged.txId + 1 };
-      capture.buffer.append(operationKinds.merge, own.move(id as Uint8Array, before, after, altered));
+      capture.buffer.append(operationKinds.merge, positions.move(id as Uint8Array, before, after, altered));
     }
   }
 }
@@ -596,8 +609,8 @@ function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string)
 
 /** Estimates the progress from the rowid ranges of the source, because counting its rows would take long. */
 function copyProgress({ db, catalogue }: HubSnapshot, { comparison, compared }: ApplyContinuation): CopyProgress {
-  let all = 0;
-  let done = 0;
+  let totalRowids = 0;
+  let copiedRowids = 0;
   for (const { name, keyColumns, keyedByPrimaryKey } of catalogue.current.tables.values()) {
     const key = quoteIdentifier(keyColumns[0]?.name ?? '');
     const table = `main.${quoteIdentifier(name)}`;
@@ -606,8 +619,8 @@ function copyProgress({ db, catalogue }: HubSnapshot, { comparison, compared }: 
     const { first = 0, last = 0 } = keyedByPrimaryKey ? {} : (db.prepare(sql).get() ?? {});
     const size = Number(last) - Number(first) + 1;
     const isCurrent = !keyedByPrimaryKey && name === comparison?.tables[0] && comparison.after !== undefined;
-    all += size;
-    done += isRead ? size : isCurrent ? Number(comparison.after[0]) - Number(first) + 1 : 0;
+    totalRowids += size;
+    copiedRowids += isRead ? size : isCurrent ? Number(comparison.after[0]) - Number(first) + 1 : 0;
   }
-  return { rows: compared.rows, percent: Math.max(0, Math.min(99, Math.floor((100 * done) / all))) };
+  return { rows: compared.rows, percent: Math.max(0, Math.min(99, Math.floor((100 * copiedRowids) / totalRowids))) };
 }

@@ -1,6 +1,7 @@
 /**
- * The two sets of rows that a member reads from logs before it applies a snapshot of the hub: those that the hub has changed
- * (`HubChanges`), and those with local writes that the hub has not merged yet (`PendingRows`).
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. Before a member
+ * applies a snapshot of the hub, it reads two sets of rows from logs: those that the hub has changed (`HubChanges`), and those with local
+ * writes that the hub has not merged yet (`PendingRows`). Rows are named by strings made of table name and key (`rowId`).
  */
 import { locate, type Position, type ShownHistory } from '../../position/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
@@ -58,7 +59,7 @@ export class HubChanges {
   readonly rows = new Set<string>();
   /** The content of the rows whose last change is an insert, so that they need not be read from the hub. Pending rows are not included. */
   readonly inserted = new Map<string, StoredRow>();
-  /** See `alteredNamesIn`. */
+  /** The names in ALTER and DROP statements, in lower case. The records do not list the rows that these statements change. */
   readonly remade = new Set<string>();
   /** Folded names of the tables that were dropped or rebuilt. If they exist, their hidden rowids have changed. */
   readonly renumbered = new Set<string>();
@@ -119,8 +120,8 @@ export class HubChanges {
   #add({ operations, schemaHash }: SourceRecord): void {
     const { snapshot, isSameSchema } = this.#source;
     this.#sizeBytes += operations.length;
-    const own = mergeOf(operations, this.#source.databaseId);
-    if (own !== undefined && this.#trackOwnMerge(own)) {
+    const ownMerge = mergeOf(operations, this.#source.databaseId);
+    if (ownMerge !== undefined && this.#trackMergeOfLocalWrites(ownMerge)) {
       return;
     }
     const remade = alteredNamesIn(operations);
@@ -132,16 +133,16 @@ export class HubChanges {
         this.renumbered.add(foldCase(name ?? before));
       }
     }
-    const isCurrent = isSameSchema && schemaHash === snapshot.catalogue.current.rows.hash && remade.length === 0;
-    this.#addRows(operations, isCurrent);
+    const hasCurrentSchema = isSameSchema && schemaHash === snapshot.catalogue.current.rows.hash && remade.length === 0;
+    this.#addRows(operations, hasCurrentSchema);
   }
 
-  #addRows(operations: Uint8Array, isCurrent: boolean): void {
+  #addRows(operations: Uint8Array, hasCurrentSchema: boolean): void {
     for (const { table, change } of rowChanges(operations, this.#reader)) {
       for (const key of keysOf(change)) {
         const id = rowId(table.name, key);
         this.rows.add(id);
-        const isNew = isCurrent && change.kind === rowItems.insert && !this.#source.pending.has(id);
+        const isNew = hasCurrentSchema && change.kind === rowItems.insert && !this.#source.pending.has(id);
         if (isNew && this.#sizeBytes <= 2 * this.#source.maxBytes) {
           this.inserted.set(id, { key: [...key], values: [...change.after] });
         } else {
@@ -156,7 +157,7 @@ export class HubChanges {
    * Tracks a record in which the hub has merged local transactions. Returns true if it has exactly their changes, so that it can be
    * skipped.
    */
-  #trackOwnMerge({ after: { merged }, alteredFrom }: MergeOperation): boolean {
+  #trackMergeOfLocalWrites({ after: { merged }, alteredFrom }: MergeOperation): boolean {
     const { ownHistory } = this.#source;
     // After a failover, this database may have lost transactions that the hub has merged.
     const isInOwnHistory = locate(merged, ownHistory) === 'shown';
@@ -199,27 +200,30 @@ export function appliedHubPositions(operations: Uint8Array): AppliedHubPositions
   return before && after && { before: before.merged, after: after.merged };
 }
 
-/** Rows that clients of a member have changed since the last transaction that the hub has merged. */
+/**
+ * Rows that clients of a member have changed since the last transaction that the hub has merged. A row is released, and so no longer
+ * pending, when the hub has merged its last change.
+ */
 export class PendingRows {
   readonly #history: RecordHistory;
   readonly #reader = new RowChangeReader({ keysOnly: true });
   /** The last transaction of each row, oldest first. */
   readonly #rows = new Map<string, number>();
   /** Rows that may differ from the hub's even when it has merged their changes. */
-  readonly #postponed = new Set<string>();
+  readonly #refetchOnRelease = new Set<string>();
   /** Pending rows that show the hub's content instead of their own, until a client changes them again. */
-  readonly #displaced = new Set<string>();
+  readonly #displacedRows = new Set<string>();
   /** The last transaction that has deleted or changed each primary key, by its identity; only for tables with a hidden rowid. */
   readonly #removedKeys = new Map<string, number>();
   readonly #schemas: Pick<SourceSchemas, 'find' | 'identify'>;
   /** Whether the log is being read from the beginning, after a restart. */
-  #isRestoring = false;
+  #isRebuilding = false;
   /** Rows that were changed before this transaction may have been postponed before the restart. */
-  #restoredTxId = 0;
+  #lastPullBeforeRestartTxId = 0;
   /** The pending rows come from the records after this transaction. */
-  #after = -1;
+  #afterTxId = -1;
   /** The last record that was read. Its time detects a rollback that has replaced it. */
-  #last = { txId: -1, timeMs: 0, timeCounter: 0 };
+  #lastRead = { txId: -1, timeMs: 0, timeCounter: 0 };
 
   constructor(history: RecordHistory, schemas: Pick<SourceSchemas, 'find' | 'identify'>) {
     this.#schemas = schemas;
@@ -232,7 +236,7 @@ export class PendingRows {
 
   /** Rows of transactions up to this one are not pending. */
   get after(): number {
-    return this.#after;
+    return this.#afterTxId;
   }
 
   has(row: string): boolean {
@@ -260,15 +264,15 @@ export class PendingRows {
   postpone(row: string): boolean {
     const isPending = this.has(row);
     if (isPending) {
-      this.#postponed.add(row);
+      this.#refetchOnRelease.add(row);
     }
-    return isPending && !this.#displaced.has(row);
+    return isPending && !this.#displacedRows.has(row);
   }
 
   /** Call this for a row that gets the hub's content. A pending one follows the hub from then on. */
   displace(row: string): void {
     if (this.postpone(row)) {
-      this.#displaced.add(row);
+      this.#displacedRows.add(row);
     }
   }
 
@@ -281,17 +285,17 @@ export class PendingRows {
    * @param maxBytes size of the records after which it stops; then it returns false, and another call goes on
    */
   read(txId: number, maxBytes: number = Number.POSITIVE_INFINITY): boolean {
-    if (txId < this.#after || !this.#isLastReadInLog()) {
+    if (txId < this.#afterTxId || !this.#isLastReadInLog()) {
       this.#rows.clear();
-      this.#postponed.clear();
-      this.#displaced.clear();
+      this.#refetchOnRelease.clear();
+      this.#displacedRows.clear();
       this.#removedKeys.clear();
-      this.#isRestoring = true;
-      this.#restoredTxId = 0;
-      this.#after = txId;
-      this.#last = { txId, timeMs: 0, timeCounter: 0 };
+      this.#isRebuilding = true;
+      this.#lastPullBeforeRestartTxId = 0;
+      this.#afterTxId = txId;
+      this.#lastRead = { txId, timeMs: 0, timeCounter: 0 };
     }
-    const from = Math.max(this.#last.txId + 1, this.#history.firstTxId);
+    const from = Math.max(this.#lastRead.txId + 1, this.#history.firstTxId);
     let bytes = 0;
     for (const record of from > this.#history.lastTxId ? [] : this.#history.records(from)) {
       if (bytes >= maxBytes) {
@@ -300,16 +304,16 @@ export class PendingRows {
       bytes += record.operations.length;
       this.#add(record);
     }
-    this.#isRestoring = false;
+    this.#isRebuilding = false;
     return true;
   }
 
   #add(record: SourceRecord): void {
     const { txId, timeMs, timeCounter, operations } = record;
-    this.#last = { txId, timeMs, timeCounter };
+    this.#lastRead = { txId, timeMs, timeCounter };
     if (mergePayload(operations) !== undefined) {
       // This record has applied changes of the hub, so it makes no row pending.
-      return this.#isRestoring ? this.#restoreDisplaced(record) : undefined;
+      return this.#isRebuilding ? this.#restoreDisplaced(record) : undefined;
     }
     for (const { table, change } of rowChanges(operations, this.#reader)) {
       for (const key of keysOf(change)) {
@@ -317,10 +321,10 @@ export class PendingRows {
         if (this.#rows.delete(id)) {
           // Only the last transaction of a row is kept, but the hub may alter an earlier one, so the row must be fetched when it is
           // released.
-          this.#postponed.add(id);
+          this.#refetchOnRelease.add(id);
         }
         this.#rows.set(id, txId);
-        this.#displaced.delete(id);
+        this.#displacedRows.delete(id);
       }
       if (change.kind !== rowItems.insert) {
         this.#addRemovedKey(this.#schemas.find(table, record), change, txId);
@@ -333,7 +337,7 @@ export class PendingRows {
    * keep following the hub, because their own content is gone.
    */
   #restoreDisplaced({ txId, operations }: SourceRecord): void {
-    this.#restoredTxId = txId;
+    this.#lastPullBeforeRestartTxId = txId;
     for (const { table, change } of this.#rows.size === 0 ? [] : rowChanges(operations, this.#reader)) {
       this.displace(rowId(table.name, change.key));
     }
@@ -354,11 +358,11 @@ export class PendingRows {
 
   /** Whether the log still has the last record that was read: a rollback may have replaced it. */
   #isLastReadInLog(): boolean {
-    const { txId, timeMs, timeCounter } = this.#last;
-    if (this.#after < 0 || txId > this.#history.lastTxId) {
+    const { txId, timeMs, timeCounter } = this.#lastRead;
+    if (this.#afterTxId < 0 || txId > this.#history.lastTxId) {
       return false;
     }
-    if (txId === this.#after || txId < this.#history.firstTxId) {
+    if (txId === this.#afterTxId || txId < this.#history.firstTxId) {
       return true;
     }
     const record = recordAt(this.#history, txId);
@@ -388,13 +392,13 @@ export class PendingRows {
       if (txId > mergedTxId) {
         break;
       }
-      if (this.#postponed.delete(row) || altered.has(txId) || txId < this.#restoredTxId) {
+      if (this.#refetchOnRelease.delete(row) || altered.has(txId) || txId < this.#lastPullBeforeRestartTxId) {
         released.push(row);
       }
       this.#rows.delete(row);
-      this.#displaced.delete(row);
+      this.#displacedRows.delete(row);
     }
-    this.#after = Math.max(this.#after, mergedTxId);
+    this.#afterTxId = Math.max(this.#afterTxId, mergedTxId);
     return released;
   }
 }

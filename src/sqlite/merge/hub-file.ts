@@ -1,6 +1,7 @@
 /**
- * Read access to the source whose changes a member, publication or collection applies: its log, and snapshots of its SQLite file on this
- * node.
+ * Read access to the database from which another one copies rows, called the hub here: its log, and snapshots of its SQLite file on this
+ * node. The reader is a multi-primary member (a writable copy), a publication (a read-only subset) or a collection (a union of several
+ * sources).
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { TermStart } from '../../position/interface.ts';
@@ -25,7 +26,8 @@ export interface HubReplica {
   /** Only in a database that collects several: which of them this is. */
   readonly source?: CollectedSource | undefined;
   /**
-   * Asserts that this database is a publication. Without its definition, it would copy the whole source, including what is not published.
+   * Asserts that this database is a publication or collection. Without its definition, it would copy the whole source, including what is
+   * not published.
    */
   readonly isPublished?: boolean | undefined;
   /** Whether to compare all rows, instead of relying on the log. */
@@ -55,8 +57,8 @@ export interface PublishedRelations {
   /** Only in a database that collects several sources. */
   readonly collected?: CollectedRelations;
   /**
-   * Adds the rows that are published with others, before these: their parent has appeared, disappeared, or changed its key. A parent
-   * is written last, so that a round that was interrupted finds it again.
+   * Returns these rows, each after the child rows that are published through it by a foreign key, if it has appeared, disappeared, or
+   * changed its key. A parent is written last, so that an interrupted round finds it again.
    * @param except tables whose rows are all compared anyway
    */
   withChildren(rows: Iterable<string>, except: ReadonlySet<string>): Iterable<string>;
@@ -89,7 +91,7 @@ export class HubFile implements Disposable {
     db.exec('BEGIN');
     try {
       const position = state.read();
-      this.#followSchema();
+      this.#refreshCatalogueIfChanged();
       const merged = (databaseId: Uint8Array) => positions.ofMember(databaseId);
       return action({ db, catalogue, position, termStarts: state.termStarts(), merged });
     } finally {
@@ -112,7 +114,7 @@ export class HubFile implements Disposable {
     return this.#file as OpenFile;
   }
 
-  #followSchema(): void {
+  #refreshCatalogueIfChanged(): void {
     const file = this.#file as OpenFile;
     const version = file.db.prepare('PRAGMA schema_version').get()?.schema_version;
     if (version !== file.schemaVersion) {

@@ -1,3 +1,7 @@
+/**
+ * Copies schema changes from a hub, the database that another one copies its rows from, to a multi-primary member (a writable copy) or a
+ * publication (a read-only subset). It compares both schemas, and runs the statements that make them equal.
+ */
 import { operationKinds } from '../operations/operation-format.ts';
 import { schemaStatements } from '../operations/row-changes.ts';
 import { isLogical, type SchemaRow } from '../schema/schema-hash.ts';
@@ -38,31 +42,31 @@ export class HubSchemaApplier {
 
   /**
    * Changes the tables, and removes other objects that the hub does not have.
-   * @param logged the ALTER statements of the hub, which a publication does not repeat
+   * @param hubAlterStatements the ALTER statements of the hub, which a publication does not repeat
    * @returns the tables whose rows must all be compared
    */
-  applyTables(logged: readonly string[]): ReadonlySet<string> {
+  applyTables(hubAlterStatements: readonly string[]): ReadonlySet<string> {
     if (this.isSame) {
       return new Set();
     }
     const { published, catalogue: wanted } = this.#snapshot;
-    const own = this.#connection.catalogue.current.tables;
-    const alterations = published === undefined ? logged : alterationsTo(wanted.current.tables, own);
-    for (const { type, name } of this.#difference().extra.filter((row) => row.type !== 'table')) {
+    const local = this.#connection.catalogue.current.tables;
+    const alterations = published === undefined ? hubAlterStatements : alterationsTo(wanted.current.tables, local);
+    for (const { type, name } of this.#schemaDifference().extra.filter((row) => row.type !== 'table')) {
       this.#run(`DROP ${type} IF EXISTS ${quoteIdentifier(name)}`);
     }
     const changed = this.#missingTables().map(({ name }) => name);
     // Repeating the ALTER statements keeps the rows. A table that still differs afterwards is created again, and its rows are copied.
     if (changed.length > 0 && alterations.length > 0) {
       // ALTER cannot drop a column that has a foreign key, so the foreign keys are removed first.
-      this.#redefine((own) => withoutForeignKeys(own, () => true));
+      this.#rewriteForeignKeys((local) => withoutForeignKeys(local, () => true));
       for (const sql of alterations) {
         this.#tryToRun(sql);
       }
     }
-    this.#redefine((own, wanted) => (differsInForeignKeys(own, wanted) ? wanted : own));
+    this.#rewriteForeignKeys((local, wanted) => (differsInForeignKeys(local, wanted) ? wanted : local));
     const missing = this.#missingTables();
-    for (const { name } of this.#difference().extra) {
+    for (const { name } of this.#schemaDifference().extra) {
       this.#run(`DROP TABLE ${quoteIdentifier(name)}`);
     }
     for (const { name, sql } of missing) {
@@ -73,18 +77,18 @@ export class HubSchemaApplier {
   }
 
   /**
-   * Changes the foreign keys of a publication's tables in place, which keeps their rows. It does nothing in a member, whose pending rows
+   * Changes the foreign keys of a publication's tables in place, which keeps their rows. It does nothing in a member, whose unmerged rows
    * could violate new foreign keys.
    * @param definitionOf gets the definitions of a table here and on the hub
    */
-  #redefine(definitionOf: (own: string, wanted: string) => string): void {
+  #rewriteForeignKeys(definitionOf: (local: string, wanted: string) => string): void {
     const { db, catalogue, capture } = this.#connection;
     const before = catalogue.current;
     const wanted = this.#snapshot.published === undefined ? [] : this.#missingTables();
     const changed = wanted.flatMap(({ name, sql }) => {
-      const own = before.tables.get(name)?.sql;
-      const next = own !== undefined && sql !== null ? definitionOf(own, sql) : own;
-      return next === undefined || next === own ? [] : [{ name, sql: next }];
+      const local = before.tables.get(name)?.sql;
+      const next = local !== undefined && sql !== null ? definitionOf(local, sql) : local;
+      return next === undefined || next === local ? [] : [{ name, sql: next }];
     });
     if (changed.length === 0) {
       return;
@@ -98,19 +102,19 @@ export class HubSchemaApplier {
     capture.buffer.append(operationKinds.schema, Buffer.from(update));
   }
 
-  /** Creates the missing indexes, triggers and views. `clear` is called for a table whose rows violate a new index. */
-  applyOtherObjects(clear: (table: string) => void): void {
+  /** Creates the missing indexes, triggers and views. `overwritePendingRows` is called for a table whose rows violate a new index. */
+  applyOtherObjects(overwritePendingRows: (table: string) => void): void {
     if (this.#snapshot.published?.collected === undefined) {
       this.#applyPragmas();
     }
-    for (const { sql, tbl_name: table } of this.isSame ? [] : this.#difference().missing) {
+    for (const { sql, tbl_name: table } of this.isSame ? [] : this.#schemaDifference().missing) {
       try {
         this.#run(sql as string);
       } catch (thrown) {
         if (mapSqliteError(thrown).code !== 'CONSTRAINT_VIOLATION') {
           throw thrown;
         }
-        clear(table);
+        overwritePendingRows(table);
         this.#run(sql as string);
       }
     }
@@ -118,10 +122,10 @@ export class HubSchemaApplier {
 
   #applyPragmas(): void {
     for (const name of ['user_version', 'application_id']) {
-      const [own, wanted] = [this.#connection.db, this.#snapshot.db].map(
+      const [local, wanted] = [this.#connection.db, this.#snapshot.db].map(
         (db) => db.prepare(`PRAGMA ${name}`).get()?.[name],
       );
-      if (own !== wanted) {
+      if (local !== wanted) {
         this.#run(`PRAGMA ${name} = ${String(wanted)}`);
       }
     }
@@ -140,13 +144,13 @@ export class HubSchemaApplier {
   }
 
   #missingTables(): SchemaRow[] {
-    return this.#difference().missing.filter(({ type }) => type === 'table');
+    return this.#schemaDifference().missing.filter(({ type }) => type === 'table');
   }
 
   /** Objects that only this database has, and those that only the hub has, in the order of their creation. */
-  #difference(): { readonly extra: readonly SchemaRow[]; readonly missing: readonly SchemaRow[] } {
-    const own = this.#connection.catalogue.current.rows;
-    const { removed, added } = this.#snapshot.catalogue.current.rows.changeSince(own);
+  #schemaDifference(): { readonly extra: readonly SchemaRow[]; readonly missing: readonly SchemaRow[] } {
+    const local = this.#connection.catalogue.current.rows;
+    const { removed, added } = this.#snapshot.catalogue.current.rows.changeSince(local);
     return { extra: removed.filter(isLogical), missing: added.filter(isLogical) };
   }
 }

@@ -1,6 +1,8 @@
 /**
  * Automatic keys for databases with several primaries. SQLite would continue after the largest rowid, so two primaries would choose the
  * same one. Instead, each primary allocates from its own blocks of numbers, and INSERT statements are rewritten to ask for them.
+ *
+ * The primaries are a hub and its members, whose writes the hub merges. Each has a slot, a number from 0 to 63, which selects its blocks.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -21,7 +23,7 @@ import {
 
 /** Block n has the numbers from 1000 n on, and belongs to the database with slot n % 64. */
 const blockLength = 1000;
-const periodLength = blockLength * 64;
+const cycleLength = blockLength * 64;
 
 /** Stores in sqlite_sequence that a table has had this key. The database must have an AUTOINCREMENT table. */
 export function raiseSequence(db: DatabaseSync, table: string, key: number): void {
@@ -40,13 +42,13 @@ interface FreeKeys {
    * upsert.
    */
   next: number;
-  statement: number;
+  statementNumber: number;
   readonly end: number;
 }
 
 /**
  * Assigns the rowids of new rows, so that databases that are written independently never choose the same one. This includes the
- * hidden rowids of tables without an INTEGER PRIMARY KEY. `withKeys` makes each INSERT ask for them.
+ * hidden rowids of tables without an INTEGER PRIMARY KEY. `rewriteWithKeys` makes each INSERT ask for them.
  *
  * The numbers of a database stay dense, whatever rows arrive from others. They are below 2^53, so they are exact in JavaScript.
  */
@@ -55,10 +57,10 @@ export class KeyBlocks {
   readonly #catalogue: TableCatalogue;
   readonly #slot: number;
   /** By the number of the table, which changes with its declaration. */
-  readonly #tables = new Map<number, FreeKeys>();
+  readonly #freeKeysByTable = new Map<number, FreeKeys>();
   /** The largest deleted key of each table that has not assigned one yet, by its number. */
-  readonly #deleted = new Map<number, number>();
-  #statement = 0;
+  readonly #largestDeletedKeys = new Map<number, number>();
+  #statementNumber = 0;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, slot: number) {
     this.#db = db;
@@ -68,9 +70,9 @@ export class KeyBlocks {
     db.function(keyAboveFunction, (table, above) => this.#allocate(table as number, above as number | null));
   }
 
-  /** See `withKeys`. */
+  /** Rewrites an INSERT so that it takes its automatic keys from these blocks. Other statements stay as they are. */
   addTo(sql: string): string {
-    return withKeys(sql, this);
+    return rewriteWithKeys(sql, this);
   }
 
   table(name: string): TableShape | undefined {
@@ -86,7 +88,7 @@ export class KeyBlocks {
 
   /** Call this before each statement. */
   begin(): void {
-    this.#statement++;
+    this.#statementNumber++;
   }
 
   /** A free rowid for a row that Quorate itself inserts next. */
@@ -97,7 +99,7 @@ export class KeyBlocks {
 
   /** Call this for each new key of a row, also for explicit ones. */
   used(table: number, key: bigint): void {
-    const keys = this.#tables.get(table);
+    const keys = this.#freeKeysByTable.get(table);
     if (keys === undefined) {
       return;
     }
@@ -113,8 +115,8 @@ export class KeyBlocks {
    * deleted one.
    */
   deleted(table: number, key: bigint): void {
-    if (!this.#tables.has(table) && key < Number.MAX_SAFE_INTEGER) {
-      this.#deleted.set(table, Math.max(this.#deleted.get(table) ?? 0, Number(key)));
+    if (!this.#freeKeysByTable.has(table) && key < Number.MAX_SAFE_INTEGER) {
+      this.#largestDeletedKeys.set(table, Math.max(this.#largestDeletedKeys.get(table) ?? 0, Number(key)));
     }
   }
 
@@ -133,15 +135,18 @@ export class KeyBlocks {
 
   /** Returns the next free key of a table. @param above the largest explicit key of the same statement */
   #allocate(table: number, above: number | null = null): number {
-    let keys = this.#tables.get(table);
+    let keys = this.#freeKeysByTable.get(table);
     if (keys === undefined) {
       const shape = this.#catalogue.shape(table);
-      keys = this.#nextFreeRange(shape, Math.max(this.#highest(shape), this.#deleted.get(table) ?? 0) + 1);
-      this.#deleted.delete(table);
-      this.#tables.set(table, keys);
+      keys = this.#nextFreeRange(
+        shape,
+        Math.max(this.#largestKey(shape), this.#largestDeletedKeys.get(table) ?? 0) + 1,
+      );
+      this.#largestDeletedKeys.delete(table);
+      this.#freeKeysByTable.set(table, keys);
     }
-    if (keys.statement !== this.#statement) {
-      keys.statement = this.#statement;
+    if (keys.statementNumber !== this.#statementNumber) {
+      keys.statementNumber = this.#statementNumber;
       keys.next = keys.first;
     }
     if (above !== null && above >= keys.next) {
@@ -149,7 +154,7 @@ export class KeyBlocks {
     }
     if (keys.next >= keys.end) {
       keys = this.#nextFreeRange(this.#catalogue.shape(table), keys.next);
-      this.#tables.set(table, keys);
+      this.#freeKeysByTable.set(table, keys);
     }
     return keys.next++;
   }
@@ -161,7 +166,7 @@ export class KeyBlocks {
     const later = this.#db
       .prepare(`SELECT 1 FROM main.${quoteIdentifier(table.name)} WHERE ${key} >= ? AND ${key} < ? LIMIT 1`)
       .get(keys.first, keys.end);
-    const free = later === undefined ? keys : this.#ownRangeFrom(this.#highest(table) + 1);
+    const free = later === undefined ? keys : this.#ownRangeFrom(this.#largestKey(table) + 1);
     if (free.end > Number.MAX_SAFE_INTEGER) {
       throw new QuorateError('UNSUPPORTED_STATEMENT', `table ${table.name} has no free automatic key below 2^53`, {
         hint: 'Insert rows with explicit keys.',
@@ -172,15 +177,15 @@ export class KeyBlocks {
   }
 
   #ownRangeFrom(from: number): FreeKeys {
-    const own = from - (from % periodLength) + this.#slot * blockLength;
-    const start = from < own + blockLength ? own : own + periodLength;
+    const ownBlockStart = from - (from % cycleLength) + this.#slot * blockLength;
+    const start = from < ownBlockStart + blockLength ? ownBlockStart : ownBlockStart + cycleLength;
     // Like SQLite, start with 1.
     const first = Math.max(from, start, 1);
-    return { first, next: first, statement: this.#statement, end: start + blockLength };
+    return { first, next: first, statementNumber: this.#statementNumber, end: start + blockLength };
   }
 
-  /** The largest key of a table, or 0. Deleted rows count if the table is AUTOINCREMENT, or after `retire`. */
-  #highest({ name, keyColumns }: TableShape): number {
+  /** The largest key of a table, or 0. Deleted rows count if the table is AUTOINCREMENT, or after `retireKey`. */
+  #largestKey({ name, keyColumns }: TableShape): number {
     const hasSequences = [...this.#catalogue.current.tables.values()].some(({ autoincrement }) => autoincrement);
     const largest = (column: string, from: string) =>
       `SELECT max(${column}) AS key FROM main.${from} ${column} BETWEEN 0 AND ${Number.MAX_SAFE_INTEGER}`;
@@ -206,11 +211,11 @@ interface Insert {
   /** The columns that get values. */
   readonly names: readonly string[];
   /** Where the list of columns starts, or would start. */
-  readonly list: number;
+  readonly columnListAt: number;
   /** The VALUES, SELECT or DEFAULT VALUES. */
-  readonly source: number;
+  readonly sourceAt: number;
   /** What follows it: ON CONFLICT, RETURNING or nothing. */
-  readonly rest: number;
+  readonly tailAt: number;
 }
 
 /**
@@ -220,18 +225,22 @@ interface Insert {
  *     INSERT INTO t (a) VALUES (?)          →  INSERT INTO t ("id", a) VALUES (_quorate_key(…), ?)
  *     INSERT INTO t (id, a) VALUES (?, ?)   →  INSERT INTO t (id, a) VALUES (ifnull(?, _quorate_key(…)), ?)
  */
-function withKeys(sql: string, tables: KeyBlocks): string {
-  const insert = readInsert(sql, tables);
+function rewriteWithKeys(sql: string, keyBlocks: KeyBlocks): string {
+  const insert = readInsert(sql, keyBlocks);
   if (insert === undefined) {
     return sql;
   }
   const keyAt = insert.names.findIndex((name) => isKey(insert.table, name));
-  const isDefault = insert.tokens[insert.source]?.text === 'DEFAULT';
-  const edits = isDefault ? defaultRow(insert) : keyAt < 0 ? addedKeys(insert) : completedKeys(insert, keyAt);
+  const isDefault = insert.tokens[insert.sourceAt]?.text === 'DEFAULT';
+  const edits = isDefault
+    ? rewriteDefaultValues(insert)
+    : keyAt < 0
+      ? addKeyColumn(insert)
+      : fillNullKeys(insert, keyAt);
   return withEdits(sql, edits);
 }
 
-function readInsert(sql: string, tables: KeyBlocks): Insert | undefined {
+function readInsert(sql: string, keyBlocks: KeyBlocks): Insert | undefined {
   const tokens = tokenize(sql);
   const into = outerTokens(tokens).find((i) => isWord(tokens[i], 'INTO'));
   if (into === undefined || isWord(tokens[0], 'EXPLAIN')) {
@@ -240,19 +249,21 @@ function readInsert(sql: string, tables: KeyBlocks): Insert | undefined {
   const nameOf = (i: number) => identifierOf(sql, tokens[i] ?? emptyToken);
   const isQualified = tokens[into + 2]?.text === '.';
   const name = into + (isQualified ? 3 : 1);
-  const table = isQualified && foldCase(nameOf(into + 1)) !== 'main' ? undefined : tables.table(nameOf(name));
+  const table = isQualified && foldCase(nameOf(into + 1)) !== 'main' ? undefined : keyBlocks.table(nameOf(name));
   if (table?.kind !== 'ordinary' || table.keyedByPrimaryKey) {
     return undefined;
   }
-  const list = name + (isWord(tokens[name + 1], 'AS') ? 3 : 1);
-  const close = tokens[list]?.text === '(' ? outerTokens(tokens, list)[1] : undefined;
+  const columnListAt = name + (isWord(tokens[name + 1], 'AS') ? 3 : 1);
+  const close = tokens[columnListAt]?.text === '(' ? outerTokens(tokens, columnListAt)[1] : undefined;
   const names =
     close === undefined
-      ? tables.columns(table)
-      : [...tokens.keys()].flatMap((i) => (i > list && i < close && tokens[i]?.text !== ',' ? [nameOf(i)] : []));
-  const source = close === undefined ? list : close + 1;
-  const rest = outerTokens(tokens, source).find((i) => endsSource(tokens, i)) ?? tokens.length;
-  return { sql, tokens, table, names, list, source, rest };
+      ? keyBlocks.columns(table)
+      : [...tokens.keys()].flatMap((i) =>
+          i > columnListAt && i < close && tokens[i]?.text !== ',' ? [nameOf(i)] : [],
+        );
+  const sourceAt = close === undefined ? columnListAt : close + 1;
+  const tailAt = outerTokens(tokens, sourceAt).find((i) => endsSource(tokens, i)) ?? tokens.length;
+  return { sql, tokens, table, names, columnListAt, sourceAt, tailAt };
 }
 
 const emptyToken: Token = { kind: 'symbol', text: '', start: 0, end: 0 };
@@ -277,30 +288,30 @@ function isKey({ keyColumns, valueColumns }: TableShape, name: string): boolean 
 }
 
 /** The list of columns, with the key first. */
-function listWithKey({ tokens, table, names, list, source }: Insert): TextEdit {
+function listWithKey({ tokens, table, names, columnListAt, sourceAt }: Insert): TextEdit {
   const columns = [table.keyColumns[0]?.name ?? '', ...names].map(quoteIdentifier).join(', ');
-  const start = tokens[list - 1]?.end ?? 0;
-  return { start, end: tokens[source - 1]?.end ?? start, text: ` (${columns})` };
+  const start = tokens[columnListAt - 1]?.end ?? 0;
+  return { start, end: tokens[sourceAt - 1]?.end ?? start, text: ` (${columns})` };
 }
 
 /** Rewrites DEFAULT VALUES to insert only the key. The list of columns is replaced, because DEFAULT VALUES ignores it. */
-function defaultRow(insert: Insert): TextEdit[] {
+function rewriteDefaultValues(insert: Insert): TextEdit[] {
   const { start } = listWithKey(insert);
-  const end = insert.tokens[insert.source + 1]?.end ?? start;
+  const end = insert.tokens[insert.sourceAt + 1]?.end ?? start;
   const key = quoteIdentifier(insert.table.keyColumns[0]?.name ?? '');
   return [{ start, end, text: ` (${key}) VALUES (${keyFunction}(${insert.table.number}))` }];
 }
 
 /** Rewrites an INSERT whose columns do not include the key, by adding it. */
-function addedKeys(insert: Insert): TextEdit[] {
+function addKeyColumn(insert: Insert): TextEdit[] {
   const key = `${keyFunction}(${insert.table.number})`;
   const rows = valueRows(insert);
   const edits = rows?.map(({ open }) => ({ start: open.end, end: open.end, text: `${key}, ` }));
-  return [listWithKey(insert), ...(edits ?? [selected(insert, (columns) => [key, ...columns])])];
+  return [listWithKey(insert), ...(edits ?? [wrapInSelect(insert, (columns) => [key, ...columns])])];
 }
 
 /** Rewrites an INSERT whose columns include the key, so that NULL is replaced by a new key. */
-function completedKeys(insert: Insert, keyAt: number): TextEdit[] {
+function fillNullKeys(insert: Insert, keyAt: number): TextEdit[] {
   const { sql, table } = insert;
   const keys = valueRows(insert)?.map(({ values }) => values[keyAt] ?? []);
   const isEach = (test: (token: Token) => boolean) =>
@@ -317,23 +328,26 @@ function completedKeys(insert: Insert, keyAt: number): TextEdit[] {
     });
   }
   // SQLite evaluates all rows before it inserts the first one, so a new key must not be one of the explicit ones.
-  const explicit = `SELECT CAST(c${keyAt} AS INTEGER) AS k FROM ${sourceName}`;
+  const explicit = `SELECT CAST(c${keyAt} AS INTEGER) AS k FROM ${sourceCteName}`;
   const above = `(SELECT max(k) FROM (${explicit}) WHERE k <= ${Number.MAX_SAFE_INTEGER})`;
   const key = `${keyAboveFunction}(${table.number}, ${above})`;
   return [
-    selected(insert, (columns) => columns.map((column, i) => (i === keyAt ? `ifnull(${column}, ${key})` : column))),
+    wrapInSelect(insert, (columns) => columns.map((column, i) => (i === keyAt ? `ifnull(${column}, ${key})` : column))),
   ];
 }
 
-const sourceName = '_quorate_row';
+const sourceCteName = '_quorate_row';
 
 /** Selects from the rows of the source. Without MATERIALIZED, SQLite could assign the keys before it sorts the rows. */
-function selected({ sql, tokens, names, source, rest }: Insert, select: (columns: string[]) => string[]): TextEdit {
-  const start = tokens[source]?.start ?? sql.length;
-  const end = tokens[rest - 1]?.end ?? sql.length;
+function wrapInSelect(
+  { sql, tokens, names, sourceAt, tailAt }: Insert,
+  select: (columns: string[]) => string[],
+): TextEdit {
+  const start = tokens[sourceAt]?.start ?? sql.length;
+  const end = tokens[tailAt - 1]?.end ?? sql.length;
   const columns = names.map((_, i) => `c${i}`);
-  const rows = `WITH ${sourceName} (${columns.join(', ')}) AS MATERIALIZED (${sql.slice(start, end)})`;
-  return { start, end, text: `${rows} SELECT ${select(columns).join(', ')} FROM ${sourceName} WHERE true` };
+  const rows = `WITH ${sourceCteName} (${columns.join(', ')}) AS MATERIALIZED (${sql.slice(start, end)})`;
+  return { start, end, text: `${rows} SELECT ${select(columns).join(', ')} FROM ${sourceCteName} WHERE true` };
 }
 
 interface ValueRow {
@@ -343,15 +357,15 @@ interface ValueRow {
 }
 
 /** The rows of `VALUES (…), (…)`; undefined for other queries. */
-function valueRows({ tokens, source, rest }: Insert): ValueRow[] | undefined {
-  const marks = outerTokens(tokens, source + 1, rest);
-  if (!isWord(tokens[source], 'VALUES') || !marks.every((i) => /^[(),]$/.test(tokens[i]?.text ?? ''))) {
+function valueRows({ tokens, sourceAt, tailAt }: Insert): ValueRow[] | undefined {
+  const marks = outerTokens(tokens, sourceAt + 1, tailAt);
+  if (!isWord(tokens[sourceAt], 'VALUES') || !marks.every((i) => /^[(),]$/.test(tokens[i]?.text ?? ''))) {
     return undefined;
   }
-  const opened = marks.filter((i) => tokens[i]?.text === '(');
-  const closed = marks.filter((i) => tokens[i]?.text === ')');
-  return opened.map((open, row) => {
-    const end = closed[row] ?? rest;
+  const openParens = marks.filter((i) => tokens[i]?.text === '(');
+  const closeParens = marks.filter((i) => tokens[i]?.text === ')');
+  return openParens.map((open, row) => {
+    const end = closeParens[row] ?? tailAt;
     const commas = outerTokens(tokens, open + 1, end).filter((i) => tokens[i]?.text === ',');
     const starts = [open, ...commas];
     return {

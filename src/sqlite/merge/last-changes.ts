@@ -1,6 +1,9 @@
 /**
  * An in-memory index over the hub's log: who has last written each row and column, and when. The merge uses it to find the writes that a
  * member had not seen. Nothing is stored per row; after a restart the index is rebuilt from the log, only as far back as needed.
+ *
+ * The members are writable copies of the hub, which merges their transactions. A join makes one row of two that were inserted with the same
+ * key. A note is an extra entry in the log for a decision that changes no row (merge-notes.ts).
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { TableReference } from '../operations/row-changes.ts';
@@ -31,6 +34,7 @@ export interface UnseenChanges {
   readonly isJoined: boolean;
   /** The hub's row contains values that the member itself has written. */
   readonly hasOwnValues: boolean;
+  /** Whether they have written this column. */
   has(column: number): boolean;
 }
 
@@ -74,7 +78,7 @@ export class LastChanges {
   #lastTracked: Change | undefined;
   /** The notes of the transaction that is being merged, which go into its record. */
   readonly #notes: MergeNote[] = [];
-  #olderBytes = 0;
+  #olderRecordBytes = 0;
   /** Whether reading older records has exceeded `maxRows` or `maxBytes`, so that it is not tried again. */
   #isOverBudget = false;
   #schema: SchemaSnapshot | undefined;
@@ -103,9 +107,10 @@ export class LastChanges {
       return undefined;
     }
     const { whole, deleted, joined, isRekeyed, columns = new Map<number, Change>() } = changes ?? {};
-    const isOwn = (change: Change | undefined) => isBy(member, change);
-    const isUnseen = (change: Change | undefined) => change !== undefined && change.txId > seenTxId && !isOwn(change);
-    const hasOwnValues = [whole, ...columns.values()].some(isOwn);
+    const isByMember = (change: Change | undefined) => isWrittenBy(member, change);
+    const isUnseen = (change: Change | undefined) =>
+      change !== undefined && change.txId > seenTxId && !isByMember(change);
+    const hasOwnValues = [whole, ...columns.values()].some(isByMember);
     return {
       isReplaced: (isRefused || (isUnseen(deleted) && Number(deleted?.txId) > joinedTxId)) && !hasOwnValues,
       isNew: isJoined || isUnseen(whole) || isUnseen(joined),
@@ -131,22 +136,22 @@ export class LastChanges {
     const found = this.#memberChanges.get(memberRowId(row, member));
     const isStillPending = found !== undefined && found.txId > appliedTxId;
     const before = isStillPending ? found : { seenTxId: appliedTxId, joinedTxId: 0, isRefused: false };
-    const own = { ...before, txId: this.#options.history.lastTxId + 1, ...overrides };
-    this.#setMemberChange(row, member, own);
-    return own;
+    const memberChange = { ...before, txId: this.#options.history.lastTxId + 1, ...overrides };
+    this.#setMemberChange(row, member, memberChange);
+    return memberChange;
   }
 
   /**
    * Stores a member's view of a row. Only the views of joined and refused rows, and their end, become notes in the log, because nearly
    * every change has an ordinary view.
    */
-  #setMemberChange(row: string, member: Uint8Array, own: MemberChange): void {
+  #setMemberChange(row: string, member: Uint8Array, memberChange: MemberChange): void {
     const id = memberRowId(row, member);
-    if (isOfOtherRow(own) || isOfOtherRow(this.#memberChanges.get(id))) {
-      this.#addNote(row, { kind: 'view', ...own });
+    if (isJoinedOrRefused(memberChange) || isJoinedOrRefused(this.#memberChanges.get(id))) {
+      this.#addNote(row, { kind: 'view', ...memberChange });
     }
     this.#memberChanges.delete(id);
-    this.#memberChanges.set(id, own);
+    this.#memberChanges.set(id, memberChange);
     const [oldest] = this.#memberChanges.size > this.#options.maxRows ? this.#memberChanges.keys() : [];
     this.#memberChanges.delete(oldest ?? '');
   }
@@ -181,8 +186,8 @@ export class LastChanges {
 
   /** Tracks a member's insert that has become an update of an existing row, so that concurrent deletions by others conflict with it. */
   trackReinsert(row: string, appliedTxId: number, member: Uint8Array, time: ChangeTime): void {
-    const joined = this.#openChange(time, member);
-    const last = this.#find(row, undefined, () => this.#fromTxId <= appliedTxId + 1) ?? joined;
+    const joined = this.#stampCurrentMerge(time, member);
+    const last = this.#findLastChange(row, undefined, () => this.#fromTxId <= appliedTxId + 1) ?? joined;
     addChanges(this.#rows, row, { last, joined });
     this.#addNote(row, { kind: 'inserted' });
   }
@@ -192,13 +197,13 @@ export class LastChanges {
    * such change, and later than every real time if it does not reach back that far.
    */
   lastChange(row: string, column: number | undefined, since: ChangeTime): ChangeTime | undefined {
-    const isKnown = () => this.#fromTxId <= 1 || !isLater(this.#startTime, since);
-    return this.#find(row, column, isKnown) ?? (isKnown() ? undefined : unknownTime);
+    const coversSince = () => this.#fromTxId <= 1 || !isLater(this.#startTime, since);
+    return this.#findLastChange(row, column, coversSince) ?? (coversSince() ? undefined : unknownTime);
   }
 
   /** Whether it is known why the hub lacks a row of a member: somebody has deleted it or changed its key, or the hub has refused it. */
   explainsMissing(row: string, member: Uint8Array): boolean {
-    this.#find(row, undefined, () => false);
+    this.#findLastChange(row, undefined, () => false);
     return (
       this.#rows.get(row)?.isGone === true || this.#memberChanges.get(memberRowId(row, member))?.isRefused === true
     );
@@ -206,42 +211,42 @@ export class LastChanges {
 
   /** The last change of a column, however old it is; undefined if the log no longer shows it. */
   lastWrite(row: string, column: number): Change | undefined {
-    return this.#find(row, column, () => false);
+    return this.#findLastChange(row, column, () => false);
   }
 
   /** The last change of some columns, or of the whole row, by somebody else. It is only for display, so it reads no older records. */
   lastOther(row: string, columns: readonly number[] | undefined, member: Uint8Array): Change | undefined {
     return (columns ?? [undefined])
-      .flatMap((column) => this.#find(row, column, () => true) ?? [])
-      .filter((change) => !isBy(member, change))
+      .flatMap((column) => this.#findLastChange(row, column, () => true) ?? [])
+      .filter((change) => !isWrittenBy(member, change))
       .sort((a, b) => a.txId - b.txId)
       .at(-1);
   }
 
   /** Tracks that the member has written values that the hub has already. The row changes of the record do not show such a write. */
   trackEqualWrite(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
-    addChanges(this.#rows, row, written(this.#openChange(time, source), columns));
+    addChanges(this.#rows, row, historyOfColumnWrite(this.#stampCurrentMerge(time, source), columns));
     this.#addNote(row, { kind: 'same', columns });
   }
 
   /** Tracks that the member has given a row a new key, under which its later changes name the row. */
   trackRekey(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
-    const change = this.#openChange(time, member);
+    const change = this.#stampCurrentMerge(time, member);
     addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
-    const own = this.#memberChanges.get(memberRowId(row, member));
-    if (own !== undefined) {
-      this.#setMemberChange(newRow, member, { ...own, joinedTxId: 0, isRefused: false });
+    const memberChange = this.#memberChanges.get(memberRowId(row, member));
+    if (memberChange !== undefined) {
+      this.#setMemberChange(newRow, member, { ...memberChange, joinedTxId: 0, isRefused: false });
     }
   }
 
   /** A change of the transaction that is being merged. */
-  #openChange({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
+  #stampCurrentMerge({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
     const time = { timeMs, timeCounter };
     this.#lastTracked = { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
     return this.#lastTracked;
   }
 
-  #find(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
+  #findLastChange(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
     const find = () => {
       const { last, columns, whole } = this.#rows.get(row) ?? {};
       return column === undefined
@@ -258,20 +263,20 @@ export class LastChanges {
     const { connection, history, maxRows } = this.#options;
     const { rollbacks, catalogue } = connection;
     const { lastTxId } = history;
-    const isIntact = this.#rollbacks === rollbacks || this.#isInLog();
+    const isIntact = this.#rollbacks === rollbacks || this.#isIndexStillInLog();
     this.#rollbacks = rollbacks;
     if (this.#schema === undefined || !isIntact) {
       this.#rows.clear();
       this.#lastTracked = undefined;
       this.#fromTxId = lastTxId + 1;
       this.#startTime = unknownTime;
-      this.#olderBytes = 0;
+      this.#olderRecordBytes = 0;
       this.#isOverBudget = false;
       this.#throughTxId = lastTxId;
       this.#throughTime = this.#changeAt(lastTxId)?.logged ?? unknownTime;
     }
     if (this.#schema?.tables !== catalogue.current.tables) {
-      this.#followSchemaChange(this.#schema, catalogue.current);
+      this.#translateToNewSchema(this.#schema, catalogue.current);
     }
     if (this.#throughTxId < lastTxId) {
       for (const record of history.records(this.#throughTxId + 1)) {
@@ -284,11 +289,11 @@ export class LastChanges {
   }
 
   /** Whether the log still has the last record that was read, and the transaction of `#lastTracked`. */
-  #isInLog(): boolean {
+  #isIndexStillInLog(): boolean {
     const { txId = 0, source } = this.#lastTracked ?? {};
     const isTrackedRead = source === undefined || txId <= this.#throughTxId;
     const isReadInLog = isDeepStrictEqual(this.#changeAt(this.#throughTxId)?.logged, this.#throughTime);
-    return isReadInLog && (isTrackedRead || isBy(source, this.#changeAt(txId)));
+    return isReadInLog && (isTrackedRead || isWrittenBy(source, this.#changeAt(txId)));
   }
 
   /** Who has made a transaction, and when; undefined if the log does not have it. */
@@ -298,7 +303,7 @@ export class LastChanges {
   }
 
   /** Converts the table names and column positions in the index to those of the new schema. */
-  #followSchemaChange(before: SchemaSnapshot | undefined, current: SchemaSnapshot): void {
+  #translateToNewSchema(before: SchemaSnapshot | undefined, current: SchemaSnapshot): void {
     this.#schema = current;
     const tables = new Map(
       Array.from(before?.tables.values() ?? [], (shape) => {
@@ -313,7 +318,7 @@ export class LastChanges {
           return found.table === undefined ? [] : [[found.table.name + row.slice(name.length), change(value, found)]];
         }),
       );
-    this.#memberChanges = rename(this.#memberChanges, (own) => own);
+    this.#memberChanges = rename(this.#memberChanges, (memberChange) => memberChange);
     this.#rows = rename(this.#rows, (changes, found) => {
       const columns = [...(changes.columns ?? [])].map(
         ([column, change]) => [this.#reader.positionOf(found, column), change] as const,
@@ -341,8 +346,8 @@ export class LastChanges {
   #readOlderUntil(isEnough: () => boolean): void {
     const { firstTxId } = this.#options.history;
     // Each step reads twice as many records as the one before.
-    for (let step = 1; this.#fromTxId > firstTxId && !isEnough() && !this.#isOverBudget; step *= 2) {
-      this.#isOverBudget = !this.#readOlder(Math.max(firstTxId, this.#fromTxId - step));
+    for (let recordCount = 1; this.#fromTxId > firstTxId && !isEnough() && !this.#isOverBudget; recordCount *= 2) {
+      this.#isOverBudget = !this.#readOlder(Math.max(firstTxId, this.#fromTxId - recordCount));
     }
   }
 
@@ -350,17 +355,17 @@ export class LastChanges {
   #readOlder(fromTxId: number): boolean {
     const { history, maxRows, maxBytes } = this.#options;
     const rows = new Map<string, RowChanges>();
-    const own = new Map<string, MemberChange>();
+    const memberChanges = new Map<string, MemberChange>();
     let start: ChangeTime | undefined;
     for (const record of history.records(fromTxId)) {
       if (record.txId >= this.#fromTxId) {
         break;
       }
       start ??= { timeMs: record.timeMs, timeCounter: record.timeCounter };
-      this.#olderBytes += record.operations.length;
-      this.#replayNotes(rows, own, record);
+      this.#olderRecordBytes += record.operations.length;
+      this.#replayNotes(rows, memberChanges, record);
       this.#reader.add(rows, record);
-      if (this.#olderBytes > maxBytes || rows.size + this.#rows.size > maxRows) {
+      if (this.#olderRecordBytes > maxBytes || rows.size + this.#rows.size > maxRows) {
         return false;
       }
     }
@@ -368,40 +373,41 @@ export class LastChanges {
       addChanges(rows, row, changes);
     }
     this.#rows = rows;
-    this.#memberChanges = own.size === 0 ? this.#memberChanges : new Map([...own, ...this.#memberChanges]);
+    this.#memberChanges =
+      memberChanges.size === 0 ? this.#memberChanges : new Map([...memberChanges, ...this.#memberChanges]);
     this.#fromTxId = fromTxId;
     this.#startTime = start ?? this.#startTime;
     return true;
   }
 
   /** Replays the merge notes of an older record. Newer records need no replay, because this object has produced their notes. */
-  #replayNotes(rows: Map<string, RowChanges>, own: Map<string, MemberChange>, record: SourceRecord): void {
-    let known: Change | undefined;
+  #replayNotes(rows: Map<string, RowChanges>, memberChanges: Map<string, MemberChange>, record: SourceRecord): void {
+    let recordStamp: Change | undefined;
     for (const { table, row: logged, content } of notesIn(record.operations)) {
       const found = this.#options.schemas.find(table, record);
-      known ??= changeOf(record);
-      if (found.table === undefined || known.source === undefined) {
+      recordStamp ??= changeOf(record);
+      if (found.table === undefined || recordStamp.source === undefined) {
         continue;
       }
       const row = found.table.name + logged.slice(table.name.length);
       if (content.kind === 'same') {
         const columns = content.columns.map((column) => this.#reader.positionOf(found, column));
-        addChanges(rows, row, written(known, columns));
+        addChanges(rows, row, historyOfColumnWrite(recordStamp, columns));
       } else if (content.kind === 'inserted') {
-        addChanges(rows, row, { last: rows.get(row)?.last ?? known, joined: known });
+        addChanges(rows, row, { last: rows.get(row)?.last ?? recordStamp, joined: recordStamp });
       } else {
-        own.set(memberRowId(row, known.source), { ...content, txId: record.txId });
+        memberChanges.set(memberRowId(row, recordStamp.source), { ...content, txId: record.txId });
       }
     }
   }
 }
 
 /** Whether the row of a member is not the one that the hub had under its key. */
-function isOfOtherRow(view: MemberView | undefined): boolean {
+function isJoinedOrRefused(view: MemberView | undefined): boolean {
   return view !== undefined && (view.joinedTxId > 0 || view.isRefused);
 }
 
-function written(change: Change, columns: readonly number[]): RowChanges {
+function historyOfColumnWrite(change: Change, columns: readonly number[]): RowChanges {
   return { last: change, columns: new Map(columns.map((column) => [column, change])) };
 }
 
@@ -414,7 +420,7 @@ function latestOf(changes: readonly (Change | undefined)[]): Change | undefined 
   return changes.reduce((latest, change) => (latest && !(change && isLater(change, latest)) ? latest : change));
 }
 
-function isBy(member: Uint8Array, change: Change | undefined): boolean {
+function isWrittenBy(member: Uint8Array, change: Change | undefined): boolean {
   return change?.source !== undefined && Buffer.compare(change.source, member) === 0;
 }
 

@@ -1,6 +1,7 @@
 /**
- * Checks that a hub has merged the history of this copy of a member. A member that was put back from a copy of its folder, or that runs
- * twice, reuses the numbers and the term of its transactions. Only the hash chain tells them apart.
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file checks
+ * that the hub has merged the history of this very copy of a member. A member that was restored from a copy of its folder, or that runs
+ * twice, has forked: it reuses the numbers and the term of its transactions, and only the hash chain of the log tells them apart.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
@@ -12,7 +13,7 @@ type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
 
 const fingerprintBytes = 6;
 
-/** Identifies a record of a member. */
+/** Identifies a record of a member by its number, its term and a fingerprint, which is the start of its hash. */
 export function transactionOf({ txId, term, hash }: HashedPosition): MergedTransaction {
   const fingerprint = hash?.subarray(0, fingerprintBytes).reduce((number, byte) => number * 256 + byte, 0) ?? 0;
   return { txId, term, fingerprint };
@@ -27,29 +28,35 @@ export function isSameTransaction(one: MergedTransaction, other: MergedTransacti
  * On a member: checks that its log has the transaction that the hub has merged last. If it lacks one of an earlier term, that was lost in
  * a failover, which is no error.
  * @param tip the last record of the log
- * @param own its record with the number of the merged one, if it has that
- * @throws QuorateError DIVERGED, see `isOtherCopy`
+ * @param localRecord its record with the number of the merged one, if it has that
+ * @throws QuorateError DIVERGED, see `isForkedMemberError`
  */
-export function requireOwnTransaction(merged: MergedTransaction, tip: Position, own: HashedPosition | undefined): void {
+export function requireOwnTransaction(
+  merged: MergedTransaction,
+  tip: Position,
+  localRecord: HashedPosition | undefined,
+): void {
   const isAhead = laterPosition(tip, merged) !== tip;
   const isDifferent =
-    own?.term === merged.term ? contradicts(own, merged) : own !== undefined && merged.term === tip.term;
+    localRecord?.term === merged.term
+      ? hasOtherFingerprint(localRecord, merged)
+      : localRecord !== undefined && merged.term === tip.term;
   if (isAhead || isDifferent) {
-    throw otherCopy(merged);
+    throw forkedMemberError(merged);
   }
 }
 
 /** Like `requireOwnTransaction`, but reads the records from the member's log. */
 export function requireInLog(merged: MergedTransaction, history: RecordHistory): void {
-  const own = recordAt(history, merged.txId);
+  const localRecord = recordAt(history, merged.txId);
   // Reading the last record is only needed if the merged one is missing.
-  const tip = own?.term === merged.term ? own : recordAt(history, history.lastTxId);
-  requireOwnTransaction(merged, tip ?? merged, own);
+  const tip = localRecord?.term === merged.term ? localRecord : recordAt(history, history.lastTxId);
+  requireOwnTransaction(merged, tip ?? merged, localRecord);
 }
 
 /**
- * Adds to the error of `requireInLog` the last transaction that both copies have, as `sharedTxId` and `sharedTerm`: the later ones of this
- * copy are pending. The error stays as it is if the hub's log does not show that.
+ * Adds the fork point to the error of `requireMergedInLog`, as `sharedTxId` and `sharedTerm`. It is the last transaction that both copies
+ * have; the hub lacks the later ones of this copy. The error stays as it is if the hub's log does not show the fork point.
  * @param hubRecords reads the hub's records that this copy has not applied
  */
 export function withLastShared(
@@ -63,6 +70,7 @@ export function withLastShared(
       const { before, after } = mergeOf(operations, databaseId) ?? {};
       if (before !== undefined && after !== undefined) {
         last = before.merged;
+        // The hub stores the fingerprint in `own.term`.
         requireInLog({ ...after.merged, fingerprint: after.own.term }, history);
       }
     }
@@ -76,9 +84,9 @@ export function withLastShared(
 }
 
 /**
- * On the hub: checks the records of a member of an earlier version, which compares nothing itself. If they reach from the merged
+ * On the hub: checks the records of a member with an older Quorate, which compares nothing itself. If they reach from the merged
  * transaction or before it to that transaction or beyond, they must contain it.
- * @throws QuorateError DIVERGED, see `isOtherCopy`
+ * @throws QuorateError DIVERGED, see `isForkedMemberError`
  */
 export function requireSameRecords(merged: MergedTransaction, records: Iterable<HashedPosition>): void {
   let hasEarlier = false;
@@ -87,8 +95,8 @@ export function requireSameRecords(merged: MergedTransaction, records: Iterable<
       continue;
     }
     if (record.txId >= merged.txId) {
-      if (record.txId === merged.txId ? contradicts(record, merged) : hasEarlier) {
-        throw otherCopy(merged);
+      if (record.txId === merged.txId ? hasOtherFingerprint(record, merged) : hasEarlier) {
+        throw forkedMemberError(merged);
       }
       return;
     }
@@ -110,12 +118,12 @@ export function continuesMerged(
   );
 }
 
-function contradicts(record: HashedPosition, merged: MergedTransaction): boolean {
+function hasOtherFingerprint(record: HashedPosition, merged: MergedTransaction): boolean {
   const { fingerprint } = transactionOf(record);
   return fingerprint !== 0 && merged.fingerprint !== 0 && fingerprint !== merged.fingerprint;
 }
 
-function otherCopy({ txId }: Position): QuorateError {
+function forkedMemberError({ txId }: Position): QuorateError {
   return new QuorateError(
     'DIVERGED',
     `the hub has merged transaction ${txId} of another copy of this member: this one was put back from an older copy, or runs twice`,

@@ -2,6 +2,8 @@
  * Merge notes store what a merge has decided without changing a row, for example that a member has written a value which the hub had
  * already. Later conflicts depend on them, also after a restart or failover. So they are logged at the end of the `merge` operation, where
  * earlier versions ignore them.
+ *
+ * A merge applies the transaction of a member, which is a writable copy of a multi-primary database, to its hub.
  */
 import { ByteReader } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
@@ -28,33 +30,33 @@ export type NoteContent =
 
 export interface MergeNote {
   readonly table: TableReference;
-  /** The result of `identityOf`. */
+  /** The row, as table name and primary key; see `rowIdentityOf`. */
   readonly row: string;
   readonly content: NoteContent;
 }
 
 /** The position of each kind is its number in the log. */
-const kinds = ['same', 'inserted', 'view'] as const;
+const noteKinds = ['same', 'inserted', 'view'] as const;
 
 /** Encodes the notes that fit into a size. Each has its length, so that a reader can skip kinds and fields of later versions. */
 export function encodeNotes(notes: readonly MergeNote[], maxBytes: number): Uint8Array {
-  const all = new ByteWriter(Number.POSITIVE_INFINITY);
-  const one = new ByteWriter(Number.POSITIVE_INFINITY);
+  const notesWriter = new ByteWriter(Number.POSITIVE_INFINITY);
+  const noteWriter = new ByteWriter(Number.POSITIVE_INFINITY);
   for (const note of notes) {
-    const { length } = all;
-    one.truncate(0);
-    writeNote(one, note);
-    all.sizedBytes(one.bytes.subarray(0, one.length));
-    if (all.length > maxBytes) {
-      all.truncate(length);
+    const { length } = notesWriter;
+    noteWriter.truncate(0);
+    writeNote(noteWriter, note);
+    notesWriter.sizedBytes(noteWriter.bytes.subarray(0, noteWriter.length));
+    if (notesWriter.length > maxBytes) {
+      notesWriter.truncate(length);
       break;
     }
   }
-  return all.take();
+  return notesWriter.take();
 }
 
 function writeNote(writer: ByteWriter, { table, row, content }: MergeNote): void {
-  writer.byte(kinds.indexOf(content.kind));
+  writer.byte(noteKinds.indexOf(content.kind));
   writer.name(table.name);
   writer.byte(table.keyedByPrimaryKey ? tableFlags.keyedByPrimaryKey : 0);
   writer.varint(table.keyCount);
@@ -86,7 +88,7 @@ export function* notesIn(operations: Uint8Array): Generator<MergeNote> {
   decodeMerge(reader);
   while (!reader.done) {
     const note = new ByteReader(reader.sizedView());
-    const kind = kinds[note.byte()];
+    const kind = noteKinds[note.byte()];
     if (kind !== undefined) {
       yield readNote(note, kind);
     }

@@ -1,6 +1,9 @@
 /**
  * How far a hub has merged each member, and how far a member has applied its hub. A position changes in the same transaction as the rows
  * that it covers, and is replicated as the `merge` operation of the log.
+ *
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The same
+ * positions say how far a publication (a read-only subset) or a collection (a union of several databases) has applied a source.
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
@@ -13,7 +16,10 @@ import { mergeTable } from '../schema/internal-schema.ts';
 export interface MergePosition {
   /** On the hub: the last merged transaction of a member. On a member: the last transaction of the hub that it has applied. */
   readonly merged: Position;
-  /** On a member: its own transaction up to which the hub has all changes of clients. On the hub: see `memberPosition`. */
+  /**
+   * On a member: its own transaction up to which the hub has all changes of clients. On the hub: holds a fingerprint, see
+   * `toStoredMemberPosition`.
+   */
   readonly own: Position;
 }
 
@@ -49,7 +55,7 @@ export interface MergeOperation {
   readonly after: MergePosition;
   /** On the hub: the time of the member's transaction. It decides later conflicts. */
   readonly time: ChangeTime;
-  /** On the hub: see `Merged`. */
+  /** On the hub: the first merged transaction whose result differs from the member's; 0 if there is none. */
   readonly alteredFrom: number;
 }
 
@@ -59,7 +65,7 @@ export interface Merged extends ChangeTime {
   readonly alteredFrom: number;
 }
 
-const sourceBytes = 16;
+const databaseIdBytes = 16;
 
 /** Identifies a source. Each source of a collection has its own position, even if two are copies of the same database. */
 interface SourceIdentity {
@@ -69,22 +75,22 @@ interface SourceIdentity {
 
 /** Id of the position for a source. If there are several, the first half depends on the name, and the other one on the database. */
 export function positionId({ databaseId, source }: SourceIdentity): Uint8Array {
-  return source === undefined ? databaseId : Buffer.concat([hashOf(source.name), hashOf(databaseId)]);
+  return source === undefined ? databaseId : Buffer.concat([halfIdHashOf(source.name), halfIdHashOf(databaseId)]);
 }
 
-function hashOf(value: string | Uint8Array): Uint8Array {
+function halfIdHashOf(value: string | Uint8Array): Uint8Array {
   return createHash('sha256')
     .update(value)
     .digest()
-    .subarray(0, sourceBytes / 2);
+    .subarray(0, databaseIdBytes / 2);
 }
 
 /** Shared by all calls, because allocating a buffer costs more than encoding an operation. */
 const writer = new ByteWriter(64 * 1024);
 
-const beginning = { txId: 0, term: 0 };
+const zeroPosition = { txId: 0, term: 0 };
 /** The position before anything was merged. */
-export const never: MergePosition = { merged: beginning, own: beginning };
+export const never: MergePosition = { merged: zeroPosition, own: zeroPosition };
 const nothingMerged: Merged = { timeMs: 0, timeCounter: 0, alteredFrom: 0 };
 
 export function isLater(one: ChangeTime, other: ChangeTime): boolean {
@@ -94,15 +100,15 @@ export function isLater(one: ChangeTime, other: ChangeTime): boolean {
 /** The merged positions, in a table that is replicated through the log. */
 export class MergePositions {
   readonly #find: StatementSync;
-  readonly #add: StatementSync;
-  readonly #change: StatementSync;
+  readonly #insert: StatementSync;
+  readonly #update: StatementSync;
   readonly #remove: StatementSync;
 
   constructor(db: DatabaseSync) {
     this.#find = db.prepare(`SELECT tx_id, term, own_tx_id, own_term FROM main.${mergeTable} WHERE source = ?`);
     const columns = '(tx_id, term, own_tx_id, own_term, source)';
-    this.#add = db.prepare(`INSERT INTO main.${mergeTable} ${columns} VALUES (?, ?, ?, ?, ?)`);
-    this.#change = db.prepare(
+    this.#insert = db.prepare(`INSERT INTO main.${mergeTable} ${columns} VALUES (?, ?, ?, ?, ?)`);
+    this.#update = db.prepare(
       `UPDATE main.${mergeTable} SET tx_id = ?, term = ?, own_tx_id = ?, own_term = ? WHERE source = ?`,
     );
     this.#remove = db.prepare(`DELETE FROM main.${mergeTable} WHERE source = ?`);
@@ -129,8 +135,8 @@ export class MergePositions {
     const values = [merged.txId, merged.term, own.txId, own.term, source] as const;
     if (merged.txId === 0) {
       this.#remove.run(source);
-    } else if (Number(this.#change.run(...values).changes) === 0) {
-      this.#add.run(...values);
+    } else if (Number(this.#update.run(...values).changes) === 0) {
+      this.#insert.run(...values);
     }
   }
 
@@ -152,7 +158,7 @@ export class MergePositions {
  */
 export function removePositions(db: DatabaseSync, name?: string): Uint8Array[] {
   const positions = new MergePositions(db);
-  const start = name === undefined ? new Uint8Array() : hashOf(name);
+  const start = name === undefined ? new Uint8Array() : halfIdHashOf(name);
   const sql = `SELECT source FROM main.${mergeTable} WHERE substr(source, 1, ?) = ?`;
   const sources = db.prepare(sql).all(start.length, start);
   return sources.map((row) => {
@@ -175,7 +181,7 @@ export function encodeMerge({ source, before, after, time, alteredFrom }: MergeO
 }
 
 export function decodeMerge(reader: ByteReader): MergeOperation {
-  const source = Uint8Array.from(reader.view(sourceBytes));
+  const source = Uint8Array.from(reader.view(databaseIdBytes));
   const position = (): Position => ({ txId: reader.varint(), term: reader.varint() });
   const after = { merged: position(), own: position() };
   const before = { merged: position(), own: position() };

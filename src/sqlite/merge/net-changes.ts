@@ -1,4 +1,7 @@
-/** Finds the changes of one transaction that belong together: a row that is deleted and inserted again, or inserted and deleted again. */
+/**
+ * Finds the changes of one transaction that belong together: a row that is deleted and inserted again, or inserted and deleted again. A
+ * multi-primary hub needs their net effect when it merges the transaction of a member, which is a writable copy of the hub.
+ */
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { changedValues, isRekeyed, type RowChange, updateOf, valueChanges } from '../operations/row-changes.ts';
 import { isSame } from '../operations/row-image.ts';
@@ -23,7 +26,7 @@ export function withJoinedUpdates(
   changes: readonly TableChange[],
   uniqueColumnsOf: (table: TableShape) => ReadonlySet<number>,
 ): TableChange[] {
-  const rekeyed = changes.some(({ change }) => change.kind === rowItems.delete) ? withChangedKeys(changes) : changes;
+  const rekeyed = changes.some(({ change }) => change.kind === rowItems.delete) ? recoverKeyUpdates(changes) : changes;
   const result: (TableChange | undefined)[] = [...rekeyed];
   for (const [table, rows] of Map.groupBy(reinsertionsIn(rekeyed), (row) => row.table)) {
     // The capture logs an UPDATE as deletions and inserts if unique values may move between its rows. In that case, only the columns that
@@ -31,21 +34,24 @@ export function withJoinedUpdates(
     const areUpdates = rows.length > 1 && rows.some((row) => movesUniqueValue(row, uniqueColumnsOf(table)));
     for (const { deleted, inserted, deletedAt, insertedAt } of rows) {
       result[deletedAt] = undefined;
-      result[insertedAt] = { table, change: areUpdates ? difference(deleted, inserted) : rewrite(deleted, inserted) };
+      result[insertedAt] = {
+        table,
+        change: areUpdates ? updateOfChangedColumns(deleted, inserted) : updateOfAllColumns(deleted, inserted),
+      };
     }
   }
-  return result.filter((each) => each !== undefined && !isEmpty(each.change)) as TableChange[];
+  return result.filter((each) => each !== undefined && !isNoOpUpdate(each.change)) as TableChange[];
 }
 
 /**
  * Finds the updates of several keys that the capture has logged as their net effect: deletions, directly followed by inserts with the same
  * rowids. Keys that were swapped in a cycle cannot come from one UPDATE, because SQLite checks uniqueness row by row.
  */
-function withChangedKeys(changes: readonly TableChange[]): readonly TableChange[] {
+function recoverKeyUpdates(changes: readonly TableChange[]): readonly TableChange[] {
   const result: TableChange[] = [];
   for (let at = 0; at < changes.length; ) {
-    const deletions = runOf(changes, at, rowItems.delete);
-    const inserts = deletions.length > 1 ? runOf(changes, at + deletions.length, rowItems.insert) : [];
+    const deletions = consecutiveChanges(changes, at, rowItems.delete);
+    const inserts = deletions.length > 1 ? consecutiveChanges(changes, at + deletions.length, rowItems.insert) : [];
     const run = changes.slice(at, at + Math.max(1, deletions.length + inserts.length));
     for (const change of changedKeysIn(deletions, inserts) ?? run) {
       result.push(change);
@@ -56,7 +62,7 @@ function withChangedKeys(changes: readonly TableChange[]): readonly TableChange[
 }
 
 /** The consecutive changes of one kind and one table from a position on, if the record has hidden rowids beside their keys. */
-function runOf(changes: readonly TableChange[], from: number, kind: number): readonly TableChange[] {
+function consecutiveChanges(changes: readonly TableChange[], from: number, kind: number): readonly TableChange[] {
   const { table } = changes[from] ?? {};
   let end = from;
   const belongs = (each?: TableChange) =>
@@ -74,14 +80,14 @@ function changedKeysIn(deletions: readonly TableChange[], inserts: readonly Tabl
     return undefined;
   }
   const byRowid = new Map(inserts.map(({ change }) => [change.rowid, change]));
-  const moves = new Map<string, Move>();
+  const moves = new Map<string, KeyMove>();
   for (const { change: deleted } of deletions) {
     const inserted = byRowid.get(deleted.rowid);
     if (inserted !== undefined && !isSameKey(deleted.key, inserted.key)) {
       moves.set(identityOf(table, deleted.key), { deleted, inserted, target: identityOf(table, inserted.key) });
     }
   }
-  const ordered = inOrder(moves);
+  const ordered = orderKeyMoves(moves);
   if (ordered === undefined || ordered.length === 0) {
     return undefined;
   }
@@ -90,11 +96,11 @@ function changedKeysIn(deletions: readonly TableChange[], inserts: readonly Tabl
     const keys = { flags: changeFlags.rekeyed, key: deleted.key, newKey: inserted.key };
     return { table, change: updateOf(keys, valueChanges(deleted.before, inserted.after)) };
   });
-  const isOther = ({ change }: TableChange) => !paired.has(change);
-  return [...deletions.filter(isOther), ...updates, ...inserts.filter(isOther)];
+  const isUnpaired = ({ change }: TableChange) => !paired.has(change);
+  return [...deletions.filter(isUnpaired), ...updates, ...inserts.filter(isUnpaired)];
 }
 
-interface Move {
+interface KeyMove {
   readonly deleted: MergedChange;
   readonly inserted: MergedChange;
   /** The identity that the row gets. */
@@ -102,12 +108,12 @@ interface Move {
 }
 
 /** Orders moves, given by the identities that they leave, so that each finds its target free. Undefined if they form a cycle. */
-function inOrder(moves: ReadonlyMap<string, Move>): Move[] | undefined {
+function orderKeyMoves(moves: ReadonlyMap<string, KeyMove>): KeyMove[] | undefined {
   const byTarget = new Map(Array.from(moves, ([source, { target }]) => [target, source]));
-  const ordered: Move[] = [];
+  const ordered: KeyMove[] = [];
   for (const [first, { target }] of moves) {
     for (let source = moves.has(target) ? undefined : first; source !== undefined; source = byTarget.get(source)) {
-      ordered.push(moves.get(source) as Move);
+      ordered.push(moves.get(source) as KeyMove);
     }
   }
   return ordered.length === moves.size ? ordered : undefined;
@@ -137,16 +143,16 @@ function movesUniqueValue({ deleted, inserted }: Reinsertion, unique: ReadonlySe
   return isSame(deleted.rowid, inserted.rowid) && changes.some(({ column }) => unique.has(column));
 }
 
-function difference(deleted: MergedChange, inserted: MergedChange): MergedChange {
+function updateOfChangedColumns(deleted: MergedChange, inserted: MergedChange): MergedChange {
   return { ...inserted, ...updateOf(inserted, valueChanges(deleted.before, inserted.after)) };
 }
 
-function rewrite(deleted: MergedChange, inserted: MergedChange): MergedChange {
+function updateOfAllColumns(deleted: MergedChange, inserted: MergedChange): MergedChange {
   const values = inserted.after.map((after, column) => ({ column, before: deleted.before[column] ?? null, after }));
   return { ...inserted, ...updateOf(inserted, values), isReinserted: true };
 }
 
-function isEmpty(change: MergedChange): boolean {
+function isNoOpUpdate(change: MergedChange): boolean {
   const isPlainUpdate = change.kind === rowItems.update && !isRekeyed(change) && change.isReinserted !== true;
   return isPlainUpdate && change.rowid === undefined && changedValues(change).length === 0;
 }

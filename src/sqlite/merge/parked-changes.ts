@@ -1,5 +1,7 @@
 /**
- * Row changes that violate a constraint on the hub are parked and retried after the rest of their transaction, which may remove the cause.
+ * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A row change that
+ * violates a constraint on the hub is parked, which means set aside and retried after the rest of its transaction, because that may remove
+ * the cause.
  */
 import type { QuorateError } from '../../errors/interface.ts';
 import { wholeRow } from '../apply/table-writer.ts';
@@ -21,7 +23,7 @@ export interface Parked extends TableChange {
 export class ParkedChanges {
   readonly #rows = new Map<string, Parked[]>();
   /** For the new key of a waiting change, the row under which it waits. */
-  readonly #rekeyed = new Map<string, string>();
+  readonly #rowByNewKey = new Map<string, string>();
 
   get isEmpty(): boolean {
     return this.#rows.size === 0;
@@ -38,14 +40,14 @@ export class ParkedChanges {
   }
 
   #rowOf(id: string): string {
-    return this.#rekeyed.get(id) ?? id;
+    return this.#rowByNewKey.get(id) ?? id;
   }
 
   add(parked: Parked): void {
     const row = this.#rowOf(identityOf(parked.table, parked.change.key));
     const newId = newIdentityOf(parked.table, parked.change);
     if (newId !== undefined) {
-      this.#rekeyed.set(newId, row);
+      this.#rowByNewKey.set(newId, row);
     }
     const waiting = this.#rows.get(row);
     if (waiting === undefined) {
@@ -57,7 +59,7 @@ export class ParkedChanges {
 
   remove(changes: ReadonlySet<Parked>): void {
     for (const [row, waiting] of this.#rows) {
-      this.#keep(
+      this.#setWaiting(
         row,
         waiting.filter((parked) => !changes.has(parked)),
       );
@@ -74,16 +76,16 @@ export class ParkedChanges {
     for (let hasProgress = !this.isEmpty; hasProgress; isForward = !isForward) {
       hasProgress = false;
       for (const [row, changes] of isForward ? [...this.#rows] : [...this.#rows].reverse()) {
-        const stopped = changes.findIndex(({ table, change }) => apply(table, change) !== undefined);
-        if (stopped !== 0) {
+        const firstFailedAt = changes.findIndex(({ table, change }) => apply(table, change) !== undefined);
+        if (firstFailedAt !== 0) {
           hasProgress = true;
-          this.#keep(row, stopped < 0 ? [] : changes.slice(stopped));
+          this.#setWaiting(row, firstFailedAt < 0 ? [] : changes.slice(firstFailedAt));
         }
       }
     }
   }
 
-  #keep(row: string, changes: Parked[]): void {
+  #setWaiting(row: string, changes: Parked[]): void {
     if (changes.length === 0) {
       this.#rows.delete(row);
     } else {
@@ -103,22 +105,22 @@ export function exchangeValues(
   updates: readonly TableChange[],
 ): boolean {
   const { savepoints, capture, catalogue } = connection;
-  const replaced = updates.map(({ table: known, change }) => {
+  const replaced = updates.map(({ table: memberTable, change }) => {
     // The record may have been written when the table had fewer columns.
-    const table = catalogue.current.tables.get(known.name) ?? known;
-    const changed = change.changed.map((column) => positionIn(table, known, column));
-    const key = rows.storedKey(known, change.key);
-    return { table, ...replacement(key && rows.read(table, key), { ...change, changed }) };
+    const table = catalogue.current.tables.get(memberTable.name) ?? memberTable;
+    const changed = change.changed.map((column) => positionIn(table, memberTable, column));
+    const key = rows.storedKey(memberTable, change.key);
+    return { table, ...rowBeforeAndAfter(key && rows.read(table, key), { ...change, changed }) };
   });
   capture.flush();
   capture.buffer.closeRows();
   const savepoint = savepoints.push();
-  const isApplied = ({ table, change }: TableChange) => rows.attempt(table, change) === true;
+  const tryApply = ({ table, change }: TableChange) => rows.attempt(table, change) === true;
   const cascaded: TableChange[] = [];
-  const isDeleted = ({ table, before }: (typeof replaced)[number]) => {
+  const tryDelete = ({ table, before }: (typeof replaced)[number]) => {
     capture.buffer.closeRows();
     const fromOffset = capture.buffer.length;
-    if (before === undefined || !isApplied({ table, change: wholeRow(rowItems.delete, before) })) {
+    if (before === undefined || !tryApply({ table, change: wholeRow(rowItems.delete, before) })) {
       return false;
     }
     const row = rowId(table.name, before.key);
@@ -130,9 +132,9 @@ export function exchangeValues(
     return true;
   };
   const isDone =
-    replaced.every(isDeleted) &&
-    replaced.every(({ table, after }) => after && isApplied({ table, change: wholeRow(rowItems.insert, after) })) &&
-    cascaded.toReversed().every(({ table, change }) => isApplied({ table, change: inverseOf(change) }));
+    replaced.every(tryDelete) &&
+    replaced.every(({ table, after }) => after && tryApply({ table, change: wholeRow(rowItems.insert, after) })) &&
+    cascaded.toReversed().every(({ table, change }) => tryApply({ table, change: inverseOf(change) }));
   if (!isDone) {
     savepoints.rollbackTo(savepoint);
   }
@@ -151,12 +153,12 @@ function inverseOf(change: RowChange): RowChange {
 }
 
 /** The position of a column of one table in another version of it. */
-function positionIn({ valueColumns }: TableShape, known: TableShape, column: number): number {
-  return valueColumns.findIndex(({ name }) => name === known.valueColumns[column]?.name);
+function positionIn({ valueColumns }: TableShape, memberTable: TableShape, column: number): number {
+  return valueColumns.findIndex(({ name }) => name === memberTable.valueColumns[column]?.name);
 }
 
 /** The row before and after an update; empty if the row does not have the old values. */
-function replacement(
+function rowBeforeAndAfter(
   row: StoredRow | undefined,
   { changed, before, after }: Pick<RowChange, 'changed' | 'before' | 'after'>,
 ) {

@@ -1,6 +1,9 @@
 /**
  * A database's "part" is its role in multi-primary replication: hub, member, publication or collection. This file derives the role from the
  * content, prepares the file of a new member, and turns a database back into an ordinary one.
+ *
+ * A hub merges the writes of its members, which are writable copies of it. A publication is a read-only subset of another database, a
+ * subscriber is a copy of a publication, and a collection combines the rows of several databases.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Position } from '../../position/interface.ts';
@@ -22,43 +25,44 @@ import {
   removePositions,
 } from './merge-positions.ts';
 
-const tables = ['quorate_members', 'quorate_conflicts', 'quorate_owners', 'quorate_resolvers', publicationTable];
+const roleTables = ['quorate_members', 'quorate_conflicts', 'quorate_owners', 'quorate_resolvers', publicationTable];
 
 /** Checks the columns of `quorate_members`, because clients may have created an unrelated table with this name. */
-const existsSql = `SELECT count(*) = 2 AS found FROM pragma_table_info('quorate_members', 'main')
+const hasMembersTableSql = `SELECT count(*) = 2 AS found FROM pragma_table_info('quorate_members', 'main')
   WHERE name IN ('slot', 'database_id')`;
 
+/** `slot` is the number of this database in the list of members. `takes` is 1 if it has a position of a member that pulls from a hub. */
 const partSql = `SELECT (SELECT slot FROM main.quorate_members WHERE database_id = ?) AS slot,
   EXISTS (SELECT 1 FROM main.${mergeTable} WHERE own_tx_id > 0) AS takes`;
 
-const unidentified: DatabaseIdentity = { name: '', databaseId: new Uint8Array() };
+const unknownIdentity: DatabaseIdentity = { name: '', databaseId: new Uint8Array() };
 
 /**
  * The tables by which a database takes part in multi-primary replication, or is a publication. A copy without them is an ordinary database.
  * Empty if it is one already.
  */
 export function partTables(db: DatabaseSync): string[] {
-  const isPart =
-    Number(db.prepare(existsSql).get()?.['found']) > 0 ||
+  const hasRole =
+    Number(db.prepare(hasMembersTableSql).get()?.['found']) > 0 ||
     publicationSource(db) !== undefined ||
     collectedSources(db) !== undefined;
-  return isPart ? tables.filter((name) => hasTable(db, name)) : [];
+  return hasRole ? roleTables.filter((name) => hasTable(db, name)) : [];
 }
 
 /**
  * Finds out what part a database has in multi-primary replication; undefined if it has none. The content says so, so every node that
  * has the content can become its primary. A member that the hub has removed has no slot any more, but is still a member.
  */
-export function partIn(db: DatabaseSync, { name, databaseId } = unidentified): MultiPart | undefined {
+export function partIn(db: DatabaseSync, { name, databaseId } = unknownIdentity): MultiPart | undefined {
   const sources = collectedSources(db);
   if (sources !== undefined) {
     return { kind: 'collection', sources };
   }
-  const hasMembers = Number(db.prepare(existsSql).get()?.['found']) > 0;
-  const { slot = null, takes = 0 } = (hasMembers && db.prepare(partSql).get(databaseId)) || {};
+  const hasMembers = Number(db.prepare(hasMembersTableSql).get()?.['found']) > 0;
+  const { slot = null, takes: hasPulledFromHub = 0 } = (hasMembers && db.prepare(partSql).get(databaseId)) || {};
   // Subscribers that write have the definition of the publication, too.
   const source = publicationSource(db);
-  if (slot !== null || Number(takes) === 1) {
+  if (slot !== null || Number(hasPulledFromHub) === 1) {
     return { kind: 'member', slot: Number(slot ?? 0), hub: hubNameOf(name), isSubscriber: source !== undefined };
   }
   if (source !== undefined) {
@@ -67,7 +71,7 @@ export function partIn(db: DatabaseSync, { name, databaseId } = unidentified): M
   return hasMembers ? { kind: 'hub', slot: 0 } : undefined;
 }
 
-/** Like `partIn`, for a file that may be in use, or on a full or read-only disk. */
+/** Like `readMultiPart`, for a file that may be in use, or on a full or read-only disk. */
 export function partOfFile(file: string, identity: DatabaseIdentity): MultiPart | undefined {
   const read = (location: string, access?: FallbackAccess) => {
     using db = openDatabaseFile(location, { readOnly: true });
@@ -81,7 +85,7 @@ export function partOfFile(file: string, identity: DatabaseIdentity): MultiPart 
 /** Ends the part of a database in multi-primary replication, inside an open client transaction. The rows of clients stay. */
 export function endPart(connection: MergeConnection): void {
   const { db, capture } = connection;
-  for (const table of tables) {
+  for (const table of roleTables) {
     connection.run({ sql: `DROP TABLE IF EXISTS ${table}` });
   }
   for (const payload of removePositions(db)) {

@@ -1,3 +1,8 @@
+/**
+ * Lets the connection of a primary run with rewritten triggers and other definitions, without changing the schema in the file. In
+ * multi-primary replication, triggers must not fire for rows that come from another primary, and their inserts must take keys from the
+ * ranges of this one (`KeyBlocks`).
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { SavepointStack } from '../savepoint-stack.ts';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';
@@ -9,15 +14,15 @@ import { definitionWithClientTotal } from '../statements/writer-counters.ts';
 import type { KeyBlocks } from './key-blocks.ts';
 
 /**
- * Adds a column that only the private schema has, so that a query can probe which schema SQLite uses. A primary does not write to this
- * table.
+ * Adds a column that only the private schema has, so that a query can probe which schema SQLite uses. The table is the internal one in
+ * which a replica keeps the triggers that it has disabled. It is used here only because a primary never writes to it.
  */
-const markedTable = `CREATE TABLE ${suspendedTriggersTable} (position INTEGER PRIMARY KEY, name, tbl_name, sql, is_private)`;
+const markerTableSql = `CREATE TABLE ${suspendedTriggersTable} (position INTEGER PRIMARY KEY, name, tbl_name, sql, is_private)`;
 
 /** SQLite reads the schema again when this is rolled back, as it does after any schema change. */
-const schemaChange = 'CREATE TEMP VIEW _quorate_change AS SELECT 1; DROP VIEW temp._quorate_change';
+const dummySchemaChangeSql = 'CREATE TEMP VIEW _quorate_change AS SELECT 1; DROP VIEW temp._quorate_change';
 
-interface PrivateSchemaParts {
+interface PrivateSchemaOptions {
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
   readonly savepoints: SavepointStack;
@@ -37,31 +42,31 @@ interface PrivateSchemaParts {
 export class PrivateSchema {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
-  readonly #keys: KeyBlocks | undefined;
+  readonly #keyBlocks: KeyBlocks | undefined;
   readonly #savepoints: SavepointStack;
   /** The last schema that was found to need no changes. */
-  #unchanged: SchemaSnapshot | undefined;
+  #schemaWithoutRewrites: SchemaSnapshot | undefined;
   /** A query that fails once SQLite has reloaded the schema from the file; undefined if the private schema is known not to be installed. */
   #probe: StatementSync | undefined;
-  #byClient = true;
+  #isClientStatement = true;
 
-  constructor({ db, catalogue, savepoints, keys, appliedPragmas }: PrivateSchemaParts) {
+  constructor({ db, catalogue, savepoints, keys, appliedPragmas }: PrivateSchemaOptions) {
     this.#db = db;
     this.#catalogue = catalogue;
-    this.#keys = keys;
+    this.#keyBlocks = keys;
     this.#savepoints = savepoints;
-    db.function(clientFunction, () => Number(this.#byClient && !appliedPragmas.has(triggersPragma)));
+    db.function(isClientFunctionName, () => Number(this.#isClientStatement && !appliedPragmas.has(triggersPragma)));
   }
 
   /** Call this inside a transaction, before each statement that may use one of the changed definitions. */
   install(): void {
     const schema = this.#catalogue.current;
-    if (schema === this.#unchanged || this.#isInstalled()) {
+    if (schema === this.#schemaWithoutRewrites || this.#isInstalled()) {
       return;
     }
     const definitions = this.#privateDefinitions();
     if (definitions.length === 0) {
-      this.#unchanged = schema;
+      this.#schemaWithoutRewrites = schema;
       return;
     }
     const savepoint = this.#savepoints.push();
@@ -71,16 +76,18 @@ export class PrivateSchema {
       for (const { id, sql } of definitions) {
         update.run(sql, id);
       }
-      this.#db.prepare('UPDATE main.sqlite_schema SET sql = ? WHERE name = ?').run(markedTable, suspendedTriggersTable);
+      this.#db
+        .prepare('UPDATE main.sqlite_schema SET sql = ? WHERE name = ?')
+        .run(markerTableSql, suspendedTriggersTable);
       this.#db.exec('PRAGMA writable_schema = RESET');
       this.#probe = this.#db.prepare(`SELECT is_private FROM main.${suspendedTriggersTable}`);
     } catch (error) {
       this.#savepoints.undo(savepoint);
-      this.#readFile();
+      this.#reloadSchemaFromFile();
       throw error;
     }
     this.#savepoints.undo(savepoint);
-    this.#db.exec(schemaChange);
+    this.#db.exec(dummySchemaChangeSql);
   }
 
   /** The rows of `sqlite_schema` that differ in the private schema. */
@@ -88,8 +95,11 @@ export class PrivateSchema {
     const select = `SELECT rowid AS id, type, name, sql FROM main.sqlite_schema WHERE type = 'trigger' OR sql LIKE '%total_changes%'`;
     const rows = this.#db.prepare(select).all() as unknown as { id: bigint; type: string; name: string; sql: string }[];
     return rows.flatMap(({ id, ...original }) => {
-      const counted = definitionWithClientTotal(this.#db, original);
-      const sql = original.type === 'trigger' && this.#keys ? privateTrigger(counted, this.#keys) : counted;
+      const withClientTotals = definitionWithClientTotal(this.#db, original);
+      const sql =
+        original.type === 'trigger' && this.#keyBlocks
+          ? privateTrigger(withClientTotals, this.#keyBlocks)
+          : withClientTotals;
       return sql === original.sql ? [] : [{ id, sql }];
     });
   }
@@ -97,19 +107,19 @@ export class PrivateSchema {
   /** Call this before schema statements, so that SQLite never derives a change from the private version. */
   remove(): void {
     if (this.#isInstalled()) {
-      this.#readFile();
+      this.#reloadSchemaFromFile();
     }
   }
 
   /** Runs an action without the triggers of the schema, except those of views. */
   asReplication<Result>(action: () => Result): Result {
     this.install();
-    const before = this.#byClient;
-    this.#byClient = false;
+    const before = this.#isClientStatement;
+    this.#isClientStatement = false;
     try {
       return action();
     } finally {
-      this.#byClient = before;
+      this.#isClientStatement = before;
     }
   }
 
@@ -122,14 +132,14 @@ export class PrivateSchema {
     return this.#probe !== undefined;
   }
 
-  #readFile(): void {
+  #reloadSchemaFromFile(): void {
     this.#probe = undefined;
-    this.#db.exec(`PRAGMA writable_schema = RESET; ${schemaChange}`);
+    this.#db.exec(`PRAGMA writable_schema = RESET; ${dummySchemaChangeSql}`);
   }
 }
 
 /** SQL function that returns whether the running statement is a client's, and not one that repeats changes of another database. */
-const clientFunction = '_quorate_by_client';
+const isClientFunctionName = '_quorate_by_client';
 
 /**
  * A trigger that only fires for clients, and whose new rows get keys from `KeyBlocks`. Clients cannot write to a view without its
@@ -146,9 +156,9 @@ function privateTrigger(sql: string, keys: KeyBlocks): string {
   const when = tokens.find(({ kind, text }, i) => i > on && i < body && kind === 'word' && text === 'WHEN');
   const guard: TextEdit[] =
     when === undefined
-      ? [{ start: begin.start, end: begin.start, text: `WHEN ${clientFunction}() ` }]
+      ? [{ start: begin.start, end: begin.start, text: `WHEN ${isClientFunctionName}() ` }]
       : [
-          { start: when.end, end: when.end, text: ` ${clientFunction}() AND (` },
+          { start: when.end, end: when.end, text: ` ${isClientFunctionName}() AND (` },
           { start: begin.start, end: begin.start, text: ') ' },
         ];
   const ends = outerTokens(tokens, body).filter((i) => tokens[i]?.text === ';');

@@ -1,6 +1,9 @@
 /**
  * Merges the transactions of a member on the hub, each exactly once: it skips those that are merged already, and stores the rows, the
  * conflicts and the member's new position together. change-merger.ts explains how conflicts are decided.
+ *
+ * The members are writable copies of the hub in multi-primary replication. A subscriber is a member that has only a publication, which is a
+ * subset of the hub's rows and columns; its scope describes that subset.
  */
 import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
@@ -33,7 +36,7 @@ import { SourceSchemas } from './source-schemas.ts';
 import { type SubscriberLimits, SubscriberLimitsCache } from './subscriber-limits.ts';
 
 /** Errors that are caused by the content of a transaction, so that retrying it cannot help. */
-const refusalCodes: ReadonlySet<ErrorCode> = new Set([
+const contentErrorCodes: ReadonlySet<ErrorCode> = new Set([
   'CONSTRAINT_VIOLATION',
   'TRANSACTION_TOO_LARGE',
   'SQL_ERROR',
@@ -41,7 +44,7 @@ const refusalCodes: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /** A shared placeholder, because creating an error takes as long as merging a row. */
-const notTried = new QuorateError('INTERNAL', 'nothing was tried');
+const noAttemptError = new QuorateError('INTERNAL', 'nothing was tried');
 
 /**
  * Maximum number of attempts to merge a subscriber's transaction without the rows that it may not write. Excluding one row can expose
@@ -61,7 +64,7 @@ export interface MemberRecord extends SourceRecord {
   readonly seen?: Position | undefined;
 }
 
-interface MergedRecords {
+interface MergeRecordsOptions {
   readonly databaseId: Uint8Array;
   readonly records: readonly MemberRecord[];
   /** Only for a subscriber, see `RecordMerger.setScope`. Then there is only one record. */
@@ -77,7 +80,7 @@ interface MergedRecords {
 
 /** Whether an error is caused by the content of a transaction, so that it would occur each time. */
 export function isRefusal({ code }: QuorateError): boolean {
-  return refusalCodes.has(code);
+  return contentErrorCodes.has(code);
 }
 
 /**
@@ -85,17 +88,17 @@ export function isRefusal({ code }: QuorateError): boolean {
  * milliseconds, by which conflicts are decided. A record with an idempotency key needs a transaction of its own.
  */
 export function splitIntoMergeRuns(records: Iterable<MemberRecord>): MemberRecord[][] {
-  const batches: MemberRecord[][] = [];
+  const runs: MemberRecord[][] = [];
   let timeMs: number | undefined;
   for (const record of records) {
-    const isKeyed = keyOf(record) !== undefined;
-    if (isKeyed || record.timeMs !== timeMs) {
-      batches.push([]);
+    const hasIdempotencyKey = idempotencyKeyOf(record) !== undefined;
+    if (hasIdempotencyKey || record.timeMs !== timeMs) {
+      runs.push([]);
     }
-    batches.at(-1)?.push(record);
-    timeMs = isKeyed ? undefined : record.timeMs;
+    runs.at(-1)?.push(record);
+    timeMs = hasIdempotencyKey ? undefined : record.timeMs;
   }
-  return batches;
+  return runs;
 }
 
 /**
@@ -106,7 +109,7 @@ export function splitIntoMergeRuns(records: Iterable<MemberRecord>): MemberRecor
 export function mergeRecords(
   connection: PrimaryConnection,
   merger: RecordMerger,
-  { databaseId, records: received, scope, now, next, undoesBatch, checkRoom }: MergedRecords,
+  { databaseId, records: received, scope, now, next, undoesBatch, checkRoom }: MergeRecordsOptions,
 ): CapturedTransaction {
   merger.setScope(scope);
   const first = received.findIndex((record) => !merger.isKnown(databaseId, record));
@@ -117,11 +120,11 @@ export function mergeRecords(
   }
   checkRoom?.();
   if (records.length > 1) {
-    connection.beginClient(undefined, undoesBatch);
+    connection.beginClient({ mayUndoBatch: undoesBatch });
     merger.merge(databaseId, records, now);
     return connection.endClient();
   }
-  const key = keyOf(record);
+  const key = idempotencyKeyOf(record);
   const keyed = key === undefined ? undefined : { key, ...next };
   // A client may have retried its transaction on another member, and its idempotency key must take effect only once (I9).
   const isRepeated = key !== undefined && connection.findKey(key, next.timeMs) !== undefined;
@@ -141,7 +144,7 @@ export function mergeRecords(
     (cause: QuorateError) => merger.refuse(databaseId, record, now, cause),
     (cause: QuorateError) => merger.skip(databaseId, record, now, [summaryConflict(record, cause)]),
   ];
-  let cause = notTried;
+  let cause = noAttemptError;
   for (const merge of strategies) {
     connection.beginClient();
     try {
@@ -159,7 +162,7 @@ export function mergeRecords(
 }
 
 /** The idempotency key of a transaction. */
-function keyOf({ operations }: SourceRecord): string | undefined {
+function idempotencyKeyOf({ operations }: SourceRecord): string | undefined {
   const payload = payloadOf(operations, operationKinds.key);
   return payload && decodeKey(new ByteReader(payload)).key;
 }
@@ -179,15 +182,15 @@ const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members 
  */
 export class RecordMerger {
   readonly #connection: MergeConnection;
-  readonly #parts: MergeParts;
+  readonly #dependencies: MergeParts;
   readonly #schemas: SourceSchemas;
-  readonly #changes: LastChanges;
+  readonly #lastChanges: LastChanges;
   readonly #resolver: RowResolver;
-  readonly #log: ConflictLog;
+  readonly #conflictLog: ConflictLog;
   readonly #positions: MergePositions;
   readonly #state: StateTable;
   /** Caches the last result of `#seenTxId`. */
-  #seen: { readonly position: Position; readonly txId: number } | undefined;
+  #lastSeenLookup: { readonly position: Position; readonly txId: number } | undefined;
   readonly #history: RecordHistory;
   /** Position of the member before the transaction. */
   #positionBefore: MergePosition = never;
@@ -195,11 +198,11 @@ export class RecordMerger {
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
   /** The time that decides the conflicts of the transaction: the member's timestamp, but no later than the hub's clock. */
-  #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
+  #conflictTime: ChangeTime = { timeMs: 0, timeCounter: 0 };
   /** The conflicts of the changes that `#mergerOf` has left out. */
   #excludedConflicts: Conflict[] = [];
   /** Only for subscribers of a publication. */
-  #limits: SubscriberLimits | undefined;
+  #subscriberLimits: SubscriberLimits | undefined;
   readonly #limitsCache: SubscriberLimitsCache;
 
   /** @param rowFunction calls the functions that decide conflicts */
@@ -208,14 +211,14 @@ export class RecordMerger {
     const rows = new CapturedRows(connection);
     this.#history = history;
     this.#schemas = new SourceSchemas(connection, history);
-    // `LastChanges` gets its own `SourceSchemas`, because each instance caches only its last lookup for the fast path.
-    this.#changes = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
-    this.#resolver = new RowResolver(connection, this.#changes, rowFunction);
+    // `LastChanges` gets its own `SchemaTranslator`, because each instance caches only its last lookup for the fast path.
+    this.#lastChanges = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
+    this.#resolver = new RowResolver(connection, this.#lastChanges, rowFunction);
     this.#state = new StateTable(connection.db);
-    this.#log = new ConflictLog(connection);
+    this.#conflictLog = new ConflictLog(connection);
     this.#positions = new MergePositions(connection.db);
     this.#limitsCache = new SubscriberLimitsCache(connection, history, rows);
-    this.#parts = { connection, rows, resolver: this.#resolver };
+    this.#dependencies = { connection, rows, resolver: this.#resolver };
   }
 
   /**
@@ -223,7 +226,7 @@ export class RecordMerger {
    * @param scope a `SubscriberScope` as JSON, for a subscriber of a publication
    */
   setScope(scope: string | undefined): void {
-    this.#limits = scope === undefined ? undefined : this.#limitsCache.find(scope);
+    this.#subscriberLimits = scope === undefined ? undefined : this.#limitsCache.find(scope);
   }
 
   /**
@@ -231,7 +234,7 @@ export class RecordMerger {
    * excludes these rows.
    */
   hasNewViolations(): boolean {
-    return this.#limits?.hasNewViolations() === true;
+    return this.#subscriberLimits?.hasNewViolations() === true;
   }
 
   /**
@@ -240,7 +243,7 @@ export class RecordMerger {
    */
   isKnown(databaseId: Uint8Array, { txId, term }: SourceRecord): boolean {
     this.#findMember ??= this.#connection.db.prepare(memberSql, { returnArrays: true, readBigInts: false });
-    const member = this.#findMember.get(databaseId, this.#limits?.publication ?? null) as unknown as
+    const member = this.#findMember.get(databaseId, this.#subscriberLimits?.publication ?? null) as unknown as
       | readonly SqlValue[]
       | undefined;
     if (member === undefined) {
@@ -252,7 +255,7 @@ export class RecordMerger {
     const last = { txId: Number(lastTxId), term: Number(lastTerm), fingerprint: Number(fingerprint) };
     this.#memberName = String(name);
     this.#positionBefore = memberPosition(last);
-    this.#limits?.begin(this.#memberName);
+    this.#subscriberLimits?.begin(this.#memberName);
     return term < last.term || (term === last.term && txId <= last.txId);
   }
 
@@ -271,7 +274,10 @@ export class RecordMerger {
       merger.merge();
       this.#logConflicts(merger.conflicts);
       buffer.closeRows();
-      if (alteredFrom === 0 && !hasExactly(record.operations, buffer.writer.bytes.subarray(start, buffer.length))) {
+      if (
+        alteredFrom === 0 &&
+        !hasExactlyTheseRowChanges(record.operations, buffer.writer.bytes.subarray(start, buffer.length))
+      ) {
         alteredFrom = record.txId;
       }
     }
@@ -300,44 +306,55 @@ export class RecordMerger {
 
   /** The merger of a record's changes, without those that no longer fit the schema or that a subscriber may not make. */
   #mergerOf(record: MemberRecord): ChangeMerger {
-    const limits = this.#limits;
+    const limits = this.#subscriberLimits;
     const schemas = limits?.schemas ?? this.#schemas;
-    const dated = { operations: record.operations, schemaHash: record.schemaHash, seenTxId: this.#seenTxId(record) };
-    const all = schemas.changesOf(dated, (...conflicts) => this.#excludedConflicts.push(...conflicts));
+    const versioned = {
+      operations: record.operations,
+      schemaHash: record.schemaHash,
+      seenTxId: this.#seenTxId(record),
+    };
+    const all = schemas.changesOf(versioned, (...conflicts) => this.#excludedConflicts.push(...conflicts));
     const changes = limits?.allowed(all, this.#excludedConflicts) ?? all;
-    return new ChangeMerger(this.#parts, { changes, limits, logged: () => schemas.loggedChangesOf(dated, () => {}) });
+    return new ChangeMerger(this.#dependencies, {
+      changes,
+      limits,
+      logged: () => schemas.loggedChangesOf(versioned, () => {}),
+    });
   }
 
   /**
    * The last transaction in this hub's history that the member had seen. After a failover, it may have seen some that this hub has lost.
    */
   #seenTxId({ seen: position }: MemberRecord): number | undefined {
-    if (position !== undefined && this.#seen?.position !== position) {
+    if (position !== undefined && this.#lastSeenLookup?.position !== position) {
       const history = { appliedTxId: this.#history.lastTxId, termStarts: this.#state.termStarts() };
-      this.#seen = { position, txId: lastShared(position, history) };
+      this.#lastSeenLookup = { position, txId: lastShared(position, history) };
     }
-    return position && this.#seen?.txId;
+    return position && this.#lastSeenLookup?.txId;
   }
 
   #begin(databaseId: Uint8Array, record: MemberRecord, now: ChangeTime): void {
-    this.#time = isLater(record, now) ? now : record;
+    this.#conflictTime = isLater(record, now) ? now : record;
     const seenTxId = this.#seenTxId(record);
     const txId = this.#history.lastTxId + 1;
-    this.#resolver.begin({ member: this.#memberName, databaseId, time: this.#time, seenTxId, txId });
+    this.#resolver.begin({ member: this.#memberName, databaseId, time: this.#conflictTime, seenTxId, txId });
     this.#excludedConflicts = [];
   }
 
   #logConflicts(conflicts: readonly Conflict[]): void {
     for (const conflict of [...this.#excludedConflicts, ...conflicts]) {
-      this.#log.add(this.#resolver.writer, this.#limits?.redact(conflict) ?? conflict);
+      this.#conflictLog.add(this.#resolver.writer, this.#subscriberLimits?.redact(conflict) ?? conflict);
     }
   }
 
   #advancePosition(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
     const position = memberPosition(transactionOf(record));
-    const payload = this.#positions.move(databaseId, this.#positionBefore, position, { ...this.#time, alteredFrom });
+    const payload = this.#positions.move(databaseId, this.#positionBefore, position, {
+      ...this.#conflictTime,
+      alteredFrom,
+    });
     const { buffer } = this.#connection.capture;
-    const notes = this.#changes.drainNotes();
+    const notes = this.#lastChanges.drainNotes();
     // Notes get at most half of the remaining space, so that they cannot make the transaction too large.
     const maxBytes = Math.min(maxNoteBytes, (buffer.writer.limitBytes - buffer.length - payload.length) / 2);
     buffer.append(
@@ -348,12 +365,12 @@ export class RecordMerger {
 
   /** Discards the notes that a rolled-back attempt has left, so that they are not logged with this one. */
   #dropNotes(): void {
-    this.#changes.drainNotes();
+    this.#lastChanges.drainNotes();
   }
 }
 
 /** Whether the row changes of a record are these, in the same order. */
-function hasExactly(operations: Uint8Array, rows: Uint8Array): boolean {
+function hasExactlyTheseRowChanges(operations: Uint8Array, rows: Uint8Array): boolean {
   const isSame = Buffer.compare(operations.subarray(0, rows.length), rows) === 0;
   return isSame && !changesRows(operations.subarray(rows.length));
 }

@@ -1,4 +1,7 @@
-/** Finds in the records of a hub who has last changed each row and each of its values. */
+/**
+ * Finds in the log records of a multi-primary hub who has last changed each row and each of its values: a client of the hub, or a member (a
+ * writable copy whose transactions the hub merges). The merge needs that to detect and decide conflicts.
+ */
 import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -33,6 +36,7 @@ export interface RowChanges {
   readonly last: Change;
   /** The last change of the row as a whole: an insert, a deletion or a new key. */
   readonly whole?: Change | undefined;
+  /** Whether no row has this key any more, after a deletion or a change of the key. */
   readonly isGone?: boolean;
   /** Whether it has got or lost this key by an update. */
   readonly isRekeyed?: boolean;
@@ -40,7 +44,7 @@ export interface RowChanges {
   readonly joined?: Change | undefined;
   /** Its last deletion, if it was inserted again. */
   readonly deleted?: Change | undefined;
-  /** The changes of single value columns after `whole`, by column position. */
+  /** The changes of single value columns after `wholeRowChange`, by column position. */
   readonly columns?: ReadonlyMap<number, Change>;
 }
 
@@ -54,7 +58,7 @@ interface Deletion {
 
 interface KeyedRow {
   readonly id: string;
-  readonly found: TranslatedTable;
+  readonly translated: TranslatedTable;
   readonly row: RowChange;
   readonly change: Change;
 }
@@ -81,23 +85,26 @@ export class RowHistoryReader {
     const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
     const deleted = new Map<string, Deletion>();
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
-      const found = this.#schemas.find(reference, record);
-      if (found.table === undefined || (logged.kind === rowItems.insert && created.has(foldCase(reference.name)))) {
+      const translated = this.#schemas.find(reference, record);
+      if (
+        translated.table === undefined ||
+        (logged.kind === rowItems.insert && created.has(foldCase(reference.name)))
+      ) {
         continue;
       }
-      const withValues = keyedShape(found.formerLayout ?? found.table) && this.#reader.withValues();
+      const withValues = keyedShape(translated.formerLayout ?? translated.table) && this.#reader.withValues();
       const { table, change: row } =
         withValues === undefined
-          ? { table: mergedShape(found.table), change: logged }
-          : this.#schemas.identify(found, withValues);
+          ? { table: mergedShape(translated.table), change: logged }
+          : this.#schemas.identify(translated, withValues);
       const id = identityOf(table, row.key);
       if (row.kind === rowItems.update) {
-        const columns = this.#columnsOf(found, logged.changed, change);
+        const columns = this.#columnsOf(translated, logged.changed, change);
         addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
       } else if (withValues === undefined) {
-        addChanges(rows, id, wholeChange(change, row));
+        addChanges(rows, id, historyOfInsertOrDelete(change, row));
       } else {
-        this.#addKeyed(rows, deleted, { id, found, row: withValues, change });
+        this.#addInsertOrDelete(rows, deleted, { id, translated, row: withValues, change });
       }
     }
   }
@@ -106,7 +113,11 @@ export class RowHistoryReader {
    * Adds an insert or a deletion in a table with a hidden rowid. The log can have both for an update: if unique values move between rows,
    * or if the hub moves a row to the rowid of a member. Such a pair counts as a write of only the values that differ.
    */
-  #addKeyed(rows: Map<string, RowChanges>, deleted: Map<string, Deletion>, { id, found, row, change }: KeyedRow): void {
+  #addInsertOrDelete(
+    rows: Map<string, RowChanges>,
+    deleted: Map<string, Deletion>,
+    { id, translated, row, change }: KeyedRow,
+  ): void {
     const deletion = deleted.get(id);
     deleted.delete(id);
     if (row.kind === rowItems.delete) {
@@ -115,36 +126,36 @@ export class RowHistoryReader {
     const isReinserted = deletion !== undefined && row.kind === rowItems.insert;
     const changed = isReinserted ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
     if (!isReinserted || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
-      addChanges(rows, id, wholeChange(change, row));
+      addChanges(rows, id, historyOfInsertOrDelete(change, row));
     } else {
-      const update = { last: change, columns: this.#columnsOf(found, changed, change) };
+      const update = { last: change, columns: this.#columnsOf(translated, changed, change) };
       rows.delete(id);
-      rows.set(id, deletion.changes === undefined ? update : joined(deletion.changes, update));
+      rows.set(id, deletion.changes === undefined ? update : combineHistories(deletion.changes, update));
     }
   }
 
-  #columnsOf(found: TranslatedTable, changed: readonly number[], change: Change): ReadonlyMap<number, Change> {
-    return new Map(changed.map((column) => [this.positionOf(found, column), change]));
+  #columnsOf(translated: TranslatedTable, changed: readonly number[], change: Change): ReadonlyMap<number, Change> {
+    return new Map(changed.map((column) => [this.positionOf(translated, column), change]));
   }
 
   /** The current position of a column; -1 for a dropped one. */
-  positionOf(found: TranslatedTable, column: number): number {
-    return found.positions === undefined ? column : (this.#positionsOf(found)[column] ?? -1);
+  positionOf(translated: TranslatedTable, column: number): number {
+    return translated.positions === undefined ? column : (this.#positionsOf(translated)[column] ?? -1);
   }
 
-  #positionsOf(found: TranslatedTable): readonly number[] {
-    const known = this.#positions.get(found);
-    if (known !== undefined) {
-      return known;
+  #positionsOf(translated: TranslatedTable): readonly number[] {
+    const cached = this.#positions.get(translated);
+    if (cached !== undefined) {
+      return cached;
     }
-    const { table, positions = [] } = found;
+    const { table, positions = [] } = translated;
     const current = this.#catalogue.current.tables.get(table?.name ?? '')?.valueColumns ?? [];
-    const places: number[] = [];
+    const currentPositions: number[] = [];
     for (const [i, position] of positions.entries()) {
-      places[position] = current.findIndex(({ name }) => name === table?.valueColumns[i]?.name);
+      currentPositions[position] = current.findIndex(({ name }) => name === table?.valueColumns[i]?.name);
     }
-    this.#positions.set(found, places);
-    return places;
+    this.#positions.set(translated, currentPositions);
+    return currentPositions;
   }
 }
 
@@ -179,7 +190,7 @@ export function rekeyed(change: Change, columns: ReadonlyMap<number, Change> = n
 }
 
 /** A row after its insert or deletion. */
-function wholeChange(change: Change, { kind }: RowChange): RowChanges {
+function historyOfInsertOrDelete(change: Change, { kind }: RowChange): RowChanges {
   return { last: change, whole: change, isGone: kind === rowItems.delete };
 }
 
@@ -190,10 +201,11 @@ export function addChanges(rows: Map<string, RowChanges>, row: string, after: Ro
     // Deleting the entry moves the row to the end of the map, which is in eviction order.
     rows.delete(row);
   }
-  rows.set(row, before === undefined ? after : joined(before, after));
+  rows.set(row, before === undefined ? after : combineHistories(before, after));
 }
 
-function joined(before: RowChanges, after: RowChanges): RowChanges {
+/** The history of a row after two periods of changes. */
+function combineHistories(before: RowChanges, after: RowChanges): RowChanges {
   if (after.whole === undefined) {
     const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
     return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
@@ -209,8 +221,8 @@ function joined(before: RowChanges, after: RowChanges): RowChanges {
     return before;
   }
   // A row that one transaction deletes and inserts again stays the same row, unless the key has moved to or from another row.
-  const isOther = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
-  const isReinserted = before.isGone === true && after.isGone !== true && isOther;
+  const isDifferentRow = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
+  const isReinserted = before.isGone === true && after.isGone !== true && isDifferentRow;
   const deleted = after.deleted ?? (isReinserted ? before.whole : before.deleted);
   return deleted === undefined ? after : { ...after, deleted };
 }

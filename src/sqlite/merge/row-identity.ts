@@ -1,10 +1,10 @@
 /**
- * Identifies rows for merging by their declared primary key.
+ * Identifies rows by their declared primary key when a multi-primary hub merges the transactions of its members (writable copies of it).
  *
  * The log identifies the rows of most tables by their rowid. With a text key or a key of several columns, that rowid is hidden: two members
  * give the same row different ones, `INSERT OR REPLACE` changes it, and a migration that rebuilds the table renumbers all of them. Merging
- * by it would change other rows. So the hub sees such a table as if it were WITHOUT ROWID (`keyedShape`), and converts each change to that
- * form. Only rows without a key, or with NULL in it, keep the rowid as their identity.
+ * by it would change other rows. So the hub sees such a table as if it were WITHOUT ROWID (`primaryKeyShape`), and converts each change to
+ * that form. Only rows without a key, or with NULL in it, keep the rowid as their identity.
  */
 import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -15,11 +15,11 @@ import type { TableShape } from '../schema/table-shape.ts';
 
 /** A table as the hub merges it. */
 export interface MergedShape extends TableShape {
-  /** Only if its key is not the rowid by which the log identifies its rows. */
+  /** Set only for a table that is seen by its primary key, although the log identifies its rows by a hidden rowid. */
   readonly stored?: StoredLayout;
 }
 
-/** Where the columns of a keyed shape are in the table that it stands for. */
+/** Where the columns of a primary-key shape are in the table that it stands for. */
 export interface StoredLayout {
   /** The same table as the log has it. */
   readonly table: TableShape;
@@ -28,6 +28,7 @@ export interface StoredLayout {
   readonly valuePositions: readonly number[];
 }
 
+/** A row change of a member, with what the hub has found out about it while converting it. */
 export interface MergedChange extends RowChange {
   /**
    * The hidden rowid that the member has given to the row. The hub uses it if it is free, because members apply the hub's rows by their
@@ -42,9 +43,9 @@ export interface MergedChange extends RowChange {
   readonly isCollationMatch?: boolean;
   /** Only if an update puts NULL into the key: the rowid that identifies the row from then on. */
   readonly rowidAsKey?: StoredValue | undefined;
-  /** A rebuild may have given its rowid to another row. */
+  /** The table was or may have been rebuilt since, which may have given the rowid to another row. */
   readonly hasStaleRowid?: boolean;
-  /** Only for deletions: a rebuild may have given its row another key. */
+  /** Only for deletions: the table was or may have been rebuilt since, which may have given the row another key. */
   readonly hasStaleKey?: boolean;
 }
 
@@ -54,14 +55,14 @@ export interface TableChange {
   readonly change: MergedChange;
 }
 
-const keyedShapes = new WeakMap<TableShape, MergedShape | undefined>();
+const primaryKeyShapes = new WeakMap<TableShape, MergedShape | undefined>();
 
 /** A table with a hidden rowid as if it were WITHOUT ROWID. Undefined for other tables, and if it lacks a column of its key. */
 export function keyedShape(table: TableShape): MergedShape | undefined {
-  if (!keyedShapes.has(table)) {
-    keyedShapes.set(table, deriveKeyedShape(table));
+  if (!primaryKeyShapes.has(table)) {
+    primaryKeyShapes.set(table, derivePrimaryKeyShape(table));
   }
-  return keyedShapes.get(table);
+  return primaryKeyShapes.get(table);
 }
 
 /** A table as the hub merges its rows that have a key. */
@@ -69,7 +70,7 @@ export function mergedShape(table: TableShape): MergedShape {
   return keyedShape(table) ?? table;
 }
 
-function deriveKeyedShape(table: TableShape): MergedShape | undefined {
+function derivePrimaryKeyShape(table: TableShape): MergedShape | undefined {
   const { primaryKey, valueColumns: columns } = table;
   const keyPositions = primaryKey.map((name) => columns.findIndex((column) => column.name === name));
   if (keyPositions.length === 0 || keyPositions.includes(-1)) {
@@ -85,7 +86,7 @@ function deriveKeyedShape(table: TableShape): MergedShape | undefined {
   };
 }
 
-/** A keyed shape whose only value is the rowid, for finding it by the key. */
+/** A primary-key shape whose only value is the rowid, for finding it by the key. */
 export function rowidsOf(keyed: MergedShape): TableShape {
   return { ...keyed, valueColumns: keyed.stored?.table.keyColumns ?? [] };
 }
@@ -113,7 +114,7 @@ export function newIdentityOf(table: MergedShape, change: MergedChange): string 
   return isRekeyed(change) ? identityOf(table, change.newKey) : undefined;
 }
 
-/** The key of a stored row; undefined if the table has no keyed shape, or the key has NULL. */
+/** The key of a stored row; undefined if the table has no primary-key shape, or the key has NULL. */
 export function declaredKeyOf(table: TableShape, { values }: Pick<StoredRow, 'values'>): StoredValue[] | undefined {
   const key = keyedShape(table)?.stored?.keyPositions.map((position) => values[position] ?? null);
   return key?.includes(null) ? undefined : key;
@@ -123,17 +124,18 @@ export function declaredKeyOf(table: TableShape, { values }: Pick<StoredRow, 'va
 export type KeyLookup = (table: TableShape, rowid: StoredValue) => readonly StoredValue[] | undefined;
 
 /**
- * Converts a change of the log to the keyed shape of its table. It stays as it is if its row has no key.
+ * Converts a change of the log to the primary-key shape of its table. It stays as it is if its row has no key.
  * @param lookUp for updates that lack the key, as those of earlier versions do
  */
 export function byPrimaryKey(table: TableShape, change: RowChange, lookUp?: KeyLookup): TableChange {
   const keyed = keyedShape(table);
   const layout = keyed?.stored;
-  const converted = layout && (change.kind === rowItems.update ? keyedUpdate : keyedRow)(layout, change, lookUp);
+  const converted =
+    layout && (change.kind === rowItems.update ? convertUpdate : convertInsertOrDelete)(layout, change, lookUp);
   return keyed === undefined || converted === undefined ? { table, change } : { table: keyed, change: converted };
 }
 
-function keyedRow({ table, valuePositions }: StoredLayout, change: RowChange): MergedChange | undefined {
+function convertInsertOrDelete({ table, valuePositions }: StoredLayout, change: RowChange): MergedChange | undefined {
   const isInsert = change.kind === rowItems.insert;
   const row = isInsert ? change.after : change.before;
   const key = declaredKeyOf(table, { values: row });
@@ -141,19 +143,19 @@ function keyedRow({ table, valuePositions }: StoredLayout, change: RowChange): M
   return key && { ...change, key, before: isInsert ? [] : values, after: isInsert ? values : [], rowid: change.key[0] };
 }
 
-function keyedUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup): MergedChange | undefined {
+function convertUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup): MergedChange | undefined {
   const logged = (position: number, column: number): ChangedValue | undefined => {
     const at = change.changed.indexOf(position);
     return at < 0 ? undefined : { column, before: change.before[at] ?? null, after: change.after[at] ?? null };
   };
-  const parts = layout.keyPositions.map(logged);
-  const hasInferredKey = parts.includes(undefined);
+  const keyValues = layout.keyPositions.map(logged);
+  const hasInferredKey = keyValues.includes(undefined);
   const found = hasInferredKey ? lookUp?.(layout.table, change.key[0] ?? null) : undefined;
-  const key = parts.map((part, i) => (part === undefined ? (found?.[i] ?? null) : part.before));
+  const key = keyValues.map((part, i) => (part === undefined ? (found?.[i] ?? null) : part.before));
   if (key.includes(null)) {
     return undefined;
   }
-  const newKey = parts.map((part, i) => (part === undefined ? (key[i] ?? null) : part.after));
+  const newKey = keyValues.map((part, i) => (part === undefined ? (key[i] ?? null) : part.after));
   const hasNewKey = !isSameKey(key, newKey);
   const update = updateOf(
     { flags: hasNewKey ? changeFlags.rekeyed : 0, key, newKey: hasNewKey ? newKey : [] },
@@ -171,18 +173,19 @@ function keyedUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup
 
 /** Finds keys by rowids in the middle of a transaction that is not applied yet. */
 export class RowKeys {
-  readonly #stored: KeyLookup;
+  readonly #lookUpStoredKey: KeyLookup;
   /** The keys that its earlier changes have given to rowids, by the name of the table. */
   readonly #keys = new Map<string, Map<StoredValue | undefined, readonly StoredValue[]>>();
 
   /** @param stored finds the keys before the transaction */
   constructor(stored: KeyLookup) {
-    this.#stored = stored;
+    this.#lookUpStoredKey = stored;
   }
 
-  readonly lookUp: KeyLookup = (table, rowid) => this.#keys.get(table.name)?.get(rowid) ?? this.#stored(table, rowid);
+  readonly lookUp: KeyLookup = (table, rowid) =>
+    this.#keys.get(table.name)?.get(rowid) ?? this.#lookUpStoredKey(table, rowid);
 
-  /** Call this for each change in order, with the result of `byPrimaryKey`. */
+  /** Call this for each change in order, with the result of `toPrimaryKeyChange`. */
   add({ table, change }: TableChange, logged: RowChange): void {
     if (table.stored !== undefined) {
       const keys = this.#keys.get(table.name) ?? new Map();
@@ -215,11 +218,14 @@ export function storedUpdate(
   rowids: { readonly from: StoredValue; readonly to: StoredValue },
 ): RowChange {
   const { key, newKey, changed, before, after } = change;
-  const ofKey = (isRekeyed(change) ? keyPositions : []).map((column, i) => {
+  const keyChanges = (isRekeyed(change) ? keyPositions : []).map((column, i) => {
     return { column, before: key[i] ?? null, after: newKey[i] ?? null };
   });
-  const ofValues = changed.map((column, i) => {
+  const valueChanges = changed.map((column, i) => {
     return { column: valuePositions[column] ?? -1, before: before[i] ?? null, after: after[i] ?? null };
   });
-  return updateOf({ flags: changeFlags.rekeyed, key: [rowids.from], newKey: [rowids.to] }, [...ofKey, ...ofValues]);
+  return updateOf({ flags: changeFlags.rekeyed, key: [rowids.from], newKey: [rowids.to] }, [
+    ...keyChanges,
+    ...valueChanges,
+  ]);
 }

@@ -1,6 +1,9 @@
 /**
  * Decides which values win when a member and another writer have changed the same row, by the rules in `quorate_resolvers`: last writer
  * wins, first writer wins, priority of members, sum, minimum, maximum, or a function of the user.
+ *
+ * This runs on the hub of multi-primary replication, which merges the transactions of its members (writable copies of it). For each
+ * contested value, `found` is what the hub has, `before` what the member saw, and `after` what the member wrote.
  */
 import type { StatementSync } from 'node:sqlite';
 import type { Writer, Writers } from '../../admin/interface.ts';
@@ -41,7 +44,7 @@ interface Resolution {
 const hubName = 'hub';
 
 /** The transaction of a member that is being merged. */
-interface MergedTransaction {
+interface TransactionInMerge {
   /** Display name of the member. */
   readonly member: string;
   readonly databaseId: Uint8Array;
@@ -56,13 +59,13 @@ interface MergedTransaction {
 /** Decides conflicts by the rules in `quorate_resolvers`. Without a rule, the later write of each column wins. */
 export class RowResolver {
   readonly #connection: MergeConnection;
-  readonly #changes: LastChanges;
-  readonly #function: RowFunction | undefined;
+  readonly #lastChanges: LastChanges;
+  readonly #resolverCallback: RowFunction | undefined;
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
   /** Cached for the current transaction only, because a transaction can change the rules. */
   #rules = new Map<TableShape, TableRules>();
-  #current: MergedTransaction = {
+  #transaction: TransactionInMerge = {
     member: '',
     databaseId: new Uint8Array(),
     time: { timeMs: 0, timeCounter: 0 },
@@ -72,8 +75,8 @@ export class RowResolver {
 
   constructor(connection: MergeConnection, changes: LastChanges, rowFunction?: RowFunction) {
     this.#connection = connection;
-    this.#function = rowFunction;
-    this.#changes = changes;
+    this.#resolverCallback = rowFunction;
+    this.#lastChanges = changes;
   }
 
   /** The display name of a member. */
@@ -83,14 +86,14 @@ export class RowResolver {
   }
 
   /** Call this before each transaction. */
-  begin(transaction: MergedTransaction): void {
-    this.#current = transaction;
+  begin(transaction: TransactionInMerge): void {
+    this.#transaction = transaction;
     this.#rules.clear();
   }
 
   /** The member whose transaction is being merged, as the conflict log names it. */
   get writer(): Writer {
-    const { member: name, time, txId: tx } = this.#current;
+    const { member: name, time, txId: tx } = this.#transaction;
     return { name, at: isoTime(time.timeMs), tx };
   }
 
@@ -102,8 +105,8 @@ export class RowResolver {
     { table, key }: ContestedRow,
     { isMemberKept, columns }: { isMemberKept: boolean; columns?: readonly number[] },
   ): Writers {
-    const positions = columns?.map((column) => this.#position(table, column));
-    const other = this.#changes.lastOther(identityOf(table, key), positions, this.#current.databaseId);
+    const positions = columns?.map((column) => this.#currentColumnPosition(table, column));
+    const other = this.#lastChanges.lastOther(identityOf(table, key), positions, this.#transaction.databaseId);
     const name = other && this.#nameOf(other);
     const writer = name ? { name, at: isoTime(other.timeMs), tx: other.txId } : undefined;
     return isMemberKept ? { kept: this.writer, lost: writer } : { kept: writer, lost: this.writer };
@@ -113,33 +116,33 @@ export class RowResolver {
    * The writes of others that overlap with this change and that the member had not seen; undefined if there are none or that is not known.
    */
   unseenIn(table: TableShape, { kind, key, changed }: RowChange): UnseenChanges | undefined {
-    const { databaseId, seenTxId } = this.#current;
+    const { databaseId, seenTxId } = this.#transaction;
     const found =
-      seenTxId === undefined ? undefined : this.#changes.unseen(identityOf(table, key), seenTxId, databaseId);
+      seenTxId === undefined ? undefined : this.#lastChanges.unseen(identityOf(table, key), seenTxId, databaseId);
     if (found === undefined) {
       return undefined;
     }
-    const has = (column: number) => found.has(this.#position(table, column));
+    const has = (column: number) => found.has(this.#currentColumnPosition(table, column));
     const columns = kind === rowItems.update ? changed : allColumns(table);
     return found.isReplaced || found.isNew || columns.some(has) ? { ...found, has } : undefined;
   }
 
-  /** Call this for a row that the member has inserted, if there is another one with the same key. */
+  /** Call this for a row that the member has inserted, if the hub has another one with the same key. Both are joined into one row. */
   trackJoin({ table, key }: ContestedRow): void {
-    const { databaseId, seenTxId, time } = this.#current;
+    const { databaseId, seenTxId, time } = this.#transaction;
     if (seenTxId !== undefined) {
-      this.#changes.trackJoin(identityOf(table, key), seenTxId, databaseId, time);
+      this.#lastChanges.trackJoin(identityOf(table, key), seenTxId, databaseId, time);
     }
   }
 
   /** Call this when an update of the member is applied. */
   trackUpdate(table: TableShape, change: MergedChange): void {
-    const { databaseId, seenTxId, time } = this.#current;
+    const { databaseId, seenTxId, time } = this.#transaction;
     const newRow = newIdentityOf(table, change);
     if (newRow !== undefined) {
-      this.#changes.trackRekey(identityOf(table, change.key), newRow, time, databaseId);
+      this.#lastChanges.trackRekey(identityOf(table, change.key), newRow, time, databaseId);
     } else if (change.isReinserted && seenTxId !== undefined) {
-      this.#changes.trackReinsert(identityOf(table, change.key), seenTxId, databaseId, time);
+      this.#lastChanges.trackReinsert(identityOf(table, change.key), seenTxId, databaseId, time);
     }
   }
 
@@ -148,16 +151,16 @@ export class RowResolver {
    * hub.
    */
   trackRefusal({ table, change }: TableChange): void {
-    const { databaseId, seenTxId } = this.#current;
+    const { databaseId, seenTxId } = this.#transaction;
     const newRow = change.kind === rowItems.insert ? identityOf(table, change.key) : newIdentityOf(table, change);
     if (newRow !== undefined && seenTxId !== undefined) {
-      this.#changes.trackRefusal(newRow, seenTxId, databaseId);
+      this.#lastChanges.trackRefusal(newRow, seenTxId, databaseId);
     }
   }
 
-  /** See `LastChanges.explainsMissing`. */
+  /** Whether it is known why the hub lacks this row: it was deleted, got another key, or was refused. */
   explainsMissing({ table, key }: ContestedRow): boolean {
-    return this.#changes.explainsMissing(identityOf(table, key), this.#current.databaseId);
+    return this.#lastChanges.explainsMissing(identityOf(table, key), this.#transaction.databaseId);
   }
 
   /** Whether an update wins over a concurrent deletion. */
@@ -168,7 +171,7 @@ export class RowResolver {
   /**
    * Decides the values of a contested row. `values` may include columns that the member has not changed, because some rules depend on them.
    */
-  resolve(row: ContestedRow, values: readonly MergedValue[]): Resolution {
+  resolve(row: ContestedRow, values: readonly ContestedValue[]): Resolution {
     const { groups, insertGroups } = this.#rulesOf(row.table);
     const isInsert = values.some(({ before }) => before === undefined);
     const byColumn = new Map(values.map((value) => [value.column, value]));
@@ -178,12 +181,12 @@ export class RowResolver {
     for (const { rule, columns } of isInsert ? insertGroups : groups) {
       const group = columns.flatMap((column) => byColumn.get(column) ?? []);
       if (group.some(isWritten)) {
-        const outcome = this.#decide(rule, row, group, group.length === columns.length);
+        const outcome = this.#decide(rule, row, group, { hasAllColumns: group.length === columns.length });
         const { results } = outcome;
         const changes = group.map(({ column, found }, i) => ({ column, before: found, after: results[i] ?? null }));
         outcomes.push(outcome);
         written.push(...changes.filter(({ before, after }) => !isSame(before, after)));
-        conflicts.push(...this.#lostValues(row, outcome));
+        conflicts.push(...this.#conflictsForLostValues(row, outcome));
       }
     }
     const confirm = () => {
@@ -217,13 +220,13 @@ export class RowResolver {
   /** Whether this transaction is later than the last change of some columns, or of the whole row. */
   isLatest(row: ContestedRow, columns?: readonly number[]): boolean {
     const last = this.#lastChange(row, columns);
-    return last === undefined || isLater(this.#current.time, last);
+    return last === undefined || isLater(this.#transaction.time, last);
   }
 
   /** Whether the last change of a row is later than this transaction. */
   isEarlier(row: ContestedRow): boolean {
     const last = this.#lastChange(row);
-    return last !== undefined && last.timeMs > this.#current.time.timeMs;
+    return last !== undefined && last.timeMs > this.#transaction.time.timeMs;
   }
 
   #rulesOf(table: TableShape): TableRules {
@@ -232,8 +235,16 @@ export class RowResolver {
     return rules;
   }
 
-  /** Applies one rule to its group of columns. @param isWhole whether `values` has all columns of the group, which a function needs */
-  #decide(rule: string, row: ContestedRow, values: readonly MergedValue[], isWhole: boolean): Outcome {
+  /**
+   * Applies one rule to its group of columns.
+   * @param options.hasAllColumns whether `values` has all columns of the group, which a resolver function needs
+   */
+  #decide(
+    rule: string,
+    row: ContestedRow,
+    values: readonly ContestedValue[],
+    { hasAllColumns }: { readonly hasAllColumns: boolean },
+  ): Outcome {
     const [first] = values;
     const memberValues = values.map(({ after }) => after);
     if (first === undefined || !values.some((value) => value.isUnseen || hasChangedOnHub(value))) {
@@ -245,11 +256,11 @@ export class RowResolver {
     }
     const areEqual = values.every(({ found, after }) => isSame(found, after));
     if (isFunctionRule(rule) && !areEqual) {
-      const results = isWhole ? this.#callResolver(rule, row, values) : undefined;
-      return results ? { rule, values, results } : this.#decide('later', row, values, isWhole);
+      const results = hasAllColumns ? this.#callResolver(rule, row, values) : undefined;
+      return results ? { rule, values, results } : this.#decide('later', row, values, { hasAllColumns });
     }
     const columns = values.map(({ column }) => column);
-    const isMemberKept = this.#wins(rule, row, columns);
+    const isMemberKept = this.#memberWins(rule, row, columns);
     return { rule, values, results: isMemberKept ? memberValues : values.map(({ found }) => found), isMemberKept };
   }
 
@@ -257,18 +268,22 @@ export class RowResolver {
   #trackEqualWrites({ table, key }: ContestedRow, { values, isMemberKept = false }: Outcome): void {
     const same = isMemberKept ? values.filter((value) => isWritten(value) && isSame(value.found, value.after)) : [];
     if (same.length > 0) {
-      const { time, databaseId } = this.#current;
-      const columns = same.map(({ column }) => this.#position(table, column));
-      this.#changes.trackEqualWrite(identityOf(table, key), columns, time, databaseId);
+      const { time, databaseId } = this.#transaction;
+      const columns = same.map(({ column }) => this.#currentColumnPosition(table, column));
+      this.#lastChanges.trackEqualWrite(identityOf(table, key), columns, time, databaseId);
     }
   }
 
   /** Calls the user's resolver function in a file. Returns undefined if it fails. */
-  #callResolver(file: string, { table, key }: ContestedRow, values: readonly MergedValue[]): StoredValue[] | undefined {
+  #callResolver(
+    file: string,
+    { table, key }: ContestedRow,
+    values: readonly ContestedValue[],
+  ): StoredValue[] | undefined {
     const columns = values.map(({ column }) => table.valueColumns[column] ?? { name: '' });
-    const named = (pick: (value: MergedValue) => StoredValue | undefined) => plainRow(columns, values.map(pick));
+    const named = (pick: (value: ContestedValue) => StoredValue | undefined) => plainRow(columns, values.map(pick));
     const isNew = values.some(({ before }) => before === undefined);
-    const row = this.#function?.(file, {
+    const row = this.#resolverCallback?.(file, {
       table: table.name,
       key: plainRow(table.keyColumns, key),
       before: isNew ? null : named(({ before }) => before),
@@ -284,10 +299,10 @@ export class RowResolver {
     );
   }
 
-  #wins(rule: string, row: ContestedRow, columns: readonly number[]): boolean {
+  #memberWins(rule: string, row: ContestedRow, columns: readonly number[]): boolean {
     if (rule === 'earlier') {
       const last = this.#lastChange(row, columns);
-      return last !== undefined && Number.isFinite(last.timeMs) && isLater(last, this.#current.time);
+      return last !== undefined && Number.isFinite(last.timeMs) && isLater(last, this.#transaction.time);
     }
     const members = rule.startsWith('priority ')
       ? rule
@@ -296,7 +311,7 @@ export class RowResolver {
           .map((name) => name.trim())
       : [];
     const other = members.length === 0 ? undefined : this.#lastWriter(row, columns);
-    const [memberRank = 0, otherRank = 0] = [this.#current.member, other].map((name) =>
+    const [memberRank = 0, otherRank = 0] = [this.#transaction.member, other].map((name) =>
       [...members, name].indexOf(name),
     );
     return other === undefined || memberRank === otherRank ? this.isLatest(row, columns) : memberRank < otherRank;
@@ -304,7 +319,7 @@ export class RowResolver {
 
   /** The name of the writer of a column's current value; undefined if the log no longer shows it. */
   #lastWriter({ table, key }: ContestedRow, [column = 0]: readonly number[]): string | undefined {
-    const write = this.#changes.lastWrite(identityOf(table, key), this.#position(table, column));
+    const write = this.#lastChanges.lastWrite(identityOf(table, key), this.#currentColumnPosition(table, column));
     return write && this.#nameOf(write);
   }
 
@@ -317,7 +332,7 @@ export class RowResolver {
    * The conflicts for the values that an outcome discards: the member's, another writer's, or both. `sum`, `min` and `max` lose nothing,
    * because their result is what the rule asks for.
    */
-  #lostValues(row: ContestedRow, { rule, values, results }: Outcome): Conflict[] {
+  #conflictsForLostValues(row: ContestedRow, { rule, values, results }: Outcome): Conflict[] {
     const { table, key } = row;
     const isCombined = values.every((value) => combinedValue(rule, value) !== undefined);
     const isMemberLost = values.some((value, i) => isWritten(value) && !isSame(value.after, results[i]));
@@ -325,19 +340,24 @@ export class RowResolver {
     const columns = values.map(({ column }) => column);
     const named = (list: readonly StoredValue[]) => readableColumns(table, columns, list);
     const conflict = { table: table.name, key: readableValues(table.keyColumns, key), rule, kept: named(results) };
-    const lose = (isMember: boolean): Conflict => {
+    const conflictLostBy = (loser: 'member' | 'other'): Conflict => {
+      const isMember = loser === 'member';
       const { kept, lost } = this.writersOf(row, { isMemberKept: !isMember, columns });
       // If both versions are lost, a resolver function has produced the kept values, so they have no writer.
       const writers = isMemberLost && isOtherLost ? { lost } : { kept, lost };
       return { ...conflict, lost: named(values.map(({ after, found }) => (isMember ? after : found))), writers };
     };
-    return isCombined ? [] : [...(isMemberLost ? [lose(true)] : []), ...(isOtherLost ? [lose(false)] : [])];
+    return isCombined
+      ? []
+      : [...(isMemberLost ? [conflictLostBy('member')] : []), ...(isOtherLost ? [conflictLostBy('other')] : [])];
   }
 
   #lastChange({ table, key }: ContestedRow, columns?: readonly number[]): ChangeTime | undefined {
     const row = identityOf(table, key);
-    const positions = columns?.map((column) => this.#position(table, column)) ?? [undefined];
-    const times = positions.flatMap((column) => this.#changes.lastChange(row, column, this.#current.time) ?? []);
+    const positions = columns?.map((column) => this.#currentColumnPosition(table, column)) ?? [undefined];
+    const times = positions.flatMap(
+      (column) => this.#lastChanges.lastChange(row, column, this.#transaction.time) ?? [],
+    );
     return times.reduce<ChangeTime | undefined>(
       (last, time) => (last && !isLater(time, last) ? last : time),
       undefined,
@@ -345,24 +365,24 @@ export class RowResolver {
   }
 
   /** The position of a column in the current table; the record may know fewer columns. */
-  #position(table: TableShape, column: number): number {
+  #currentColumnPosition(table: TableShape, column: number): number {
     const full = this.#connection.catalogue.current.tables.get(table.name) ?? table;
     return full.valueColumns.findIndex(({ name }) => name === table.valueColumns[column]?.name);
   }
 }
 
-function isWritten({ before, after, isRewritten = false }: MergedValue): boolean {
+function isWritten({ before, after, isRewritten = false }: ContestedValue): boolean {
   return isRewritten || before === undefined || !isSame(before, after);
 }
 
 /** Whether the hub has another value than the member saw. */
-function hasChangedOnHub({ before, found }: MergedValue): boolean {
+function hasChangedOnHub({ before, found }: ContestedValue): boolean {
   return before === undefined || !isSame(before, found);
 }
 
 interface Outcome {
   readonly rule: string;
-  readonly values: readonly MergedValue[];
+  readonly values: readonly ContestedValue[];
   readonly results: readonly StoredValue[];
   /** Whether the member has won, and not another writer. */
   readonly isMemberKept?: boolean;
@@ -412,26 +432,33 @@ export function readRules({ db, catalogue }: MergeConnection, table: TableShape)
   const rows = hasRules ? (db.prepare(sql).all(table.name) as unknown as ResolverRow[]) : [];
   const rules = table.valueColumns.map(({ name }) => {
     // Columns of the primary key need no rule, because both rows have the same values in them.
-    const row = table.primaryKey.includes(name) ? undefined : rows.find((one) => includes(one, name));
+    const row = table.primaryKey.includes(name) ? undefined : rows.find((one) => ruleCoversColumn(one, name));
     return row ?? { columns: '*', rule: 'later' };
   });
   return {
     updateWins: rows.some(({ rule }) => rule === 'update-wins'),
-    groups: grouped(rules, ['together']),
-    insertGroups: grouped(rules, ['together', 'later']),
+    groups: groupColumns(rules, ['together']),
+    insertGroups: groupColumns(rules, ['together', 'later']),
   };
 }
 
-function includes({ columns, rule }: ResolverRow, name: string): boolean {
+function ruleCoversColumn({ columns, rule }: ResolverRow, name: string): boolean {
   const names = columns.split(',').map((column) => foldCase(column.trim()));
   return rule !== 'update-wins' && (columns === '*' || names.includes(foldCase(name)));
 }
 
-/** Groups the columns that are decided together. @param joining the rules that decide all their columns together, as functions always do */
-function grouped(rules: readonly ResolverRow[], joining: readonly string[]): ColumnGroup[] {
+/**
+ * Groups the columns that are decided together.
+ * @param groupingRules the rules that decide all their columns together, as functions always do
+ */
+function groupColumns(rules: readonly ResolverRow[], groupingRules: readonly string[]): ColumnGroup[] {
   const idOf = (column: number) => {
     const { columns, rule } = rules[column] as ResolverRow;
-    return !joining.includes(rule) && !isFunctionRule(rule) ? column : rule === 'later' ? rule : `${rule} ${columns}`;
+    return !groupingRules.includes(rule) && !isFunctionRule(rule)
+      ? column
+      : rule === 'later'
+        ? rule
+        : `${rule} ${columns}`;
   };
   const groups = Map.groupBy(rules.keys(), idOf);
   return Array.from(groups.values(), (columns) => ({ rule: rules[columns[0] as number]?.rule ?? 'later', columns }));
@@ -496,15 +523,15 @@ function plainValue(value: StoredValue): SqlValue {
 }
 
 /**
- * Converts a result of a resolver function to its stored form. If it equals one of the `known` values, it keeps that value's exact type.
+ * Converts a result of a resolver function to its stored form. If it equals one of the `originals` values, it keeps that value's exact type.
  */
-function storedValue(value: SqlValue, known: readonly StoredValue[]): StoredValue {
-  const same = known.find((each) => isSame(plainValue(each), value));
+function storedValue(value: SqlValue, originals: readonly StoredValue[]): StoredValue {
+  const same = originals.find((each) => isSame(plainValue(each), value));
   return same === undefined && Number.isSafeInteger(value) ? BigInt(value as number) : (same ?? value);
 }
 
 /** A value of a row that a member and others have changed. */
-interface MergedValue {
+interface ContestedValue {
   /** Position among the value columns. */
   readonly column: number;
   /** The current value on the hub. */
@@ -523,7 +550,7 @@ const maxInt64 = 2n ** 63n - 1n;
 /** The value that `sum`, `min` or `max` makes of both writes; undefined for another rule, or if the values do not allow it. */
 function combinedValue(
   rule: string,
-  { found, before, after }: Pick<MergedValue, 'found' | 'before' | 'after'>,
+  { found, before, after }: Pick<ContestedValue, 'found' | 'before' | 'after'>,
 ): StoredValue | undefined {
   if (rule === 'sum') {
     // Counters can start as NULL.

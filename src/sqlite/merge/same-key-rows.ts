@@ -4,6 +4,8 @@
  * The hub can have the same key under another rowid, for example after both have inserted it. Applying that row would hide the member's own
  * write, or bring back a row that it has deleted. So the row is skipped while its key is pending. Skipped rows are not remembered, because
  * a restart would forget them: whenever a key stops being pending, its row on the hub is looked up and applied.
+ *
+ * A member is a writable copy of a multi-primary hub. A row or key is pending while it has a local write that the hub has not merged yet.
  */
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -15,7 +17,7 @@ import type { PendingRows } from './hub-changes.ts';
 import type { HubSnapshot } from './hub-file.ts';
 import { declaredKeyOf, identityOf, keyedShape, type MergedShape, rowidsOf } from './row-identity.ts';
 
-interface SameKeyParts {
+interface SameKeyContext {
   readonly connection: MergeConnection;
   readonly rows: CapturedRows;
   readonly pending: PendingRows;
@@ -24,59 +26,63 @@ interface SameKeyParts {
 
 /** Finds the hub's rows that share a primary key with pending rows. Use it only after the hub's table definitions were applied. */
 export class SameKeyRows {
-  readonly #parts: SameKeyParts;
-  readonly #hubRowids = new Map<TableShape, RowReader>();
+  readonly #context: SameKeyContext;
+  readonly #hubRowidReaders = new Map<TableShape, RowReader>();
   /** False while a replica runs an earlier version, which would never fetch the skipped rows if it became the primary of this member. */
   readonly #maySkip: boolean;
 
-  constructor(parts: SameKeyParts) {
-    this.#parts = parts;
-    this.#maySkip = !parts.connection.hasEarlierReplicas();
+  constructor(context: SameKeyContext) {
+    this.#context = context;
+    this.#maySkip = !context.connection.hasEarlierReplicas();
   }
 
   /** Whether a row of the hub must be skipped, because its key is pending here. @param read reads it from the hub */
   isPending(id: string, read: () => StoredRow | undefined): boolean {
-    const { rows, pending } = this.#parts;
+    const { rows, pending } = this.#context;
     const { table, keyed } = (this.#maySkip && pending.size > 0 && this.#tableOf(id)) || {};
     const row = table && read();
     const key = table && row && declaredKeyOf(table, row);
     if (keyed === undefined || key === undefined) {
       return false;
     }
-    const own = rows.storedKey(keyed, key);
-    return own === undefined ? pending.hasRemoved(identityOf(keyed, key)) : pending.postpone(rowId(keyed.name, own));
+    const localRowid = rows.storedKey(keyed, key);
+    return localRowid === undefined
+      ? pending.hasRemoved(identityOf(keyed, key))
+      : pending.postpone(rowId(keyed.name, localRowid));
   }
 
   /** The row of the hub that has the key of a row here, if there is one. */
   ofRow(id: string): string[] {
     const { table, keyed } = this.#tableOf(id) ?? {};
-    const row = table && this.#parts.rows.read(table, decodeValues(keyBytesOf(id), 1));
+    const row = table && this.#context.rows.read(table, decodeValues(keyBytesOf(id), 1));
     const key = table && row && declaredKeyOf(table, row);
-    return keyed === undefined || key === undefined ? [] : this.#find(keyed, key);
+    return keyed === undefined || key === undefined ? [] : this.#findOnHub(keyed, key);
   }
 
   /** The row of the hub that has a key which a client has removed here, if there is one. */
   ofKey(identity: string): string[] {
     const { keyed } = this.#tableOf(identity) ?? {};
-    return keyed === undefined ? [] : this.#find(keyed, decodeValues(keyBytesOf(identity), keyed.keyColumns.length));
+    return keyed === undefined
+      ? []
+      : this.#findOnHub(keyed, decodeValues(keyBytesOf(identity), keyed.keyColumns.length));
   }
 
-  #find(keyed: MergedShape, key: readonly StoredValue[]): string[] {
-    const reader = this.#hubRowids.get(keyed) ?? new RowReader(this.#parts.snapshot.db, rowidsOf(keyed));
-    this.#hubRowids.set(keyed, reader);
+  #findOnHub(keyed: MergedShape, key: readonly StoredValue[]): string[] {
+    const reader = this.#hubRowidReaders.get(keyed) ?? new RowReader(this.#context.snapshot.db, rowidsOf(keyed));
+    this.#hubRowidReaders.set(keyed, reader);
     const rowid = reader.read(key)?.values;
     return rowid === undefined ? [] : [rowId(keyed.name, rowid)];
   }
 
   /** Undefined unless the table has a primary key beside its rowid. */
   #tableOf(id: string): { readonly table: TableShape; readonly keyed: MergedShape } | undefined {
-    const table = this.#parts.connection.catalogue.current.tables.get(tableOf(id));
+    const table = this.#context.connection.catalogue.current.tables.get(tableOf(id));
     const keyed = table && keyedShape(table);
     return table && keyed && { table, keyed };
   }
 
   close(): void {
-    for (const reader of this.#hubRowids.values()) {
+    for (const reader of this.#hubRowidReaders.values()) {
       reader.close();
     }
   }

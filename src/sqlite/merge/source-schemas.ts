@@ -2,6 +2,9 @@
  * Translates the row changes of a record from the schema under which it was written to the current one, across renames, dropped columns and
  * table rebuilds. A member can be offline during a migration, so its records may be several schema versions old. What no longer fits
  * becomes a conflict.
+ *
+ * A member is a writable copy of a multi-primary hub, and a subscriber is a member that has only a published subset of it. The age of a
+ * schema is the number of schema changes since it was current.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Affinity, ReadableRow } from '../../formats/interface.ts';
@@ -83,21 +86,21 @@ type VersionedOperations = Pick<SourceRecord, 'operations'> & SchemaReference;
 export class SourceSchemas {
   readonly #connection: MergeConnection;
   readonly #log: RecordHistory | undefined;
-  readonly #published: PublishedTables | undefined;
-  readonly #history: SchemaHistory;
+  readonly #publishedTables: PublishedTables | undefined;
+  readonly #schemaHistory: SchemaHistory;
   readonly #rows: CapturedRows;
   /** Undefined for subscribers, whose tables have other columns, and who must not learn of unpublished values. */
   readonly #formerRows: FormerRows | undefined;
   readonly #reader = new RowChangeReader();
   /** The last table that was found. */
-  #last: (SchemaReference & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
-  #current: SchemaSnapshot | undefined;
+  #lastLookup: (SchemaReference & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
+  #cachedSchema: SchemaSnapshot | undefined;
   readonly #tables = new Map<string, TranslatedTable>();
   /** See `SchemaHistory.agesOf`. */
   readonly #ages = new Map<bigint, readonly number[]>();
   readonly #uniqueColumns = new Map<TableShape, ReadonlySet<number>>();
   /** The schema has not changed after this transaction. */
-  #stableSince = Number.POSITIVE_INFINITY;
+  #stableSinceTxId = Number.POSITIVE_INFINITY;
 
   /**
    * @param log of this database
@@ -106,21 +109,21 @@ export class SourceSchemas {
   constructor(connection: MergeConnection, log?: RecordHistory, published?: PublishedTables) {
     this.#connection = connection;
     this.#log = log;
-    this.#published = published;
+    this.#publishedTables = published;
     this.#rows = new CapturedRows(connection);
     this.#formerRows = log && published === undefined ? new FormerRows(log) : undefined;
-    this.#history = new SchemaHistory(connection.db);
+    this.#schemaHistory = new SchemaHistory(connection.db);
   }
 
   #currentSchema(): SchemaSnapshot {
     const { current } = this.#connection.catalogue;
-    if (this.#current !== current) {
-      this.#current = current;
-      this.#last = undefined;
+    if (this.#cachedSchema !== current) {
+      this.#cachedSchema = current;
+      this.#lastLookup = undefined;
       this.#tables.clear();
       this.#ages.clear();
       this.#uniqueColumns.clear();
-      this.#stableSince = Number.POSITIVE_INFINITY;
+      this.#stableSinceTxId = Number.POSITIVE_INFINITY;
     }
     return current;
   }
@@ -128,7 +131,7 @@ export class SourceSchemas {
   /** The table that a record refers to, as it is now. */
   find(reference: TableReference, { schemaHash, seenTxId }: SchemaReference): TranslatedTable {
     const current = this.#currentSchema();
-    const last = this.#last;
+    const last = this.#lastLookup;
     if (last?.reference === reference && last.schemaHash === schemaHash && last.seenTxId === seenTxId) {
       return last.found;
     }
@@ -137,17 +140,17 @@ export class SourceSchemas {
     const id = `${schemaHash} ${age} ${isAgeCertain} ${reference.name}`;
     const found = this.#tables.get(id) ?? this.#translate(reference, { hash: schemaHash, age, isAgeCertain }, current);
     this.#tables.set(id, found);
-    this.#last = { reference, schemaHash, seenTxId, found };
+    this.#lastLookup = { reference, schemaHash, seenTxId, found };
     return found;
   }
 
   /** How many changes ago the schema was that of a record; undefined if that is not known. */
   #ageOf({ schemaHash, seenTxId }: SchemaReference, current: SchemaSnapshot): number | undefined {
     const known = this.#ages.get(schemaHash);
-    const ages = known ?? (this.#published === undefined ? this.#history.agesOf(schemaHash, current) : []);
+    const ages = known ?? (this.#publishedTables === undefined ? this.#schemaHistory.agesOf(schemaHash, current) : []);
     this.#ages.set(schemaHash, ages);
     // One hash can match several ages, for example when a table is dropped and created again. What the member had seen then decides.
-    const changes = ages.length < 2 || seenTxId === undefined ? 0 : this.#changesSince(seenTxId, schemaHash);
+    const changes = ages.length < 2 || seenTxId === undefined ? 0 : this.#schemaChangesSince(seenTxId, schemaHash);
     return ages.findLast((age) => age <= changes) ?? ages[0];
   }
 
@@ -155,28 +158,28 @@ export class SourceSchemas {
   #isAgeCertain({ schemaHash, seenTxId }: SchemaReference, current: SchemaSnapshot): boolean {
     const { length } = this.#ages.get(schemaHash) ?? [];
     const isInLog = seenTxId !== undefined && seenTxId + 1 >= (this.#log?.firstTxId ?? Number.POSITIVE_INFINITY);
-    if (this.#published !== undefined) {
-      return isInLog && this.#changesSince(seenTxId, current.rows.hash) === 0;
+    if (this.#publishedTables !== undefined) {
+      return isInLog && this.#schemaChangesSince(seenTxId, current.rows.hash) === 0;
     }
     return length === 1 || (length > 1 && isInLog);
   }
 
   /** Number of schema changes after a transaction of this database, when the schema had this hash. */
-  #changesSince(txId: number, schemaHash: bigint): number {
+  #schemaChangesSince(txId: number, schemaHash: bigint): number {
     const { firstTxId = Number.POSITIVE_INFINITY, lastTxId = 0 } = this.#log ?? {};
-    const isRead = txId < Math.min(this.#stableSince, lastTxId) && txId + 1 >= firstTxId;
+    const mustReadLog = txId < Math.min(this.#stableSinceTxId, lastTxId) && txId + 1 >= firstTxId;
     let count = 0;
     let hash = schemaHash;
-    for (const record of isRead ? (this.#log?.records(txId + 1) ?? []) : []) {
+    for (const record of mustReadLog ? (this.#log?.records(txId + 1) ?? []) : []) {
       count += Number(record.schemaHash !== hash || replacesTables(record.operations));
       hash = record.schemaHash;
     }
-    this.#stableSince = count === 0 ? Math.min(txId, this.#stableSince) : this.#stableSince;
+    this.#stableSinceTxId = count === 0 ? Math.min(txId, this.#stableSinceTxId) : this.#stableSinceTxId;
     return count;
   }
 
   /**
-   * The changes of a record, for the current tables and by primary keys. See `withJoinedUpdates` for rows that it has inserted again.
+   * The changes of a record, for the current tables and by primary keys. See `coalesceReinserts` for rows that it has inserted again.
    * @param onConflict called with the conflicts of changes whose table, column or row can no longer be found
    */
   changesOf(record: VersionedOperations, onConflict: ConflictSink): TableChange[] {
@@ -203,7 +206,7 @@ export class SourceSchemas {
       }
       const found = this.identify(translated, logged, keys.lookUp);
       keys.add(found, logged);
-      const change = mergeable({ translated, logged, found }, onConflict, formerValues);
+      const change = mergeablePartOf({ translated, logged, found }, onConflict, formerValues);
       if (change !== undefined) {
         changes.push(change);
       }
@@ -221,8 +224,8 @@ export class SourceSchemas {
       return inCurrentLayout(translated, translated.formerLayout, logged);
     }
     const change = translateChange(translated, logged);
-    const mayInfer = translated.rebuilt === undefined && this.#published === undefined;
-    return byPrimaryKey(translated.table as TableShape, change, mayInfer ? lookUp : undefined);
+    const mayLookUpKey = translated.rebuilt === undefined && this.#publishedTables === undefined;
+    return byPrimaryKey(translated.table as TableShape, change, mayLookUpKey ? lookUp : undefined);
   }
 
   readonly #storedKey: KeyLookup = (table, rowid) => {
@@ -232,21 +235,25 @@ export class SourceSchemas {
 
   #translate(reference: TableReference, version: PastVersion, current: SchemaSnapshot): TranslatedTable {
     const { table, sql, renames, isRebuilt } = this.#successorOf(reference.name, version, current);
-    const mayBeRebuilt = !version.isAgeCertain && this.#history.hasRebuilt(table?.name ?? reference.name);
+    const mayBeRebuilt = !version.isAgeCertain && this.#schemaHistory.hasRebuilt(table?.name ?? reference.name);
     const rebuilt = isRebuilt ? 'yes' : mayBeRebuilt ? 'perhaps' : undefined;
     return { ...translatedTable(reference, table, { sql, renames }), rebuilt };
   }
 
   #successorOf(name: string, { hash, age }: PastVersion, current: SchemaSnapshot): CurrentTable {
-    if (this.#published !== undefined) {
-      return { table: this.#published.table(name), sql: this.#published.definition(name, hash), renames: [] };
+    if (this.#publishedTables !== undefined) {
+      return {
+        table: this.#publishedTables.table(name),
+        sql: this.#publishedTables.definition(name, hash),
+        renames: [],
+      };
     }
     if (age === undefined) {
       return { table: current.tables.get(name), sql: undefined, renames: [] };
     }
-    const { name: next, renames, isRebuilt } = this.#history.successor(age, name);
+    const { name: next, renames, isRebuilt } = this.#schemaHistory.successor(age, name);
     const table = [...current.tables.values()].find(({ foldedName }) => foldedName === foldCase(next ?? ''));
-    return { table, sql: this.#history.tablesAt(hash, current)?.get(name), renames, isRebuilt };
+    return { table, sql: this.#schemaHistory.tablesAt(hash, current)?.get(name), renames, isRebuilt };
   }
 }
 
@@ -281,7 +288,7 @@ interface IdentifiedChange {
 }
 
 /** What can be merged of a change after migrations; undefined if its row can no longer be found. `onConflict` gets the rest. */
-function mergeable(
+function mergeablePartOf(
   { translated, logged, found }: IdentifiedChange,
   onConflict: ConflictSink,
   formerValues: FormerValues,
@@ -317,16 +324,16 @@ function translatedTable(
   table: TableShape | undefined,
   { sql, renames }: PastTable,
 ): TranslatedTable {
-  const isKept = table?.kind === 'ordinary';
-  if (isKept && renames.length === 0 && (sql === undefined || sql === table.sql)) {
-    return fits(reference, table) ? { table } : {};
+  const stillExists = table?.kind === 'ordinary';
+  if (stillExists && renames.length === 0 && (sql === undefined || sql === table.sql)) {
+    return hasSameLayout(reference, table) ? { table } : {};
   }
   using schema = new PastSchema(new Map(sql === undefined ? [] : [[reference.name, sql]]));
   const before = schema.find(reference);
-  return { before, ...(before && isKept && commonColumns(before, table, renames)) };
+  return { before, ...(before && stillExists && commonColumns(before, table, renames)) };
 }
 
-function fits(reference: TableReference, table: TableShape): boolean {
+function hasSameLayout(reference: TableReference, table: TableShape): boolean {
   return (
     table.keyedByPrimaryKey === reference.keyedByPrimaryKey &&
     table.keyColumns.length === reference.keyCount &&
@@ -348,14 +355,14 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
   const hasSameKey = isDeepStrictEqual(renamed(before.primaryKey, renames).toSorted(), table.primaryKey.toSorted());
   const isConverted = ({ name, affinity, inPrimaryKey }: ColumnShape) => {
     const was = [...before.keyColumns, ...before.valueColumns][all.indexOf(name)]?.affinity ?? affinity;
-    return inPrimaryKey === true && storedAs(was) !== storedAs(affinity);
+    return inPrimaryKey === true && storageAffinity(was) !== storageAffinity(affinity);
   };
   const common = {
     table: { ...table, valueColumns },
     positions: valueColumns.map(({ name }) => names.indexOf(name)),
     hasOtherKey: !hasSameKey || [...table.keyColumns, ...valueColumns].some(isConverted),
   };
-  return { ...common, ...droppedFrom(before, table, common.positions) };
+  return { ...common, ...findDroppedColumns(before, table, common.positions) };
 }
 
 /**
@@ -368,29 +375,34 @@ function withMovedKey(before: TableShape, table: TableShape, renames: readonly C
     renames,
   );
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name) || table.primaryKey.includes(name));
-  const was = mergedShape(before);
-  const is = mergedShape(table);
-  const typesOf = ({ keyColumns }: TableShape) => keyColumns.map(({ affinity }) => storedAs(affinity));
+  const formerShape = mergedShape(before);
+  const currentShape = mergedShape(table);
+  const typesOf = ({ keyColumns }: TableShape) => keyColumns.map(({ affinity }) => storageAffinity(affinity));
   const hasSameKey =
     isDeepStrictEqual(renamed(before.primaryKey, renames), table.primaryKey) &&
-    isDeepStrictEqual(typesOf(was), typesOf(is));
-  if (!hasSameKey || hasHiddenRowid(was) || hasHiddenRowid(is)) {
+    isDeepStrictEqual(typesOf(formerShape), typesOf(currentShape));
+  if (!hasSameKey || hasHiddenRowid(formerShape) || hasHiddenRowid(currentShape)) {
     return {};
   }
   const positions = valueColumns.map(({ name }) => names.indexOf(name));
-  const kept = [...positions, ...(was.stored?.keyPositions ?? [])];
-  return { table: { ...table, valueColumns }, formerLayout: before, positions, ...droppedFrom(before, table, kept) };
+  const kept = [...positions, ...(formerShape.stored?.keyPositions ?? [])];
+  return {
+    table: { ...table, valueColumns },
+    formerLayout: before,
+    positions,
+    ...findDroppedColumns(before, table, kept),
+  };
 }
 
 /** @param kept positions of the value columns that still exist */
-function droppedFrom(before: TableShape, table: TableShape, kept: readonly number[]): TranslatedTable {
+function findDroppedColumns(before: TableShape, table: TableShape, kept: readonly number[]): TranslatedTable {
   const positions = [...before.valueColumns.keys()].filter((position) => !kept.includes(position));
   const valueColumns = positions.flatMap((position) => before.valueColumns[position] ?? []);
   return positions.length === 0 ? {} : { dropped: { table: { ...table, valueColumns }, positions } };
 }
 
 /** NUMERIC stores the same values as INTEGER. */
-function storedAs(affinity: Affinity): Affinity {
+function storageAffinity(affinity: Affinity): Affinity {
   return affinity === 'NUMERIC' ? 'INTEGER' : affinity;
 }
 

@@ -1,6 +1,7 @@
 /**
- * The hub does not trust subscribers that write. It checks each of their rows against the publication before and after merging it, and
- * redacts conflicts so that they reveal nothing unpublished.
+ * A subscriber that writes is a copy of a publication (a subset of the rows and columns of a hub database) whose transactions the hub
+ * merges. The hub does not trust it: it checks each of its rows against the publication before and after merging it, and redacts conflicts
+ * so that they reveal nothing unpublished.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
@@ -27,7 +28,7 @@ interface RowLocation {
 }
 
 /** Rules of conflicts that reveal nothing about the hub, so that subscribers may see them. */
-const plainRules = /^(later|earlier|together|sum|min|max|update-wins|deleted|rebuilt|publication)$/;
+const visibleRules = /^(later|earlier|together|sum|min|max|update-wins|deleted|rebuilt|publication)$/;
 
 /** Conflicts in rows, columns or tables that may not be published. Only the hub shows them. */
 const hiddenRules: ReadonlySet<string> = new Set(['foreign key', 'schema', 'dropped column', 'not published']);
@@ -43,18 +44,18 @@ export class SubscriberLimits {
   readonly schemas: SourceSchemas;
   #schema: SchemaSnapshot | undefined;
   #tables: readonly SourceTable[] = [];
-  #rows: PublishedRows;
+  #publishedRows: PublishedRows;
   /** Conditions for the rows that the subscriber owns, by table. */
-  #owned: ReadonlyMap<string, string> = new Map();
+  #ownedRowConditions: ReadonlyMap<string, string> = new Map();
   /** The rows that the current transaction writes. */
-  readonly #written = new Map<string, RowLocation>();
-  readonly #refused = new Map<string, Refusal>();
+  readonly #writtenRows = new Map<string, RowLocation>();
+  readonly #refusedRows = new Map<string, Refusal>();
 
-  /** @param text a `SubscriberScope` as JSON */
-  constructor(connection: MergeConnection, history: RecordHistory, text: string) {
+  /** @param scopeJson a `SubscriberScope` as JSON */
+  constructor(connection: MergeConnection, history: RecordHistory, scopeJson: string) {
     this.#connection = connection;
-    this.#scope = JSON.parse(text) as SubscriberScope;
-    this.#rows = new PublishedRows(connection.db, []);
+    this.#scope = JSON.parse(scopeJson) as SubscriberScope;
+    this.#publishedRows = new PublishedRows(connection.db, []);
     this.schemas = new SourceSchemas(connection, history, {
       table: (name) => this.#shapeOf(name),
       definition: (name, hash) => this.#scope.schemas[String(hash)]?.[name],
@@ -75,12 +76,12 @@ export class SubscriberLimits {
     const { catalogue, db } = this.#connection;
     if (this.#schema !== catalogue.current) {
       this.#tables = this.#findTables();
-      this.#rows = new PublishedRows(db, this.#tables);
+      this.#publishedRows = new PublishedRows(db, this.#tables);
       this.#schema = catalogue.current;
     }
-    this.#owned = ownedRows(this.#connection, member);
-    this.#written.clear();
-    this.#refused.clear();
+    this.#ownedRowConditions = ownedRows(this.#connection, member);
+    this.#writtenRows.clear();
+    this.#refusedRows.clear();
   }
 
   #findTables(): SourceTable[] {
@@ -110,23 +111,23 @@ export class SubscriberLimits {
   refusalOf(table: TableShape, key: readonly StoredValue[]): Refusal | undefined {
     const id = identityOf(table, key);
     const location = { table, key };
-    const refusal = this.#written.has(id) ? undefined : this.#currentRefusal(location);
-    this.#written.set(id, location);
+    const refusal = this.#writtenRows.has(id) ? undefined : this.#currentRefusal(location);
+    this.#writtenRows.set(id, location);
     if (refusal !== undefined) {
-      this.#refused.set(id, refusal);
+      this.#refusedRows.set(id, refusal);
     }
-    return this.#refused.get(id);
+    return this.#refusedRows.get(id);
   }
 
   #currentRefusal({ table: { name, keyColumns }, key }: RowLocation): Refusal | undefined {
-    if (this.#rows.has(name, key, 'true', keyColumns) === false) {
+    if (this.#publishedRows.has(name, key, 'true', keyColumns) === false) {
       return 'hidden';
     }
-    const owned = this.#owned.get(foldCase(name));
-    const isForeign = owned !== undefined && this.#rows.has(name, key, owned, keyColumns) === false;
+    const owned = this.#ownedRowConditions.get(foldCase(name));
+    const isOwnedByOther = owned !== undefined && this.#publishedRows.has(name, key, owned, keyColumns) === false;
     // For a NULL key, SQLite would choose a key itself, and the row would escape the checks. It also stores NaN as NULL.
-    const isUnknown = key.some((value) => value === null || Number.isNaN(value));
-    return isForeign || isUnknown ? 'publication' : undefined;
+    const hasNullKey = key.some((value) => value === null || Number.isNaN(value));
+    return isOwnedByOther || hasNullKey ? 'publication' : undefined;
   }
 
   /** The changes that may be merged. The others are added to the conflicts. */
@@ -136,24 +137,24 @@ export class SubscriberLimits {
       const refusals = keysOf(change).map((key) => this.refusalOf(table, key));
       const isRefused = isReserved(table, change) || refusals.some((refusal) => refusal !== undefined);
       if (isRefused) {
-        conflicts.push(refusedChange(one, refusals[0]));
+        conflicts.push(refusedChangeConflict(one, refusals[0]));
       }
       return !isRefused;
     });
   }
 
   /**
-   * Whether the merged changes have made rows that the subscriber may not write. Then the transaction must be merged again: `allowed` now
-   * leaves them out.
+   * Whether the merged changes have made rows that the subscriber may not write. Then the transaction must be merged again: `filterAllowed`
+   * now leaves them out.
    */
   hasNewViolations(): boolean {
-    const before = this.#refused.size;
-    for (const [id, location] of this.#written) {
-      if (!this.#refused.has(id) && this.#currentRefusal(location) !== undefined) {
-        this.#refused.set(id, 'publication');
+    const before = this.#refusedRows.size;
+    for (const [id, location] of this.#writtenRows) {
+      if (!this.#refusedRows.has(id) && this.#currentRefusal(location) !== undefined) {
+        this.#refusedRows.set(id, 'publication');
       }
     }
-    return this.#refused.size > before;
+    return this.#refusedRows.size > before;
   }
 
   /** Redacts a conflict and marks it as visible to subscribers, unless its rule is one that only the hub shows. */
@@ -168,11 +169,11 @@ export class SubscriberLimits {
   #redactedRule({ table, rule }: Conflict): string {
     const [, reason, details = ''] = /^([A-Z ]+ constraint failed)(?:: (.*))?$/s.exec(rule) ?? [];
     if (reason === undefined) {
-      return plainRules.test(rule) ? rule : 'decided by the hub';
+      return visibleRules.test(rule) ? rule : 'decided by the hub';
     }
     const { keyColumns = [], valueColumns = [] } = this.#shapeOf(table) ?? {};
-    const known = new Set([table, ...[...keyColumns, ...valueColumns].map(({ name }) => name)]);
-    return details.split(/[., ]+/).every((name) => known.has(name)) ? rule : reason;
+    const publishedNames = new Set([table, ...[...keyColumns, ...valueColumns].map(({ name }) => name)]);
+    return details.split(/[., ]+/).every((name) => publishedNames.has(name)) ? rule : reason;
   }
 }
 
@@ -214,7 +215,7 @@ export class SubscriberLimitsCache {
  * subscriber could otherwise probe which keys exist.
  * @param refusal why it may not write the row; undefined if only the change is refused
  */
-function refusedChange({ table, change }: TableChange, refusal: Refusal | undefined): Conflict {
+function refusedChangeConflict({ table, change }: TableChange, refusal: Refusal | undefined): Conflict {
   const isDeletion = change.kind === rowItems.delete;
   const isGone = refusal === 'hidden' && change.kind !== rowItems.insert;
   const visible = isGone ? { rule: 'deleted', kept: null } : { rule: 'publication', kept: {} };

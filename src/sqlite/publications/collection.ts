@@ -1,6 +1,8 @@
 /**
  * A collection is a database that combines the rows of several sources, table by table. Each table gets the name of the source as its first
  * key column, and the union of the columns that the sources have.
+ *
+ * The same code copies rows into collections and into the members of a multi-primary hub, so a snapshot of a source is a `HubSnapshot`.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
@@ -20,8 +22,9 @@ import { replaceTempViews } from './published-content.ts';
 import { indexesOf, referencedColumns } from './published-schema.ts';
 
 /**
- * A collection has this table instead of the definition of a publication. For each source, the row with an empty table name has its
- * `progress`, see `storeCopyProgress`; the others have the statements of a `CollectedTable` as a JSON array.
+ * A collection stores its definition under the same table name as a publication (a read-only subset of one database).
+ * For each source, the row with an empty table name has the `progress` of the first copy; the other rows have the CREATE statements of
+ * one table as a JSON array.
  */
 const collectionTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT, "table" TEXT, statements TEXT, progress TEXT, PRIMARY KEY (source, "table")) WITHOUT ROWID`;
@@ -60,15 +63,15 @@ function storedTables(db: DatabaseSync): CollectedTable[] {
 
 /**
  * Creates tables that can have the rows of all sources. Constraints that some of them do not have are left out.
- * @param own the tables that exist: their columns keep their places, so that their rows need not be copied
+ * @param collection the tables that exist: their columns keep their places, so that their rows need not be copied
  * @throws QuorateError INVALID_ARGUMENT if sources cannot share a table
  */
-function createCollectedSchema(db: DatabaseSync, tables: readonly CollectedTable[], own: TableCatalogue): void {
+function createCollectedSchema(db: DatabaseSync, tables: readonly CollectedTable[], collection: TableCatalogue): void {
   db.exec(collectionTableSql);
-  const existing = new Map([...own.current.tables.values()].map((table) => [table.foldedName, table]));
+  const existing = new Map([...collection.current.tables.values()].map((table) => [table.foldedName, table]));
   const ordered = tables.toSorted((a, b) => Number(a.source > b.source) - Number(a.source < b.source));
   for (const [name, shared] of Map.groupBy(ordered, (table) => foldCase(table.name))) {
-    db.exec(sharedTable(shared, existing.get(name)));
+    db.exec(sharedTableSql(shared, existing.get(name)));
     const all = shared.map(({ statements }) => statements.slice(1));
     for (const index of new Set(all.flat())) {
       const isShared = all.every((indexes) => indexes.includes(index));
@@ -86,16 +89,16 @@ function tryToRun(db: DatabaseSync, sql: string): void {
   }
 }
 
-function sharedTable(
+function sharedTableSql(
   tables: readonly CollectedTable[],
-  own: { readonly name: string; readonly sql: string } | undefined,
+  collection: { readonly name: string; readonly sql: string } | undefined,
 ): string {
-  const name = own?.name ?? tables[0]?.name ?? '';
+  const name = collection?.name ?? tables[0]?.name ?? '';
   const all = tables.map(({ statements }) => parseDefinition(statements[0] ?? '').parts);
   const columns = new Map<string, DefinitionPart>();
   for (const part of all.flat()) {
     const known = part.column === undefined ? part : (columns.get(part.column) ?? part);
-    if (typeOf(known) !== typeOf(part)) {
+    if (storageTypeOf(known) !== storageTypeOf(part)) {
       throw incompatibleSources(`${name} has the column ${part.sql} in one source and ${known.sql} in another`);
     }
     if (part.column !== undefined) {
@@ -108,16 +111,16 @@ function sharedTable(
   if (!constraints?.some(({ sql }) => sql.startsWith('PRIMARY KEY'))) {
     throw incompatibleSources(`${name} does not have the same primary key in all sources`);
   }
-  const kept = parseDefinition(own?.sql ?? '').parts.filter((part) => {
+  const kept = parseDefinition(collection?.sql ?? '').parts.filter((part) => {
     const wanted = columns.get(part.column ?? '');
-    return wanted !== undefined && typeOf(wanted) === typeOf(part) && columns.delete(part.column ?? '');
+    return wanted !== undefined && storageTypeOf(wanted) === storageTypeOf(part) && columns.delete(part.column ?? '');
   });
   const parts = [...kept, ...columns.values(), ...constraints].map(({ sql }) => sql);
   return `CREATE TABLE ${quoteIdentifier(name)} (${parts.join(', ')}) WITHOUT ROWID`;
 }
 
 /** What decides how the values of a column are stored and compared. */
-function typeOf({ column, sql }: DefinitionPart): string {
+function storageTypeOf({ column, sql }: DefinitionPart): string {
   const [, type = '', collation = ''] = /^"(?:[^"]|"")*" ?(.*?) ?(COLLATE \w+)?$/s.exec(sql) ?? [];
   return column === undefined ? '' : `${affinityOf(type, false)} ${collation}`;
 }
@@ -158,7 +161,7 @@ function collectedTables(source: string, { db, catalogue }: HubSnapshot): Collec
   );
   using copy = openDatabaseFile(':memory:', { enableForeignKeyConstraints: false });
   return shapes.map((shape) => {
-    const indexes = [...uniqueIndexes(db, shape), ...indexesOf(db, shape).map(withSource)];
+    const indexes = [...uniqueIndexes(db, shape), ...indexesOf(db, shape).map(withSourceColumn)];
     return { source, name: shape.name, statements: [tableSql(db, copy, shape, shapes), ...indexes] };
   });
 }
@@ -216,7 +219,7 @@ function uniqueIndexes(db: DatabaseSync, { name, keyedByPrimaryKey }: TableShape
 }
 
 /** A unique index with the column `source` at its end, so that it also finds rows of all sources. */
-function withSource(sql: string): string {
+function withSourceColumn(sql: string): string {
   const { end } = parseDefinition(sql);
   const isUnique = tokenize(sql)[1]?.text === 'UNIQUE';
   return isUnique ? `${sql.slice(0, -end.length)}, "${sourceColumn}"${end}` : sql;
@@ -240,26 +243,30 @@ interface SourceViews {
  */
 export class CollectedContent implements PublishedRelations, CollectedRelations, Disposable {
   readonly definition: CollectedSource;
-  readonly #own: Pick<MergeConnection, 'db' | 'catalogue'>;
+  readonly #collection: Pick<MergeConnection, 'db' | 'catalogue'>;
   #views: SourceViews | undefined;
 
-  /** @param own the database that collects the rows */
-  constructor(definition: CollectedSource, own: Pick<MergeConnection, 'db' | 'catalogue'>) {
+  /** @param collection the database that collects the rows */
+  constructor(definition: CollectedSource, collection: Pick<MergeConnection, 'db' | 'catalogue'>) {
     this.definition = definition;
-    this.#own = own;
+    this.#collection = collection;
   }
 
   get source(): string {
     return this.definition.name;
   }
 
-  get #change(): CollectedSource['change'] {
+  /** Set while the source is being added or removed. Then none of its rows are read. */
+  get #transition(): CollectedSource['change'] {
     return this.definition.change;
   }
 
-  /** @throws QuorateError INVALID_ARGUMENT if the source does not fit the others */
+  /**
+   * Returns a snapshot of the source as the collection should have it: with the schema of the collection, and rows from the TEMP views.
+   * @throws QuorateError INVALID_ARGUMENT if the source does not fit the others
+   */
   of(source: HubSnapshot): HubSnapshot {
-    const { hash } = this.#own.catalogue.current.rows;
+    const { hash } = this.#collection.catalogue.current.rows;
     const { source: db, sourceSchema, schemaHash } = this.#views ?? {};
     if (db !== source.db || sourceSchema !== source.catalogue.current || schemaHash !== hash) {
       this[Symbol.dispose]();
@@ -269,16 +276,16 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
   }
 
   #createViews(source: HubSnapshot): SourceViews {
-    const { db: own, catalogue } = this.#own;
-    const stored = storedTables(own);
-    const isOwn = (table: CollectedTable) => table.source === this.source;
+    const { db: collection, catalogue } = this.#collection;
+    const stored = storedTables(collection);
+    const isOfThisSource = (table: CollectedTable) => table.source === this.source;
     const tables =
-      this.#change === undefined
+      this.#transition === undefined
         ? collectedTables(this.source, source)
-        : stored.filter((table) => isOwn(table) && this.#change === 'empty');
+        : stored.filter((table) => isOfThisSource(table) && this.#transition === 'empty');
     const memory = openDatabaseFile(':memory:', { enableForeignKeyConstraints: false, readBigInts: true });
     return opened(memory, (db) => {
-      createCollectedSchema(db, [...stored.filter((table) => !isOwn(table)), ...tables], catalogue);
+      createCollectedSchema(db, [...stored.filter((table) => !isOfThisSource(table)), ...tables], catalogue);
       const wanted = new TableCatalogue(db);
       const shapes = [...wanted.current.tables.values()];
       const views = shapes.map((table) => this.#viewOf(table, tables));
@@ -301,34 +308,34 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
     const columns = [...keyColumns, ...valueColumns].map((column) => column.name);
     const view = `CREATE TEMP VIEW ${quoteIdentifier(name)} (${columns.map(quoteIdentifier).join(', ')}) AS`;
     if (name === publicationTable) {
-      return `${view} ${this.#definition(tables)}`;
+      return `${view} ${this.#definitionRowsSql(tables)}`;
     }
     const table = tables.find((one) => foldCase(one.name) === foldedName);
-    if (table === undefined || this.#change !== undefined) {
+    if (table === undefined || this.#transition !== undefined) {
       return `${view} SELECT ${columns.map(() => 'NULL').join(', ')} WHERE false`;
     }
-    const place = `main.${quoteIdentifier(table.name)}`;
+    const sourceTable = `main.${quoteIdentifier(table.name)}`;
     const known = new Set(parseDefinition(table.statements[0] ?? '').parts.map(({ column }) => column));
     const values = columns
       .slice(1)
-      .map((column) => (known.has(foldCase(column)) ? `${place}.${quoteIdentifier(column)}` : 'NULL'));
-    return `${view} SELECT ${[quoteString(this.source), ...values].join(', ')} FROM ${place}`;
+      .map((column) => (known.has(foldCase(column)) ? `${sourceTable}.${quoteIdentifier(column)}` : 'NULL'));
+    return `${view} SELECT ${[quoteString(this.source), ...values].join(', ')} FROM ${sourceTable}`;
   }
 
-  #definition(tables: readonly CollectedTable[]): string {
+  #definitionRowsSql(tables: readonly CollectedTable[]): string {
     const rows = tables.map(({ name, statements }) => [name, JSON.stringify(statements)].map(quoteString).join(', '));
     const values = ["'', NULL", ...rows].map((row) => `(${quoteString(this.source)}, ${row}, NULL)`);
-    return this.#change === 'removed' ? 'SELECT NULL, NULL, NULL, NULL WHERE false' : `VALUES ${values.join(', ')}`;
+    return this.#transition === 'removed' ? 'SELECT NULL, NULL, NULL, NULL WHERE false' : `VALUES ${values.join(', ')}`;
   }
 
   /**
-   * Whether this database knows the tables of the source. Until it does, a round of another source could drop tables or columns that this
+   * Whether this database knows the tables of the source. Until it does, pulling another source could drop tables or columns that this
    * source needs.
    */
   get isStored(): boolean {
-    const stored = storedTables(this.#own.db).filter(({ source }) => source === this.source);
+    const stored = storedTables(this.#collection.db).filter(({ source }) => source === this.source);
     const byName = (tables: readonly CollectedTable[] = []) => new Map(tables.map((table) => [table.name, table]));
-    return this.#change === undefined && isDeepStrictEqual(byName(stored), byName(this.#views?.tables));
+    return this.#transition === undefined && isDeepStrictEqual(byName(stored), byName(this.#views?.tables));
   }
 
   /** The row of this database that has the content of a row of the source. */
@@ -341,6 +348,7 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
     return this;
   }
 
+  /** Adds nothing. Only a publication has child rows that are included through their parents; a collection has all rows of a source. */
   withChildren(rows: Iterable<string>): Iterable<string> {
     return rows;
   }

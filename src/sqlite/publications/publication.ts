@@ -1,6 +1,7 @@
 /**
- * The definition of a publication: which tables, columns and rows of its source it contains. This file parses definitions, and stores them
- * in the publication's own content.
+ * A publication is a read-only database with chosen tables, columns and rows of another one, its source. This file parses its definition,
+ * and stores that in the publication's own content. A collection, which combines several sources, has its definition in a table of the same
+ * name.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -30,8 +31,8 @@ export interface PublishedTable {
 export interface CollectedSource {
   readonly name: string;
   /**
-   * `empty` adds it without rows, or removes its rows; `removed` then removes the source itself. By default, the collection has the rows of
-   * the source.
+   * Set while the source is being added or removed. `empty` adds it without rows, or removes its rows; `removed` then removes the source
+   * itself. If it is not set, the collection has the rows of the source.
    */
   readonly change?: 'empty' | 'removed' | undefined;
 }
@@ -39,7 +40,7 @@ export interface CollectedSource {
 /** A publication contains its own definition in this table. */
 export const publicationTable = 'quorate_publication';
 
-/** `columns` is a JSON array, or NULL for all. `progress` belongs to `storeCopyProgress`. */
+/** `columns` is a JSON array, or NULL for all. `progress` says how far an unfinished copy of the rows has got. */
 export const publicationTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT NOT NULL, "table" TEXT NOT NULL PRIMARY KEY, columns TEXT, "where" TEXT, through TEXT, progress TEXT) WITHOUT ROWID`;
 

@@ -1,3 +1,8 @@
+/**
+ * A publication is a read-only database with chosen tables, columns and rows of another one, its source. This file shows the source as the
+ * publication should have it, so that the code which copies rows from a `HubSnapshot` can keep it up to date. A table can be published
+ * "through" a parent table: then it has the rows whose foreign-key parent is published.
+ */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { bound, isSameRow, prepareKeys, RowReader, readKeys } from '../digest/stored-rows.ts';
 import type { HubSnapshot, PublishedRelations } from '../merge/hub-file.ts';
@@ -18,18 +23,18 @@ import {
 } from './published-schema.ts';
 
 /** Children of a published table that are published with it. */
-interface Relation {
+interface ChildRelation {
   readonly child: TableShape;
   /** Condition for a parent `p` and its child `c`. */
   readonly condition: string;
 }
 
-interface Parent {
+interface ParentTable {
   readonly table: TableShape;
   /** The readers of both sides select only the columns that children refer to. */
-  readonly own: RowReader;
-  readonly source: RowReader;
-  readonly relations: readonly Relation[];
+  readonly publicationReader: RowReader;
+  readonly sourceReader: RowReader;
+  readonly relations: readonly ChildRelation[];
 }
 
 interface SourceViews {
@@ -37,7 +42,7 @@ interface SourceViews {
   readonly sourceSchema: SchemaSnapshot;
   readonly db: DatabaseSync;
   readonly catalogue: TableCatalogue;
-  readonly parents: ReadonlyMap<string, Parent>;
+  readonly parents: ReadonlyMap<string, ParentTable>;
 }
 
 /**
@@ -46,15 +51,15 @@ interface SourceViews {
  */
 export class PublishedContent implements PublishedRelations, Disposable {
   readonly definition: Publication;
-  readonly #own: DatabaseSync;
+  readonly #publicationDb: DatabaseSync;
   #views: SourceViews | undefined;
   /** The prepared queries for children, by their SQL. */
   readonly #statements = new Map<string, StatementSync>();
 
-  /** @param own the database of the publication */
-  constructor(definition: Publication, own: DatabaseSync) {
+  /** @param publicationDb the database of the publication */
+  constructor(definition: Publication, publicationDb: DatabaseSync) {
     this.definition = definition;
-    this.#own = own;
+    this.#publicationDb = publicationDb;
   }
 
   get source(): string {
@@ -75,7 +80,7 @@ export class PublishedContent implements PublishedRelations, Disposable {
     const db = createPublishedSchema(source, tables);
     const catalogue = new TableCatalogue(db);
     const shapes = catalogue.current.tables;
-    const views = tables.map((table) => viewOf(source.db, table, shapes.get(table.shape.name) as TableShape));
+    const views = tables.map((table) => publishedViewSql(source.db, table, shapes.get(table.shape.name) as TableShape));
     replaceTempViews(source.db, [definitionView(this.definition), ...views]);
     const parents = tables.flatMap(({ shape }) => this.#parentOf(source.db, shape.name, tables, shapes) ?? []);
     const sourceSchema = source.catalogue.current;
@@ -93,7 +98,7 @@ export class PublishedContent implements PublishedRelations, Disposable {
     name: string,
     tables: readonly SourceTable[],
     shapes: ReadonlyMap<string, TableShape>,
-  ): Parent | undefined {
+  ): ParentTable | undefined {
     const table = shapes.get(name) as TableShape;
     const children = tables.filter(({ parent }) => parent?.shape.name === name);
     if (children.length === 0) {
@@ -107,8 +112,8 @@ export class PublishedContent implements PublishedRelations, Disposable {
     const valueColumns = table.valueColumns.filter((column) => referenced.has(foldCase(column.name)));
     return {
       table,
-      own: new RowReader(this.#own, { ...table, valueColumns }),
-      source: new RowReader(source, { ...table, valueColumns, schema: 'temp' }),
+      publicationReader: new RowReader(this.#publicationDb, { ...table, valueColumns }),
+      sourceReader: new RowReader(source, { ...table, valueColumns, schema: 'temp' }),
       relations: children.map((child) => ({
         child: shapes.get(child.shape.name) as TableShape,
         condition: isParentSql(child, 'c'),
@@ -116,11 +121,15 @@ export class PublishedContent implements PublishedRelations, Disposable {
     };
   }
 
-  withChildren(rows: Iterable<string>, except: ReadonlySet<string>): Iterable<string> {
+  /**
+   * Returns these row ids, each after the ids of the child rows whose publication depends on it, if it has appeared, disappeared, or
+   * changed a referenced value.
+   */
+  withChildren(rows: Iterable<string>, exceptTables: ReadonlySet<string>): Iterable<string> {
     const all = new Set<string>();
     const add = (row: string) => {
       if (!all.has(row)) {
-        for (const child of this.#childrenOf(row, except)) {
+        for (const child of this.#childrenOf(row, exceptTables)) {
           add(child);
         }
         all.add(row);
@@ -132,38 +141,43 @@ export class PublishedContent implements PublishedRelations, Disposable {
     return all;
   }
 
-  #childrenOf(row: string, except: ReadonlySet<string>): string[] {
+  #childrenOf(row: string, exceptTables: ReadonlySet<string>): string[] {
     const parent = this.#views?.parents.get(tableOf(row));
-    const relations = parent?.relations.filter(({ child }) => !except.has(child.name)) ?? [];
+    const relations = parent?.relations.filter(({ child }) => !exceptTables.has(child.name)) ?? [];
     const key = parent && relations.length > 0 ? keyIn(parent.table, row) : undefined;
     if (parent === undefined || key === undefined) {
       return [];
     }
-    const before = parent.own.read(key);
-    const after = parent.source.read(key);
+    const before = parent.publicationReader.read(key);
+    const after = parent.sourceReader.read(key);
     return isSameRow(before, after)
       ? []
       : relations.flatMap((relation) => [
-          ...(before === undefined ? [] : this.#find('main', parent.table, key, relation)),
-          ...(after === undefined ? [] : this.#find('temp', parent.table, key, relation)),
+          ...(before === undefined ? [] : this.#findChildren('main', parent.table, key, relation)),
+          ...(after === undefined ? [] : this.#findChildren('temp', parent.table, key, relation)),
         ]);
   }
 
   /** The children of a row here (`main`) or in the source (`temp`). */
-  #find(schema: 'main' | 'temp', parent: TableShape, key: readonly StoredValue[], relation: Relation): string[] {
+  #findChildren(
+    schema: 'main' | 'temp',
+    parent: TableShape,
+    key: readonly StoredValue[],
+    relation: ChildRelation,
+  ): string[] {
     const { child } = relation;
-    const { condition: isKey, parameters } = bound(parent.keyColumns, '=', key);
-    const sql = childrenSql(schema, parent, isKey, relation);
-    const db = schema === 'main' ? this.#own : (this.#views?.source as DatabaseSync);
+    const { condition: keyCondition, parameters } = bound(parent.keyColumns, '=', key);
+    const sql = childrenSql(schema, parent, keyCondition, relation);
+    const db = schema === 'main' ? this.#publicationDb : (this.#views?.source as DatabaseSync);
     const statement = this.#statements.get(sql) ?? prepareKeys(db, child, sql);
     this.#statements.set(sql, statement);
     return readKeys(statement, child, parameters).map((found) => rowId(child.name, found));
   }
 
   [Symbol.dispose](): void {
-    for (const { own, source } of this.#views?.parents.values() ?? []) {
-      own.close();
-      source.close();
+    for (const { publicationReader, sourceReader } of this.#views?.parents.values() ?? []) {
+      publicationReader.close();
+      sourceReader.close();
     }
     for (const statement of this.#statements.values()) {
       closeStatement(statement);
@@ -189,7 +203,7 @@ function definitionView(publication: Publication): string {
   return `CREATE TEMP VIEW ${publicationTable} (source, "table", columns, "where", through, progress) AS ${publicationValues(publication)}`;
 }
 
-function viewOf(db: DatabaseSync, table: SourceTable, { keyColumns, valueColumns }: TableShape): string {
+function publishedViewSql(db: DatabaseSync, table: SourceTable, { keyColumns, valueColumns }: TableShape): string {
   const { shape, parent } = table;
   const name = quoteIdentifier(shape.name);
   const quoted = (columns: readonly { readonly name: string }[]) =>
@@ -200,15 +214,15 @@ function viewOf(db: DatabaseSync, table: SourceTable, { keyColumns, valueColumns
     SELECT ${sources.join(', ')} FROM main.${name} WHERE ${condition}`;
 }
 
-/** Selects the children of a row, by the parameters of `isKey`. */
+/** Selects the children of a row, by the parameters of `keyCondition`. */
 function childrenSql(
   schema: 'main' | 'temp',
   parent: TableShape,
-  isKey: string,
-  { child, condition }: Relation,
+  keyCondition: string,
+  { child, condition }: ChildRelation,
 ): string {
   const names = child.keyColumns.map((column) => quoteIdentifier(column.name));
   return `(SELECT ${names.map((name) => `c.${name} AS ${name}`).join(', ')}
-    FROM (SELECT * FROM ${schema}.${quoteIdentifier(parent.name)} WHERE ${isKey}) AS p
+    FROM (SELECT * FROM ${schema}.${quoteIdentifier(parent.name)} WHERE ${keyCondition}) AS p
     JOIN ${schema}.${quoteIdentifier(child.name)} AS c ON ${condition})`;
 }

@@ -1,6 +1,6 @@
 /**
- * Validates a publication against its source, derives the schema of the published part, and builds the SQL conditions that decide whether a
- * row is published.
+ * A publication is a read-only database with chosen tables, columns and rows of another one, its source. This file validates a publication
+ * against its source, derives the schema of the published subset, and builds the SQL conditions that decide whether a row is published.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -25,7 +25,7 @@ import { subscriberTables } from './subscribers.ts';
 export interface SourceTable {
   readonly published: PublishedTable;
   readonly shape: TableShape;
-  /** The table of `through`, with the foreign keys to it. */
+  /** The table through which this one is published, with the foreign keys to it. Only rows whose parent is published are published. */
   readonly parent: { readonly shape: TableShape; readonly keys: readonly ForeignKeyShape[] } | undefined;
   /** Columns that are not published, in lower case. */
   readonly hidden: ReadonlySet<string>;
@@ -43,41 +43,41 @@ export function referencedColumns({ parentColumns }: ForeignKeyShape, { primaryK
 export function findTables(source: Pick<HubSnapshot, 'db' | 'catalogue'>, { tables }: Publication): SourceTable[] {
   refuseRepeated(tables);
   const found: SourceTable[] = [];
-  // A source that is no longer a hub has no subscribers that write.
-  const isEnded = ({ name }: PublishedTable) =>
+  // Subscribers that write need the tables of members and conflicts. These are gone if the source is no longer a multi-primary hub.
+  const isMissingSubscriberTable = ({ name }: PublishedTable) =>
     subscriberTables.has(name) && !source.catalogue.current.tables.has(name);
-  for (let rest = tables.filter((table) => !isEnded(table)); rest.length > 0; ) {
-    const isReady = ({ through }: PublishedTable) => through === undefined || find(found, through) !== undefined;
-    const ready = rest.filter(isReady);
+  for (let unresolved = tables.filter((table) => !isMissingSubscriberTable(table)); unresolved.length > 0; ) {
+    const isReady = ({ through }: PublishedTable) => through === undefined || findByName(found, through) !== undefined;
+    const ready = unresolved.filter(isReady);
     if (ready.length === 0) {
-      throw missingParent(rest);
+      throw missingParentError(unresolved);
     }
     for (const table of ready) {
-      found.push(resolve(source, table, found));
+      found.push(resolveTable(source, table, found));
     }
-    rest = rest.filter((table) => !ready.includes(table));
+    unresolved = unresolved.filter((table) => !ready.includes(table));
   }
   return found;
 }
 
 /** @param tables those whose parents were not found */
-function missingParent(tables: readonly PublishedTable[]): QuorateError {
+function missingParentError(tables: readonly PublishedTable[]): QuorateError {
   const names = new Set(tables.map(({ name }) => foldCase(name)));
   const orphan = tables.find(({ through = '' }) => !names.has(foldCase(through)));
   return orphan === undefined
-    ? refusal(`${tables[0]?.name} is published through itself`, {
+    ? cannotPublishError(`${tables[0]?.name} is published through itself`, {
         hint: 'Rows of a tree cannot be published through their parents. Use a condition on their own columns instead.',
       })
-    : refusal(`${orphan.name} is published through ${orphan.through}, which is not published`, {
+    : cannotPublishError(`${orphan.name} is published through ${orphan.through}, which is not published`, {
         hint: `Publish the parent, too, such as: --table ${orphan.through}`,
       });
 }
 
-function find(tables: readonly SourceTable[], name: string): SourceTable | undefined {
+function findByName(tables: readonly SourceTable[], name: string): SourceTable | undefined {
   return tables.find(({ shape }) => shape.foldedName === foldCase(name));
 }
 
-function resolve(
+function resolveTable(
   { db, catalogue }: Pick<HubSnapshot, 'db' | 'catalogue'>,
   published: PublishedTable,
   found: readonly SourceTable[],
@@ -87,10 +87,10 @@ function resolve(
     ({ foldedName }) => foldedName === foldCase(name) && foldedName !== publicationTable,
   );
   if (shape === undefined) {
-    throw refusal(`there is no table ${name}`);
+    throw cannotPublishError(`there is no table ${name}`);
   }
   if (shape.kind !== 'ordinary') {
-    throw refusal(`${name} is a virtual table`, {
+    throw cannotPublishError(`${name} is a virtual table`, {
       hint: 'Publish the tables with its data, and index them again there.',
     });
   }
@@ -101,21 +101,24 @@ function resolve(
   const hidden = new Set(columns === undefined ? [] : all.map(foldCase));
   for (const column of columns ?? []) {
     if (!hidden.delete(foldCase(column))) {
-      throw refusal(`${name} has no column ${column}`);
+      throw cannotPublishError(`${name} has no column ${column}`);
     }
   }
   const key = shape.primaryKey.find((column) => hidden.has(foldCase(column)));
   if (key !== undefined) {
-    throw refusal(`${name}.${key} must be published, because it is part of the primary key`);
+    throw cannotPublishError(`${name}.${key} must be published, because it is part of the primary key`);
   }
-  const table = { published, shape, hidden };
-  return { ...table, parent: through === undefined ? undefined : parentOf(table, find(found, through) as SourceTable) };
+  const table: Omit<SourceTable, 'parent'> = { published, shape, hidden };
+  return {
+    ...table,
+    parent: through === undefined ? undefined : parentOf(table, findByName(found, through) as SourceTable),
+  };
 }
 
 function parentOf({ shape, hidden }: Omit<SourceTable, 'parent'>, parent: SourceTable): SourceTable['parent'] {
   const keys = shape.foreignKeys.filter((key) => foldCase(key.parent) === parent.shape.foldedName);
   if (keys.length === 0) {
-    throw refusal(`${shape.name} has no foreign key to ${parent.shape.name}`, {
+    throw cannotPublishError(`${shape.name} has no foreign key to ${parent.shape.name}`, {
       hint: 'Only declared foreign keys (REFERENCES) connect tables.',
     });
   }
@@ -126,7 +129,7 @@ function parentOf({ shape, hidden }: Omit<SourceTable, 'parent'>, parent: Source
       .map((column) => `${parent.shape.name}.${column}`),
   ]);
   if (needed.length > 0) {
-    throw refusal(
+    throw cannotPublishError(
       `${needed.join(', ')} must be published, because it connects ${shape.name} with ${parent.shape.name}`,
     );
   }
@@ -142,13 +145,13 @@ export function createPublishedSchema({ db: source }: HubSnapshot, tables: reado
     using strict = openDatabaseFile(':memory:', { enableDoubleQuotedStringLiterals: false });
     db.exec(publicationTableSql);
     for (const { shape, hidden } of tables) {
-      const complete = withoutLostParents(shape, tables);
-      const isWhole = hidden.size === 0;
-      const sql = isWhole ? complete : withoutColumns(complete, hidden);
-      if (!isWhole) {
+      const withAllColumns = withoutUnpublishedParents(shape, tables);
+      const hasAllColumns = hidden.size === 0;
+      const sql = hasAllColumns ? withAllColumns : withoutColumns(withAllColumns, hidden);
+      if (!hasAllColumns) {
         createStrictly(strict, shape.name, sql);
       }
-      const indexes = indexesOf(source, shape).filter((index) => isWhole || isAccepted(strict, index));
+      const indexes = indexesOf(source, shape).filter((index) => hasAllColumns || tryExec(strict, index));
       for (const statement of [sql, ...indexes]) {
         db.exec(statement);
       }
@@ -160,20 +163,20 @@ export function createPublishedSchema({ db: source }: HubSnapshot, tables: reado
 /**
  * The table's definition without foreign keys to unpublished tables and columns, because of which SQLite would refuse writes of clients.
  */
-function withoutLostParents({ sql, foreignKeys }: TableShape, tables: readonly SourceTable[]): string {
-  const isLost = (name: string, columns: readonly string[]) => {
-    const parent = find(tables, name);
+function withoutUnpublishedParents({ sql, foreignKeys }: TableShape, tables: readonly SourceTable[]): string {
+  const isUnpublished = (name: string, columns: readonly string[]) => {
+    const parent = findByName(tables, name);
     return parent === undefined || columns.some((column) => parent.hidden.has(foldCase(column)));
   };
-  const hasLost = foreignKeys.some(({ parent, parentColumns }) => isLost(parent, parentColumns));
-  return hasLost ? withoutForeignKeys(sql, isLost) : sql;
+  const hasUnpublished = foreignKeys.some(({ parent, parentColumns }) => isUnpublished(parent, parentColumns));
+  return hasUnpublished ? withoutForeignKeys(sql, isUnpublished) : sql;
 }
 
 function createStrictly(db: DatabaseSync, table: string, sql: string): void {
   try {
     db.exec(sql);
   } catch (cause) {
-    throw refusal(`${table} needs columns that are not published: ${(cause as Error).message}`, { cause });
+    throw cannotPublishError(`${table} needs columns that are not published: ${(cause as Error).message}`, { cause });
   }
 }
 
@@ -186,7 +189,7 @@ export function indexesOf(db: DatabaseSync, { name }: TableShape): string[] {
     .map((row) => String(row.sql));
 }
 
-function isAccepted(db: DatabaseSync, sql: string): boolean {
+function tryExec(db: DatabaseSync, sql: string): boolean {
   try {
     db.exec(sql);
     return true;
@@ -195,7 +198,10 @@ function isAccepted(db: DatabaseSync, sql: string): boolean {
   }
 }
 
-function refusal(message: string, options: { readonly hint?: string; readonly cause?: unknown } = {}): QuorateError {
+function cannotPublishError(
+  message: string,
+  options: { readonly hint?: string; readonly cause?: unknown } = {},
+): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `cannot publish this: ${message}`, options);
 }
 
@@ -248,11 +254,11 @@ export class PublishedRows {
     if (table === undefined) {
       return undefined;
     }
-    const { condition: isKey, parameters } = bound(keyColumns ?? table.shape.keyColumns, '=', key);
-    const id = `${name} ${isKey} ${condition}`;
+    const { condition: keyCondition, parameters } = bound(keyColumns ?? table.shape.keyColumns, '=', key);
+    const id = `${name} ${keyCondition} ${condition}`;
     let statement = this.#statements.get(id);
     if (statement === undefined) {
-      const sql = `SELECT ${this.#conditionOf(table)} AND ${condition} AS found FROM main.${quoteIdentifier(name)} WHERE ${isKey}`;
+      const sql = `SELECT ${this.#conditionOf(table)} AND ${condition} AS found FROM main.${quoteIdentifier(name)} WHERE ${keyCondition}`;
       statement = this.#db.prepare(sql);
       this.#statements.set(id, statement);
     }

@@ -47,11 +47,14 @@ class Collection implements Disposable {
     this.#appliers.set(source.name, applier);
     const records = (fromTxId: number) => hub.records(fromTxId);
     let taken: AppliedRows | undefined;
-    node.transact(() => {
-      connection.beginClient();
-      taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, records, source }, rest);
-      return connection.endClient();
-    }, false);
+    node.transact(
+      () => {
+        connection.beginClient();
+        taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, records, source }, rest);
+        return connection.endClient();
+      },
+      { foreignKeys: false },
+    );
     return taken as AppliedRows;
   }
 

@@ -1,6 +1,7 @@
 /**
- * What a publication adds for subscribers that write: their part of the hub's members and conflicts, and the scope within which the hub
- * merges their transactions.
+ * A publication is a read-only subset of a database, and a subscriber is a copy of it. A subscriber that writes is a member of a
+ * multi-primary hub, which merges its transactions. This file has what a publication adds for such subscribers: their rows of the hub's
+ * tables of members and conflicts, and the scope within which the hub merges their transactions.
  */
 import { createHash } from 'node:crypto';
 import { assertInvariant } from '../../errors/interface.ts';
@@ -14,14 +15,14 @@ import { quoteString } from '../sql/tokenizer.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { type Publication, type PublishedTable, readPublication } from './publication.ts';
 
-const members = { name: 'quorate_members', columns: ['slot', 'name', 'database_id', 'joined_at'] };
-const conflicts = {
+const membersTable = { name: 'quorate_members', columns: ['slot', 'name', 'database_id', 'joined_at'] };
+const conflictsTable = {
   name: 'quorate_conflicts',
   columns: ['id', 'at', 'member', 'table', 'key', 'rule', 'kept', 'lost', 'applied_at'],
 };
 
 /** Tables of the hub of which subscribers need a part. */
-export const subscriberTables: ReadonlySet<string> = new Set([members.name, conflicts.name]);
+export const subscriberTables: ReadonlySet<string> = new Set([membersTable.name, conflictsTable.name]);
 
 /** Whether a publication contains what subscribers need to write. */
 export function hasSubscribers({ tables }: Publication): boolean {
@@ -34,7 +35,7 @@ export function hasSubscribers({ tables }: Publication): boolean {
  */
 export function isReserved({ name, valueColumns }: TableShape, change: RowChange): boolean {
   const isMarkedApplied =
-    name === conflicts.name &&
+    name === conflictsTable.name &&
     change.kind === rowItems.update &&
     change.newKey.length === 0 &&
     changedValues(change).every(({ column }) => valueColumns[column]?.name === 'applied_at');
@@ -47,13 +48,13 @@ export function isReserved({ name, valueColumns }: TableShape, change: RowChange
  */
 export function withSubscribers(name: string, publication: Publication): Publication {
   const tables = publication.tables.filter((table) => !subscriberTables.has(table.name));
-  const ofThis = (value: string) => `publication = ${quoteString(value)}`;
+  const publicationIs = (value: string) => `publication = ${quoteString(value)}`;
   return {
     ...publication,
     tables: [
       ...tables,
-      { ...members, where: ofThis(name) },
-      { ...conflicts, where: ofThis(conflictsOf(name, { ...publication, tables })) },
+      { ...membersTable, where: publicationIs(name) },
+      { ...conflictsTable, where: publicationIs(conflictsOf(name, { ...publication, tables })) },
     ],
   };
 }
@@ -63,9 +64,9 @@ export function withSubscribers(name: string, publication: Publication): Publica
  * that are no longer published.
  */
 export function conflictsOf(name: string, { tables }: Publication): string {
-  const parts = ({ name: table, columns, where, through }: PublishedTable) =>
+  const definitionJson = ({ name: table, columns, where, through }: PublishedTable) =>
     JSON.stringify([table, columns ?? null, where ?? null, through ?? null]);
-  const published = tables.filter((table) => !subscriberTables.has(table.name)).map(parts);
+  const published = tables.filter((table) => !subscriberTables.has(table.name)).map(definitionJson);
   return `${name} ${createHash('sha256').update(published.sort().join()).digest('hex').slice(0, 16)}`;
 }
 

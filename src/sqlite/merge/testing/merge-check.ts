@@ -1,3 +1,8 @@
+/**
+ * The oracle of the merge simulations. In multi-primary replication, the members are writable copies of a hub database, and the hub merges
+ * their transactions. This file checks for one merged transaction that no write was lost without an entry in the conflict log, and that the
+ * right write has won.
+ */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
 import type { StoredRow } from '../../digest/stored-rows.ts';
@@ -24,19 +29,19 @@ interface RowEffect {
   readonly seen: Map<number, StoredValue>;
   readonly written: Map<number, StoredValue>;
   /** All values that the transaction has written, also for a moment, with their columns. */
-  readonly passed: (readonly [column: number, value: StoredValue])[];
+  readonly allWrites: (readonly [column: number, value: StoredValue])[];
   isDeleted: boolean;
   /** The row that got this key. */
-  from?: string;
+  movedFrom?: string;
   /** It got another key, and kept the values that others have written. */
   isMoved?: boolean;
 }
 
-function effects(record: SourceRecord): Map<string, RowEffect> {
+function rowEffectsOf(record: SourceRecord): Map<string, RowEffect> {
   const rows = new Map<string, RowEffect>();
   const effectOn = (table: string, key: readonly StoredValue[]) => {
     const id = rowId(table, key);
-    const effect: RowEffect = rows.get(id) ?? { seen: new Map(), written: new Map(), passed: [], isDeleted: false };
+    const effect: RowEffect = rows.get(id) ?? { seen: new Map(), written: new Map(), allWrites: [], isDeleted: false };
     rows.set(id, effect);
     return effect;
   };
@@ -45,9 +50,9 @@ function effects(record: SourceRecord): Map<string, RowEffect> {
     const old = effectOn(table.name, change.key);
     const target = isMoved ? effectOn(table.name, change.newKey) : old;
     old.isDeleted = isMoved || change.kind === rowItems.delete;
-    noteValues(old, target, change);
+    recordValues(old, target, change);
     if (isMoved) {
-      target.from = rowId(table.name, change.key);
+      target.movedFrom = rowId(table.name, change.key);
       old.isMoved = true;
     }
     target.isDeleted = change.kind === rowItems.delete;
@@ -55,7 +60,7 @@ function effects(record: SourceRecord): Map<string, RowEffect> {
   return rows;
 }
 
-function noteValues(old: RowEffect, target: RowEffect, { kind, changed, before, after }: RowChange): void {
+function recordValues(old: RowEffect, target: RowEffect, { kind, changed, before, after }: RowChange): void {
   const columnOf = (i: number) => (kind === rowItems.update ? (changed[i] as number) : i);
   for (const [i, value] of kind === rowItems.insert ? [] : before.entries()) {
     for (const row of new Set([old, target])) {
@@ -67,7 +72,7 @@ function noteValues(old: RowEffect, target: RowEffect, { kind, changed, before, 
   for (const [i, value] of kind === rowItems.delete ? [] : after.entries()) {
     if (kind === rowItems.insert || target !== old || !isSame(before[i], value)) {
       target.written.set(columnOf(i), value);
-      target.passed.push([columnOf(i), value]);
+      target.allWrites.push([columnOf(i), value]);
     }
   }
 }
@@ -80,7 +85,7 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
   const { db, catalogue } = hub.connection.merging;
   const tableNamed = (id: string) => catalogue.current.tables.get(tableOf(id)) as TableShape;
   const read = (id: string) => hub.rowAt(id);
-  const changed = effects(record);
+  const changed = rowEffectsOf(record);
   const before = new Map([...changed.keys()].map((id) => [id, read(id)]));
   const last = Number(db.prepare('SELECT max(id) AS id FROM quorate_conflicts').get()?.['id'] ?? 0);
   const tip = hub.lastTxId;
@@ -95,15 +100,15 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
       return [];
     }
     const rules = rulesOf(hub, tableNamed(id));
-    const sums = sumsOf(rules, effect, row);
-    const values = contested(effect, row).flatMap((column) => {
+    const sums = expectedSums(rules, effect, row);
+    const values = contestedColumns(effect, row).flatMap((column) => {
       const other = lastWrite(hub, id, column);
       const mine = effect.written.get(column) ?? null;
       const theirs = row.values[column] ?? null;
       const isLatest = other === undefined || isLater(time, other);
       const isEarliest = other !== undefined && isLater(other, time);
       const winner = { later: isLatest, earlier: isEarliest }[rules[column] ?? ''];
-      const isSingle = effect.passed.filter((value) => value[0] === column).length === 1;
+      const isSingle = effect.allWrites.filter((value) => value[0] === column).length === 1;
       return winner === undefined || (rules[column] !== 'later' && !isSingle)
         ? []
         : [{ id, column, value: winner ? mine : theirs }];
@@ -124,7 +129,7 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
   const isLogged = (id: string): boolean => {
     const { keyColumns } = tableNamed(id);
     const key = readableValues(keyColumns, decodeValues(keyBytesOf(id), keyColumns.length));
-    const from = changed.get(id)?.from;
+    const from = changed.get(id)?.movedFrom;
     return logged.has(`${tableOf(id)} ${JSON.stringify(key)}`) || (from !== undefined && from !== id && isLogged(from));
   };
   for (const [id, effect] of changed) {
@@ -132,17 +137,17 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
       continue;
     }
     assert.ok(
-      isLogged(id) || isVisible(effect, read(id)),
+      isLogged(id) || isEffectVisible(effect, read(id)),
       describe('a write of the member is lost', id, effect, before.get(id), read(id)),
     );
     assert.ok(
-      isLogged(id) || isExpected(effect, before.get(id)),
+      isLogged(id) || hubHadSeenValues(effect, before.get(id)),
       describe('another write is lost', id, effect, before.get(id), read(id)),
     );
   }
   for (const { id, column, value } of winners) {
     const found = read(id)?.values[column];
-    const isRefused = conflicts.some(({ rule }) => !decisions.test(String(rule)));
+    const isRefused = conflicts.some(({ rule }) => !decisionRules.test(String(rule)));
     const isWanted = isSame(found, value) || (typeof value === 'number' && Number(found) === value);
     assert.ok(isRefused || isWanted, `the wrong write has won: ${inspect([id, column, value, found])}`);
   }
@@ -152,7 +157,7 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
   }
 }
 
-const decisions = /^(later|earlier|together|min|max|priority .*|.*\.ts)$/;
+const decisionRules = /^(later|earlier|together|min|max|priority .*|.*\.ts)$/;
 
 /** The rule of each value column. */
 function rulesOf({ connection }: MergeNode, table: TableShape): string[] {
@@ -166,19 +171,23 @@ function rulesOf({ connection }: MergeNode, table: TableShape): string[] {
 }
 
 /** What counters must be: the value of the hub with the difference that the member has made. */
-function sumsOf(rules: readonly string[], { seen, written, passed, isMoved }: RowEffect, { values }: StoredRow) {
+function expectedSums(
+  rules: readonly string[],
+  { seen, written, allWrites, isMoved }: RowEffect,
+  { values }: StoredRow,
+) {
   const isNumber = (value: StoredValue | undefined) => typeof value === 'bigint' || typeof value === 'number';
   return [...written].flatMap(([column, after]) => {
     const found = values[column] ?? 0n;
     const before = seen.get(column) ?? 0n;
-    const steps = passed.flatMap((value) => (value[0] === column ? [value[1]] : []));
+    const steps = allWrites.flatMap((value) => (value[0] === column ? [value[1]] : []));
     const isCounter = rules[column] === 'sum' && isMoved !== true && [found, before, ...steps].every(isNumber);
     return isCounter ? [{ column, value: Number(found) + Number(after) - Number(before) }] : [];
   });
 }
 
 /** Columns that the member and another writer have changed to different values. */
-function contested(effect: RowEffect, row: StoredRow): number[] {
+function contestedColumns(effect: RowEffect, row: StoredRow): number[] {
   const { seen, written, isMoved } = effect;
   const isContested = (column: number) =>
     !isSame(row.values[column], seen.get(column)) &&
@@ -187,8 +196,8 @@ function contested(effect: RowEffect, row: StoredRow): number[] {
   return isMoved === true ? [] : [...written.keys()].filter((column) => seen.has(column) && isContested(column));
 }
 
-function hasWritten({ passed }: RowEffect, column: number, value: StoredValue | undefined): boolean {
-  return passed.some((each) => each[0] === column && isSame(each[1], value));
+function hasWritten({ allWrites }: RowEffect, column: number, value: StoredValue | undefined): boolean {
+  return allWrites.some((each) => each[0] === column && isSame(each[1], value));
 }
 
 /** Whether the hub has deleted a row after a transaction. */
@@ -224,14 +233,14 @@ function describe(
   return `${what}: ${JSON.stringify(id)}\n${inspect(details, { depth: 4 })}`;
 }
 
-function isVisible({ isDeleted, seen, written }: RowEffect, row: StoredRow | undefined): boolean {
+function isEffectVisible({ isDeleted, seen, written }: RowEffect, row: StoredRow | undefined): boolean {
   const isKept = ([column, value]: readonly [number, StoredValue]) =>
     isSame(row?.values[column], value) || (row !== undefined && isSame(seen.get(column), value));
   return isDeleted ? row === undefined : [...written].every(isKept);
 }
 
 /** Whether the hub had what the member saw of the values that it has changed. A missing row has nothing to lose. */
-function isExpected(effect: RowEffect, row: StoredRow | undefined): boolean {
+function hubHadSeenValues(effect: RowEffect, row: StoredRow | undefined): boolean {
   const { isDeleted, isMoved, seen, written } = effect;
   return (
     row === undefined ||

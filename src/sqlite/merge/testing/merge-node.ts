@@ -1,4 +1,7 @@
-/** Databases of a simulated multi-primary group: real SQLite files, logs in memory, and clocks that may be wrong. */
+/**
+ * A database of a simulated multi-primary setup, with a real SQLite file, a log in memory, and a clock that may be wrong. Slot 0 is the
+ * hub, which merges the transactions of the others, its members. They pull its rows.
+ */
 import { createHash } from 'node:crypto';
 import { copyFileSync } from 'node:fs';
 import path from 'node:path';
@@ -62,10 +65,10 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   firstTxId: number;
   term: number;
   #time: ChangeTime = { timeMs: 0, timeCounter: 0 };
-  #copies = 0;
+  #copyCount = 0;
   /** Whether this contains a part of its hub. */
   #isPublication = false;
-  /** See `RecordMerger.limit`. */
+  /** For a subscriber, which has only a subset of the hub: what it may write, as JSON. See `RecordMerger.setScope`. */
   scope: string | undefined;
   /** Decides conflicts whose rule is a file. */
   rowFunction: RowFunction | undefined;
@@ -115,11 +118,11 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   /** Runs one transaction; an error undoes it and is thrown. */
-  transact(run: () => CapturedTransaction, foreignKeys = true): void {
+  transact(run: () => CapturedTransaction, { foreignKeys = true } = {}): void {
     const { connection } = this;
     connection.begin({ foreignKeys });
     try {
-      this.#log(run());
+      this.#appendToLog(run());
       connection.commit();
     } catch (error) {
       connection.rollback();
@@ -127,10 +130,10 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     }
   }
 
-  #log({ operations, schemaHash }: CapturedTransaction): void {
+  #appendToLog({ operations, schemaHash }: CapturedTransaction): void {
     if (operations.length > 0) {
       const next = { txId: this.lastTxId + 1, term: this.term };
-      this.#observe({ timeMs: Math.max(this.nowMs(), this.#time.timeMs + 1), timeCounter: 0 });
+      this.#advanceClock({ timeMs: Math.max(this.nowMs(), this.#time.timeMs + 1), timeCounter: 0 });
       const chain = createHash('sha256').update(this.connection.readPosition().hash);
       const hash = chain.update(`${next.txId} ${next.term} ${this.#time.timeMs}`).update(operations).digest();
       this.connection.writePosition({ ...next, hash });
@@ -138,21 +141,21 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     }
   }
 
-  #observe(time: ChangeTime): void {
+  #advanceClock(time: ChangeTime): void {
     const { timeMs, timeCounter } = isLater(time, this.#time) ? time : this.#time;
     this.#time = { timeMs, timeCounter };
   }
 
-  /** Up to where this member had taken rows of the hub before a transaction; undefined for one that a failover has replaced. */
+  /** Up to where this member had pulled rows of the hub before a transaction; undefined for one that a failover has replaced. */
   seenBefore(record: SourceRecord, hub: MergeNode): Position | undefined {
-    // What a subscriber has taken are transactions of its publication.
+    // What a subscriber has pulled are transactions of its publication.
     if (this.records(record.txId)[0] !== record || this.scope !== undefined) {
       return undefined;
     }
     for (const { operations } of this.records(record.txId)) {
-      const taken = appliedHubPositions(operations);
-      if (taken !== undefined) {
-        return taken.before.txId === 0 ? undefined : taken.before;
+      const pulled = appliedHubPositions(operations);
+      if (pulled !== undefined) {
+        return pulled.before.txId === 0 ? undefined : pulled.before;
       }
     }
     return this.#positions.find(hub.databaseId)?.merged;
@@ -184,10 +187,10 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     const merger = this.#merger;
     const undoesBatch = lastTxId % 2 === 0;
     this.transact(() => mergeRecords(this.connection, merger, { databaseId, records, scope, now, next, undoesBatch }));
-    const own = this.log.at(-1);
+    const hubRecord = this.log.at(-1);
     const last = records.at(-1);
-    if (own !== undefined && last !== undefined && this.lastTxId > lastTxId) {
-      this.merged.set(own, { records: received, time: isLater(last, now) ? now : last });
+    if (hubRecord !== undefined && last !== undefined && this.lastTxId > lastTxId) {
+      this.merged.set(hubRecord, { records: received, time: isLater(last, now) ? now : last });
     }
   }
 
@@ -226,16 +229,16 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     }
   }
 
-  /** Takes the content of the hub from this node of its group, as a member or a publication. */
+  /** Pulls the content of the hub from this node of its group, as a member or a publication. */
   take(hub: NodeCopy, publication?: Publication): AppliedRows {
-    let taken = this.takeSome(hub, publication);
-    while (taken.rest !== undefined) {
-      taken = this.takeSome(hub, publication, taken.rest);
+    let pulled = this.takeSome(hub, publication);
+    while (pulled.rest !== undefined) {
+      pulled = this.takeSome(hub, publication, pulled.rest);
     }
-    return taken;
+    return pulled;
   }
 
-  /** One transaction of `take`. */
+  /** One transaction of `pull`. */
   takeSome(hub: NodeCopy, publication?: Publication, rest?: ApplyContinuation): AppliedRows {
     const records = (fromTxId: number) => {
       if (fromTxId < hub.firstTxId) {
@@ -243,19 +246,22 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
       }
       return hub.log.slice(fromTxId - hub.firstTxId);
     };
-    // Some members take rows in small transactions.
+    // Some members pull rows in small transactions.
     const maxBytes = this.slot === 2 ? 300 : 1_000_000;
     this.#applier ??= new HubChangeApplier(this.connection.merging, this, this.databaseId, maxBytes);
     const applier = this.#applier;
     this.#isPublication ||= publication !== undefined;
-    const options = { publication, isPublished: this.#isPublication };
-    let taken: AppliedRows | undefined;
-    this.transact(() => {
-      this.connection.beginClient();
-      taken = applier.apply({ databaseId: hub.databaseId, file: hub.file, ...options, records }, rest);
-      return this.connection.endClient();
-    }, false);
-    return taken as AppliedRows;
+    const isPublished = this.#isPublication;
+    let pulled: AppliedRows | undefined;
+    this.transact(
+      () => {
+        this.connection.beginClient();
+        pulled = applier.apply({ databaseId: hub.databaseId, file: hub.file, publication, isPublished, records }, rest);
+        return this.connection.endClient();
+      },
+      { foreignKeys: false },
+    );
+    return pulled as AppliedRows;
   }
 
   /** Forgets everything that is only in memory. */
@@ -278,8 +284,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   #newFileName(): string {
-    this.#copies += 1;
-    return `${this.file}-${this.#copies}`;
+    this.#copyCount += 1;
+    return `${this.file}-${this.#copyCount}`;
   }
 
   /**

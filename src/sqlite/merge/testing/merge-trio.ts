@@ -1,3 +1,4 @@
+/** A fixture for tests of multi-primary conflicts: a hub, and two members (writable copies of it) whose transactions it merges. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -41,7 +42,7 @@ export class Trio implements Disposable {
     });
   }
 
-  /** The hub merges everything, first from Berlin, and the members take the result. */
+  /** The hub merges everything, first from Berlin, and the members pull the result. */
   exchange(members: readonly MergeNode[] = [this.berlin, this.paris]): void {
     for (const member of members) {
       for (const record of member.records(member.mergedBy(this.hub) + 1)) {

@@ -1,3 +1,7 @@
+/**
+ * A randomized simulation of multi-primary replication, in which a hub merges the transactions of its members (writable copies of it) and
+ * they pull its rows. It checks that no write is lost silently, and that all databases converge.
+ */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -14,7 +18,7 @@ import { mergeChecked } from './merge-check.ts';
 import { databaseIdOf, MergeNode, type NodeCopy } from './merge-node.ts';
 import { RandomShop } from './random-shop.ts';
 
-const steps = 7;
+const stepsPerRun = 7;
 
 interface Member {
   readonly node: MergeNode;
@@ -37,7 +41,7 @@ interface NewMember {
  * A run is short, because most faults need few steps: the databases and a small part of all possible events are random instead.
  */
 export class MergeWorld implements Disposable {
-  readonly #source: RandomSource;
+  readonly #random: RandomSource;
   readonly #shop: RandomShop;
   readonly #directory: string;
   /** Whether the hub merges transactions together. */
@@ -47,7 +51,7 @@ export class MergeWorld implements Disposable {
   /** What other nodes of the hub's group had at some time. Members read the hub from there. */
   readonly #replicas: NodeCopy[] = [];
   /** What happens at a later step. */
-  readonly #later: { readonly step: number; readonly run: () => void }[] = [];
+  readonly #scheduled: { readonly step: number; readonly run: () => void }[] = [];
   #nowMs = 1_800_000_000_000;
   #step = 0;
   /** Everything that was done, with details. */
@@ -56,27 +60,27 @@ export class MergeWorld implements Disposable {
   /** What can happen besides writes and their exchange. */
   readonly #events: readonly ((member: Member) => void)[] = [
     () => this.#write(this.#hub, this.#shop.schemaChange()),
-    ({ node }) => this.#write(this.#source.chance(0.5) ? this.#hub : node, [this.#shop.resolver()]),
+    ({ node }) => this.#write(this.#random.chance(0.5) ? this.#hub : node, [this.#shop.resolver()]),
     ({ node }) => this.#restart(node),
-    (member) => this.#failOverLater(member.node, (lost) => this.#promoted(member, lost)),
+    (member) => this.#failOverLater(member.node, (lost) => this.#onMemberPromoted(member, lost)),
     () => this.#failOverLater(this.#hub, () => {}),
     () => this.#copyHub(),
     (member) => this.#disconnect(member),
     () => this.#join(),
-    (member) => this.#evict(member),
+    (member) => this.#removeMember(member),
     (member) => this.#replace(member),
   ];
 
   constructor(seed: number, directory: string) {
-    this.#source = new RandomSource(seed);
-    this.#shop = new RandomShop(this.#source);
+    this.#random = new RandomSource(seed);
+    this.#shop = new RandomShop(this.#random);
     this.#directory = directory;
     this.#mergesTogether = seed % 5 === 3;
     const file = path.join(directory, 'hub');
-    const first = this.#newMembers(this.#source.pick([2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 4, 5]));
+    const first = this.#newMembers(this.#random.pick([2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 4, 5]));
     this.#createFile(file, first.map(registrationOf));
     this.#hub = new MergeNode(file, 0, this.#clock());
-    this.#hub.rowFunction = largest;
+    this.#hub.rowFunction = largestValueResolver;
     this.#hub.startTerm();
     this.#open(first);
   }
@@ -87,7 +91,7 @@ export class MergeWorld implements Disposable {
     for (const sql of [membersTableSql, conflictsTableSql, resolversTableSql, ...this.#shop.schema()]) {
       db.exec(sql);
     }
-    const rules = Array.from({ length: this.#source.pick([0, 1, 2, 4]) }, () => this.#shop.resolver());
+    const rules = Array.from({ length: this.#random.pick([0, 1, 2, 4]) }, () => this.#shop.resolver());
     for (const { sql, parameters = [] } of [...registrations, ...rules, ...this.#shop.content()]) {
       const values = (parameters as SQLInputValue[]).map((value) =>
         Number.isInteger(value) ? BigInt(value as number) : value,
@@ -104,9 +108,9 @@ export class MergeWorld implements Disposable {
 
   /** New members for free slots, up to five in total. */
   #newMembers(count: number): NewMember[] {
-    const taken = this.#members.map(({ node }) => node.slot);
-    const slots = [1, 2, 3, 4, 5].filter((slot) => !taken.includes(slot)).slice(0, count);
-    return slots.map((slot) => ({ slot, file: path.join(this.#directory, this.#source.name('member ')) }));
+    const usedSlots = this.#members.map(({ node }) => node.slot);
+    const slots = [1, 2, 3, 4, 5].filter((slot) => !usedSlots.includes(slot)).slice(0, count);
+    return slots.map((slot) => ({ slot, file: path.join(this.#directory, this.#random.name('member ')) }));
   }
 
   #open(joining: readonly NewMember[]): void {
@@ -129,27 +133,27 @@ export class MergeWorld implements Disposable {
 
   /** Some clocks are wrong, up to a minute, and some of these are also too fast or too slow. */
   #clock(): () => number {
-    const errorMs = this.#source.chance(0.3) ? this.#source.int(-60_000, 60_000) : this.#source.int(-5, 5);
-    const rate = this.#source.pick([1, 1, 1, 0.5, 2]);
+    const errorMs = this.#random.chance(0.3) ? this.#random.int(-60_000, 60_000) : this.#random.int(-5, 5);
+    const rate = this.#random.pick([1, 1, 1, 0.5, 2]);
     const startMs = this.#nowMs;
     return () => Math.floor(startMs + (this.#nowMs - startMs) * rate + errorMs);
   }
 
   run(): void {
-    const events = Array.from({ length: 3 }, () => this.#source.pick(this.#events));
-    for (; this.#step < steps; this.#step++) {
-      this.#nowMs += this.#source.int(1, this.#source.pick([50, 50, 50, 100_000]));
-      const due = this.#later.findIndex(({ step }) => step <= this.#step);
-      const member = this.#source.pick(this.#members);
+    const events = Array.from({ length: 3 }, () => this.#random.pick(this.#events));
+    for (; this.#step < stepsPerRun; this.#step++) {
+      this.#nowMs += this.#random.int(1, this.#random.pick([50, 50, 50, 100_000]));
+      const due = this.#scheduled.findIndex(({ step }) => step <= this.#step);
+      const member = this.#random.pick(this.#members);
       if (due !== -1) {
-        this.#later.splice(due, 1)[0]?.run();
-      } else if (this.#source.chance(0.2)) {
-        this.#source.pick(events)(member);
+        this.#scheduled.splice(due, 1)[0]?.run();
+      } else if (this.#random.chance(0.2)) {
+        this.#random.pick(events)(member);
       } else {
         this.#exchangeOrWrite(member);
       }
     }
-    for (const { run } of this.#later) {
+    for (const { run } of this.#scheduled) {
       run();
     }
     this.#converge();
@@ -158,13 +162,13 @@ export class MergeWorld implements Disposable {
   #exchangeOrWrite(member: Member): void {
     const { node, isOffline } = member;
     const replica = this.#replicaFor(member);
-    if (!isOffline && this.#source.chance(0.4) && this.#unmerged(node).length > 0) {
-      this.#push(member, this.#source.int(1, 5));
-    } else if (!isOffline && this.#source.chance(0.4) && replica.lastTxId !== member.seen.lastTxId) {
-      this.#take(member, replica);
+    if (!isOffline && this.#random.chance(0.4) && this.#unmerged(node).length > 0) {
+      this.#push(member, this.#random.int(1, 5));
+    } else if (!isOffline && this.#random.chance(0.4) && replica.lastTxId !== member.seen.lastTxId) {
+      this.#pull(member, replica);
     } else {
       // Two nodes write at the same time, often the same rows.
-      const other = this.#source.pick([this.#hub, ...this.#members.map((each) => each.node)]);
+      const other = this.#random.pick([this.#hub, ...this.#members.map((each) => each.node)]);
       for (const writer of new Set([node, other])) {
         this.#write(writer, this.#shop.transaction());
       }
@@ -192,11 +196,11 @@ export class MergeWorld implements Disposable {
         promoted(node.failOver(copy, this.#clock()));
       }
     };
-    this.#later.push({ step: this.#step + this.#source.int(1, 6), run });
+    this.#scheduled.push({ step: this.#step + this.#random.int(1, 6), run });
   }
 
   /** The new primary of a member has another replica of the hub, which may show an older state. */
-  #promoted(member: Member, lost: readonly SourceRecord[]): void {
+  #onMemberPromoted(member: Member, lost: readonly SourceRecord[]): void {
     member.lost = lost.filter(({ operations }) => hasLocalChanges(operations));
     member.seen = { term: 0, lastTxId: 0 };
   }
@@ -211,18 +215,18 @@ export class MergeWorld implements Disposable {
   #replicaFor({ seen }: Member): NodeCopy {
     const isNew = ({ term, lastTxId }: NodeCopy) =>
       term > seen.term || (term === seen.term && lastTxId >= seen.lastTxId);
-    return this.#withoutLog(this.#source.pick([this.#hub, ...this.#replicas.filter(isNew)]));
+    return this.#maybeWithoutLog(this.#random.pick([this.#hub, ...this.#replicas.filter(isNew)]));
   }
 
   /** Some replicas are new: they have started with a copy of the content, without older transactions. */
-  #withoutLog(node: NodeCopy): NodeCopy {
+  #maybeWithoutLog(node: NodeCopy): NodeCopy {
     const { databaseId, file, term, lastTxId } = node;
-    const isNew = this.#source.chance(0.2);
+    const isNew = this.#random.chance(0.2);
     return isNew ? { databaseId, file, term, lastTxId, firstTxId: lastTxId + 1, log: [] } : node;
   }
 
   /** The hub refuses what a removed member sends. */
-  #evict(member: Member): void {
+  #removeMember(member: Member): void {
     const { node } = member;
     this.#write(this.#hub, [
       { sql: 'DELETE FROM quorate_members WHERE database_id = ?', parameters: [node.databaseId] },
@@ -282,9 +286,9 @@ export class MergeWorld implements Disposable {
     }
     const merged = node.mergedBy(this.#hub);
     // After a lost answer, a member sends transactions again.
-    const repeated = this.#source.chance(0.2) ? this.#source.int(0, 3) : 0;
+    const repeated = this.#random.chance(0.2) ? this.#random.int(0, 3) : 0;
     const records = this.#unmerged(node, repeated).slice(0, count + repeated);
-    const late = this.#source.chance(0.2) ? lost : [];
+    const late = this.#random.chance(0.2) ? lost : [];
     this.trace.push(['push', node.slot, records.map(({ txId }) => txId), 'late', late.map(({ txId }) => txId)]);
     if (this.#mergesTogether) {
       this.#mergeTogether(node, records);
@@ -312,7 +316,7 @@ export class MergeWorld implements Disposable {
     }
   }
 
-  #take(member: Member, hub: NodeCopy): void {
+  #pull(member: Member, hub: NodeCopy): void {
     const { node } = member;
     const pending = new PendingRows(node, new SourceSchemas(node.connection.merging));
     pending.read(node.mergedBy(this.#hub));
@@ -341,7 +345,7 @@ export class MergeWorld implements Disposable {
     const content = contentOf(this.#hub);
     const merged = new Set(this.#hub.log.flatMap((record) => this.#hub.merged.get(record)?.records ?? []));
     for (const { node } of this.#members) {
-      const { pendingRows } = node.take(this.#withoutLog(this.#hub));
+      const { pendingRows } = node.take(this.#maybeWithoutLog(this.#hub));
       assert.equal(pendingRows, 0);
       this.#checkConstraints(node);
       const { schemaHash } = this.#hub.connection;
@@ -366,7 +370,7 @@ function registrationOf({ slot, file }: NewMember): Statement {
 }
 
 /** The rule `largest.ts` combines both rows; all other functions fail. */
-const largest: RowFunction = (file, { current, incoming }) => {
+const largestValueResolver: RowFunction = (file, { current, incoming }) => {
   const values = Object.entries(incoming).map(([name, value]) => {
     const other = current[name] ?? null;
     return [name, String(value) > String(other) ? value : other];

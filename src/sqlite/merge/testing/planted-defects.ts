@@ -1,4 +1,7 @@
-/** Defects that the simulations must notice. Each is planted until it is disposed of. */
+/**
+ * Bugs that are deliberately patched into the multi-primary merge, to prove that the simulations notice them (mutation testing). Each
+ * replaces a method until it is disposed of. A hub merges the transactions of its members, and a row is pending on a member until then.
+ */
 import { patch } from '../../../../test/simulation/mutation-tools.ts';
 import { ComparedChunk } from '../apply-round.ts';
 import { ClientRules } from '../client-rules.ts';
@@ -84,7 +87,7 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
     }),
 };
 
-/** Those that only a model of the decisions shows. */
+/** Defects in how conflicts are decided. Only the simulation with a model of the expected winners notices them. */
 export const decisionDefects: Readonly<Record<string, () => Disposable>> = {
   'values are compared, and not what a member had seen': () =>
     patch(LastChanges.prototype, 'unseen', () => () => undefined),

@@ -1,3 +1,7 @@
+/**
+ * Generates random schemas, conflict rules and transactions for the simulations of multi-primary replication, in which several members
+ * (writable copies of a database) write at the same time.
+ */
 import type { RandomSource } from '../../../../test/random-source.ts';
 import type { SqlValue, Statement } from '../../types.ts';
 
@@ -17,7 +21,7 @@ const keys = [
   { column: 'k', type: 'INTEGER', rule: 'PRIMARY KEY', options: ' WITHOUT ROWID' },
   { column: 'k', type: 'TEXT', rule: 'PRIMARY KEY', options: ' WITHOUT ROWID' },
 ];
-const actions = ['CASCADE', 'CASCADE', 'SET NULL', 'SET DEFAULT', 'NO ACTION', 'RESTRICT'];
+const foreignKeyActions = ['CASCADE', 'CASCADE', 'SET NULL', 'SET DEFAULT', 'NO ACTION', 'RESTRICT'];
 const constraints = ['', '', '', ' UNIQUE', ' UNIQUE', ' NOT NULL DEFAULT 0', ' CHECK (ifnull(%, 0) < 7)'];
 const rules = [
   'sum',
@@ -33,21 +37,21 @@ const rules = [
   'largest.ts',
   'broken.ts',
 ];
-const conflicts = ['', '', '', '', ' OR IGNORE'];
+const conflictClauses = ['', '', '', '', ' OR IGNORE'];
 
 /** Random tables with constraints between them, and random changes of few values, so that members often write the same rows. */
 export class RandomShop {
-  readonly #source: RandomSource;
+  readonly #random: RandomSource;
   readonly #tables: ShopTable[] = [];
-  #last: { readonly table: ShopTable; readonly own: number } | undefined;
+  #lastTarget: { readonly table: ShopTable; readonly rowKey: number } | undefined;
 
   constructor(source: RandomSource) {
-    this.#source = source;
+    this.#random = source;
   }
 
   schema(): string[] {
-    const tables = Array.from({ length: this.#source.pick([1, 2, 2, 3]) }, (_, i) => this.#createTable(`t${i}`));
-    const triggers = Array.from({ length: this.#source.pick([0, 0, 1, 2]) }, (_, i) => this.#createTrigger(`g${i}`));
+    const tables = Array.from({ length: this.#random.pick([1, 2, 2, 3]) }, (_, i) => this.#createTable(`t${i}`));
+    const triggers = Array.from({ length: this.#random.pick([0, 0, 1, 2]) }, (_, i) => this.#createTrigger(`g${i}`));
     return [...tables, ...triggers];
   }
 
@@ -58,14 +62,14 @@ export class RandomShop {
 
   /** The statements of a transaction. */
   transaction(): Statement[] {
-    return Array.from({ length: this.#source.pick([1, 1, 2]) }, () => this.#change());
+    return Array.from({ length: this.#random.pick([1, 1, 2]) }, () => this.#randomChange());
   }
 
   /** A change of the schema on the hub. The statements that follow work with both versions. */
   schemaChange(): Statement[] {
-    const { name, columns } = this.#source.pick(this.#tables);
-    const suffix = this.#source.int(1, 3);
-    const sql = this.#source.pick([
+    const { name, columns } = this.#random.pick(this.#tables);
+    const suffix = this.#random.int(1, 3);
+    const sql = this.#random.pick([
       `ALTER TABLE ${name} ADD COLUMN x${suffix} DEFAULT ${suffix}`,
       `ALTER TABLE ${name} DROP COLUMN x${suffix}`,
       `ALTER TABLE ${name} RENAME COLUMN x${suffix} TO x${suffix + 1}`,
@@ -80,92 +84,95 @@ export class RandomShop {
       `DROP TRIGGER IF EXISTS h${suffix}`,
       `PRAGMA user_version = ${suffix}`,
     ]);
-    return [{ sql }, { sql: `INSERT OR IGNORE INTO n${suffix} (a) VALUES (?)`, parameters: [this.#key()] }];
+    return [{ sql }, { sql: `INSERT OR IGNORE INTO n${suffix} (a) VALUES (?)`, parameters: [this.#randomKey()] }];
   }
 
   /** A rule for conflicts in one table. */
   resolver(): Statement {
-    const { name, columns } = this.#source.pick(this.#tables);
-    const rule = this.#source.pick(rules);
-    const place = this.#source.pick([name, '*']);
-    const target = this.#source.pick(['*', '*', columns.slice(0, 2).join(', '), ...columns]);
+    const { name, columns } = this.#random.pick(this.#tables);
+    const rule = this.#random.pick(rules);
+    const place = this.#random.pick([name, '*']);
+    const target = this.#random.pick(['*', '*', columns.slice(0, 2).join(', '), ...columns]);
     return { sql: 'INSERT OR REPLACE INTO quorate_resolvers VALUES (?, ?, ?)', parameters: [place, target, rule] };
   }
 
   #createTable(name: string): string {
-    const key = this.#source.pick(keys);
-    const columns = ['a', 'b', 'c'].slice(0, this.#source.int(1, 3));
-    const references = new Set(columns.filter(() => this.#source.chance(0.3)));
+    const key = this.#random.pick(keys);
+    const columns = ['a', 'b', 'c'].slice(0, this.#random.int(1, 3));
+    const references = new Set(columns.filter(() => this.#random.chance(0.3)));
     const definitions = columns.map((column) => {
-      const constraint = this.#source.pick(constraints).replace('%', column);
-      const parent = this.#source.pick([...this.#tables, { name, key: key.column, type: key.type }]);
+      const constraint = this.#random.pick(constraints).replace('%', column);
+      const parent = this.#random.pick([...this.#tables, { name, key: key.column, type: key.type }]);
       return references.has(column)
         ? `${column} ${parent.type}${constraint}${this.#reference(parent)}`
-        : `${column} ${this.#source.pick(['INTEGER', 'TEXT', ''])}${constraint}`;
+        : `${column} ${this.#random.pick(['INTEGER', 'TEXT', ''])}${constraint}`;
     });
     this.#tables.push({ name, key: key.column, type: key.type, columns, references });
-    const isChecked = columns.length === 3 && this.#source.chance(0.3);
+    const isChecked = columns.length === 3 && this.#random.chance(0.3);
     const rule = isChecked ? ', CHECK (ifnull(a, 0) <> 3 OR ifnull(b, 0) <> 3)' : '';
     return `CREATE TABLE ${name} (${key.column} ${key.type} ${key.rule}, ${definitions.join(', ')}${rule})${key.options}`;
   }
 
   #reference(parent: Pick<ShopTable, 'name' | 'key'>): string {
-    const deferred = this.#source.chance(0.15) ? ' DEFERRABLE INITIALLY DEFERRED' : '';
-    const onDelete = this.#source.pick(actions);
-    const onUpdate = this.#source.pick(actions);
+    const deferred = this.#random.chance(0.15) ? ' DEFERRABLE INITIALLY DEFERRED' : '';
+    const onDelete = this.#random.pick(foreignKeyActions);
+    const onUpdate = this.#random.pick(foreignKeyActions);
     return ` REFERENCES ${parent.name} (${parent.key}) ON DELETE ${onDelete} ON UPDATE ${onUpdate}${deferred}`;
   }
 
   #createTrigger(name: string): string {
-    const table = this.#source.pick(this.#tables);
-    const other = this.#source.pick(this.#tables);
-    const event = this.#source.pick(['INSERT', 'UPDATE', 'DELETE']);
-    const column = this.#source.pick(other.columns);
-    const body = `UPDATE ${other.name} SET ${column} = ${this.#key()} WHERE ${other.key} = ${this.#key()}`;
+    const table = this.#random.pick(this.#tables);
+    const other = this.#random.pick(this.#tables);
+    const event = this.#random.pick(['INSERT', 'UPDATE', 'DELETE']);
+    const column = this.#random.pick(other.columns);
+    const body = `UPDATE ${other.name} SET ${column} = ${this.#randomKey()} WHERE ${other.key} = ${this.#randomKey()}`;
     return `CREATE TRIGGER ${name} AFTER ${event} ON ${table.name} BEGIN ${body}; END`;
   }
 
-  #value({ references }: ShopTable, column: string): SqlValue {
-    const other = this.#source.pick([null, 'x', 1.5, 7]);
-    return this.#source.chance(0.1) ? other : references.has(column) ? this.#key() : this.#source.int(-20, 6);
+  #randomValue({ references }: ShopTable, column: string): SqlValue {
+    const other = this.#random.pick([null, 'x', 1.5, 7]);
+    return this.#random.chance(0.1) ? other : references.has(column) ? this.#randomKey() : this.#random.int(-20, 6);
   }
 
-  #key(): number {
-    return this.#source.int(1, 4);
+  #randomKey(): number {
+    return this.#random.int(1, 4);
   }
 
-  #insert(table: ShopTable, or: string, own: SqlValue): Statement {
+  #insert(table: ShopTable, conflictClause: string, rowKey: SqlValue): Statement {
     const { name, key, columns } = table;
     const marks = columns.map(() => '?').join(', ');
     return {
-      sql: `INSERT${or} INTO ${name} (${[key, ...columns].join(', ')}) VALUES (?, ${marks})`,
-      parameters: [own, ...columns.map((column) => this.#value(table, column))],
+      sql: `INSERT${conflictClause} INTO ${name} (${[key, ...columns].join(', ')}) VALUES (?, ${marks})`,
+      parameters: [rowKey, ...columns.map((column) => this.#randomValue(table, column))],
     };
   }
 
   /** Often changes the same row as the last change, which another node may have made. */
-  #change(): Statement {
-    if (this.#last === undefined || this.#source.chance(0.3)) {
-      this.#last = { table: this.#source.pick(this.#tables), own: this.#key() };
+  #randomChange(): Statement {
+    if (this.#lastTarget === undefined || this.#random.chance(0.3)) {
+      this.#lastTarget = { table: this.#random.pick(this.#tables), rowKey: this.#randomKey() };
     }
-    const { table, own } = this.#last;
+    const { table, rowKey } = this.#lastTarget;
     const { name, key, columns } = table;
-    const or = this.#source.pick(conflicts);
-    const dice = this.#source.next();
-    if (dice < 0.2) {
-      const newKey = key === 'id' ? null : this.#source.int(7, 1_000_000);
-      return this.#insert(table, or, this.#source.chance(0.5) ? own : newKey);
+    const conflictClause = this.#random.pick(conflictClauses);
+    const roll = this.#random.next();
+    if (roll < 0.2) {
+      const newKey = key === 'id' ? null : this.#random.int(7, 1_000_000);
+      return this.#insert(table, conflictClause, this.#random.chance(0.5) ? rowKey : newKey);
     }
-    const where = this.#source.chance(0.9) ? key : this.#source.pick(columns);
-    const wanted = where === key ? own : this.#value(table, where);
-    if (dice > 0.9) {
+    const where = this.#random.chance(0.9) ? key : this.#random.pick(columns);
+    const wanted = where === key ? rowKey : this.#randomValue(table, where);
+    if (roll > 0.9) {
       return { sql: `DELETE FROM ${name} WHERE ${where} = ?`, parameters: [wanted] };
     }
-    const column = this.#source.chance(0.1) ? key : this.#source.pick(columns);
-    if (column !== key && this.#source.chance(0.3)) {
-      return { sql: `UPDATE${or} ${name} SET ${column} = ${column} + 1 WHERE ${where} = ?`, parameters: [wanted] };
+    const column = this.#random.chance(0.1) ? key : this.#random.pick(columns);
+    if (column !== key && this.#random.chance(0.3)) {
+      return {
+        sql: `UPDATE${conflictClause} ${name} SET ${column} = ${column} + 1 WHERE ${where} = ?`,
+        parameters: [wanted],
+      };
     }
-    const value = column === key ? this.#key() : this.#value(table, column);
-    return { sql: `UPDATE${or} ${name} SET ${column} = ? WHERE ${where} = ?`, parameters: [value, wanted] };
+    const value = column === key ? this.#randomKey() : this.#randomValue(table, column);
+    return { sql: `UPDATE${conflictClause} ${name} SET ${column} = ? WHERE ${where} = ?`, parameters: [value, wanted] };
   }
 }

@@ -1,9 +1,10 @@
+/** Runs randomized simulations ("worlds") of multi-primary replication, each with its own seed and temporary folder. */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { inspect } from 'node:util';
 
-/** In memory, because simulations lose no power. */
+/** A temporary folder in memory where there is one, because simulations need no durable files. */
 export const memoryFolder: string = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
 interface World extends Disposable {

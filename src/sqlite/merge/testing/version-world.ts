@@ -1,6 +1,8 @@
 /**
  * A hub and two members whose clients write few values again and again, and a model of what must become of each write. The model knows who
  * wrote what after having seen what. It shares no code with merging, and compares no values to find conflicts.
+ *
+ * The members are writable copies of the hub. They push their transactions, which the hub merges, and pull its rows.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
@@ -15,11 +17,11 @@ type Value = string | null;
 /** One write of one value. */
 interface Version {
   /** Slot of the node. */
-  readonly by: number;
+  readonly writerSlot: number;
   readonly atMs: number;
   readonly value: Value;
   /** What its writer has replaced. */
-  readonly over: Version | undefined;
+  readonly replaced: Version | undefined;
 }
 
 /** A column from its creation to its end, whatever its name is. */
@@ -33,15 +35,15 @@ interface Table {
 }
 
 /** A row from its insertion to its deletion. Two that were inserted with the same key become one. */
-interface Life {
-  joined?: Life;
+interface RowLifetime {
+  joined?: RowLifetime;
 }
 
 interface Row {
-  readonly life: Life;
+  readonly lifetime: RowLifetime;
   readonly cells: ReadonlyMap<Column, Version>;
   /** Number of other inserts that the hub has merged into it. */
-  readonly joins: number;
+  readonly joinCount: number;
   readonly insertedAtMs: number;
 }
 
@@ -80,40 +82,40 @@ const names = ['a', 'b', 'c'];
 const tableNames = ['t', 'u'];
 const values: readonly Value[] = ['open', 'closed', null];
 const ids = [1, 2];
-const day = 86_400_000;
-const steps = 25;
+const dayMs = 86_400_000;
+const stepsPerRun = 25;
 
-function lifeOf(life: Life): Life {
-  return life.joined === undefined ? life : lifeOf(life.joined);
+function joinedLifetimeOf(lifetime: RowLifetime): RowLifetime {
+  return lifetime.joined === undefined ? lifetime : joinedLifetimeOf(lifetime.joined);
 }
 
 export class VersionWorld implements Disposable {
-  readonly #source: RandomSource;
+  readonly #random: RandomSource;
   readonly #hub: MergeNode;
   readonly #members: Member[] = [];
-  readonly #view: View;
+  readonly #hubView: View;
   /** The columns in which the earlier write wins, by name: a rule follows a renamed column. */
-  #earlier: ReadonlySet<string>;
+  #earlierWinsColumns: ReadonlySet<string>;
   #nowMs = 1_800_000_000_000;
   #lastNumber = 0;
   /** Versions that the hub has had. */
-  readonly #shown = new WeakSet<Version>();
+  readonly #versionsOnHub = new WeakSet<Version>();
   /** Writes that were lost. */
-  #lost = 0;
+  #lostWriteCount = 0;
   readonly trace: unknown[][] = [];
 
   constructor(seed: number, directory: string) {
-    this.#source = new RandomSource(seed);
-    const schema = this.#newSchema('t', this.#source.pick([['a'], ['a', 'b'], names]));
-    this.#view = { schema, rows: new Map() };
-    this.#earlier = new Set(this.#source.chance(0.3) ? [this.#source.pick([...schema.columns.keys()])] : []);
+    this.#random = new RandomSource(seed);
+    const schema = this.#newSchema('t', this.#random.pick([['a'], ['a', 'b'], names]));
+    this.#hubView = { schema, rows: new Map() };
+    this.#earlierWinsColumns = new Set(this.#random.chance(0.3) ? [this.#random.pick([...schema.columns.keys()])] : []);
     this.#hub = new MergeNode(path.join(directory, 'hub'), 0, () => this.#nowMs);
     this.#run(this.#hub, membersTableSql, conflictsTableSql, resolversTableSql, createSql(schema));
-    for (const name of this.#earlier) {
+    for (const name of this.#earlierWinsColumns) {
       this.#run(this.#hub, `INSERT INTO quorate_resolvers VALUES ('t', '${name}', 'earlier')`);
     }
     for (const slot of [1, 2]) {
-      const errorMs = this.#source.pick([0, 0, 5000, -5000, day, -day]);
+      const errorMs = this.#random.pick([0, 0, 5000, -5000, dayMs, -dayMs]);
       const node = MergeNode.join(this.#hub, path.join(directory, `${slot}`), slot, () => this.#nowMs + errorMs);
       const id = Buffer.from(node.databaseId).toString('hex');
       this.#run(this.#hub, `INSERT INTO quorate_members VALUES (${slot}, 'member ${slot}', x'${id}', '', NULL)`);
@@ -122,16 +124,16 @@ export class VersionWorld implements Disposable {
   }
 
   run(): void {
-    for (let step = 0; step < steps; step++) {
-      this.#nowMs += this.#source.int(100, 5000);
-      const member = this.#source.pick(this.#members);
-      const dice = this.#source.next();
+    for (let step = 0; step < stepsPerRun; step++) {
+      this.#nowMs += this.#random.int(100, 5000);
+      const member = this.#random.pick(this.#members);
+      const dice = this.#random.next();
       if (dice < 0.6) {
-        this.#write(this.#source.pick([this.#hub, member.node, member.node]));
+        this.#write(this.#random.pick([this.#hub, member.node, member.node]));
       } else if (dice < 0.75) {
-        this.#push(member, this.#source.int(1, 4));
+        this.#push(member, this.#random.int(1, 4));
       } else if (dice < 0.9) {
-        this.#take(member);
+        this.#pull(member);
       } else {
         this.#changeSchema();
       }
@@ -139,7 +141,7 @@ export class VersionWorld implements Disposable {
     for (const member of [...this.#members, ...this.#members]) {
       this.#nowMs += 1000;
       this.#push(member);
-      this.#take(member);
+      this.#pull(member);
     }
   }
 
@@ -149,7 +151,7 @@ export class VersionWorld implements Disposable {
   }
 
   #run(node: MergeNode, ...statements: readonly string[]): void {
-    this.trace.push([this.#nowMs % day, 'node', node.slot, node.lastTxId + 1, ...statements]);
+    this.trace.push([this.#nowMs % dayMs, 'node', node.slot, node.lastTxId + 1, ...statements]);
     node.transact(() => {
       node.connection.beginClient();
       for (const sql of statements) {
@@ -162,33 +164,44 @@ export class VersionWorld implements Disposable {
   /** A client changes one row of a node. */
   #write(node: MergeNode): void {
     const member = this.#members.find((one) => one.node === node);
-    const view = member ?? this.#view;
-    const id = this.#source.pick(ids);
+    const view = member ?? this.#hubView;
+    const id = this.#random.pick(ids);
     const write = this.#newWrite(view, id, node.slot);
     if (write === undefined) {
       return;
     }
     this.#run(node, sqlOf(view.schema, write));
-    view.rows = written(view.rows, write);
-    this.#noteShown();
+    view.rows = applyWrite(view.rows, write);
+    this.#recordHubVersions();
     member?.pending.set(node.lastTxId, write);
   }
 
-  #newWrite({ schema, rows }: View, id: number, by: number): Write | undefined {
+  #newWrite({ schema, rows }: View, id: number, writerSlot: number): Write | undefined {
     const { table } = schema;
     const columns = [...schema.columns.values()];
     const row = rows.get(id);
-    const version = (over?: Version): Version => ({ by, atMs: this.#nowMs, value: this.#source.pick(values), over });
+    const version = (replaced?: Version): Version => ({
+      writerSlot,
+      atMs: this.#nowMs,
+      value: this.#random.pick(values),
+      replaced,
+    });
     if (row === undefined) {
       const cells = new Map(columns.map((column) => [column, version()]));
-      return { kind: 'insert', table, id, row: { life: {}, cells, joins: 0, insertedAtMs: this.#nowMs }, columns };
+      return {
+        kind: 'insert',
+        table,
+        id,
+        row: { lifetime: {}, cells, joinCount: 0, insertedAtMs: this.#nowMs },
+        columns,
+      };
     }
-    if (this.#source.chance(0.2)) {
+    if (this.#random.chance(0.2)) {
       return { kind: 'delete', table, id, row, columns, atMs: this.#nowMs };
     }
-    const column = this.#source.pick(columns);
+    const column = this.#random.pick(columns);
     const next = version(row.cells.get(column));
-    const isChange = next.value !== (next.over?.value ?? null);
+    const isChange = next.value !== (next.replaced?.value ?? null);
     return isChange ? { kind: 'update', table, id, row, columns, column, version: next } : undefined;
   }
 
@@ -201,126 +214,127 @@ export class VersionWorld implements Disposable {
       this.#hub.merge(node, record);
       pending.delete(record.txId);
       this.#merge(write, node.slot);
-      this.#noteShown();
-      this.#check(this.#hub, this.#view);
+      this.#recordHubVersions();
+      this.#check(this.#hub, this.#hubView);
       const [entries] = this.#select(this.#hub, 'SELECT count(*) FROM quorate_conflicts');
       assert.equal(
         Number(entries?.[0]),
-        this.#lost,
+        this.#lostWriteCount,
         'each lost write has an entry in the conflict log, and nothing else',
       );
     }
   }
 
   /** What must become of a write of a member. */
-  #merge(write: Write, by: number): void {
-    const { schema, rows } = this.#view;
+  #merge(write: Write, writerSlot: number): void {
+    const { schema, rows } = this.#hubView;
     if (write.table !== schema.table) {
-      this.#lost += 1;
+      this.#lostWriteCount += 1;
       return;
     }
     const found = rows.get(write.id);
-    const isSame = found !== undefined && lifeOf(found.life) === lifeOf(write.row.life);
+    const isSame = found !== undefined && joinedLifetimeOf(found.lifetime) === joinedLifetimeOf(write.row.lifetime);
     if (write.kind === 'insert') {
       return this.#mergeInsert(write, found);
     }
     if (write.kind === 'delete') {
-      return isSame ? this.#mergeDelete(write, found, by) : undefined;
+      return isSame ? this.#mergeDelete(write, found, writerSlot) : undefined;
     }
     const { column, version } = write;
     if (!isSame || !hasColumn(schema, column)) {
-      this.#lost += 1;
+      this.#lostWriteCount += 1;
       return;
     }
     const current = found.cells.get(column);
-    if (current === undefined || current.by === by || this.#hasSeen(version, current)) {
-      this.#view.rows = written(rows, { ...write, row: found });
+    if (current === undefined || current.writerSlot === writerSlot || this.#hasSeen(version, current)) {
+      this.#hubView.rows = applyWrite(rows, { ...write, row: found });
       return;
     }
     const wins = this.#wins(schema, column, version, [current]);
-    const isLost = current.value !== version.value && (!wins || current.value !== (version.over?.value ?? null));
-    this.#lost += Number(isLost);
-    this.#view.rows = wins ? written(rows, { ...write, row: found }) : rows;
+    const isLost = current.value !== version.value && (!wins || current.value !== (version.replaced?.value ?? null));
+    this.#lostWriteCount += Number(isLost);
+    this.#hubView.rows = wins ? applyWrite(rows, { ...write, row: found }) : rows;
   }
 
   /**
    * A deletion that meets anything that its member had not seen is logged. It loses if the member has only deleted its own new row, and the
    * row with the same key was written later, by others alone.
    */
-  #mergeDelete(write: Write & { readonly kind: 'delete' }, found: Row, by: number): void {
-    const { schema, rows } = this.#view;
+  #mergeDelete(write: Write & { readonly kind: 'delete' }, found: Row, writerSlot: number): void {
+    const { schema, rows } = this.#hubView;
     const isUnseen = (column: Column) => {
       const current = found.cells.get(column);
-      const isOthers = current !== undefined && current.by !== by && current !== write.row.cells.get(column);
+      const isOthers =
+        current !== undefined && current.writerSlot !== writerSlot && current !== write.row.cells.get(column);
       return isOthers || (write.columns.includes(column) && valueIn(found, column) !== valueIn(write.row, column));
     };
     const isChanged = [...schema.columns.values()].some(isUnseen);
-    this.#lost += Number(isChanged || found.joins !== write.row.joins);
+    this.#lostWriteCount += Number(isChanged || found.joinCount !== write.row.joinCount);
     const writtenAtMs = Math.max(found.insertedAtMs, ...Array.from(found.cells.values(), ({ atMs }) => atMs));
-    const hasOwnValues = [...found.cells.values()].some((version) => version.by === by);
-    const stays = write.row.life !== found.life && !hasOwnValues && writtenAtMs > write.atMs;
-    this.#view.rows = stays ? rows : written(rows, write);
+    const hasOwnValues = [...found.cells.values()].some((version) => version.writerSlot === writerSlot);
+    const stays = write.row.lifetime !== found.lifetime && !hasOwnValues && writtenAtMs > write.atMs;
+    this.#hubView.rows = stays ? rows : applyWrite(rows, write);
   }
 
   /** Whether the writer of a version had seen what the hub has: it was there when it wrote, or when it wrote what it then replaced. */
-  #hasSeen({ over }: Version, current: Version): boolean {
-    const isLostOrPending = over !== undefined && over !== current && !this.#shown.has(over);
-    return over === current || (isLostOrPending && this.#hasSeen(over, current));
+  #hasSeen({ replaced }: Version, current: Version): boolean {
+    const isLostOrPending = replaced !== undefined && replaced !== current && !this.#versionsOnHub.has(replaced);
+    return replaced === current || (isLostOrPending && this.#hasSeen(replaced, current));
   }
 
-  #noteShown(): void {
-    for (const { cells } of this.#view.rows.values()) {
+  #recordHubVersions(): void {
+    for (const { cells } of this.#hubView.rows.values()) {
       for (const version of cells.values()) {
-        this.#shown.add(version);
+        this.#versionsOnHub.add(version);
       }
     }
   }
 
   #wins(schema: Schema, column: Column, { atMs }: Version, others: readonly Version[]): boolean {
-    const isEarlier = this.#earlier.has(nameOf(schema, column));
+    const isEarlier = this.#earlierWinsColumns.has(nameOf(schema, column));
     return others.every((other) => (isEarlier ? atMs < other.atMs : atMs > other.atMs));
   }
 
   /** Two rows with the same key: the later one wins as a whole, apart from columns with another rule. */
   #mergeInsert(write: Write, found: Row | undefined): void {
-    const { schema, rows } = this.#view;
+    const { schema, rows } = this.#hubView;
     const cells = [...write.row.cells];
     const isDropped = cells.some(([column, { value }]) => !hasColumn(schema, column) && value !== null);
-    this.#lost += Number(isDropped);
+    this.#lostWriteCount += Number(isDropped);
     const known = cells.filter(([column]) => hasColumn(schema, column));
     if (found === undefined) {
-      this.#view.rows = written(rows, { ...write, row: { ...write.row, cells: new Map(known) } });
+      this.#hubView.rows = applyWrite(rows, { ...write, row: { ...write.row, cells: new Map(known) } });
       return;
     }
     const next = new Map(found.cells);
     const groups = Map.groupBy(known, ([column]) => {
       const name = nameOf(schema, column);
-      return this.#earlier.has(name) ? name : '';
+      return this.#earlierWinsColumns.has(name) ? name : '';
     });
     for (const group of groups.values()) {
       const others = group.flatMap(([column]) => found.cells.get(column) ?? []);
       const [first] = group as [[Column, Version]];
       const wins = this.#wins(schema, first[0], first[1], others);
-      this.#lost += Number(group.some(([column, { value }]) => valueIn(found, column) !== value));
+      this.#lostWriteCount += Number(group.some(([column, { value }]) => valueIn(found, column) !== value));
       for (const [column, version] of wins ? group : []) {
         next.set(column, version);
       }
     }
-    lifeOf(write.row.life).joined = lifeOf(found.life);
-    this.#view.rows = new Map([...rows, [write.id, { ...found, cells: next, joins: found.joins + 1 }]]);
+    joinedLifetimeOf(write.row.lifetime).joined = joinedLifetimeOf(found.lifetime);
+    this.#hubView.rows = new Map([...rows, [write.id, { ...found, cells: next, joinCount: found.joinCount + 1 }]]);
   }
 
-  #take(member: Member): void {
-    if (member.schema !== this.#view.schema) {
+  #pull(member: Member): void {
+    if (member.schema !== this.#hubView.schema) {
       // In a table that is built again, a member shows the hub's rows until the hub has merged its own changes.
       this.#push(member);
     }
     this.trace.push(['take', member.node.slot]);
     member.node.take(this.#hub);
     const changed = new Set(Array.from(member.pending.values(), ({ id }) => id));
-    const own = [...member.rows].filter(([id]) => changed.has(id));
-    member.rows = new Map([...[...this.#view.rows].filter(([id]) => !changed.has(id)), ...own]);
-    member.schema = this.#view.schema;
+    const pendingRows = [...member.rows].filter(([id]) => changed.has(id));
+    member.rows = new Map([...[...this.#hubView.rows].filter(([id]) => !changed.has(id)), ...pendingRows]);
+    member.schema = this.#hubView.schema;
     this.#check(member.node, member);
   }
 
@@ -344,7 +358,7 @@ export class VersionWorld implements Disposable {
   }
 
   #changeSchema(): void {
-    const { schema } = this.#view;
+    const { schema } = this.#hubView;
     const { name, columns } = schema;
     const [free] = names.filter((one) => !columns.has(one));
     const [column] = [...columns.keys()];
@@ -352,47 +366,47 @@ export class VersionWorld implements Disposable {
       () => [`CREATE INDEX i${++this.#lastNumber} ON ${name} (id)`],
       () => {
         const next = tableNames.find((one) => one !== name) as string;
-        this.#view.schema = { ...schema, name: next };
+        this.#hubView.schema = { ...schema, name: next };
         return [`ALTER TABLE ${name} RENAME TO ${next}`];
       },
       () => {
-        this.#view.schema = { ...schema };
+        this.#hubView.schema = { ...schema };
         const list = [...columns.keys()].join(', ');
         const next = createSql({ ...schema, name: 'new_table' }).replace(')', ', CHECK (id > 0))');
         const copy = `INSERT INTO new_table (id, ${list}) SELECT id, ${list} FROM ${name}`;
         return [next, copy, `DROP TABLE ${name}`, `ALTER TABLE new_table RENAME TO ${name}`];
       },
       () => {
-        this.#view.schema = this.#newSchema(name, [...columns.keys()]);
-        this.#view.rows = new Map();
-        return [`DROP TABLE ${name}`, createSql(this.#view.schema)];
+        this.#hubView.schema = this.#newSchema(name, [...columns.keys()]);
+        this.#hubView.rows = new Map();
+        return [`DROP TABLE ${name}`, createSql(this.#hubView.schema)];
       },
       ...(free === undefined ? [] : [() => this.#addColumn(free), () => this.#renameColumn(column as string, free)]),
       ...(columns.size < 2 ? [] : [() => this.#dropColumn(column as string)]),
     ];
-    const statements = this.#source.pick(changes)();
-    for (const some of this.#source.chance(0.5) ? [statements] : statements.map((sql) => [sql])) {
+    const statements = this.#random.pick(changes)();
+    for (const some of this.#random.chance(0.5) ? [statements] : statements.map((sql) => [sql])) {
       this.#run(this.#hub, ...some);
     }
   }
 
   #addColumn(name: string): readonly string[] {
-    const { schema } = this.#view;
-    this.#view.schema = { ...schema, columns: new Map([...schema.columns, [name, { number: ++this.#lastNumber }]]) };
+    const { schema } = this.#hubView;
+    this.#hubView.schema = { ...schema, columns: new Map([...schema.columns, [name, { number: ++this.#lastNumber }]]) };
     return [`ALTER TABLE ${schema.name} ADD COLUMN ${name}`];
   }
 
   #renameColumn(name: string, next: string): readonly string[] {
-    const { schema } = this.#view;
+    const { schema } = this.#hubView;
     const columns = new Map(Array.from(schema.columns, ([one, column]) => [one === name ? next : one, column]));
-    this.#view.schema = { ...schema, columns };
-    this.#earlier = new Set(Array.from(this.#earlier, (one) => (one === name ? next : one)));
+    this.#hubView.schema = { ...schema, columns };
+    this.#earlierWinsColumns = new Set(Array.from(this.#earlierWinsColumns, (one) => (one === name ? next : one)));
     return [`ALTER TABLE ${schema.name} RENAME COLUMN ${name} TO ${next}`];
   }
 
   #dropColumn(name: string): readonly string[] {
-    const { schema } = this.#view;
-    this.#view.schema = { ...schema, columns: new Map([...schema.columns].filter(([one]) => one !== name)) };
+    const { schema } = this.#hubView;
+    this.#hubView.schema = { ...schema, columns: new Map([...schema.columns].filter(([one]) => one !== name)) };
     return [`ALTER TABLE ${schema.name} DROP COLUMN ${name}`];
   }
 
@@ -420,7 +434,7 @@ function valueIn(row: Row | undefined, column: Column): Value {
 }
 
 /** The rows after a write. */
-function written(rows: ReadonlyMap<number, Row>, write: Write): ReadonlyMap<number, Row> {
+function applyWrite(rows: ReadonlyMap<number, Row>, write: Write): ReadonlyMap<number, Row> {
   const next = new Map(rows);
   if (write.kind === 'delete') {
     next.delete(write.id);
