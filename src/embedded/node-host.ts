@@ -160,7 +160,7 @@ export class NodeHost {
   /** Finds the writer for each request; for a replica that forwards writes, that of its primary. */
   #writerOf(database: Database): () => Writer {
     const forwarded = forwardedWrites(this.#node, database);
-    return () => (database.settings.role === 'primary' ? writerOf(this.#node, database, false) : forwarded);
+    return () => (database.settings.role === 'primary' ? writerOf(this.#node, database, 'client') : forwarded);
   }
 
   async #attach(request: HostCalls['attach']['request']): Promise<HostCalls['attach']['answer']> {
@@ -182,7 +182,8 @@ export class NodeHost {
     assertInvariant(this.#program !== undefined, 'the first request says where the writer goes');
     const database = await this.#require(name);
     // Some databases write more than their own rows.
-    const isPlain = database.settings.role === 'primary' && writerOf(this.#node, database, false) === database.writer;
+    const isPlain =
+      database.settings.role === 'primary' && writerOf(this.#node, database, 'client') === database.writer;
     // A degraded writer stays where it is until its replicas are back, so waiting for it would not help.
     if (!isPlain || database.ackReport().status === 'degraded') {
       return 'elsewhere';

@@ -23,7 +23,7 @@ export function forwardedWrites(node: Node, database: Database): SurvivingWriter
     };
     return async () => {
       await (lostMs === undefined ? undefined : timers.sleep(retryMs));
-      return { writer: writerOf(node, database, false), hasEnded };
+      return { writer: writerOf(node, database, 'client'), hasEnded };
     };
   }, node.runtime);
 }

@@ -128,7 +128,7 @@ function tokenMethods(node: Node): TokenMethods {
       },
       audit: 'token.revoke',
       async run({ id }, { identity }) {
-        const here = () => security.revokeToken(id, identity.isSysadmin);
+        const here = () => security.revokeToken(id, { isSysadmin: identity.isSysadmin });
         await changeUsers(node, { identity, here, there: (primary) => primary.revokeToken(id) });
         streams.checkAll();
         return {};
@@ -148,7 +148,7 @@ function tokenMethods(node: Node): TokenMethods {
     rotateKeys: {
       may: sysadminOnly,
       audit: 'token.rotate-keys',
-      run: async ({ revokeOld }) => ({ keyId: await security.rotateKeys(revokeOld) }),
+      run: async ({ revokeOld }) => ({ keyId: await security.rotateKeys({ revokeOld }) }),
     },
   };
 }

@@ -136,7 +136,7 @@ function repairMethods({ databases }: Node): RepairMethods {
     rejoin: {
       may,
       audit: 'database.rejoin',
-      run: ({ database, snapshot }) => databases.get(database).rejoin(snapshot),
+      run: ({ database, snapshot }) => databases.get(database).rejoin({ forceSnapshot: snapshot }),
     },
   };
 }
