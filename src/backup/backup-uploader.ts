@@ -68,7 +68,7 @@ export class BackupUploader implements AsyncDisposable {
     });
     this.#log = new LogUploader({ ...options, signal: this.#schedule.signal });
     this.#keepLog(source.firstTxId());
-    this.#unsubscribe = source.subscribe(() => (this.#isIdle ? this.#wake?.() : undefined), false);
+    this.#unsubscribe = source.subscribe(() => (this.#isIdle ? this.#wake?.() : undefined), { readsAtOnce: false });
     this.#running = this.#run();
   }
 
@@ -294,7 +294,7 @@ export class StandbyBackup implements AsyncDisposable {
     this.#schedule = new Schedule(runtime.timers);
     this.#knownBytes = source.tipBytes();
     source.keep(this.#reader, source.firstTxId());
-    this.#unsubscribe = source.subscribe(() => this.#moved(), false);
+    this.#unsubscribe = source.subscribe(() => this.#moved(), { readsAtOnce: false });
   }
 
   get #reader(): string {

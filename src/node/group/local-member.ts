@@ -230,7 +230,7 @@ export class LocalMember implements MemberDatabase {
   }
 
   async rejoin(): Promise<{ transactions: number; file: string | undefined }> {
-    const { transactions, file } = await this.#managed.rejoin(this.#isRefusedAsWrongDatabase);
+    const { transactions, file } = await this.#managed.rejoin({ forceSnapshot: this.#isRefusedAsWrongDatabase });
     return { transactions, file };
   }
 }

@@ -61,7 +61,7 @@ export async function openGroups(
       throw new QuorateError('UNAVAILABLE', 'this node does not listen, so it cannot be a member of a group');
     }
     const host = advertiseAddress ?? grpc.host;
-    return { host, port: grpc.port, httpUrl: httpUrlOf(http, advertiseAddress, isSecure), zone };
+    return { host, port: grpc.port, httpUrl: httpUrlOf(http, { advertisedHost: advertiseAddress, isSecure }), zone };
   };
   const peers = new GrpcGroupPeers(transport, runtime.clock, clusterSecret);
   const { onRoleChange: command, roleChangeWebhook: webhook } = settings;
