@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../src/errors/interface.ts';
 import type { Timers } from '../src/runtime/interface.ts';
-import { importContent } from '../src/sqlite/interface.ts';
+import { streamFileForImport } from '../src/sqlite/interface.ts';
 import type { DemoNode } from './demo-node.ts';
 import { defaultStoreSize, type StoreSize, storeBatches } from './store-data.ts';
 import { schemaStatements } from './store-schema.ts';
@@ -40,7 +40,7 @@ export async function createDatabase(node: DemoNode, database: string, file: str
     return;
   }
   try {
-    await node.client.importDatabase(request, importContent(file));
+    await node.client.importDatabase(request, streamFileForImport(file));
   } catch (cause) {
     const { code, message, hint, details } = asQuorateError(cause);
     throw new QuorateError(code, `cannot import ${file}: ${message}`, { cause, hint, details });

@@ -300,11 +300,11 @@ function groupFamilies(): Map<string, MetricFamily> {
     hooks: { waiting: 0, limit: 100, dropped: 0, failed: 0 },
     coordinator: {
       calls: [{ name: 'commit', seconds: seconds.read(), errors: [['UNAVAILABLE', 1]] }],
-      pending: 0,
-      pendingLimit: 100,
+      pendingCalls: 0,
+      pendingCallsLimit: 100,
       watches: 1,
       watchesLimit: 100,
-      news: 1,
+      mirrorUpdates: 1,
     },
   });
   return parseExposition(metrics.render());

@@ -1,4 +1,4 @@
-import { isUnsetTime, type LogPosition } from '../log/interface.ts';
+import { isFromUnsetClock, type LogPosition } from '../log/interface.ts';
 import type { LogRun, StoredLog, StoredSnapshot } from './objects.ts';
 import type { RestorableRange, RestorePoint } from './types.ts';
 
@@ -66,7 +66,7 @@ export function retained({ logs, snapshots }: BackupContent, sinceMs: number): B
 
 /** Whether something happened up to a time. What has a time from a clock that was not set may have happened later. */
 export function isKnownBy(timeMs: number, atMs: number): boolean {
-  return timeMs <= atMs && !isUnsetTime(timeMs, atMs);
+  return timeMs <= atMs && !isFromUnsetClock(timeMs, atMs);
 }
 
 /** Consecutive transactions with the snapshots in between. */
@@ -129,7 +129,7 @@ export function stretchAt(stretches: readonly RestorableStretch[], point: Restor
       });
     case 'time': {
       const stretch = stretches.findLast(({ snapshots, pieces }) => {
-        const isReal = (timeMs: number) => !isUnsetTime(timeMs, point.atMs);
+        const isReal = (timeMs: number) => !isFromUnsetClock(timeMs, point.atMs);
         const firstSnapshotMs = snapshots.map(({ atMs }) => atMs).find(isReal);
         const firstRecordMs = pieces.flatMap(({ run }) => [run.firstMs, run.lastMs]).find(isReal);
         return Math.min(firstSnapshotMs ?? Infinity, firstRecordMs ?? Infinity) <= point.atMs;

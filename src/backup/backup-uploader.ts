@@ -1,4 +1,4 @@
-import { type DatabaseFailure, failureOf } from '../database/interface.ts';
+import { type DatabaseFailure, toDatabaseFailure } from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { TxId } from '../log/interface.ts';
 import { type Backoff, createBackoff, inTime, Schedule } from '../runtime/interface.ts';
@@ -248,7 +248,7 @@ export class BackupUploader implements AsyncDisposable {
       return;
     }
     const { code, message } = error;
-    const failure = failureOf(error, runtime.clock.nowMs());
+    const failure = toDatabaseFailure(error, runtime.clock.nowMs());
     const isRepeated = this.#lastError?.code === code && failure.atMs - this.#lastError.atMs < repeatedErrorMs;
     if (!isRepeated) {
       runtime.logger.warn({ database, target: store.name, code, error: message }, 'the backup has failed');

@@ -2,7 +2,7 @@ import {
   decodeRecord,
   decodeRecords,
   type LogPosition,
-  offsetAfter,
+  offsetAfterTxId,
   type TxId,
   verifyBatch,
 } from '../log/interface.ts';
@@ -38,7 +38,7 @@ export async function readCommitted(
   let sizeBytes = 0;
   while (end.txId < throughTxId && sizeBytes < maxBytes) {
     const { bytes, lastTxId } = await source.read(end.txId + 1, Math.min(pieceBytes, maxBytes - sizeBytes));
-    const piece = lastTxId <= throughTxId ? bytes : bytes.subarray(0, offsetAfter(bytes, throughTxId));
+    const piece = lastTxId <= throughTxId ? bytes : bytes.subarray(0, offsetAfterTxId(bytes, throughTxId));
     end = verifyBatch(piece, end).end;
     pieces.push(piece);
     sizeBytes += piece.length;

@@ -18,7 +18,7 @@ import {
   TestFolder,
 } from '../../test/test-database.ts';
 import { until } from '../../test/until.ts';
-import { Database, type RecordRun, RestoredContent } from '../database/interface.ts';
+import { type ConsecutiveRecords, Database, RestoredContent } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { membersTableSql } from '../sqlite/interface.ts';
@@ -44,7 +44,7 @@ async function write(database: Database, count: number): Promise<void> {
   }
 }
 
-async function* copiesOf(records: AsyncIterable<RecordRun>): AsyncGenerator<Uint8Array> {
+async function* copiesOf(records: AsyncIterable<ConsecutiveRecords>): AsyncGenerator<Uint8Array> {
   for await (const { bytes } of records) {
     yield Uint8Array.from(bytes);
   }

@@ -69,7 +69,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<RestoreR
       await restored.writer.transact(statements);
     }
     if ((await keepsPart?.(restored)) === false) {
-      await restored.merging.end();
+      await restored.merging.endMultiPrimary();
     }
   }
   files.renameSync(workDirectory, context.directory);
@@ -117,7 +117,7 @@ async function fill(work: DatabaseContext, { backup, plan, onProgress }: Filling
     if (Database.exists(work)) {
       files.removeSync(work.directory);
     }
-    if (content.inbox.received().bytes === 0) {
+    if (content.inbox.resumePoint().bytes === 0) {
       files.makeDirectorySync(work.directory);
       requireFreeBytes(files, work.directory, plan.snapshot.sizeBytes + plan.recordBytes, work.limits.minFreeBytes);
     }
@@ -229,7 +229,7 @@ interface BackupCopy {
 export async function copySnapshot(copy: BackupCopy, inbox: SnapshotInbox): Promise<void> {
   const { backup, plan, signal } = copy;
   const { id: snapshotId, sizeBytes, position, sha256 } = plan.snapshot;
-  const received = inbox.received();
+  const received = inbox.resumePoint();
   let offset = received.snapshotId === snapshotId ? received.bytes : 0;
   const report = progressOf(copy, 'snapshot', offset);
   try {

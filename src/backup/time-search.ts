@@ -1,5 +1,5 @@
 import { QuorateError } from '../errors/interface.ts';
-import { isUndated, isUnsetTime, type LogRecord, type TxId } from '../log/interface.ts';
+import { isFromUnsetClock, isUndated, type LogRecord, type TxId } from '../log/interface.ts';
 import { isoTime } from '../runtime/interface.ts';
 import type { HistoryPiece } from './backup-content.ts';
 
@@ -79,7 +79,7 @@ async function requireNotBehind(
     ...pieces.flatMap((piece) => (piece === jumped ? ofJumped : knownTimes(piece))),
     ...timesOf(records),
   ];
-  const times = earlier.filter((timeMs) => !isUnsetTime(timeMs, atMs));
+  const times = earlier.filter((timeMs) => !isFromUnsetClock(timeMs, atMs));
   const jump = times.findIndex(isAhead);
   const fromMs = times[jump - 1];
   const toMs = times[jump];

@@ -6,9 +6,9 @@ import type { Runtime } from '../runtime/interface.ts';
 import {
   beforeAllRows,
   ChangeReader,
+  type ExistingRowsPosition,
   type RecordChange,
   type RowEvent,
-  type RowsPosition,
 } from '../sqlite/interface.ts';
 import { EventEncoder, type SentPart, type TextMessage } from './change-messages.ts';
 import { decodeToken, encodeToken, expired, keepsCopy, missing, withCopyMark } from './change-token.ts';
@@ -32,7 +32,7 @@ interface Range {
   /** Undefined if they did not fit into memory. */
   readonly kept: readonly DecodedRecord[] | undefined;
   /** The existing rows after these records that come next, and how far they go. */
-  rows: { readonly events: readonly RowEvent[]; readonly position: RowsPosition | undefined } | undefined;
+  rows: { readonly events: readonly RowEvent[]; readonly position: ExistingRowsPosition | undefined } | undefined;
 }
 
 interface DecodedRecord extends Pick<LogRecord, 'txId' | 'term' | 'timeMs'> {
@@ -59,7 +59,7 @@ export class ChangeCursor implements Disposable {
   /** After the last transaction that was read; undefined until the first start, if it starts at the current one. */
   #position: Position | undefined;
   /** How far the existing rows were read; undefined for all. */
-  #rows: RowsPosition | undefined;
+  #rows: ExistingRowsPosition | undefined;
   #range: Range | undefined;
   /** The remaining messages of some records. */
   #messages: Generator<TextMessage> | undefined;
@@ -192,7 +192,7 @@ export class ChangeCursor implements Disposable {
       const { events, position } = range.rows;
       range.rows = undefined;
       this.#rows = position;
-      reader.moveRows(position);
+      reader.advanceExistingRows(position);
       if (events.length > 0) {
         yield this.#encoder.rows(range.throughTxId, this.token, events);
       }
@@ -316,7 +316,7 @@ export class ChangeCursor implements Disposable {
         throw replacedMeanwhile(this.#options.database.name);
       }
       await this.#complete(reader);
-      const rows = this.#rows && reader.readRows(this.#options.limits.rowsBytes);
+      const rows = this.#rows && reader.readExistingRows(this.#options.limits.rowsBytes);
       this.#range = { throughTxId: pinned.txId, term: pinned.term, kept, rows };
       return true;
     } finally {
@@ -327,7 +327,7 @@ export class ChangeCursor implements Disposable {
   /** Other streams have their turn in between. */
   async #complete(reader: ChangeReader): Promise<void> {
     const { clock, timers } = this.#options.runtime;
-    for (let startMs = clock.monotonicMs(); !reader.complete(); ) {
+    for (let startMs = clock.monotonicMs(); !reader.fillMissingValues(); ) {
       if (clock.monotonicMs() - startMs > turnMs) {
         await timers.sleep(0);
         startMs = clock.monotonicMs();

@@ -1,6 +1,6 @@
 import { QuorateError } from '../errors/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
-import { beforeAllRows, type RowsPosition, restartAdvice } from '../sqlite/interface.ts';
+import { beforeAllRows, type ExistingRowsPosition, restartStreamHint } from '../sqlite/interface.ts';
 import type { ChangeRequest } from './types.ts';
 
 /** Where a stream continues. */
@@ -8,7 +8,7 @@ interface StreamPosition {
   /** After the last transaction that was delivered. */
   readonly log: Position;
   /** How far existing rows were delivered; undefined for all. */
-  readonly rows: RowsPosition | undefined;
+  readonly rows: ExistingRowsPosition | undefined;
 }
 
 /**
@@ -37,7 +37,7 @@ export function decodeToken(token: string): StreamPosition {
   return { log: decodePosition(log), rows: rows === undefined ? undefined : decodeRows(rows) };
 }
 
-function decodeRows(text: string): RowsPosition {
+function decodeRows(text: string): ExistingRowsPosition {
   let parts: unknown;
   try {
     parts = JSON.parse(Buffer.from(text, 'base64url').toString());
@@ -115,12 +115,12 @@ export function lacksRows(token: string): boolean {
 /** The error for a token whose next changes are no longer in the log. @param oldest token that can still be continued */
 export function expired(name: string, txId: number, oldest: string): QuorateError {
   const message = `the log of ${name} no longer has the changes after transaction ${txId}; the oldest token is ${oldest}`;
-  return new QuorateError('CHANGES_EXPIRED', message, { hint: restartAdvice, details: { txId, oldest } });
+  return new QuorateError('CHANGES_EXPIRED', message, { hint: restartStreamHint, details: { txId, oldest } });
 }
 
 /** The error for a token whose transaction is not in the history of the database, and never will be. */
 export function missing(name: string, { txId, term }: Position): QuorateError {
   const reasons = 'a restore has undone it, a failover has lost it, or the token is from another database';
   const message = `transaction ${txId} of term ${term} is not in ${name}: ${reasons}`;
-  return new QuorateError('DIVERGED', message, { hint: restartAdvice, details: { txId, term, replaced: true } });
+  return new QuorateError('DIVERGED', message, { hint: restartStreamHint, details: { txId, term, replaced: true } });
 }

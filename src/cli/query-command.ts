@@ -5,7 +5,7 @@ import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { NodeClient, QueryResult } from '../grpc-client/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 import type { AckLevel } from '../proto/interface.ts';
-import { DumpWatch, splitStatements } from '../sqlite/interface.ts';
+import { DumpDetector, splitStatements } from '../sqlite/interface.ts';
 import { type CommandContext, collect, onServer } from './command-context.ts';
 import { LoadProgress, loadScript } from './shell/script-load.ts';
 import { linesOf } from './shell/script-runner.ts';
@@ -80,12 +80,15 @@ async function unlessDump<Answer>(script: string, request: Promise<Answer>): Pro
     return await request;
   } catch (thrown) {
     const error = asQuorateError(thrown);
-    const dump = new DumpWatch();
+    const dump = new DumpDetector();
     const statements = splitStatements(script);
-    if (statements.every((sql) => dump.note(sql)) && statements.some((sql) => dump.needsFile(sql, error))) {
+    if (
+      statements.every((sql) => dump.observeStatement(sql)) &&
+      statements.some((sql) => dump.needsTemporaryFile(sql, error))
+    ) {
       return undefined;
     }
-    throw dump.explain(error);
+    throw dump.withDumpHint(error);
   }
 }
 

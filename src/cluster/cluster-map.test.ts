@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
 import { ClusterMap } from './cluster-map.ts';
-import type { Coordinator, CoordinatorEntry, CoordinatorView, MirrorListener } from './coordinator.ts';
+import type { Coordinator, CoordinatorEntry, CoordinatorListing, MirrorListener } from './coordinator.ts';
 
 function leader(nodeId: string, revision: number): CoordinatorEntry {
   const value = JSON.stringify({ nodeId, lease: { leaseMs: 1_500, epoch: 2 }, termBase: 100, tipTxId: 0, atMs: 0 });
@@ -12,7 +12,7 @@ function leader(nodeId: string, revision: number): CoordinatorEntry {
 /** A map whose watch and reads the test delivers by hand. */
 function scriptedMap() {
   let listener: MirrorListener | undefined;
-  let answer = Promise.withResolvers<CoordinatorView>();
+  let answer = Promise.withResolvers<CoordinatorListing>();
   const coordinator = {
     mirror: (_prefix: string, given: MirrorListener) => {
       listener = given;

@@ -36,7 +36,7 @@ import {
 /** What has changed in the map. */
 export interface MapChange {
   /** Whether the map was loaded anew. The other fields then name everything that exists, and everything that existed before. */
-  readonly isComplete: boolean;
+  readonly isFullReload: boolean;
   readonly databases: ReadonlySet<string>;
   readonly leases: readonly LeaseName[];
   readonly nodeIds: readonly string[];
@@ -93,7 +93,7 @@ export class ClusterMap implements Disposable {
 
   start(): void {
     this.#watch ??= this.#coordinator.mirror('', {
-      wants: isKeptInMap,
+      wantsKey: isKeptInMap,
       update: (update) => this.#applyWatchUpdate(update),
     });
   }
@@ -108,7 +108,7 @@ export class ClusterMap implements Disposable {
   }
 
   /** Names of all databases with a group. */
-  databases(): string[] {
+  databaseNames(): string[] {
     return [...this.#groups].flatMap(([database, { entries }]) => (entries.has('config') ? [database] : []));
   }
 
@@ -184,7 +184,7 @@ export class ClusterMap implements Disposable {
     if (!haveSameRevisions(this.#groups.get(database)?.entries ?? new Map(), entries)) {
       this.#groups.set(database, { entries, state: undefined });
       this.#dropIfEmpty(database);
-      this.#onChange({ isComplete: false, databases: new Set([database]), leases: [], nodeIds: [] });
+      this.#onChange({ isFullReload: false, databases: new Set([database]), leases: [], nodeIds: [] });
     }
   }
 
@@ -218,7 +218,7 @@ export class ClusterMap implements Disposable {
         databases.add(database);
       }
     }
-    this.#onChange({ isComplete, databases, ...this.#parseNodes(nodeKeys) });
+    this.#onChange({ isFullReload: isComplete, databases, ...this.#parseNodes(nodeKeys) });
   }
 
   /** Forgets the direct reads that the watch has passed. A complete update replaces everything, because revisions may have gone back. */

@@ -11,11 +11,11 @@ import {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
+  type CoordinatorListing,
   type CoordinatorSettings,
-  type CoordinatorView,
   checkCommit,
   checkKey,
-  checkView,
+  checkListingSize,
   type MirrorListener,
   type MirrorUpdate,
   maxCoordinatorWatches,
@@ -93,12 +93,12 @@ export interface CoordinatorUsage {
     readonly errors: readonly (readonly [ErrorCode, number])[];
   }[];
   /** Running calls. */
-  readonly pending: number;
-  readonly pendingLimit: number;
+  readonly pendingCalls: number;
+  readonly pendingCallsLimit: number;
   readonly watches: number;
   readonly watchesLimit: number;
   /** Number of updates from mirrors. */
-  readonly news: number;
+  readonly mirrorUpdates: number;
 }
 
 /** Wraps a coordinator for a node: validates the arguments of calls, limits how many are pending, and records their metrics. */
@@ -125,11 +125,11 @@ export class CoordinatorClient implements Coordinator {
         seconds: seconds.read(),
         errors: [...errors],
       })),
-      pending: this.#pendingCalls,
-      pendingLimit: maxPendingCalls,
+      pendingCalls: this.#pendingCalls,
+      pendingCallsLimit: maxPendingCalls,
       watches: this.#watches.size,
       watchesLimit: maxCoordinatorWatches,
-      news: this.#mirrorUpdates,
+      mirrorUpdates: this.#mirrorUpdates,
     };
   }
 
@@ -140,10 +140,10 @@ export class CoordinatorClient implements Coordinator {
     });
   }
 
-  list(prefix: string): Promise<CoordinatorView> {
+  list(prefix: string): Promise<CoordinatorListing> {
     return this.#measureAndLimit('list', async () => {
       const view = await this.#coordinator.list(prefix);
-      checkView(prefix, view.entries);
+      checkListingSize(prefix, view.entries);
       return view;
     });
   }
@@ -181,7 +181,7 @@ export class CoordinatorClient implements Coordinator {
         this.#runtime.logger.error({ err: error, prefix }, 'the handler of a coordinator watch failed');
       }
     };
-    const watch = this.#coordinator.mirror(prefix, { wants: (key) => listener.wants(key), update });
+    const watch = this.#coordinator.mirror(prefix, { wantsKey: (key) => listener.wantsKey(key), update });
     this.#watches.add(watch);
     return {
       [Symbol.dispose]: () => {

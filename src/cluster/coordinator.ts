@@ -17,7 +17,7 @@ export interface Coordinator extends AsyncDisposable {
   /** @throws QuorateError COORDINATOR_UNAVAILABLE, like all other calls */
   get(key: string): Promise<CoordinatorEntry | undefined>;
   /** Reads all entries under a prefix at one revision; at most `maxCoordinatorEntries`. */
-  list(prefix: string): Promise<CoordinatorView>;
+  list(prefix: string): Promise<CoordinatorListing>;
   /** Reads all keys under a prefix, in any number. */
   keys(prefix: string): Promise<string[]>;
   /** Applies all changes at one new revision if every condition holds, otherwise none. */
@@ -36,7 +36,7 @@ export interface Coordinator extends AsyncDisposable {
 
 export interface MirrorListener {
   /** Whether an entry is delivered. Others are dropped as soon as they are read. */
-  wants(key: string): boolean;
+  wantsKey(key: string): boolean;
   update(update: MirrorUpdate): void;
 }
 
@@ -66,7 +66,7 @@ export interface CoordinatorEntry {
   readonly changedRevision: number;
 }
 
-export interface CoordinatorView {
+export interface CoordinatorListing {
   /** Grows with every change of any entry, and never decreases, even if members of the coordinator fail. */
   readonly revision: number;
   /** Sorted by key. */
@@ -100,11 +100,11 @@ export const maxCoordinatorValueBytes = 256 * 1024;
 /** Maximum size of a key in bytes. */
 const maxCoordinatorKeyBytes = 1024;
 /** Maximum number of conditions, and of changes, in one commit. */
-export const maxCommitParts = 100;
+export const maxCommitOperations = 100;
 /** Maximum size of the keys and values of one commit in bytes; etcd allows 1.5 MiB per request. */
 const maxCommitBytes = 1024 * 1024;
 /** Maximum size of the values in one read, in bytes. */
-export const maxViewBytes = 16 * 1024 * 1024;
+export const maxListingBytes = 16 * 1024 * 1024;
 /** Maximum number of concurrent calls of one coordinator, not counting renewals; beyond it, calls fail with OVERLOADED. */
 export const maxPendingCalls = 1_000;
 /** Maximum number of mirrors of one coordinator; beyond it, calls fail with OVERLOADED. */
@@ -123,8 +123,8 @@ export function checkKey(key: string): void {
 
 /** @throws QuorateError INVALID_ARGUMENT, MESSAGE_TOO_LARGE */
 export function checkCommit(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): void {
-  requireAtMost(conditions.length, maxCommitParts, 'conditions in a commit');
-  requireAtMost(changes.length, maxCommitParts, 'changes in a commit');
+  requireAtMost(conditions.length, maxCommitOperations, 'conditions in a commit');
+  requireAtMost(changes.length, maxCommitOperations, 'changes in a commit');
   for (const { key } of [...conditions, ...changes]) {
     checkKey(key);
   }
@@ -141,17 +141,17 @@ export function checkCommit(conditions: readonly CoordinatorCondition[], changes
 }
 
 /** @throws QuorateError RESULT_TOO_LARGE if there is more data under a prefix than one read may return */
-export function checkView(prefix: string, entries: readonly CoordinatorEntry[]): void {
+export function checkListingSize(prefix: string, entries: readonly CoordinatorEntry[]): void {
   const sizeBytes = entries.reduce((sum, { value }) => sum + Buffer.byteLength(value), 0);
-  if (entries.length > maxCoordinatorEntries || sizeBytes > maxViewBytes) {
-    throw viewTooLarge(prefix);
+  if (entries.length > maxCoordinatorEntries || sizeBytes > maxListingBytes) {
+    throw listingTooLargeError(prefix);
   }
 }
 
-export function viewTooLarge(prefix: string): QuorateError {
+export function listingTooLargeError(prefix: string): QuorateError {
   return new QuorateError('RESULT_TOO_LARGE', `too much data under ${JSON.stringify(prefix)} in the coordinator`, {
-    hint: `The limits are ${maxCoordinatorEntries} entries and ${maxViewBytes} bytes.`,
-    details: { maxEntries: maxCoordinatorEntries, maxBytes: maxViewBytes },
+    hint: `The limits are ${maxCoordinatorEntries} entries and ${maxListingBytes} bytes.`,
+    details: { maxEntries: maxCoordinatorEntries, maxBytes: maxListingBytes },
   });
 }
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { QuorateError } from '../errors/interface.ts';
 import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
-import { Candidacy, flapping } from './election.ts';
+import { Candidacy, flappingThreshold } from './election.ts';
 import type { GroupStore } from './group-store.ts';
 import type { Decision, ElectionKind } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase } from './types.ts';
@@ -66,7 +66,7 @@ class Anna {
       self: members[0] as GroupMember,
       local: { position: () => ({ promisedTerm: 0, durable: { term: 1, txId: 1 } }) } as unknown as MemberDatabase,
       store: {} as GroupStore,
-      peers: { ask: unreachable } as unknown as GroupPeers,
+      peers: { requestView: unreachable } as unknown as GroupPeers,
       silentMs: 1_500,
       hasConfirmedPrimary: false,
       hasLostLease: () => false,
@@ -80,12 +80,12 @@ class Anna {
 
 test('after too many primaries in a short time nobody is elected by itself, until some time has gone by', async () => {
   const anna = new Anna();
-  anna.see(1, flapping.primaries - 1);
+  anna.see(1, flappingThreshold.primaries - 1);
   assert.equal(await anna.refusal('automatic'), 'votes');
-  anna.see(flapping.primaries, 1);
+  anna.see(flappingThreshold.primaries, 1);
   assert.equal(await anna.refusal('automatic'), 'flapping');
   assert.equal(await anna.refusal('failover'), 'answers');
-  anna.nowMs = 1_000 + flapping.withinMs;
+  anna.nowMs = 1_000 + flappingThreshold.withinMs;
   assert.equal(await anna.refusal('automatic'), 'votes');
 });
 
@@ -118,7 +118,7 @@ test('max-lag also holds if the member with the newest records answers, but then
     self: members[0] as GroupMember,
     local: { position: () => at(1), promise: async () => at(1) } as unknown as MemberDatabase,
     store: { acquire: async () => 2, resign: async () => {} } as unknown as GroupStore,
-    peers: { ask, promise: unreachable } as unknown as GroupPeers,
+    peers: { requestView: ask, requestPromise: unreachable } as unknown as GroupPeers,
     silentMs: 1_500,
     hasConfirmedPrimary: false,
     hasLostLease: () => false,

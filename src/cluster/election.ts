@@ -28,28 +28,27 @@
 import { asQuorateError, assertInvariant, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
-import { type GroupStore, unknownTerms } from './group-store.ts';
+import { type GroupStore, recoveryTermGap } from './group-store.ts';
 import {
   type Candidate,
   compareCandidates,
+  countMissingTransactions,
   countsForAcks,
   type Decision,
   describeView,
   type ElectionKind,
   isAhead,
   lacksData,
-  leaderAcks,
   mayBeElected,
-  missingFrom,
-  numbersAfter,
-  type PromotionNumbers,
-  type Rule,
+  primaryAckSettings,
+  type QuorumSizes,
+  quorumSizesToReplace,
+  type RefusalRule,
   recordedPosition,
   type Vote,
   whyIneligible,
 } from './promotion-rules.ts';
 import type {
-  AskPurpose,
   GroupConfig,
   GroupMember,
   GroupPeers,
@@ -57,16 +56,17 @@ import type {
   MemberDatabase,
   MemberPosition,
   MemberView,
+  ViewRequestPurpose,
 } from './types.ts';
 
 /** Backoff after failed elections, in milliseconds. */
 const backoffMs = { initial: 100, max: 5_000 };
 
 /** This many primaries within this many milliseconds count as flapping: automatic elections then pause. */
-export const flapping = { primaries: 15, withinMs: 30_000 } as const;
+export const flappingThreshold = { primaries: 15, withinMs: 30_000 } as const;
 
 /** Rules whose failures are retried with backoff; for the others, the member only waits for the situation to change. */
-const rulesWithBackoff: ReadonlySet<Rule> = new Set(['promises', 'fetch', 'failed']);
+const rulesWithBackoff: ReadonlySet<RefusalRule> = new Set(['promises', 'fetch', 'failed']);
 
 type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defersToBetterCandidate'>;
 
@@ -99,18 +99,20 @@ export class Candidacy {
   recordPrimary(term: number): void {
     if (this.#recentPrimaries.at(-1)?.term !== term) {
       const primary = { term, sinceMs: this.#runtime.clock.monotonicMs() };
-      this.#recentPrimaries = [...this.#recentPrimaries, primary].slice(-flapping.primaries);
+      this.#recentPrimaries = [...this.#recentPrimaries, primary].slice(-flappingThreshold.primaries);
     }
   }
 
   get #isFlapping(): boolean {
     const [first] = this.#recentPrimaries;
-    const sinceMs = this.#runtime.clock.monotonicMs() - flapping.withinMs;
-    return this.#recentPrimaries.length === flapping.primaries && first !== undefined && first.sinceMs > sinceMs;
+    const sinceMs = this.#runtime.clock.monotonicMs() - flappingThreshold.withinMs;
+    return (
+      this.#recentPrimaries.length === flappingThreshold.primaries && first !== undefined && first.sinceMs > sinceMs
+    );
   }
 
   /** Result of the last election. */
-  get last(): Decision | undefined {
+  get lastDecision(): Decision | undefined {
     return this.#lastDecision;
   }
 
@@ -170,7 +172,7 @@ export class Candidacy {
     this.#scheduleRetry(refusal?.rule);
   }
 
-  #scheduleRetry(refusal: Rule | undefined): void {
+  #scheduleRetry(refusal: RefusalRule | undefined): void {
     if (refusal === undefined) {
       this.#backoff.reset();
       return;
@@ -202,7 +204,7 @@ interface ElectionContext {
   /** Whether the lease of a member's node has ended. The election asks such a member only if the answers of the others are too few. */
   readonly hasLostLease: (member: GroupMember) => boolean;
   /** Whether the members that are asked open an idle database and start elections of their own. */
-  readonly askPurpose: AskPurpose | undefined;
+  readonly askPurpose: ViewRequestPurpose | undefined;
   /** Extra milliseconds for the answers of members. */
   readonly slackMs: number;
   /** The lease of this node, if the group can use it and it is valid. */
@@ -232,9 +234,9 @@ const fetchPollMs = 10;
 
 /** Thrown to end an election without a new primary. */
 class ElectionRefusal extends Error {
-  readonly rule: Rule;
+  readonly rule: RefusalRule;
 
-  constructor(rule: Rule, message: string) {
+  constructor(rule: RefusalRule, message: string) {
     super(message);
     this.rule = rule;
   }
@@ -262,14 +264,14 @@ function hasData({ member, view }: MemberAnswer): boolean {
 export function termBaseAbove(promisedTerm: number, { config, revisions }: GroupState): number {
   const termBase = config?.termBase ?? 0;
   const isAbove = termBase + Math.max(...Object.values(revisions)) >= promisedTerm;
-  return isAbove ? termBase : promisedTerm + unknownTerms;
+  return isAbove ? termBase : promisedTerm + recoveryTermGap;
 }
 
 /** One attempt of this member to become primary, in the steps that the top of this file describes. */
 class Election {
   readonly #context: ElectionContext;
   /** `answers`: members with data that must answer; `votes`: members that must agree; `holders`: the write quorum. */
-  readonly #quorumSizes: PromotionNumbers;
+  readonly #quorumSizes: QuorumSizes;
   readonly #stepDurationsMs: Record<string, number> = {};
   readonly #votes = new Map<string, Vote>();
   readonly #startedAtMs: number;
@@ -284,7 +286,7 @@ class Election {
 
   constructor(context: ElectionContext) {
     this.#context = context;
-    this.#quorumSizes = numbersAfter(context.state, context.local.position()?.durable);
+    this.#quorumSizes = quorumSizesToReplace(context.state, context.local.position()?.durable);
     this.#startedAtMs = context.runtime.clock.nowMs();
   }
 
@@ -377,7 +379,7 @@ class Election {
             runtime.timers,
             askTimeoutMs + slackMs,
             `the answer of ${member.name}`,
-            peers.ask(member, database, askPurpose),
+            peers.requestView(member, database, askPurpose),
           );
           this.#recordAnswer(member, describeView(view), view.position);
           return { member, view, error: undefined };
@@ -437,18 +439,22 @@ class Election {
       return;
     }
     for (const { member, view } of answers) {
-      if (view?.leads !== undefined) {
+      if (view?.validLeadership !== undefined) {
         throw new ElectionRefusal(
           'leader-alive',
-          `${member.name} is primary of term ${view.leads.term} with a valid lease`,
+          `${member.name} is primary of term ${view.validLeadership.term} with a valid lease`,
         );
       }
       // Under a node lease, recent messages prove nothing: the end of the epoch was decided for the whole node, after probing it.
       const hadNodeLease = this.#context.state.leader?.lease !== undefined;
-      if (!hadNodeLease && view?.hears !== undefined && view.hears.ageMs < this.#config.failover.leaseMs) {
+      if (
+        !hadNodeLease &&
+        view?.primaryContact !== undefined &&
+        view.primaryContact.ageMs < this.#config.failover.leaseMs
+      ) {
         throw new ElectionRefusal(
           'leader-heard',
-          `${member.name} received a heartbeat from the primary of term ${view.hears.term} ${Math.round(view.hears.ageMs)} ms ago`,
+          `${member.name} received a heartbeat from the primary of term ${view.primaryContact.term} ${Math.round(view.primaryContact.ageMs)} ms ago`,
         );
       }
     }
@@ -458,7 +464,7 @@ class Election {
   #countLostTransactions(positions: readonly MemberPosition[]): number {
     const { leader } = this.#context.state;
     const logEnds = positions.map(({ durable }) => durable);
-    return leader === undefined || leader.resigned ? 0 : missingFrom(logEnds, leader);
+    return leader === undefined || leader.resigned ? 0 : countMissingTransactions(logEnds, leader);
   }
 
   #requireBoundedLoss(reason: string): void {
@@ -516,7 +522,7 @@ class Election {
       .filter(isAsked)
       .map(async (member) => {
         try {
-          const call = peers.promise(member, database, term, self.nodeId);
+          const call = peers.requestPromise(member, database, term, self.nodeId);
           const position = await answerInTime(
             runtime.timers,
             promiseTimeoutMs + slackMs,
@@ -624,7 +630,7 @@ class Election {
   async #startLeading(): Promise<void> {
     const { local, self } = this.#context;
     assertInvariant(this.#term !== undefined, 'I5: a candidate leads only in a term that it has acquired');
-    await local.lead(this.#term, leaderAcks(this.#config, self.nodeId));
+    await local.lead(this.#term, primaryAckSettings(this.#config, self.nodeId));
   }
 
   /** Releases the role, so that others need not wait for the lease to expire. */

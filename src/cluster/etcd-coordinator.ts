@@ -11,21 +11,21 @@ import {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorView,
+  type CoordinatorListing,
+  listingTooLargeError,
   type MirrorListener,
   maxCoordinatorEntries,
-  viewTooLarge,
 } from './coordinator.ts';
 import { EtcdMirror } from './etcd-mirror.ts';
-import { findMember, keyRange, range, toEntry, transaction } from './etcd-requests.ts';
+import { findMemberWithQuorum, keyRange, rangeRequest, toEntry, transactionRequest } from './etcd-requests.ts';
 import {
   type EtcdError,
   type EtcdMember,
   EtcdSession,
   type EtcdSessionOptions,
-  etcdUnavailable,
+  etcdUnavailableError,
   failureKind,
-  isTooLarge,
+  isResponseTooLarge,
 } from './etcd-session.ts';
 
 interface EtcdCoordinatorOptions extends EtcdSessionOptions {
@@ -53,13 +53,13 @@ export class EtcdCoordinator implements Coordinator {
     return kvs[0] === undefined ? undefined : toEntry(this.#prefix, kvs[0]);
   }
 
-  async list(prefix: string): Promise<CoordinatorView> {
+  async list(prefix: string): Promise<CoordinatorListing> {
     try {
       const limit = BigInt(maxCoordinatorEntries + 1);
       const { header, kvs } = await this.#readRange({ ...keyRange(this.#prefix + prefix), limit });
       return { revision: Number(header?.revision), entries: kvs.map((found) => toEntry(this.#prefix, found)) };
     } catch (error) {
-      throw isTooLarge(error as EtcdError) ? viewTooLarge(prefix) : error;
+      throw isResponseTooLarge(error as EtcdError) ? listingTooLargeError(prefix) : error;
     }
   }
 
@@ -68,8 +68,8 @@ export class EtcdCoordinator implements Coordinator {
     return kvs.map(({ key }) => key.toString().slice(this.#prefix.length));
   }
 
-  #readRange(request: Parameters<typeof range>[0]): Promise<etcd.RangeResponse> {
-    return this.#session.repeat((to) => to.send(range(request)));
+  #readRange(request: Parameters<typeof rangeRequest>[0]): Promise<etcd.RangeResponse> {
+    return this.#session.withFailover((to) => to.send(rangeRequest(request)));
   }
 
   mirror(prefix: string, listener: MirrorListener): Disposable {
@@ -103,11 +103,14 @@ export class EtcdCoordinator implements Coordinator {
   ): Promise<CommitAnswer> {
     const { clock } = this.#runtime;
     const deadlineMs = clock.monotonicMs() + this.#timeoutMs;
-    const member = await findMember(this.#session, this.#prefix);
-    const request = transaction(this.#prefix, conditions, changes);
+    const member = await findMemberWithQuorum(this.#session, this.#prefix);
+    const request = transactionRequest(this.#prefix, conditions, changes);
     try {
       const remainingMs = Math.max(1, deadlineMs - clock.monotonicMs());
-      return this.#toCommitAnswer(await this.#session.attempt(member, remainingMs, (to) => to.send(request)), changes);
+      return this.#toCommitAnswer(
+        await this.#session.runOnMember(member, remainingMs, (to) => to.send(request)),
+        changes,
+      );
     } catch (error) {
       throw this.#commitError(member, error as EtcdError);
     }
@@ -117,15 +120,18 @@ export class EtcdCoordinator implements Coordinator {
     conditions: readonly CoordinatorCondition[],
     changes: readonly CoordinatorChange[],
   ): Promise<CommitAnswer> {
-    const request = transaction(this.#prefix, conditions, changes);
-    return this.#toCommitAnswer(await this.#session.repeat((to) => to.send(request), { isRenewal: true }), changes);
+    const request = transactionRequest(this.#prefix, conditions, changes);
+    return this.#toCommitAnswer(
+      await this.#session.withFailover((to) => to.send(request), { isRenewal: true }),
+      changes,
+    );
   }
 
   #toCommitAnswer({ header, succeeded }: etcd.TxnResponse, changes: readonly CoordinatorChange[]): CommitAnswer {
     const revision = Number(header?.revision);
     if (succeeded) {
       for (const mirror of this.#mirrors) {
-        mirror.expect(revision, changes);
+        mirror.expectCommit(revision, changes);
       }
     }
     return { done: succeeded, revision };
@@ -139,6 +145,6 @@ export class EtcdCoordinator implements Coordinator {
     if (inDoubt) {
       this.#session.switchFrom(member);
     }
-    return etcdUnavailable(new Map([[member.name, error]]), { inDoubt });
+    return etcdUnavailableError(new Map([[member.name, error]]), { inDoubt });
   }
 }

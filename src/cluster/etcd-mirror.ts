@@ -6,16 +6,16 @@ import { type ClientDuplexStream, Metadata, type StatusObject, status } from '@g
 import type { etcd } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../runtime/interface.ts';
 import type { CoordinatorChange, CoordinatorEntry, MirrorListener } from './coordinator.ts';
-import { findMember, keyRange, range, toEntry } from './etcd-requests.ts';
+import { findMemberWithQuorum, keyRange, rangeRequest, toEntry } from './etcd-requests.ts';
 import {
+  describeEtcdError,
   type EtcdError,
   type EtcdMember,
   type EtcdSession,
   failureKind,
   isConnectionFailure,
+  isResponseTooLarge,
   isRevisionMissing,
-  isTooLarge,
-  reasonOf,
 } from './etcd-session.ts';
 
 /**
@@ -103,7 +103,7 @@ export class EtcdMirror implements Disposable {
   }
 
   /** Records a successful commit of this node. A watch that does not deliver it soon is replaced. */
-  expect(revision: number, changes: readonly CoordinatorChange[]): void {
+  expectCommit(revision: number, changes: readonly CoordinatorChange[]): void {
     // Deleting a key that does not exist causes no event.
     const causesEvent = changes.some(({ key, value }) => value !== undefined && key.startsWith(this.#options.prefix));
     if (causesEvent && this.#watch !== undefined && revision > this.#writtenRevision) {
@@ -127,10 +127,13 @@ export class EtcdMirror implements Disposable {
       while (this.#position === undefined && !this.#schedule.hasEnded) {
         await this.#readPage();
       }
-      const { member } = session;
-      const metadata = await session.metadata(member, session.memberTimeoutMs);
+      const { currentMember } = session;
+      const metadata = await session.requestMetadata(currentMember, session.memberTimeoutMs);
       if (this.#position !== undefined && !this.#schedule.hasEnded) {
-        this.#startWatch({ member, stream: member.clients.watch.watch(metadata), silentChecks: 0 }, this.#position);
+        this.#startWatch(
+          { member: currentMember, stream: currentMember.clients.watch.watch(metadata), silentChecks: 0 },
+          this.#position,
+        );
       }
     } catch (error) {
       this.#reconnectAfterBackoff(error as EtcdError);
@@ -142,9 +145,9 @@ export class EtcdMirror implements Disposable {
    * passed the revision, but then it has written other entries. The read also moves the session to a member that works.
    */
   async #canResume({ clusterId, revision, newestEntry }: HistoryPosition): Promise<boolean> {
-    const request = range({ key: newestEntry?.key ?? this.#keyRange.key, limit: 1n, revision });
+    const request = rangeRequest({ key: newestEntry?.key ?? this.#keyRange.key, limit: 1n, revision });
     try {
-      const { header, kvs } = await this.#options.session.repeat((to) => to.send(request));
+      const { header, kvs } = await this.#options.session.withFailover((to) => to.send(request));
       return header?.clusterId === clusterId && (newestEntry === undefined || isSameWrite(newestEntry, kvs[0]));
     } catch (error) {
       if (isRevisionMissing(error as EtcdError)) {
@@ -186,16 +189,16 @@ export class EtcdMirror implements Disposable {
   }
 
   async #requestPage({ nextKey, position }: PagedRead): Promise<etcd.RangeResponse> {
-    const request = range({
+    const request = rangeRequest({
       key: nextKey,
       rangeEnd: this.#keyRange.rangeEnd,
       limit: BigInt(this.#entriesPerPage),
       revision: position?.revision ?? 0n,
     });
     const { session, rootPrefix } = this.#options;
-    const member = await findMember(session, rootPrefix);
+    const member = await findMemberWithQuorum(session, rootPrefix);
     try {
-      const page = await session.attempt(member, pageTimeoutMs, (to) => to.send(request));
+      const page = await session.runOnMember(member, pageTimeoutMs, (to) => to.send(request));
       const sizeBytes = page.kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 1);
       this.#resizePages(Math.min(2, targetPageBytes / sizeBytes));
       return page;
@@ -217,7 +220,7 @@ export class EtcdMirror implements Disposable {
   }
 
   #isWantedByListener({ key }: etcd.KeyValue): boolean {
-    return this.#options.listener.wants(key.toString().slice(this.#options.rootPrefix.length));
+    return this.#options.listener.wantsKey(key.toString().slice(this.#options.rootPrefix.length));
   }
 
   #startWatch(watch: Watch, { revision }: HistoryPosition): void {
@@ -337,7 +340,7 @@ export class EtcdMirror implements Disposable {
     }
     const { session } = this.#options;
     this.#closeWatch();
-    if (isTooLarge(error)) {
+    if (isResponseTooLarge(error)) {
       // The missed events do not fit into one response, but the current state can be read in pages.
       this.#position = undefined;
     } else if (failureKind(error) === 'authenticate') {
@@ -363,7 +366,7 @@ export class EtcdMirror implements Disposable {
   #reconnectAfterBackoff(error: EtcdError): void {
     if (!this.#hasWarned && !this.#schedule.hasEnded) {
       this.#hasWarned = true;
-      this.#options.runtime.logger.warn({ reason: reasonOf(error) }, 'lost the watch on etcd; reconnecting');
+      this.#options.runtime.logger.warn({ reason: describeEtcdError(error) }, 'lost the watch on etcd; reconnecting');
     }
     this.#schedule.after(this.#backoff.nextDelayMs(), () => void this.#connect(), 'connect');
   }

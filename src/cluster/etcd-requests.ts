@@ -7,7 +7,7 @@ import type { CoordinatorChange, CoordinatorCondition, CoordinatorEntry } from '
 import type { EtcdMember, EtcdRequest, EtcdSession } from './etcd-session.ts';
 
 /** @param fields of the request; a `limit` of 0 means none */
-export function range(
+export function rangeRequest(
   fields: Pick<etcd.RangeRequest, 'key' | 'limit'> & Partial<etcd.RangeRequest>,
 ): EtcdRequest<etcd.RangeResponse> {
   const request = {
@@ -22,15 +22,15 @@ export function range(
 }
 
 /** Finds a member that has a majority, with a minimal linearizable read. @throws as `EtcdSession.withFailover` does */
-export function findMember(session: EtcdSession, prefix: string): Promise<EtcdMember> {
-  return session.repeat(async (to) => {
-    await to.send(range({ key: Buffer.from(prefix), limit: 1n, countOnly: true }));
+export function findMemberWithQuorum(session: EtcdSession, prefix: string): Promise<EtcdMember> {
+  return session.withFailover(async (to) => {
+    await to.send(rangeRequest({ key: Buffer.from(prefix), limit: 1n, countOnly: true }));
     return to.member;
   });
 }
 
 /** A transaction on keys under a prefix. */
-export function transaction(
+export function transactionRequest(
   prefix: string,
   conditions: readonly CoordinatorCondition[],
   changes: readonly CoordinatorChange[],

@@ -35,7 +35,7 @@ class Members {
 
   /** Makes a request. Returns the port of the member that answered. */
   request(): Promise<number> {
-    return this.#session.repeat(async ({ member }) => {
+    return this.#session.withFailover(async ({ member }) => {
       const port = Number(member.name.split(':')[1]);
       this.asked.push(port);
       if (this.silent.includes(port)) {

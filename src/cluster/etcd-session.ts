@@ -6,7 +6,7 @@ import { etcd } from '../proto/interface.ts';
 import { connectionReason, isConnected } from '../replication/interface.ts';
 import type { Clock, Runtime } from '../runtime/interface.ts';
 import { type ConnectionSecurity, channelSecurity, isLoopback } from '../tls/interface.ts';
-import { type CoordinatorSettings, maxViewBytes } from './coordinator.ts';
+import { type CoordinatorSettings, maxListingBytes } from './coordinator.ts';
 
 /** Pause in milliseconds after all members have failed. */
 const roundPauseMs = 50;
@@ -49,7 +49,7 @@ export class EtcdSession implements Disposable {
     this.#runtime = runtime;
   }
 
-  get member(): EtcdMember {
+  get currentMember(): EtcdMember {
     const addresses = this.#options.addresses();
     if (addresses !== this.#addresses) {
       this.#replaceMembers(addresses);
@@ -69,7 +69,7 @@ export class EtcdSession implements Disposable {
     this.#currentIndex = Math.max(0, this.#members.indexOf(current as EtcdMember));
     for (const member of before.filter((known) => !this.#members.includes(known))) {
       member.disconnect();
-      member.forRenewals.disconnect();
+      member.renewalConnection.disconnect();
       this.#cooldowns.delete(member);
     }
     this.#notifySwitch(current);
@@ -82,7 +82,7 @@ export class EtcdSession implements Disposable {
 
   /** Switches from a member to the next one, unless that has already happened. */
   switchFrom(member: EtcdMember): void {
-    if (member === this.member) {
+    if (member === this.currentMember) {
       const following = this.#members.map((_, index) => (this.#currentIndex + 1 + index) % this.#members.length);
       const isUsable = (index: number) => !this.#isInCooldown(this.#members[index] as EtcdMember);
       this.#currentIndex = following.find(isUsable) ?? (following[0] as number);
@@ -116,7 +116,9 @@ export class EtcdSession implements Disposable {
   /** @param reasons errors of the members tried; avoided members are added */
   #unavailableError(reasons: ReadonlyMap<string, EtcdError>): QuorateError {
     const silent = [...this.#cooldowns].filter(([member]) => this.#isInCooldown(member));
-    return etcdUnavailable(new Map([...silent.map(([{ name }, { error }]) => [name, error] as const), ...reasons]));
+    return etcdUnavailableError(
+      new Map([...silent.map(([{ name }, { error }]) => [name, error] as const), ...reasons]),
+    );
   }
 
   /**
@@ -124,28 +126,31 @@ export class EtcdSession implements Disposable {
    * With `isRenewal`, it uses the connection that is reserved for renewals.
    * @throws the `ServiceError` of a final failure; QuorateError COORDINATOR_UNAVAILABLE, CANCELLED
    */
-  async repeat<Result>(attempt: (to: EtcdAttempt) => Promise<Result>, { isRenewal = false } = {}): Promise<Result> {
+  async withFailover<Result>(
+    attempt: (to: EtcdAttempt) => Promise<Result>,
+    { isRenewal = false } = {},
+  ): Promise<Result> {
     const { clock, timers } = this.#runtime;
     const { timeoutMs } = this.#options;
     const endMs = clock.monotonicMs() + timeoutMs;
     const reasons = new Map<string, EtcdError>();
     for (let attempts = 1; ; attempts += 1) {
-      const { member } = this;
+      const { currentMember } = this;
       const leftMs = endMs - clock.monotonicMs();
       if (leftMs <= 0) {
         throw this.#unavailableError(reasons);
       }
       try {
-        return await this.attempt(
-          isRenewal ? member.forRenewals : member,
+        return await this.runOnMember(
+          isRenewal ? currentMember.renewalConnection : currentMember,
           Math.min(leftMs, this.memberTimeoutMs),
           attempt,
         );
       } catch (error) {
         if (isUnreachable(error as EtcdError) || (isTimeout(error as EtcdError) && leftMs >= this.memberTimeoutMs)) {
-          this.#startCooldown(member, error as EtcdError);
+          this.#startCooldown(currentMember, error as EtcdError);
         }
-        this.#failOver(member, error as EtcdError, reasons);
+        this.#failOver(currentMember, error as EtcdError, reasons);
       }
       if (attempts % this.#members.length === 0) {
         await timers.sleep(roundPauseMs, this.#closing.signal);
@@ -172,7 +177,7 @@ export class EtcdSession implements Disposable {
   }
 
   /** Runs an attempt with one member; repeats it with a new token if etcd rejects the old one. */
-  async attempt<Result>(
+  async runOnMember<Result>(
     member: EtcdMember,
     timeoutMs: number,
     attempt: (to: EtcdAttempt) => Promise<Result>,
@@ -182,7 +187,7 @@ export class EtcdSession implements Disposable {
     const leftMs = () => Math.max(1, endMs - clock.monotonicMs());
     for (let isFirst = true; ; isFirst = false) {
       try {
-        const metadata = await this.metadata(member, leftMs());
+        const metadata = await this.requestMetadata(member, leftMs());
         return await attempt({ member, send: (request) => member.send(request, metadata, leftMs()) });
       } catch (thrown) {
         const error = thrown as EtcdError;
@@ -198,7 +203,7 @@ export class EtcdSession implements Disposable {
   }
 
   /** Metadata of a request: the token, and the requirement that the member has a leader. */
-  async metadata(member: EtcdMember, timeoutMs: number): Promise<Metadata> {
+  async requestMetadata(member: EtcdMember, timeoutMs: number): Promise<Metadata> {
     this.#token ??= this.#authenticate(member, timeoutMs);
     const pending = this.#token;
     try {
@@ -253,7 +258,7 @@ export class EtcdSession implements Disposable {
 
 /** Whether an error is about the request itself, so that the caller handles it and no other member is tried. */
 function isRequestError(error: EtcdError): boolean {
-  return isTooLarge(error) || isRevisionMissing(error);
+  return isResponseTooLarge(error) || isRevisionMissing(error);
 }
 
 const channelOptions: ChannelOptions = {
@@ -261,7 +266,7 @@ const channelOptions: ChannelOptions = {
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
   // Room for the values plus keys and metadata of all entries.
-  'grpc.max_receive_message_length': 2 * maxViewBytes,
+  'grpc.max_receive_message_length': 2 * maxListingBytes,
   'grpc.enable_retries': 0,
   'grpc.use_local_subchannel_pool': 1,
 };
@@ -311,7 +316,7 @@ export class EtcdMember implements Disposable {
   }
 
   /** The same member over a second connection, on which renewals do not wait behind large reads or many calls. */
-  get forRenewals(): EtcdMember {
+  get renewalConnection(): EtcdMember {
     this.#forRenewals ??= new EtcdMember(this.#address, this.#clock);
     return this.#forRenewals;
   }
@@ -470,7 +475,7 @@ export function failureKind(error: EtcdError): FailureKind {
   if (invalidTokenPattern.test(error.details)) {
     return 'authenticate';
   }
-  const isFinal = finalErrorPattern.test(error.details) || finalStatuses.has(error.code) || isTooLarge(error);
+  const isFinal = finalErrorPattern.test(error.details) || finalStatuses.has(error.code) || isResponseTooLarge(error);
   return isFinal ? 'final' : 'elsewhere';
 }
 
@@ -484,7 +489,7 @@ function isAuthenticationOff(error: EtcdError): boolean {
 }
 
 /** Whether the response exceeds the limit of this client. */
-export function isTooLarge(error: EtcdError): boolean {
+export function isResponseTooLarge(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && /[Rr]eceived message larger/.test(error.details);
 }
 
@@ -495,14 +500,14 @@ export function isConnectionFailure(error: EtcdError): boolean {
 
 /** Whether the member is unreachable. One without a leader answers with the same status, but with a text from etcd itself. */
 function isUnreachable(error: EtcdError): boolean {
-  return isConnectionFailure(error) && !reasonOf(error).startsWith('etcdserver:');
+  return isConnectionFailure(error) && !describeEtcdError(error).startsWith('etcdserver:');
 }
 
 function isTimeout(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && error.code === status.DEADLINE_EXCEEDED;
 }
 
-export function reasonOf(error: EtcdError): string {
+export function describeEtcdError(error: EtcdError): string {
   if (error instanceof QuorateError) {
     return error.message;
   }
@@ -511,11 +516,11 @@ export function reasonOf(error: EtcdError): string {
 }
 
 /** @param reasons last error of each member, by its address */
-export function etcdUnavailable(
+export function etcdUnavailableError(
   reasons: ReadonlyMap<string, EtcdError>,
   { inDoubt = false }: { inDoubt?: boolean } = {},
 ): QuorateError {
-  const texts = [...reasons].map(([name, error]) => `${name}: ${reasonOf(error)}`);
+  const texts = [...reasons].map(([name, error]) => `${name}: ${describeEtcdError(error)}`);
   const all = texts.join('; ');
   const hint =
     hints.find(([text]) => text.test(all))?.[1] ??

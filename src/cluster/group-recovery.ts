@@ -13,7 +13,7 @@ import type { GroupConfig } from './types.ts';
 const maxConcurrentChanges = 16;
 
 /** The outcome of `continueAlone`, as names of databases. */
-export interface Recovery {
+export interface GroupRecoveryReport {
   /** Databases whose only member is now this node. */
   readonly databases: readonly string[];
   /** Those of `databases` that had other members with data. Acknowledged writes that only those members had are lost. */
@@ -31,7 +31,7 @@ export async function continueAlone(
   coordinator: Coordinator,
   nodeId: string,
   remembered: readonly GroupConfig[] = [],
-): Promise<Recovery> {
+): Promise<GroupRecoveryReport> {
   // `GroupStore.create` changes no group that still exists.
   await mapConcurrently(remembered, maxConcurrentChanges, (config) =>
     new GroupStore(coordinator, config.database).create(config, nodeId),
@@ -42,7 +42,7 @@ export async function continueAlone(
     const store = new GroupStore(coordinator, name);
     const { members = [] } = (await store.read()).config ?? {};
     const hadOthers = members.some((member) => member.nodeId !== nodeId && !member.witness);
-    return { name, hadOthers, isKept: await store.keepOnly(nodeId, copies.get(name)) };
+    return { name, hadOthers, isKept: await store.makeOnlyMember(nodeId, copies.get(name)) };
   });
   const kept = outcomes.filter(({ isKept }) => isKept);
   return {
@@ -91,9 +91,9 @@ export async function moveGroups(from: Coordinator, to: Coordinator, { random }:
   const databases = await groupNames(from);
   await mapConcurrently(databases, maxConcurrentChanges, async (database) => {
     const oldStore = new GroupStore(from, database);
-    const closed = await oldStore.close();
+    const closed = await oldStore.closeForMove();
     if (closed !== undefined) {
-      await new GroupStore(to, database).continue(closed, await oldStore.decisions());
+      await new GroupStore(to, database).continueAfterMove(closed, await oldStore.readDecisions());
     }
   });
   return databases;

@@ -35,7 +35,7 @@ const ackLevelSchema = v.variant('kind', [
 ]);
 
 /** The configuration of a group, as it is stored. */
-export const configSchema = v.looseObject({
+export const groupConfigSchema = v.looseObject({
   database: textSchema,
   databaseId: textSchema,
   termBase: count,
@@ -114,7 +114,7 @@ export type StateKey = (typeof stateKeys)[number];
  * Key that marks the database of the group as deleted, together with the field in the configuration. Members of the first versions
  * drop the field when they rewrite the configuration, and do not know the key.
  */
-export const deletionMark = 'deleted';
+export const deletionMarkKey = 'deleted';
 
 /** Key of the group's latest elections. */
 export const journalKey = 'journal';
@@ -131,9 +131,9 @@ export function splitGroupKey(key: string): { readonly database: string; readonl
 /** @throws QuorateError DATABASE_CORRUPT for an unreadable value */
 export function groupStateOf(entries: GroupEntries): GroupState {
   const revision = (name: string) => entries.get(name)?.changedRevision ?? 0;
-  const config = parseOnce(configSchema, entries.get('config'));
+  const config = parseOnce(groupConfigSchema, entries.get('config'));
   // A mark that is older than the group belongs to a previous group of the same name.
-  const deleted = revision(deletionMark) > (entries.get('config')?.createdRevision ?? Infinity);
+  const deleted = revision(deletionMarkKey) > (entries.get('config')?.createdRevision ?? Infinity);
   return {
     config: config && deleted ? { ...config, deleted } : config,
     leader: leaderOf(entries.get('leader')),

@@ -40,7 +40,7 @@ async function group() {
   };
   const change = async (changed: Partial<GroupConfig>) => {
     const state = await store.read();
-    await store.amend(state, { ...(state.config as GroupConfig), ...changed });
+    await store.updateConfig(state, { ...(state.config as GroupConfig), ...changed });
   };
   return { coordinator, store, rewrite, change };
 }
@@ -51,8 +51,8 @@ test("a member's new address is published at once, although an election and anot
   const movedAnna = { ...anna, port: 2 };
   const movedBert = { ...bert, port: 3 };
   assert.ok(await store.acquire(seen, 'anna', 0));
-  assert.equal(await store.amendMember(seen, anna, movedAnna), true);
-  assert.equal(await store.amendMember(seen, bert, movedBert), true);
+  assert.equal(await store.updateMember(seen, anna, movedAnna), true);
+  assert.equal(await store.updateMember(seen, bert, movedBert), true);
   assert.deepEqual((await store.read()).config?.members, [movedAnna, movedBert]);
 });
 
@@ -67,7 +67,7 @@ test("a member's new address undoes neither a change of its entry, nor its remov
     const seen = await store.read();
     await change(changed);
     const before = await store.read();
-    assert.equal(await store.amendMember(seen, bert, { ...bert, port: 2 }), false);
+    assert.equal(await store.updateMember(seen, bert, { ...bert, port: 2 }), false);
     assert.deepEqual(await store.read(), before);
   }
 });
@@ -79,9 +79,9 @@ test('a deletion is remembered after a member of an earlier version has rewritte
   // Members that do not know of deletions would elect a primary otherwise.
   const { deleted, failover } = (await store.read()).config ?? {};
   assert.deepEqual([deleted, failover?.automatic], [true, false]);
-  assert.equal(await store.forget(({ name }) => name === 'anna'), true);
+  assert.equal(await store.removeFromDeletedGroup(({ name }) => name === 'anna'), true);
   await rewrite();
-  assert.equal(await store.forget(({ name }) => name === 'bert'), true);
+  assert.equal(await store.removeFromDeletedGroup(({ name }) => name === 'bert'), true);
   assert.deepEqual((await store.read()).config, undefined);
 });
 
@@ -157,13 +157,13 @@ test('a group that moves ends in the old coordinator for good, and goes on in th
   const state = await store.read();
   const acquiredRevision = (await store.acquire(state, 'bert', 0)) as number;
   const heartbeat = { nodeId: 'bert', term: acquiredRevision, tipTxId: 7, atMs: 0, count: 1, resigned: false };
-  await store.heartbeat(acquiredRevision, heartbeat);
+  await store.sendHeartbeat(acquiredRevision, heartbeat);
   const other = directCoordinator(new CoordinatorServer(new SimulatedTime()));
   await assert.rejects(moveGroups(old, old, runtime), { code: 'INVALID_ARGUMENT' });
   for (const _ of ['at first', 'again']) {
     assert.deepEqual(await moveGroups(old, other, runtime), ['shop']);
   }
-  await assert.rejects(store.heartbeat(acquiredRevision, { ...heartbeat, count: 2 }), { code: 'LEASE_LOST' });
+  await assert.rejects(store.sendHeartbeat(acquiredRevision, { ...heartbeat, count: 2 }), { code: 'LEASE_LOST' });
   assert.equal((await store.read()).config?.failover.automatic, false);
   const moved = new GroupStore(other, 'shop');
   const { config: now, leader } = await moved.read();

@@ -8,7 +8,7 @@ import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { CommitAnswer, Coordinator, CoordinatorChange, CoordinatorCondition } from './coordinator.ts';
 import {
-  deletionMark,
+  deletionMarkKey,
   type GroupState,
   groupStateOf,
   groupsPrefix,
@@ -19,7 +19,7 @@ import {
   stateKeys,
 } from './group-state.ts';
 import type { HeartbeatBatch } from './leases/heartbeat-batch.ts';
-import { countsForAcks, type Decision, promotionNumbers, withDecision, withVote } from './promotion-rules.ts';
+import { asVotingMember, computeQuorumSizes, countsForAcks, type Decision, insertDecision } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, LeaderEntry, PlannedSwitch } from './types.ts';
 
 /** Number of elections kept for `quorate explain failover`. */
@@ -33,7 +33,7 @@ const maxAmendAttempts = 3;
 const indexPrefix = 'group-names/';
 
 /** What the stores of all groups of a running node share. */
-export interface SharedByGroups {
+export interface NodeWideServices {
   readonly map: Pick<ClusterMap, 'read'>;
   readonly heartbeats: HeartbeatBatch;
 }
@@ -47,9 +47,9 @@ export class GroupStore {
   readonly #prefix: string;
   readonly #indexKey: string;
   readonly #database: string;
-  readonly #nodeServices: SharedByGroups | undefined;
+  readonly #nodeServices: NodeWideServices | undefined;
 
-  constructor(coordinator: Coordinator, database: string, nodeServices?: SharedByGroups) {
+  constructor(coordinator: Coordinator, database: string, nodeServices?: NodeWideServices) {
     this.#coordinator = coordinator;
     this.#database = database;
     this.#nodeServices = nodeServices;
@@ -111,7 +111,7 @@ export class GroupStore {
   }
 
   /** Sends a heartbeat as the primary that acquired its role at a revision. @throws QuorateError LEASE_LOST */
-  async heartbeat(acquiredRevision: number, heartbeat: LeaderEntry): Promise<void> {
+  async sendHeartbeat(acquiredRevision: number, heartbeat: LeaderEntry): Promise<void> {
     const change = this.#changeOf('leader', heartbeat);
     if (this.#nodeServices === undefined) {
       await this.#commitAsPrimary(acquiredRevision, [change]);
@@ -121,7 +121,7 @@ export class GroupStore {
   }
 
   /** Sends the batched heartbeats of this node at once. */
-  flush(): void {
+  flushHeartbeats(): void {
     this.#nodeServices?.heartbeats.flush();
   }
 
@@ -138,14 +138,14 @@ export class GroupStore {
    * Changes the group as its primary.
    * @throws QuorateError LEASE_LOST if this node is not primary any more, or the group has changed
    */
-  async configure(acquiredRevision: number, observed: GroupState, config: GroupConfig): Promise<void> {
+  async configureAsPrimary(acquiredRevision: number, observed: GroupState, config: GroupConfig): Promise<void> {
     await this.#commitAsPrimary(acquiredRevision, this.#configChanges(config), [
       this.#unchangedCondition('config', observed),
     ]);
   }
 
   /** Changes settings that do not need a primary: addresses, a pause. Returns false if the group has changed meanwhile. */
-  async amend(observed: GroupState, config: GroupConfig): Promise<boolean> {
+  async updateConfig(observed: GroupState, config: GroupConfig): Promise<boolean> {
     const { done } = await this.#coordinator.commit(
       [this.#unchangedCondition('config', observed), this.#unchangedCondition('term', observed)],
       this.#configChanges(config),
@@ -158,7 +158,7 @@ export class GroupStore {
    * at once: a node that restarts at a new address usually races with its own election, and nobody reaches it until its entry has changed.
    * Returns false if the entry itself has changed meanwhile, or after `maxAmendAttempts`.
    */
-  async amendMember(observed: GroupState, oldEntry: GroupMember, newEntry: GroupMember): Promise<boolean> {
+  async updateMember(observed: GroupState, oldEntry: GroupMember, newEntry: GroupMember): Promise<boolean> {
     for (let attempt = 0; attempt < maxAmendAttempts; attempt += 1) {
       const state = attempt === 0 ? observed : await this.read();
       const { config } = state;
@@ -166,7 +166,7 @@ export class GroupStore {
       if (config === undefined || config.deleted || index < 0) {
         return false;
       }
-      if (await this.amend(state, { ...config, members: config.members.with(index, newEntry) })) {
+      if (await this.updateConfig(state, { ...config, members: config.members.with(index, newEntry) })) {
         return true;
       }
     }
@@ -183,7 +183,7 @@ export class GroupStore {
       [
         ...[this.#changeOf('config', config), this.#changeOf('term', { nodeId })],
         ...[this.#changeOf('leader', undefined), this.#changeOf('planned', undefined)],
-        { key: this.#prefix + deletionMark, value: undefined },
+        { key: this.#prefix + deletionMarkKey, value: undefined },
         { key: this.#indexKey, value: '' },
       ],
     );
@@ -194,7 +194,7 @@ export class GroupStore {
    * Ends the group here for good, because it continues in another coordinator: the primary loses its role, and no member is elected.
    * Returns the last state; undefined if there is no group. Repeating it changes nothing.
    */
-  async close(): Promise<GroupState | undefined> {
+  async closeForMove(): Promise<GroupState | undefined> {
     for (;;) {
       const state = await this.read();
       const { config, revisions } = state;
@@ -220,7 +220,7 @@ export class GroupStore {
    * Continues a group here that was closed in another coordinator. Does nothing if that has happened already.
    * @throws QuorateError GROUP_EXISTS if there is a group of another database
    */
-  async continue({ config, leader }: GroupState, decisions: readonly Decision[]): Promise<void> {
+  async continueAfterMove({ config, leader }: GroupState, decisions: readonly Decision[]): Promise<void> {
     assertInvariant(config?.moved !== undefined, 'a group continues only after it was closed elsewhere');
     const { automatic, termBase } = config.moved;
     const next = { ...config, moved: undefined, termBase, failover: { ...config.failover, automatic } };
@@ -250,7 +250,7 @@ export class GroupStore {
    * Removes all members but one, without asking them. Returns false if that one does not have the data.
    * @param localDatabaseId id of the database in its folder, if it has one. The copy of a learner may lag, but it is all that remains
    */
-  async keepOnly(nodeId: string, localDatabaseId: string | undefined): Promise<boolean> {
+  async makeOnlyMember(nodeId: string, localDatabaseId: string | undefined): Promise<boolean> {
     for (;;) {
       const state = await this.read();
       const { config, revisions } = state;
@@ -261,8 +261,8 @@ export class GroupStore {
       if (self.witness || (self.learner && localDatabaseId !== config.databaseId)) {
         return false;
       }
-      const members = [{ ...withVote(self), nofailover: false, nosync: false }];
-      const termBase = config.termBase + revisions.term + unknownTerms;
+      const members = [{ ...asVotingMember(self), nofailover: false, nosync: false }];
+      const termBase = config.termBase + revisions.term + recoveryTermGap;
       const acks = withoutFixedAcks(config);
       const { done } = await this.#coordinator.commit(
         [this.#unchangedCondition('config', state), this.#unchangedCondition('term', state)],
@@ -293,13 +293,13 @@ export class GroupStore {
       // If only members from old disk images remain, they get their votes back, because there is nobody from whom they could catch up.
       const members = others.some(countsForAcks)
         ? others
-        : others.map((one) => (one.hasForgotten ? withVote(one) : one));
+        : others.map((one) => (one.hasForgotten ? asVotingMember(one) : one));
       if (config === undefined || !members.some(countsForAcks)) {
         return false;
       }
-      const { holders, dataMembers } = promotionNumbers({ ...config, members });
+      const { holders, dataMembers } = computeQuorumSizes({ ...config, members });
       const acks = holders > dataMembers ? withoutFixedAcks(config) : config.acks;
-      if (await this.amend(state, { ...config, members, acks })) {
+      if (await this.updateConfig(state, { ...config, members, acks })) {
         return true;
       }
     }
@@ -323,25 +323,25 @@ export class GroupStore {
       const members = config.members.map((member) =>
         member === self ? { ...member, learner: true, hasForgotten: true as const } : member,
       );
-      if (await this.amend(state, { ...config, members })) {
+      if (await this.updateConfig(state, { ...config, members })) {
         return true;
       }
     }
   }
 
   /** The latest elections, newest first. */
-  async decisions(): Promise<readonly Decision[]> {
+  async readDecisions(): Promise<readonly Decision[]> {
     const entry = await this.#coordinator.get(this.#prefix + journalKey);
     return entry === undefined ? [] : (JSON.parse(entry.value) as Decision[]);
   }
 
   /** Adds an election to the journal, and drops the oldest ones. */
-  async record(decision: Decision): Promise<void> {
+  async recordDecision(decision: Decision): Promise<void> {
     const key = this.#prefix + journalKey;
     for (let attempt = 0; attempt < maxRecordAttempts; attempt += 1) {
       const entry = await this.#coordinator.get(key);
       const before = entry === undefined ? [] : (JSON.parse(entry.value) as Decision[]);
-      const value = JSON.stringify(withDecision(before, decision).slice(0, maxDecisions));
+      const value = JSON.stringify(insertDecision(before, decision).slice(0, maxDecisions));
       const { done } = await this.#coordinator.commit(
         [{ key, changedRevision: entry?.changedRevision ?? 0 }],
         [{ key, value }],
@@ -353,12 +353,12 @@ export class GroupStore {
   }
 
   /** Deletes the group. */
-  async remove(acquiredRevision: number): Promise<void> {
+  async deleteGroup(acquiredRevision: number): Promise<void> {
     await this.#commitAsPrimary(acquiredRevision, this.#removalChanges);
   }
 
   get #removalChanges(): readonly CoordinatorChange[] {
-    const keys = [...[...stateKeys, deletionMark, journalKey].map((name) => this.#prefix + name), this.#indexKey];
+    const keys = [...[...stateKeys, deletionMarkKey, journalKey].map((name) => this.#prefix + name), this.#indexKey];
     return keys.map((key) => ({ key, value: undefined }));
   }
 
@@ -366,7 +366,7 @@ export class GroupStore {
    * If the database is deleted, removes members that have deleted their copies or never will. The group ends with the last one.
    * @returns whether any member was removed
    */
-  async forget(isGone: (member: GroupMember) => boolean): Promise<boolean> {
+  async removeFromDeletedGroup(isGone: (member: GroupMember) => boolean): Promise<boolean> {
     for (;;) {
       const state = await this.read();
       const { config } = state;
@@ -397,7 +397,7 @@ export class GroupStore {
     }
     // Without automatic failover, members that do not know of the deletion elect no primary.
     const failover = { ...config.failover, automatic: false };
-    return [this.#changeOf('config', { ...config, failover }), { key: this.#prefix + deletionMark, value: '' }];
+    return [this.#changeOf('config', { ...config, failover }), { key: this.#prefix + deletionMarkKey, value: '' }];
   }
 
   #stillPrimaryCondition(acquiredRevision: number): CoordinatorCondition {
@@ -433,4 +433,4 @@ export async function groupNames(coordinator: Coordinator): Promise<string[]> {
 }
 
 /** The distance by which terms jump after a recovery, to pass all terms that a lost coordinator or lost members may have used. */
-export const unknownTerms = 1_000_000;
+export const recoveryTermGap = 1_000_000;

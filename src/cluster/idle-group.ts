@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
-import { promotionNumbers } from './promotion-rules.ts';
+import { computeQuorumSizes } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
 
 interface IdleGroupOptions {
@@ -27,7 +27,7 @@ const usageQueryTimeoutMs = 1_000;
  * member can take over without loss only because the resignation names the last transaction.
  */
 export function needsIdlePosition(config: GroupConfig): boolean {
-  const { holders, dataMembers } = promotionNumbers(config);
+  const { holders, dataMembers } = computeQuorumSizes(config);
   return holders === 1 && dataMembers > 1;
 }
 
@@ -54,12 +54,12 @@ export class IdleGroup {
     return this.#isClosing;
   }
 
-  markAwake(): void {
+  markPrimaryKnown(): void {
     this.#hasKnownPrimary = true;
   }
 
   /** Cancels the closing of the database. Returns false if it was not being closed. */
-  resume(): boolean {
+  cancelClose(): boolean {
     const wasClosing = this.#isClosing;
     this.#hasKnownPrimary &&= !wasClosing;
     this.#isClosing = false;
@@ -67,7 +67,7 @@ export class IdleGroup {
   }
 
   /** Call this when the database was opened. */
-  opened(): void {
+  onDatabaseOpened(): void {
     this.#hasKnownPrimary = false;
     this.#isClosing = false;
   }
@@ -86,10 +86,10 @@ export class IdleGroup {
   }
 
   /** Whether another member has used the database in the last `unusedMs` milliseconds. */
-  async isUsed({ members }: GroupConfig, unusedMs: number): Promise<boolean> {
+  async isUsedByOthers({ members }: GroupConfig, unusedMs: number): Promise<boolean> {
     const { peers, database, nodeId, runtime } = this.#options;
     const isUsedBy = async (member: GroupMember) => {
-      const call = peers.ask(member, database, 'status');
+      const call = peers.requestView(member, database, 'status');
       const answer = answerInTime(runtime.timers, usageQueryTimeoutMs, `the answer of ${member.name}`, call);
       // A member that does not answer counts as not using the database, and wakes the group when it needs it. Earlier versions send no
       // `unusedMs`, and always count as using it.

@@ -6,8 +6,8 @@ export {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
+  type CoordinatorListing,
   type CoordinatorSettings,
-  type CoordinatorView,
   type MirrorListener,
   type MirrorUpdate,
   maxCoordinatorEntries,
@@ -15,41 +15,40 @@ export {
 } from './coordinator.ts';
 export { type CoordinatorClient, type CoordinatorUsage, openCoordinator } from './coordinator-client.ts';
 export { etcdAddresses } from './etcd-session.ts';
-export { continueAlone, moveGroups, type Recovery, withdrawVotes } from './group-recovery.ts';
-export { configSchema, type GroupState } from './group-state.ts';
+export { continueAlone, type GroupRecoveryReport, moveGroups, withdrawVotes } from './group-recovery.ts';
+export { type GroupState, groupConfigSchema } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
 export type { KnownLeader } from './leader-tracker.ts';
-export { installedEtcd } from './managed-etcd/etcd-process.ts';
+export { installedEtcdVersion } from './managed-etcd/etcd-process.ts';
 export type { EtcdProgram } from './managed-etcd/etcd-program.ts';
 export {
   type EtcdMemberStatus,
   ManagedEtcd,
   requireEtcd,
 } from './managed-etcd/managed-etcd.ts';
-export { type EtcdInvitation, storeBegin } from './managed-etcd/member-file.ts';
+export { type EtcdInvitation, storeEtcdBootstrap } from './managed-etcd/member-file.ts';
 export type { ManagedEtcdOptions } from './managed-etcd/member-options.ts';
 export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
 export { NodeCoordination } from './node-coordination.ts';
 export type { SwitchoverReport, SwitchoverRequest } from './primary-term.ts';
 export {
+  asVotingMember,
   type Candidate,
-  checkConfig,
+  checkGroupConfig,
   compareCandidates,
+  computeQuorumSizes,
   countsForAcks,
+  countsInQuorumSize,
   type Decision,
   type ElectionKind,
-  isHolder,
-  leaderAcks,
   mayBeElected,
   memberReplicas,
-  type PromotionNumbers,
-  promotionNumbers,
-  type Rule,
+  primaryAckSettings,
+  type QuorumSizes,
+  type RefusalRule,
   type Vote,
-  withVote,
 } from './promotion-rules.ts';
 export type {
-  AskPurpose,
   FailoverSettings,
   GroupAcks,
   GroupConfig,
@@ -62,4 +61,5 @@ export type {
   MemberView,
   NodeContact,
   PlannedSwitch,
+  ViewRequestPurpose,
 } from './types.ts';

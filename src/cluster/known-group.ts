@@ -6,7 +6,7 @@
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
-import { LeaderWatch } from './leader-tracker.ts';
+import { HeartbeatWatch } from './leader-tracker.ts';
 import type { NodeCoordination } from './node-coordination.ts';
 import type { GroupMember } from './types.ts';
 
@@ -26,7 +26,7 @@ const defaultLeaseMs = 1_500;
 /** What one member knows about its group from the coordinator, and whether the primary there can still have a lease. */
 export class KnownGroup {
   readonly #options: KnownGroupOptions;
-  readonly #heartbeatWatch: LeaderWatch;
+  readonly #heartbeatWatch: HeartbeatWatch;
   #state: GroupState | undefined;
   /** Number of calls of `markStale`, and how many of them a direct read has covered since. */
   #expectedChanges = 0;
@@ -34,7 +34,7 @@ export class KnownGroup {
 
   constructor(options: KnownGroupOptions) {
     this.#options = options;
-    this.#heartbeatWatch = new LeaderWatch(options.runtime.clock);
+    this.#heartbeatWatch = new HeartbeatWatch(options.runtime.clock);
   }
 
   /** Undefined until it was loaded. */
@@ -43,7 +43,7 @@ export class KnownGroup {
   }
 
   /** This node as a member; undefined if it is none, or the database is deleted. */
-  get self(): GroupMember | undefined {
+  get ownMember(): GroupMember | undefined {
     return this.#state && this.#selfIn(this.#state);
   }
 
@@ -52,7 +52,7 @@ export class KnownGroup {
   }
 
   /** Call this before a commit of this member, which the map may not show at once. The next `load` then asks the coordinator. */
-  expectChange(): void {
+  markStale(): void {
     this.#expectedChanges += 1;
   }
 
@@ -61,7 +61,7 @@ export class KnownGroup {
   }
 
   /** Asks the coordinator. @throws QuorateError COORDINATOR_UNAVAILABLE, UNAVAILABLE, DATABASE_CORRUPT */
-  async read(): Promise<GroupState> {
+  async readFromCoordinator(): Promise<GroupState> {
     const { store, runtime, coordination } = this.#options;
     const limitMs = (this.#state?.config?.failover.leaseMs ?? defaultLeaseMs) + coordination.slackMs;
     const expectedChanges = this.#expectedChanges;
@@ -82,14 +82,14 @@ export class KnownGroup {
       return undefined;
     }
     if (!map.isLoaded || this.#needsDirectRead || map.mayBeStale(this.#options.database)) {
-      return await this.read();
+      return await this.readFromCoordinator();
     }
     const state = map.group(this.#options.database);
     if (this.#selfIn(state) === undefined || state.revisions.term < (termRevision ?? 0)) {
-      return await this.read();
+      return await this.readFromCoordinator();
     }
     this.#recordState(state);
-    return termRevision === undefined && this.#heartbeatSeemsExpired ? await this.read() : state;
+    return termRevision === undefined && this.#heartbeatSeemsExpired ? await this.readFromCoordinator() : state;
   }
 
   #recordState(state: GroupState): GroupState {
@@ -100,11 +100,11 @@ export class KnownGroup {
 
   /** Whether the map shows no recent heartbeat. A broken watch looks the same, so only a direct read can confirm the expiry. */
   get #heartbeatSeemsExpired(): boolean {
-    return this.heartbeatLeftMs <= 0 && this.#options.isActive();
+    return this.heartbeatRemainingMs <= 0 && this.#options.isActive();
   }
 
   /** Milliseconds until the heartbeat of the primary expires; Infinity if none is expected. */
-  get heartbeatLeftMs(): number {
+  get heartbeatRemainingMs(): number {
     const { config, leader } = this.#state ?? {};
     const isExpected = config !== undefined && leader?.lease === undefined && leader?.resigned !== true;
     return isExpected ? config.failover.leaseMs - this.#heartbeatWatch.silentMs : Infinity;
@@ -116,19 +116,19 @@ export class KnownGroup {
   get leaderStatus(): 'alive' | 'resigned' | 'expired' {
     const { leader } = this.#state ?? {};
     if (leader?.lease === undefined) {
-      return leader?.resigned ? 'resigned' : this.heartbeatLeftMs < 0 ? 'expired' : 'alive';
+      return leader?.resigned ? 'resigned' : this.heartbeatRemainingMs < 0 ? 'expired' : 'alive';
     }
-    const status = this.#options.coordination.monitor.statusOf(leader.nodeId, leader.lease);
+    const status = this.#options.coordination.monitor.epochStatus(leader.nodeId, leader.lease);
     return status === 'held' ? 'alive' : status === 'released' ? 'resigned' : 'expired';
   }
 
   /** Whether the role is free for a member that is not primary. A role that this node had before a restart or step-down does not count. */
-  get isVacant(): boolean {
+  get isPrimaryRoleVacant(): boolean {
     return this.#state?.leader?.nodeId === this.#options.nodeId || this.leaderStatus !== 'alive';
   }
 
   /** Milliseconds since the primary last renewed its lease. */
-  get silentMs(): number {
+  get primarySilenceMs(): number {
     const { leader } = this.#state ?? {};
     return leader?.lease === undefined
       ? this.#heartbeatWatch.silentMs

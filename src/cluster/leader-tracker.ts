@@ -9,7 +9,7 @@ export interface KnownLeader {
   readonly term: number;
   readonly isSelf: boolean;
   /** Aborted when that member is no longer primary and will not answer pending requests. */
-  readonly gone: AbortSignal;
+  readonly goneSignal: AbortSignal;
 }
 
 /** Tracks the known primary of a group, and signals to requests that wait for the previous one when they should give up. */
@@ -32,13 +32,13 @@ export class LeaderTracker implements Disposable {
   }
 
   /** @param graceMs milliseconds for which the previous primary may still answer pending requests */
-  update(leader: Omit<KnownLeader, 'gone'> | undefined, graceMs: number): void {
+  update(leader: Omit<KnownLeader, 'goneSignal'> | undefined, graceMs: number): void {
     const before = this.#leader;
     const isNew = before?.term !== leader?.term || before?.member.nodeId !== leader?.member.nodeId;
     if (isNew && before !== undefined) {
       this.#startGracePeriod(graceMs);
     }
-    this.#leader = leader && { ...leader, gone: this.#goneController.signal };
+    this.#leader = leader && { ...leader, goneSignal: this.#goneController.signal };
     if (isNew) {
       this.#onChange(this.#leader);
     }
@@ -63,7 +63,7 @@ export class LeaderTracker implements Disposable {
  * Measures the time since the last heartbeat of a group's primary with the monotonic clock of this node, so that wall clocks of
  * different nodes are never compared. A new watch grants the primary a full lease.
  */
-export class LeaderWatch {
+export class HeartbeatWatch {
   readonly #clock: Clock;
   #seenRevisions = '';
   #seenAtMs: number;

@@ -11,7 +11,7 @@ import type {
   CoordinatorChange,
   CoordinatorCondition,
   CoordinatorEntry,
-  CoordinatorView,
+  CoordinatorListing,
   MirrorListener,
 } from './coordinator.ts';
 import { LocalFile, LocalGenerations } from './local-generations.ts';
@@ -57,7 +57,7 @@ export class LocalCoordinator implements Coordinator {
       timeoutMs,
       action: () => LocalFile.open(generations(), runtime, machine),
       progressMarker: () => '',
-      takeOver: () => generations().takeOver(generations().current()),
+      takeOver: () => generations().replaceGeneration(generations().currentGeneration()),
     });
     return new LocalCoordinator(file, runtime, timeoutMs);
   }
@@ -66,7 +66,7 @@ export class LocalCoordinator implements Coordinator {
     return this.#read((store) => store.get(key));
   }
 
-  list(prefix: string): Promise<CoordinatorView> {
+  list(prefix: string): Promise<CoordinatorListing> {
     return this.#read((store) => store.list(prefix));
   }
 
@@ -114,7 +114,7 @@ export class LocalCoordinator implements Coordinator {
       signal: this.#closing.signal,
       action,
       progressMarker: () => this.#file.dataVersion,
-      takeOver: () => this.#file.takeOver(),
+      takeOver: () => this.#file.switchToNextGeneration(),
     });
   }
 }
@@ -245,7 +245,7 @@ class LocalMirrors implements Disposable {
 
   #updateMirror(mirror: LocalMirror): void {
     const { prefix, listener, cursor: before } = mirror;
-    const wants = (key: string) => listener.wants(key);
+    const wants = (key: string) => listener.wantsKey(key);
     const { update, cursor } = this.#file.read((store) => store.changesSince(before, prefix, wants));
     mirror.cursor = cursor;
     if (update.isComplete || cursor.revision !== before?.revision) {

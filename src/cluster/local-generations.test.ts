@@ -24,7 +24,7 @@ test('what was read in a file that was closed meanwhile is read again in the nex
     const found = store.get('a')?.value;
     if (reads === 1) {
       using other = opened();
-      other.takeOver();
+      other.switchToNextGeneration();
       other.change((next) => next.commit([], [{ key: 'a', value: 'after' }]));
     }
     return found;

@@ -19,7 +19,7 @@ export class LocalFile implements Disposable {
     this.#generations = generations;
     this.#runtime = runtime;
     this.#machine = machine;
-    this.#generation = generations.current();
+    this.#generation = generations.currentGeneration();
     this.#store = LocalStore.open(generations.path(this.#generation), runtime, machine);
   }
 
@@ -66,8 +66,8 @@ export class LocalFile implements Disposable {
   }
 
   /** Switches to a new file, because a stalled process holds the lock of this one. */
-  takeOver(): void {
-    this.#generations.takeOver(this.#generation);
+  switchToNextGeneration(): void {
+    this.#generations.replaceGeneration(this.#generation);
     this.#switchIfClosed();
   }
 
@@ -93,7 +93,7 @@ export class LocalFile implements Disposable {
 
   #switchIfClosed(): void {
     if (this.#isClosed) {
-      const generation = this.#generations.current();
+      const generation = this.#generations.currentGeneration();
       const next = LocalStore.open(this.#generations.path(generation), this.#runtime, this.#machine);
       this.#store[Symbol.dispose]();
       this.#store = next;
@@ -136,7 +136,7 @@ export class LocalGenerations {
   }
 
   /** Number of the current file. Completes a switch that another process has started but not finished. */
-  current(): number {
+  currentGeneration(): number {
     for (;;) {
       const newest = this.#newestGeneration();
       if (!this.isClosed(newest)) {
@@ -144,7 +144,7 @@ export class LocalGenerations {
         this.#options.files.syncDirectorySync(this.#options.directory);
         return newest;
       }
-      this.takeOver(newest);
+      this.replaceGeneration(newest);
     }
   }
 
@@ -161,7 +161,7 @@ export class LocalGenerations {
    * Closes a file and creates the next one, unless another process has done so.
    * @throws QuorateError IO_ERROR, DISK_FULL, DATABASE_CORRUPT, COORDINATOR_UNAVAILABLE
    */
-  takeOver(generation: number): void {
+  replaceGeneration(generation: number): void {
     const { directory, files, machine, random } = this.#options;
     if (this.#newestGeneration() > generation) {
       return;

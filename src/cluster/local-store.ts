@@ -10,7 +10,7 @@ import {
   type CoordinatorChange,
   type CoordinatorCondition,
   type CoordinatorEntry,
-  type CoordinatorView,
+  type CoordinatorListing,
   type MirrorUpdate,
   maxCoordinatorEntries,
 } from './coordinator.ts';
@@ -136,7 +136,7 @@ export class LocalStore implements Disposable {
     return this.#inReadTransaction(() => this.#selectEntries('WHERE key = ?', key)[0]);
   }
 
-  list(prefix: string): CoordinatorView {
+  list(prefix: string): CoordinatorListing {
     const end = prefix + highestCodePoint;
     const limit = maxCoordinatorEntries + 1;
     return this.#inReadTransaction((revision) => ({

@@ -15,7 +15,7 @@ import type { NodeLease } from './leases/node-lease.ts';
 import type { NodeCoordination } from './node-coordination.ts';
 import type { PrimaryTerm } from './primary-term.ts';
 import { type Decision, type ElectionKind, mayBeElected } from './promotion-rules.ts';
-import type { AskPurpose, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
+import type { GroupMember, GroupPeers, MemberDatabase, ViewRequestPurpose } from './types.ts';
 
 interface MemberJobsOptions {
   readonly database: string;
@@ -31,7 +31,10 @@ interface MemberJobsOptions {
   readonly candidacy: Pick<Candidacy, 'notBeforeMs'>;
   /** This and the following functions lead back to the `Membership` that owns the jobs. */
   readonly currentTerm: () => PrimaryTerm | undefined;
-  readonly runElection: (kind: ElectionKind, askPurpose: AskPurpose | undefined) => Promise<Decision | undefined>;
+  readonly runElection: (
+    kind: ElectionKind,
+    askPurpose: ViewRequestPurpose | undefined,
+  ) => Promise<Decision | undefined>;
   readonly runExclusive: <T>(action: () => Promise<T>) => Promise<T>;
   readonly waitForReconcile: (limitMs: number) => Promise<void>;
   readonly scheduleReconcile: () => void;
@@ -86,7 +89,7 @@ export class MemberJobs implements Disposable {
   }
 
   /** Marks that a client waits for a primary, which gives the elections of this group priority for a while. */
-  request(): void {
+  requestPrimary(): void {
     const wasClientWaiting = this.#isClientWaiting;
     this.#clientWaitsUntilMs = this.#nowMs + clientPriorityMs;
     if (!wasClientWaiting) {
@@ -99,7 +102,7 @@ export class MemberJobs implements Disposable {
    * Call this when a candidate on another node wants a primary. That candidate is the last primary or has already asked it, so this member
    * skips that wait.
    */
-  askedByCandidate(): void {
+  onAskedByCandidate(): void {
     this.retryNow();
     this.#isAskedByCandidate = true;
     this.#unresponsiveLeaderRevision = this.#options.group.state?.revisions.leader ?? 0;
@@ -116,9 +119,9 @@ export class MemberJobs implements Disposable {
    * Call this after each reconciliation of the membership. Queues the next job if it is due; otherwise returns when it is, or Infinity if
    * there is none.
    */
-  plan(): number {
+  planNextJob(): number {
     const { coordination, local, group, currentTerm } = this.#options;
-    const isVacant = currentTerm() === undefined && group.state !== undefined && group.isVacant;
+    const isVacant = currentTerm() === undefined && group.state !== undefined && group.isPrimaryRoleVacant;
     this.#wasIdle = local?.isIdle === true || (this.#wasIdle && (isVacant || group.state === undefined));
     if (this.#nextJob() === undefined) {
       this.#isAskedByCandidate = false;
@@ -145,11 +148,11 @@ export class MemberJobs implements Disposable {
 
   #nextJob(): Job | undefined {
     const { coordination, group } = this.#options;
-    const { state, self } = group;
-    if (state?.config === undefined || self === undefined || this.#isDisposed) {
+    const { state, ownMember } = group;
+    if (state?.config === undefined || ownMember === undefined || this.#isDisposed) {
       return undefined;
     }
-    const nodeLease = coordination.leaseFor(state.config);
+    const nodeLease = coordination.nodeLeaseFor(state.config);
     const term = this.#options.currentTerm();
     return term === undefined ? this.#jobWithoutTerm(state, nodeLease) : this.#jobOfPrimary(term, nodeLease);
   }
@@ -161,7 +164,9 @@ export class MemberJobs implements Disposable {
     if (this.#options.local?.isOpen !== true) {
       return nodeLease === undefined ? 'resign while idle' : undefined;
     }
-    return nodeLease?.current && lease.nodeLease !== nodeLease && !lease.isStalled ? 'attach the lease' : undefined;
+    return nodeLease?.validEpoch && lease.nodeLease !== nodeLease && !lease.isWriterStalled
+      ? 'attach the lease'
+      : undefined;
   }
 
   #jobWithoutTerm(state: GroupState, nodeLease: NodeLease | undefined): Job | undefined {
@@ -169,12 +174,12 @@ export class MemberJobs implements Disposable {
     // The entry names this node's lease, but the term is gone. This node must resign: others never see the group become vacant while the
     // epoch lasts, and earlier versions cannot read the entry.
     const ownEpoch = state.leader?.nodeId === nodeId ? state.leader.lease : undefined;
-    if (ownEpoch !== undefined && (nodeLease === undefined || coordination.holds(ownEpoch))) {
+    if (ownEpoch !== undefined && (nodeLease === undefined || coordination.holdsEpoch(ownEpoch))) {
       return 'resign a lost term';
     }
     // A node waits until its lease is valid. Otherwise it could win hundreds of groups, and would need a heartbeat for each.
-    const couldLead = nodeLease === undefined || nodeLease.current !== undefined;
-    return group.isVacant && this.isInUse && couldLead && !idle.isClosing ? 'elect' : undefined;
+    const couldLead = nodeLease === undefined || nodeLease.validEpoch !== undefined;
+    return group.isPrimaryRoleVacant && this.isInUse && couldLead && !idle.isClosing ? 'elect' : undefined;
   }
 
   readonly #queuedJob = async (priority: ElectionPriority): Promise<void> => {
@@ -207,7 +212,8 @@ export class MemberJobs implements Disposable {
     }
     const runNextJob = async () => {
       const state = await group.load(currentTerm()?.acquiredRevision);
-      const job = state !== undefined && (currentTerm()?.lease.recognizes(state) ?? true) ? this.#nextJob() : undefined;
+      const job =
+        state !== undefined && (currentTerm()?.lease.matchesTermIn(state) ?? true) ? this.#nextJob() : undefined;
       return state && job && (await this.#runJob(job, state, priority));
     };
     while ((await runExclusive(runNextJob))?.refusal?.rule === 'better-member') {
@@ -221,9 +227,9 @@ export class MemberJobs implements Disposable {
     if (job === 'elect') {
       return await this.#tryElection(state, priority);
     }
-    group.expectChange();
+    group.markStale();
     const idleAt = local?.isIdle ? local.position()?.durable : undefined;
-    const nodeLease = config && coordination.leaseFor(config);
+    const nodeLease = config && coordination.nodeLeaseFor(config);
     if (job === 'attach the lease' && nodeLease !== undefined) {
       await currentTerm()?.lease.attach(state, nodeLease);
     } else if (job === 'resign while idle') {
@@ -252,7 +258,7 @@ export class MemberJobs implements Disposable {
     if (leader?.idleAt !== undefined && isAlive !== false && this.#nowMs >= this.#nextWakeMs) {
       continues = await idle.wakePrimary(lastPrimary, limitMs);
       this.#nextWakeMs = continues ? -Infinity : this.#nowMs + limitMs;
-      group.expectChange();
+      group.markStale();
     } else if (leader?.lease !== undefined && isAlive === true) {
       continues = await this.#awaitPrimary(lastPrimary, revisions.leader, limitMs);
     }
@@ -269,7 +275,7 @@ export class MemberJobs implements Disposable {
       runtime.timers,
       limitMs,
       'the last primary',
-      peers.ask(lastPrimary, database, 'election'),
+      peers.requestView(lastPrimary, database, 'election'),
     );
     const { position } = await answer.catch(() => ({ position: undefined }));
     while (
@@ -306,7 +312,7 @@ export class MemberJobs implements Disposable {
    * Chooses what a question does to the members that are asked. Members that cannot win must not keep each other busy and their databases
    * open. So an attempt that another candidate has caused starts no further elections, and a retry that nobody waits for opens no database.
    */
-  #askPurpose(priority: ElectionPriority): AskPurpose | undefined {
+  #askPurpose(priority: ElectionPriority): ViewRequestPurpose | undefined {
     if (priority === 'peer') {
       return undefined;
     }
@@ -319,7 +325,7 @@ export class MemberJobs implements Disposable {
   #wakeCandidates({ config }: GroupState): void {
     const { peers, database, nodeId } = this.#options;
     for (const member of config?.members.filter((one) => one.nodeId !== nodeId && mayBeElected(one)) ?? []) {
-      peers.ask(member, database, 'election').catch(() => {});
+      peers.requestView(member, database, 'election').catch(() => {});
     }
   }
 

@@ -6,7 +6,7 @@ import { QuorateError } from '../errors/interface.ts';
 import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import { GroupStore } from './group-store.ts';
-import { LeaderWatch } from './leader-tracker.ts';
+import { HeartbeatWatch } from './leader-tracker.ts';
 import { Membership } from './membership.ts';
 import { NodeCoordination } from './node-coordination.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
@@ -57,7 +57,7 @@ class NotingDatabase {
     this.#isFullFor = isFullFor;
   }
 
-  isFormer(): boolean {
+  isOfReplacedDatabase(): boolean {
     return false;
   }
 
@@ -65,7 +65,7 @@ class NotingDatabase {
     return { promisedTerm: 0, durable: { term: 1, txId: 1 }, committedTxId: 1, appliedTxId: 1 };
   }
 
-  heard(): undefined {}
+  lastPrimaryContact(): undefined {}
 
   setLease(): void {}
 
@@ -80,7 +80,7 @@ class NotingDatabase {
     this.role = 'replica';
   }
 
-  silentMs(): number {
+  writerStalledMs(): number {
     return 0;
   }
 
@@ -108,9 +108,14 @@ async function startAnna(database: NotingDatabase, leaseMs = 1_000, peers: Parti
   const failover = { automatic: true, leaseMs };
   const acquiredRevision = (await store.create({ ...config, failover }, 'bert')) as number;
   const heartbeat = { nodeId: 'bert', term: acquiredRevision, tipTxId: 1, atMs: 0, count: 1, resigned: false };
-  await store.heartbeat(acquiredRevision, heartbeat);
+  await store.sendHeartbeat(acquiredRevision, heartbeat);
   const node = { nodeId: 'anna', runtime: runtimeOn(time), peers: peers as GroupPeers };
-  const coordination = new NodeCoordination({ ...node, coordinator, nodeLease: true, self: () => member('anna') });
+  const coordination = new NodeCoordination({
+    ...node,
+    coordinator,
+    nodeLease: true,
+    describeNode: () => member('anna'),
+  });
   coordination.start();
   const membership = new Membership({
     ...node,
@@ -147,7 +152,7 @@ test('a member stands by a primary that has asked for it only until that one res
     }
   };
   await pass(100);
-  membership.confirm(acquiredRevision, 60_000);
+  membership.confirmPrimary(acquiredRevision, 60_000);
   await assert.rejects(membership.promise(acquiredRevision + 1, 'cleo'), { code: 'UNAVAILABLE' });
   await store.resign(acquiredRevision, heartbeat, { from: 'bert', to: 'cleo', txId: 1, untilMs: 60_000 });
   await pass(1_000);
@@ -163,9 +168,15 @@ test('an election that failed is repeated soon, also with a long lease', async (
     if (failures >= 0) {
       throw new QuorateError('UNAVAILABLE', 'it is busy');
     }
-    return { nodeId, role: 'replica' as const, position: database.position(), hears: undefined, leads: undefined };
+    return {
+      nodeId,
+      role: 'replica' as const,
+      position: database.position(),
+      primaryContact: undefined,
+      validLeadership: undefined,
+    };
   };
-  const peers = { ask, promise: () => database.promise() };
+  const peers = { requestView: ask, requestPromise: () => database.promise() };
   const { time, store, acquiredRevision, heartbeat, membership } = await startAnna(database, 60_000, peers);
   await store.resign(acquiredRevision, heartbeat);
   const isElected = () => membership.leader?.isSelf === true;
@@ -181,8 +192,8 @@ test('after the coordinator was restored from an old copy, terms are still above
   const position = { promisedTerm, durable: { term: 1, txId: 1 }, committedTxId: 1, appliedTxId: 1 };
   const ask = async ({ nodeId }: GroupMember) => ({ nodeId, role: 'replica' as const, position });
   const { time, store, acquiredRevision, heartbeat, membership } = await startAnna(database, 1_000, {
-    ask,
-    promise: async () => position,
+    requestView: ask,
+    requestPromise: async () => position,
   });
   await store.resign(acquiredRevision, heartbeat);
   time.after(0, world, () => {});
@@ -209,7 +220,7 @@ function state(term: number, leader: number): GroupState {
 test('a primary is silent from the last new heartbeat on, whatever the wall clock says', () => {
   let wallMs = 1_000_000;
   let monotonicMs = 100;
-  const watch = new LeaderWatch({ nowMs: () => wallMs, monotonicMs: () => monotonicMs });
+  const watch = new HeartbeatWatch({ nowMs: () => wallMs, monotonicMs: () => monotonicMs });
   monotonicMs = 150;
   assert.equal(watch.silentMs, 50);
   watch.observe(state(1, 1));
@@ -224,7 +235,7 @@ test('a primary is silent from the last new heartbeat on, whatever the wall cloc
 
 test('a heartbeat counts from when it was seen, since it may be as young as the answer', () => {
   let monotonicMs = 0;
-  const watch = new LeaderWatch({ nowMs: () => 0, monotonicMs: () => monotonicMs });
+  const watch = new HeartbeatWatch({ nowMs: () => 0, monotonicMs: () => monotonicMs });
   monotonicMs = 500;
   watch.observe(state(2, 0));
   monotonicMs = 600;

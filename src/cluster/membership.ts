@@ -23,15 +23,15 @@ import { PrimaryLease } from './leases/primary-lease.ts';
 import { MemberJobs } from './member-jobs.ts';
 import type { CoordinatedMembership, NodeCoordination, Tick } from './node-coordination.ts';
 import { PrimaryTerm } from './primary-term.ts';
-import { type Decision, type ElectionKind, leaderAcks } from './promotion-rules.ts';
+import { type Decision, type ElectionKind, primaryAckSettings } from './promotion-rules.ts';
 import type {
-  AskPurpose,
   GroupConfig,
   GroupMember,
   GroupPeers,
   MemberDatabase,
   MemberPosition,
   MemberView,
+  ViewRequestPurpose,
 } from './types.ts';
 
 export interface MembershipOptions {
@@ -67,7 +67,7 @@ export type CloseRule = 'alone' | 'leaderless' | 'with the group' | 'not now';
 
 interface ElectionRequest {
   readonly dryRun?: boolean;
-  readonly askPurpose?: AskPurpose | undefined;
+  readonly askPurpose?: ViewRequestPurpose | undefined;
 }
 
 /** Milliseconds for the primary to answer a witness. */
@@ -125,11 +125,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       currentTerm: () => this.#term,
       runElection: (kind, askPurpose) => this.#elect(kind, { askPurpose }),
       runExclusive: (action) => this.#runExclusive(action),
-      waitForReconcile: (limitMs) => this.changed(limitMs),
-      scheduleReconcile: () => this.wake(),
+      waitForReconcile: (limitMs) => this.waitForReconcile(limitMs),
+      scheduleReconcile: () => this.scheduleReconcile(),
     });
     this.#registration = coordination.register(database, this);
-    this.wake();
+    this.scheduleReconcile();
   }
 
   /** The primary, as known to this member. */
@@ -156,11 +156,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /** Whether this is the last primary of an idle group, and this node reaches the coordinator, so that a request lets it continue. */
-  get mayContinue(): boolean {
+  get canResumeAsPrimary(): boolean {
     const { coordination, nodeId } = this.#options;
     const { config, leader } = this.#group.state ?? {};
-    const nodeLease = config && coordination.leaseFor(config);
-    return this.isIdle && leader?.nodeId === nodeId && (nodeLease === undefined || nodeLease.current !== undefined);
+    const nodeLease = config && coordination.nodeLeaseFor(config);
+    return this.isIdle && leader?.nodeId === nodeId && (nodeLease === undefined || nodeLease.validEpoch !== undefined);
   }
 
   /** Whether the primary has a node lease, as far as this member knows. */
@@ -172,7 +172,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Milliseconds for which this replica has had no sign that the node lease of its primary holds; 0 without a node lease. */
   get leaseSilentMs(): number {
-    return this.hasNodeLease ? this.#group.silentMs : 0;
+    return this.hasNodeLease ? this.#group.primarySilenceMs : 0;
   }
 
   /** Whether the group has no primary, and this member has had no reason to look for one. */
@@ -185,7 +185,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /** Schedules a reconciliation, unless one is already waiting. */
-  wake(): void {
+  scheduleReconcile(): void {
     if (!this.#isReconcileScheduled && !this.#schedule.hasEnded) {
       this.#isReconcileScheduled = true;
       void this.#runExclusive(() => this.#reconcileAndPlan());
@@ -196,40 +196,40 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
    * Like `scheduleReconcile`, but that run reads the group from the coordinator, because the map may not yet show a change that this node
    * has caused.
    */
-  reload(): void {
-    this.#group.expectChange();
-    this.wake();
+  reloadGroup(): void {
+    this.#group.markStale();
+    this.scheduleReconcile();
   }
 
   /** Call this when the database was opened, before it gets any request. */
-  opened(): void {
+  onDatabaseOpened(): void {
     if (!this.#schedule.hasEnded) {
-      this.#options.coordination.activate(this);
+      this.#options.coordination.enableTicks(this);
     }
-    this.#term?.lease.opened();
-    this.#idleGroup.opened();
-    this.leader && this.#idleGroup.markAwake();
+    this.#term?.lease.onDatabaseOpened();
+    this.#idleGroup.onDatabaseOpened();
+    this.leader && this.#idleGroup.markPrimaryKnown();
     this.#jobs.retryNow();
   }
 
   /** Takes part again because the database of the idle group is used. */
-  resume(): void {
-    this.#idleGroup.resume() && this.wake();
+  cancelIdleClose(): void {
+    this.#idleGroup.cancelClose() && this.scheduleReconcile();
   }
 
   /** Call this, and repeat it, while a client waits for a primary. The database must be open. */
-  request(): void {
-    this.resume();
-    this.#jobs.request();
+  requestPrimary(): void {
+    this.cancelIdleClose();
+    this.#jobs.requestPrimary();
   }
 
   /** Call this when another member wants a primary. This member then makes one attempt, ahead of the node's other groups. */
-  askedByCandidate(): void {
-    this.#jobs.askedByCandidate();
+  onAskedByCandidate(): void {
+    this.#jobs.onAskedByCandidate();
   }
 
   /** Resolves after the next reconciliation, or after `limitMs`. */
-  async changed(limitMs: number): Promise<void> {
+  async waitForReconcile(limitMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = this.#options.runtime.timers.after(limitMs, resolve);
     this.#reconcileWaiters ??= new Set();
@@ -250,15 +250,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#jobs.retryNow();
   }
 
-  tick({ ticksPerStep, hasBusyWriter }: Tick): boolean {
+  tick({ ticksPerReconcile, hasBusyWriter }: Tick): boolean {
     const term = this.#term;
     this.#tickCount += 1;
     // Nothing tells a membership that its replica has diverged, so an open database reconciles at intervals.
-    const isReconcileDue = this.#tickCount % ticksPerStep === 0 || term?.lease.isWithdrawn === true;
+    const isReconcileDue = this.#tickCount % ticksPerReconcile === 0 || term?.lease.isWithdrawn === true;
     const { local, onLeading } = this.#options;
     // Changing to a heartbeat lets the lease of a stalled writer expire, while the node's lease goes on. This cannot be left to a
     // reconciliation, which may itself be waiting for that writer.
-    if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isStalled) {
+    if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isWriterStalled) {
       term.lease.useHeartbeat();
     }
     if (!isReconcileDue && !this.#promotesLearners) {
@@ -269,7 +269,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return !this.isIdle;
     }
     if (isReconcileDue) {
-      this.wake();
+      this.scheduleReconcile();
     }
     if (this.leader?.isSelf && !term?.hasEnded) {
       onLeading?.(config);
@@ -288,12 +288,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     if (this.#term === undefined) {
       // A learner is promoted only while it is connected. A primary with a heartbeat decides when all members close.
-      return this.hasNodeLease && this.#group.self?.learner !== true ? 'alone' : 'not now';
+      return this.hasNodeLease && this.#group.ownMember?.learner !== true ? 'alone' : 'not now';
     }
-    if (config.members.some(({ learner, nodeId }) => learner && (local?.heldBy(nodeId) ?? 0) > 0)) {
+    if (config.members.some(({ learner, nodeId }) => learner && (local?.replicaDurableTxId(nodeId) ?? 0) > 0)) {
       return 'not now';
     }
-    const keepsTerm = !this.#term.lease.hasHeartbeat && coordination.leaseFor(config) !== undefined;
+    const keepsTerm = !this.#term.lease.hasHeartbeat && coordination.nodeLeaseFor(config) !== undefined;
     return keepsTerm && !needsIdlePosition(config) ? 'alone' : 'with the group';
   }
 
@@ -304,14 +304,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // A primary that has left the group may still stream to replicas. Reporting that as a live primary would block the election.
     const hasLeft = leader !== undefined && config?.members.some((one) => one.nodeId === leader.nodeId) === false;
     const leads = this.#term?.isValid ? { term: this.#term.number } : undefined;
-    const heard = local === undefined ? await this.#primaryHeardByWitness() : local.heard();
+    const heard = local === undefined ? await this.#primaryHeardByWitness() : local.lastPrimaryContact();
     return {
       nodeId,
-      leads,
+      validLeadership: leads,
       role: local?.role ?? 'witness',
       // A stalled primary can neither win nor promise, so candidates must not wait for it.
-      position: (leads === undefined && this.#term?.lease.isStalled) || !this.#mayVote ? undefined : local?.position(),
-      hears: hasLeft ? undefined : heard,
+      position:
+        (leads === undefined && this.#term?.lease.isWriterStalled) || !this.#mayVote ? undefined : local?.position(),
+      primaryContact: hasLeft ? undefined : heard,
       unusedMs: local === undefined ? Infinity : local.unusedMs(),
     };
   }
@@ -319,15 +320,20 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /**
    * Whether a witness hears the primary. A witness has no replication stream, so it asks the primary, or goes by the beats of a node lease.
    */
-  async #primaryHeardByWitness(): Promise<MemberView['hears']> {
+  async #primaryHeardByWitness(): Promise<MemberView['primaryContact']> {
     const { peers, runtime, database } = this.#options;
     if (this.leader === undefined || this.hasNodeLease) {
-      return this.leader && { term: this.leader.term, ageMs: this.#group.silentMs };
+      return this.leader && { term: this.leader.term, ageMs: this.#group.primarySilenceMs };
     }
     try {
-      const answer = peers.ask(this.leader.member, database, 'status');
-      const { leads } = await answerInTime(runtime.timers, witnessQueryTimeoutMs, 'the answer of the primary', answer);
-      return leads && { term: leads.term, ageMs: 0 };
+      const answer = peers.requestView(this.leader.member, database, 'status');
+      const { validLeadership } = await answerInTime(
+        runtime.timers,
+        witnessQueryTimeoutMs,
+        'the answer of the primary',
+        answer,
+      );
+      return validLeadership && { term: validLeadership.term, ageMs: 0 };
     } catch {
       return undefined;
     }
@@ -368,7 +374,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
    * Agrees not to replace the primary of a term for some time, because its heartbeats do not reach the coordinator. @throws QuorateError
    * STALE_TERM
    */
-  confirm(term: number, forMs: number): void {
+  confirmPrimary(term: number, forMs: number): void {
     const promised = Math.max(
       this.#options.local?.position()?.promisedTerm ?? 0,
       this.#leaderTracker.leader?.term ?? 0,
@@ -393,11 +399,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   async takeOver(kind: ElectionKind, { dryRun = false } = {}): Promise<Decision> {
     const decision = await this.#runExclusive(async () => {
       await this.#options.local?.wake();
-      await this.#group.read();
+      await this.#group.readFromCoordinator();
       // This member may have noticed the vacancy itself and become primary already.
-      return this.#term === undefined ? await this.#elect(kind, { dryRun }) : this.#candidacy.last;
+      return this.#term === undefined ? await this.#elect(kind, { dryRun }) : this.#candidacy.lastDecision;
     });
-    this.wake();
+    this.scheduleReconcile();
     if (decision === undefined) {
       throw new QuorateError('WRONG_ROLE', 'this member has not loaded its group yet, or is already its primary');
     }
@@ -408,8 +414,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   asPrimary<T>(action: (term: PrimaryTerm, state: GroupState) => Promise<T>): Promise<T> {
     return this.#runExclusive(async () => {
       await this.#options.local?.wake();
-      const state = await this.#group.read();
-      if (this.#term?.lease.recognizes(state) !== true) {
+      const state = await this.#group.readFromCoordinator();
+      if (this.#term?.lease.matchesTermIn(state) !== true) {
         throw new QuorateError('WRONG_ROLE', 'this member is not primary', {
           hint: 'Send the command to any member of the group; it is forwarded to the primary.',
         });
@@ -417,7 +423,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       try {
         return await action(this.#term, state);
       } finally {
-        this.reload();
+        this.reloadGroup();
         if (this.#term?.hasEnded === true) {
           await this.#stepDown('it gave up or lost the primary role');
         }
@@ -429,7 +435,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   async becomeIdle(unusedMs: number): Promise<boolean> {
     const { config } = this;
     const { local } = this.#options;
-    if (config === undefined || !this.isLeading || (await this.#idleGroup.isUsed(config, unusedMs))) {
+    if (config === undefined || !this.isLeading || (await this.#idleGroup.isUsedByOthers(config, unusedMs))) {
       return false;
     }
     return await this.asPrimary(async (term) => {
@@ -444,13 +450,13 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /** Starts as the primary of a new group. */
-  begin(acquiredRevision: number, sinceMs: number): Promise<void> {
+  startAsFirstPrimary(acquiredRevision: number, sinceMs: number): Promise<void> {
     return this.#runExclusive(async () => {
       const { local, nodeId, coordination } = this.#options;
-      const state = await this.#group.read();
+      const state = await this.#group.readFromCoordinator();
       const { config } = state;
-      const { self } = this.#group;
-      if (config === undefined || self === undefined || local === undefined) {
+      const { ownMember } = this.#group;
+      if (config === undefined || ownMember === undefined || local === undefined) {
         throw new QuorateError('UNAVAILABLE', 'the new group does not exist in the coordinator');
       }
       const number = config.termBase + acquiredRevision;
@@ -461,10 +467,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         lease: undefined,
       });
       this.#term = term;
-      this.reload();
-      await local.lead(number, leaderAcks(config, nodeId));
-      const nodeLease = state.revisions.term === acquiredRevision ? coordination.leaseFor(config) : undefined;
-      if (nodeLease?.current === undefined) {
+      this.reloadGroup();
+      await local.lead(number, primaryAckSettings(config, nodeId));
+      const nodeLease = state.revisions.term === acquiredRevision ? coordination.nodeLeaseFor(config) : undefined;
+      if (nodeLease?.validEpoch === undefined) {
         this.#startHeartbeat(term);
       } else {
         // If attaching fails, a job of `MemberJobs` tries again.
@@ -472,7 +478,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
           .attach(state, nodeLease)
           .catch((error: unknown) => this.#logFailure(error, 'could not attach the lease'));
       }
-      this.#setLeader({ member: self, term: number, isSelf: true });
+      this.#setLeader({ member: ownMember, term: number, isSelf: true });
     });
   }
 
@@ -502,7 +508,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return;
     }
     const { config } = state;
-    const { self } = this.#group;
+    const { ownMember } = this.#group;
     if (this.#term !== undefined) {
       await this.#continueAsPrimary(this.#term, state);
     }
@@ -514,7 +520,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       await local.stepDown();
     }
     if (config !== undefined) {
-      await (self === undefined ? onRemoved?.() : this.#followLeader(config, state));
+      await (ownMember === undefined ? onRemoved?.() : this.#followLeader(config, state));
     }
   }
 
@@ -522,23 +528,23 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   async #continueAsPrimary(term: PrimaryTerm, state: GroupState): Promise<void> {
     const { local, coordination } = this.#options;
     const { config } = state;
-    const { self } = this.#group;
-    const hasEnded = term.hasEnded || !term.lease.recognizes(state);
+    const { ownMember } = this.#group;
+    const hasEnded = term.hasEnded || !term.lease.matchesTermIn(state);
     // A primary that was removed from its group resigns, so that the others need not wait for its lease to expire.
-    await (hasEnded || self !== undefined ? undefined : term.resign().catch(() => {}));
-    if (hasEnded || config === undefined || self === undefined) {
-      return await this.#stepDown(self === undefined ? 'it left the group' : 'another member became primary');
+    await (hasEnded || ownMember !== undefined ? undefined : term.resign().catch(() => {}));
+    if (hasEnded || config === undefined || ownMember === undefined) {
+      return await this.#stepDown(ownMember === undefined ? 'it left the group' : 'another member became primary');
     }
-    if (local?.isOpen && (coordination.leaseFor(config) === undefined || term.lease.isStalled)) {
+    if (local?.isOpen && (coordination.nodeLeaseFor(config) === undefined || term.lease.isWriterStalled)) {
       term.lease.useHeartbeat();
     }
-    await term.refresh(config);
+    await term.applyConfig(config);
   }
 
   async #followLeader(config: GroupConfig, { leader }: GroupState): Promise<void> {
     const { local, nodeId } = this.#options;
     const member = config.members.find((one) => one.nodeId === leader?.nodeId);
-    if (!this.#group.isVacant) {
+    if (!this.#group.isPrimaryRoleVacant) {
       return await (leader && member && this.#follow(config, member, leader.term));
     }
     if (!this.#hasConfirmedPrimary) {
@@ -553,13 +559,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /** Queues the next job, or sets the timer for the next reconciliation. An idle database in a healthy group needs neither. */
   #planNextWork(): void {
     const expectsHeartbeat = this.#term === undefined && (this.#options.local?.isOpen ?? true);
-    const remainingMs = expectsHeartbeat ? this.#group.heartbeatLeftMs : Infinity;
-    this.#scheduleReconcileAt(Math.min(this.#jobs.plan(), remainingMs >= 0 ? this.#nowMs + remainingMs + 1 : Infinity));
+    const remainingMs = expectsHeartbeat ? this.#group.heartbeatRemainingMs : Infinity;
+    this.#scheduleReconcileAt(
+      Math.min(this.#jobs.planNextJob(), remainingMs >= 0 ? this.#nowMs + remainingMs + 1 : Infinity),
+    );
   }
 
   #scheduleReconcileAt(atMs: number): void {
     if (atMs < Infinity) {
-      this.#schedule.after(Math.ceil(atMs - this.#nowMs), () => this.wake());
+      this.#schedule.after(Math.ceil(atMs - this.#nowMs), () => this.scheduleReconcile());
     } else {
       this.#schedule.cancel();
     }
@@ -567,12 +575,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #elect(kind: ElectionKind, { dryRun = false, askPurpose }: ElectionRequest): Promise<Decision | undefined> {
     const { local, peers, coordination } = this.#options;
-    const { state, self } = this.#group;
-    if (state?.config === undefined || self === undefined || local === undefined) {
+    const { state, ownMember } = this.#group;
+    if (state?.config === undefined || ownMember === undefined || local === undefined) {
       return undefined;
     }
     this.#requireVotingAllowed();
-    if (!this.#group.isVacant) {
+    if (!this.#group.isPrimaryRoleVacant) {
       throw new QuorateError('WRONG_ROLE', 'the current primary is still running', {
         hint: 'To change a running primary, use: quorate switchover',
       });
@@ -582,19 +590,19 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       kind,
       dryRun,
       state: { ...state, config, leader: leader && { ...leader, resigned: this.#group.leaderStatus === 'resigned' } },
-      self,
+      self: ownMember,
       local,
       store: this.store,
       peers,
-      silentMs: this.#group.silentMs,
+      silentMs: this.#group.primarySilenceMs,
       hasConfirmedPrimary: this.#hasConfirmedPrimary,
       hasLostLease: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
       askPurpose,
       slackMs: coordination.slackMs,
-      lease: () => coordination.leaseFor(config)?.current,
+      lease: () => coordination.nodeLeaseFor(config)?.validEpoch,
       onAcquired: (acquired) => this.#onAcquired(local, config, acquired),
     });
-    return dryRun ? decision : await this.#afterElection(decision, self);
+    return dryRun ? decision : await this.#afterElection(decision, ownMember);
   }
 
   #onAcquired(local: MemberDatabase, config: GroupConfig, acquired: AcquiredRole): void {
@@ -603,14 +611,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (acquired.lease === undefined) {
       this.#startHeartbeat(term);
     } else {
-      term.lease.hold(this.#options.coordination.leaseOf(acquired.lease), acquired.lease.epoch);
+      term.lease.useNodeLease(this.#options.coordination.leaseOfEpoch(acquired.lease), acquired.lease.epoch);
     }
   }
 
   /** Sends the first heartbeat at once, without batching it with those of other groups, because the other members are waiting for it. */
   #startHeartbeat(term: PrimaryTerm): void {
     term.lease.useHeartbeat();
-    this.store.flush();
+    this.store.flushHeartbeats();
   }
 
   async #afterElection(decision: Decision, self: GroupMember): Promise<Decision> {
@@ -621,7 +629,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const term = this.#term;
     this.#term = undefined;
     if (term !== undefined || decision.refusal.rule === 'race') {
-      this.#group.expectChange();
+      this.#group.markStale();
     }
     await term?.end();
     return decision;
@@ -638,7 +646,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       sinceMs,
       leaseMs: config.failover.leaseMs,
       slackMs: () => coordination.slackMs,
-      onLost: () => local.isOpen && this.wake(),
+      onLost: () => local.isOpen && this.scheduleReconcile(),
     });
     if (this.#schedule.hasEnded) {
       lease.withdraw();
@@ -654,7 +662,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     await this.#fenceStalePrimary(member, term);
     await local.follow(member);
-    if (local.hasDiverged || local.isFormer(config.databaseId)) {
+    if (local.hasDiverged || local.isOfReplacedDatabase(config.databaseId)) {
       const { transactions, file } = await local.rejoin();
       const message = 'this member had content that its group does not have; it was saved and undone';
       this.#options.runtime.logger.warn({ database: this.#options.database, transactions, file }, message);
@@ -669,16 +677,16 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const { peers, database, nodeId, local, runtime } = this.#options;
     const promisedTerm = () => local?.position()?.promisedTerm ?? 0;
     // During each election the map lags behind the promises, so only a direct read proves that the coordinator names the old term.
-    if (promisedTerm() > term && local?.isOpen && (await this.#group.read()).leader?.term === term) {
-      const answer = peers.promise(primary, database, promisedTerm(), nodeId);
+    if (promisedTerm() > term && local?.isOpen && (await this.#group.readFromCoordinator()).leader?.term === term) {
+      const answer = peers.requestPromise(primary, database, promisedTerm(), nodeId);
       await answerInTime(runtime.timers, fencingTimeoutMs, `the promise of ${primary.name}`, answer).catch(() => {});
     }
   }
 
   /** Records the current primary. Unless the lease of the previous one has expired, it gets time to answer pending requests. */
-  #setLeader(leader: Omit<KnownLeader, 'gone'> | undefined): void {
+  #setLeader(leader: Omit<KnownLeader, 'goneSignal'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
-    leader && this.#idleGroup.markAwake();
+    leader && this.#idleGroup.markPrimaryKnown();
     this.#leaderTracker.update(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
   }
 

@@ -52,12 +52,12 @@ class RoleOnlyDatabase {
     this.role = 'replica';
   }
 
-  isFormer = () => false;
-  silentMs = () => 0;
+  isOfReplacedDatabase = () => false;
+  writerStalledMs = () => 0;
   unusedMs = () => 0;
-  heldBy = () => 1;
+  replicaDurableTxId = () => 1;
   pauseWrites = async () => 1;
-  heard() {}
+  lastPrimaryContact() {}
   setLease() {}
   endStreams() {}
   async follow() {}
@@ -98,7 +98,7 @@ class Cluster {
     for (const { nodeId } of cluster.config.members) {
       cluster.run(nodeId);
     }
-    const begun = cluster.node('anna').membership.begin(revision as number, cluster.time.nowMs);
+    const begun = cluster.node('anna').membership.startAsFirstPrimary(revision as number, cluster.time.nowMs);
     await cluster.pass(3_000);
     await begun;
     assert.ok(cluster.node('bert').membership.hasNodeLease);
@@ -110,13 +110,13 @@ class Cluster {
   }
 
   readonly #peers = {
-    ask: async ({ host }, _database, purpose) => {
+    requestView: async ({ host }, _database, purpose) => {
       const { membership, database } = this.node(host);
       await (purpose === 'status' ? undefined : database.wake());
-      purpose === 'election' && membership.askedByCandidate();
+      purpose === 'election' && membership.onAskedByCandidate();
       return await membership.view();
     },
-    promise: async ({ host }, _database, term, candidate) => {
+    requestPromise: async ({ host }, _database, term, candidate) => {
       if (this.refusesPromises) {
         throw new QuorateError('UNAVAILABLE', 'it is busy');
       }
@@ -129,7 +129,7 @@ class Cluster {
       }
     },
     probe: async () => {},
-    confirm: async () => {},
+    confirmPrimary: async () => {},
     confirmLease: async () => {},
   } satisfies GroupPeers;
 
@@ -157,7 +157,7 @@ class Cluster {
       ...shared,
       coordinator: { ...this.coordinator, commit },
       nodeLease: true,
-      self: () => ({ name: nodeId, host, port: 1, httpUrl: '', zone: '' }),
+      describeNode: () => ({ name: nodeId, host, port: 1, httpUrl: '', zone: '' }),
     });
     coordination.start();
     const database = new RoleOnlyDatabase();
@@ -171,7 +171,7 @@ class Cluster {
       onLeader: () => {},
       onRemoved: () => void membership[Symbol.asyncDispose](),
     });
-    database.onOpened = () => membership.opened();
+    database.onOpened = () => membership.onDatabaseOpened();
     this.#nodes.set(host, { coordination, membership, database });
     return this.node(host);
   }
@@ -207,14 +207,14 @@ test('a copy of a node that is kept out does not take the lease while that node 
   const cluster = await Cluster.start({ automatic: false });
   const copy = cluster.run('anna', { host: 'copy' });
   await cluster.pass(100);
-  assert.equal(copy.coordination.leaseFor(cluster.config)?.current, undefined);
+  assert.equal(copy.coordination.nodeLeaseFor(cluster.config)?.validEpoch, undefined);
   await copy.membership[Symbol.asyncDispose]();
   copy.coordination.abandonLeases();
   await cluster.stop('anna');
   await cluster.pass(1_000);
   const { coordination } = cluster.run('anna');
   await cluster.pass(3_000);
-  assert.ok(coordination.leaseFor(cluster.config)?.current);
+  assert.ok(coordination.nodeLeaseFor(cluster.config)?.validEpoch);
 });
 
 test('without automatic failover, an idle primary continues after a restart, also if its first attempt fails', async () => {

@@ -24,11 +24,11 @@ export interface NodeCoordinationOptions {
   /** Whether this node uses node leases. If not, all its groups have heartbeats of their own. */
   readonly nodeLease: boolean;
   /** Name and addresses of this node. @throws QuorateError UNAVAILABLE if it does not listen */
-  readonly self: () => Omit<NodeEntry, 'nodeLease'>;
+  readonly describeNode: () => Omit<NodeEntry, 'nodeLease'>;
   /** Whether a writer of this node is at work, so that it may be stalled. Default: always. */
   readonly hasBusyWriter?: () => boolean;
   /** Called when groups have changed in the map, and with all of them when it was loaded. */
-  readonly onGroupsChanged?: (change: Pick<MapChange, 'databases' | 'isComplete'>) => void;
+  readonly onGroupsChanged?: (change: Pick<MapChange, 'databases' | 'isFullReload'>) => void;
 }
 
 /** What the memberships of a node share at a tick of its timer. */
@@ -37,7 +37,7 @@ export interface Tick {
    * Number of ticks between two periodic reconciliations of an open database. It grows with the number of open databases, which bounds the
    * work per tick.
    */
-  readonly ticksPerStep: number;
+  readonly ticksPerReconcile: number;
   /** If false, no writer is stalled. */
   readonly hasBusyWriter: boolean;
 }
@@ -46,7 +46,7 @@ export interface Tick {
 export interface CoordinatedMembership {
   readonly isIdle: boolean;
   /** Called when its group has changed in the map. */
-  wake(): void;
+  scheduleReconcile(): void;
   /** Whether a change of a node's lease or announcement matters to this membership. */
   dependsOn(nodeId: string): boolean;
   /** Called after a change that may let a failed job succeed, such as one that `dependsOn` accepts. */
@@ -113,7 +113,7 @@ export class NodeCoordination implements AsyncDisposable {
       peers,
       runtime,
       incarnation: this.#incarnation,
-      reachableSinceMs: () => this.#coordinatorReachableSinceMs,
+      coordinatorReachableSinceMs: () => this.#coordinatorReachableSinceMs,
       slackMs: () => this.#slackMs,
       onChanged: (nodeId) => this.#onNodeChanged(nodeId),
     });
@@ -135,7 +135,9 @@ export class NodeCoordination implements AsyncDisposable {
 
   get #coordinatorReachableSinceMs(): number {
     const leases = [...this.#leases.values()];
-    return leases.length === 0 ? -Infinity : Math.min(...leases.map(({ renewsSinceMs }) => renewsSinceMs));
+    return leases.length === 0
+      ? -Infinity
+      : Math.min(...leases.map(({ renewalsOnTimeSinceMs }) => renewalsOnTimeSinceMs));
   }
 
   storeOf(database: string): GroupStore {
@@ -145,7 +147,7 @@ export class NodeCoordination implements AsyncDisposable {
   /** Drives a membership until the result is disposed of. */
   register(database: string, membership: CoordinatedMembership): Disposable {
     this.#memberships.set(database, membership);
-    this.activate(membership);
+    this.enableTicks(membership);
     return {
       [Symbol.dispose]: () => {
         this.#tickedMemberships.delete(membership);
@@ -157,7 +159,7 @@ export class NodeCoordination implements AsyncDisposable {
   }
 
   /** Gives ticks to a membership whose database was opened. */
-  activate(membership: CoordinatedMembership): void {
+  enableTicks(membership: CoordinatedMembership): void {
     this.#tickedMemberships.add(membership);
   }
 
@@ -165,7 +167,7 @@ export class NodeCoordination implements AsyncDisposable {
    * The lease under which this node leads a group; undefined if the group needs a heartbeat of its own. Each member starts its lease when
    * it first asks, so that the lease is ready for an election, and shows others that this node runs.
    */
-  leaseFor({ failover, members }: GroupConfig): NodeLease | undefined {
+  nodeLeaseFor({ failover, members }: GroupConfig): NodeLease | undefined {
     const lease = this.#startLease(failover.leaseMs);
     const isSupported = members.every(({ nodeId }) => this.map.node(nodeId)?.nodeLease === true);
     // With max-lag, candidates need the last transaction of the primary, which only heartbeats have.
@@ -173,19 +175,19 @@ export class NodeCoordination implements AsyncDisposable {
   }
 
   /** Whether the coordinator renews an epoch for this node. */
-  holds({ leaseMs, epoch }: LeaseEpoch): boolean {
-    return this.#leases.get(leaseMs)?.current?.epoch === epoch;
+  holdsEpoch({ leaseMs, epoch }: LeaseEpoch): boolean {
+    return this.#leases.get(leaseMs)?.validEpoch?.epoch === epoch;
   }
 
   /** The lease of this node that an epoch belongs to. */
-  leaseOf({ leaseMs }: LeaseEpoch): NodeLease {
+  leaseOfEpoch({ leaseMs }: LeaseEpoch): NodeLease {
     const lease = this.#leases.get(leaseMs);
     assertInvariant(lease !== undefined, 'a node keeps each lease until it stops');
     return lease;
   }
 
   #startLease(leaseMs: number): NodeLease | undefined {
-    const { peers, runtime, nodeId, self } = this.#options;
+    const { peers, runtime, nodeId, describeNode } = this.#options;
     if (!this.#leases.has(leaseMs) && this.#leases.size < maxLeases && this.#mayStartLeases) {
       const lease = new NodeLease({
         nodeId,
@@ -195,7 +197,7 @@ export class NodeCoordination implements AsyncDisposable {
         peers,
         runtime,
         incarnation: this.#incarnation,
-        address: self,
+        address: describeNode,
         onValid: () => this.#retryOpenGroups(),
       });
       this.#leases.set(leaseMs, lease);
@@ -213,9 +215,9 @@ export class NodeCoordination implements AsyncDisposable {
   }
 
   async #announce(): Promise<void> {
-    const { nodeId, nodeLease, self, runtime } = this.#options;
+    const { nodeId, nodeLease, describeNode, runtime } = this.#options;
     try {
-      const node = { ...self(), nodeLease };
+      const node = { ...describeNode(), nodeLease };
       if (!isDeepStrictEqual(this.map.node(nodeId), node) && !this.#schedule.hasEnded) {
         await this.#store.announce(nodeId, node);
       }
@@ -225,7 +227,7 @@ export class NodeCoordination implements AsyncDisposable {
     }
   }
 
-  #onMapChanged({ databases, leases, nodeIds, isComplete }: MapChange): void {
+  #onMapChanged({ databases, leases, nodeIds, isFullReload }: MapChange): void {
     const { nodeId, onGroupsChanged } = this.#options;
     for (const name of leases) {
       (name.nodeId === nodeId ? this.#leases.get(name.leaseMs) : undefined)?.onMapChanged();
@@ -234,15 +236,15 @@ export class NodeCoordination implements AsyncDisposable {
     for (const changedId of nodeIds) {
       this.#onNodeChanged(changedId);
     }
-    for (const database of isComplete ? [] : databases) {
-      this.#memberships.get(database)?.wake();
+    for (const database of isFullReload ? [] : databases) {
+      this.#memberships.get(database)?.scheduleReconcile();
     }
-    if (isComplete) {
+    if (isFullReload) {
       this.#retryMemberships([...this.#memberships.values()]);
       void this.announce();
     }
-    if (isComplete || databases.size > 0) {
-      onGroupsChanged?.({ databases, isComplete });
+    if (isFullReload || databases.size > 0) {
+      onGroupsChanged?.({ databases, isFullReload });
     }
   }
 
@@ -321,7 +323,7 @@ export class NodeCoordination implements AsyncDisposable {
 
   #tick(): void {
     const tick = {
-      ticksPerStep: Math.max(1, Math.ceil(this.#tickedMemberships.size / reconcilesPerTick)),
+      ticksPerReconcile: Math.max(1, Math.ceil(this.#tickedMemberships.size / reconcilesPerTick)),
       hasBusyWriter: this.#options.hasBusyWriter?.() ?? true,
     };
     for (const membership of this.#tickedMemberships) {

@@ -10,12 +10,12 @@ import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase,
 test('heartbeats say where the log ended before the term, also when it has grown since', async () => {
   const sent: LeaderEntry[] = [];
   const store = {
-    heartbeat: async (_revision: number, heartbeat: LeaderEntry) => void sent.push(heartbeat),
-    flush: () => {},
+    sendHeartbeat: async (_revision: number, heartbeat: LeaderEntry) => void sent.push(heartbeat),
+    flushHeartbeats: () => {},
     resign: async (_revision: number, last: LeaderEntry) => void sent.push(last),
   };
   let durable = { term: 1, txId: 60 };
-  const local = { position: () => ({ durable }), setLease: () => {}, silentMs: () => 0 };
+  const local = { position: () => ({ durable }), setLease: () => {}, writerStalledMs: () => 0 };
   const runtime = createNodeRuntime(nullLogger);
   const lease = new PrimaryLease({
     store: store as unknown as GroupStore,
@@ -46,10 +46,10 @@ test('after a long silence, no heartbeat overwrites a later term that a restored
   const sent: LeaderEntry[] = [];
   const store = {
     read: async () => ({ leader: { nodeId: 'bert', term: 1_000_002 }, revisions: { term: 2, leader: 3 } }),
-    heartbeat: async (_revision: number, heartbeat: LeaderEntry) => void sent.push(heartbeat),
-    flush: () => {},
+    sendHeartbeat: async (_revision: number, heartbeat: LeaderEntry) => void sent.push(heartbeat),
+    flushHeartbeats: () => {},
   };
-  const local = { position: () => undefined, setLease: () => {}, silentMs: () => 0 };
+  const local = { position: () => undefined, setLease: () => {}, writerStalledMs: () => 0 };
   const runtime = createNodeRuntime(nullLogger);
   const lost = Promise.withResolvers<void>();
   const lease = new PrimaryLease({
@@ -83,9 +83,9 @@ function position(txId: number): MemberPosition {
 
 /** What a dry run says that the target lacks. */
 async function lagOf(own: number, ofTarget: number): Promise<number> {
-  const local = { position: () => position(own), heldBy: () => ofTarget, setLease: () => {} };
+  const local = { position: () => position(own), replicaDurableTxId: () => ofTarget, setLease: () => {} };
   const view = { nodeId: 'bert', role: 'replica', position: position(ofTarget) } as const;
-  const peers = { ask: () => Promise.resolve(view) } as unknown as GroupPeers;
+  const peers = { requestView: () => Promise.resolve(view) } as unknown as GroupPeers;
   const config = { database: 'shop', members, acks: { level: { kind: 'quorum' } } } as unknown as GroupConfig;
   const term = new PrimaryTerm(
     {
@@ -120,10 +120,15 @@ test('a primary that leaves its group does not count as a holder, and resigns be
     looks += Number(nodeId === 'cleo');
     return nodeId === 'cleo' && looks === 1 ? 6 : 7;
   };
-  const local = { heldBy, pauseWrites: async () => 7, configureAcks: note('acks'), resumeWrites: note('resume') };
+  const local = {
+    replicaDurableTxId: heldBy,
+    pauseWrites: async () => 7,
+    configureAcks: note('acks'),
+    resumeWrites: note('resume'),
+  };
   const term = new PrimaryTerm(
     {
-      store: { configure: note('configure') } as unknown as GroupStore,
+      store: { configureAsPrimary: note('configure') } as unknown as GroupStore,
       local: local as unknown as MemberDatabase,
       peers: {} as GroupPeers,
       runtime: createNodeRuntime(nullLogger),

@@ -9,7 +9,7 @@ import { answerInTime, holdsInTime, type Runtime } from '../runtime/interface.ts
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
 import type { PrimaryLease } from './leases/primary-lease.ts';
-import { checkConfig, countsForAcks, leaderAcks, promotionNumbers } from './promotion-rules.ts';
+import { checkGroupConfig, computeQuorumSizes, countsForAcks, primaryAckSettings } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, PlannedSwitch } from './types.ts';
 
 export interface SwitchoverRequest {
@@ -61,7 +61,7 @@ export class PrimaryTerm {
   /** @param config with which the database begins to lead */
   constructor(options: PrimaryTermOptions, config: GroupConfig) {
     this.#options = options;
-    this.#appliedAcks = leaderAcks(config, options.nodeId);
+    this.#appliedAcks = primaryAckSettings(config, options.nodeId);
   }
 
   get lease(): PrimaryLease {
@@ -89,15 +89,15 @@ export class PrimaryTerm {
   }
 
   /** Applies changes of the group. */
-  async refresh(config: GroupConfig): Promise<void> {
-    if (!this.hasEnded && !isDeepStrictEqual(leaderAcks(config, this.#options.nodeId), this.#appliedAcks)) {
+  async applyConfig(config: GroupConfig): Promise<void> {
+    if (!this.hasEnded && !isDeepStrictEqual(primaryAckSettings(config, this.#options.nodeId), this.#appliedAcks)) {
       await this.#configureAcks(config);
     }
   }
 
   async #configureAcks(config: GroupConfig): Promise<void> {
     const { local, nodeId } = this.#options;
-    const acks = leaderAcks(config, nodeId);
+    const acks = primaryAckSettings(config, nodeId);
     this.#appliedAcks = undefined;
     await local.configureAcks(acks);
     this.#appliedAcks = acks;
@@ -117,7 +117,7 @@ export class PrimaryTerm {
     try {
       const txId = await local.pauseWrites(idlePolling.limitMs, 'committed');
       const isBehind = ({ nodeId }: GroupMember) => {
-        const durableTxId = local.heldBy(nodeId);
+        const durableTxId = local.replicaDurableTxId(nodeId);
         return durableTxId > 0 && durableTxId < txId;
       };
       const hasAll = () => config()?.members.some(isBehind) !== true;
@@ -141,12 +141,12 @@ export class PrimaryTerm {
     const { store, local, lease } = this.#options;
     const before = state.config as GroupConfig;
     const next = change(before);
-    checkConfig(next);
+    checkGroupConfig(next);
     const { leaseMs } = next.failover;
     // A shorter lease applies before the other members know about it, a longer one afterwards.
     lease.changeDuration(Math.min(leaseMs, lease.leaseMs));
     if (isDeepStrictEqual(ackRulesOf(before), ackRulesOf(next))) {
-      await store.configure(this.acquiredRevision, state, next);
+      await store.configureAsPrimary(this.acquiredRevision, state, next);
     } else {
       try {
         const txId = await local.pauseWrites(changePolling.limitMs, 'logged');
@@ -173,10 +173,10 @@ export class PrimaryTerm {
 
   async #waitForWriteQuorum(next: GroupConfig, txId: number): Promise<void> {
     const { local, runtime, nodeId } = this.#options;
-    const { holders } = promotionNumbers(next);
+    const { holders } = computeQuorumSizes(next);
     const others = next.members.filter((member) => countsForAcks(member) && member.nodeId !== nodeId);
     const ownCopies = this.#countsForAcksIn(next) ? 1 : 0;
-    const held = () => others.filter((member) => local.heldBy(member.nodeId) >= txId).length + ownCopies;
+    const held = () => others.filter((member) => local.replicaDurableTxId(member.nodeId) >= txId).length + ownCopies;
     if (!(await holdsInTime(runtime, changePolling, () => held() >= holders))) {
       throw new QuorateError('WAIT_TIMEOUT', `only ${held()} of the required ${holders} members have caught up`, {
         hint: 'The group was not changed. Check the lag of its members: quorate status',
@@ -192,7 +192,7 @@ export class PrimaryTerm {
   async #storeConfig(state: GroupState, next: GroupConfig): Promise<GroupConfig> {
     const { store, runtime } = this.#options;
     try {
-      await store.configure(this.acquiredRevision, state, next);
+      await store.configureAsPrimary(this.acquiredRevision, state, next);
       return next;
     } catch (error) {
       while (isQuorateError(error) && error.code !== 'LEASE_LOST' && this.isValid) {
@@ -230,14 +230,14 @@ export class PrimaryTerm {
   /** Number of transactions that a member lacks. @throws QuorateError WRONG_ROLE if it is too far behind to become primary */
   async #lagOf(target: GroupMember, database: string): Promise<number> {
     const { local, peers, runtime } = this.#options;
-    const answer = peers.ask(target, database).catch((cause: unknown) => {
+    const answer = peers.requestView(target, database).catch((cause: unknown) => {
       const { code, message, hint } = asQuorateError(cause);
       throw new QuorateError(code, `${target.name} is not reachable: ${message}`, { hint, cause });
     });
     const view = await answerInTime(runtime.timers, 1_000, `the answer of ${target.name}`, answer);
     // After the group was idle, its members need a moment to connect again.
     const waits = { ...changePolling, limitMs: connectTimeoutMs };
-    const isConnected = await holdsInTime(runtime, waits, () => local.heldBy(target.nodeId) > 0);
+    const isConnected = await holdsInTime(runtime, waits, () => local.replicaDurableTxId(target.nodeId) > 0);
     const tip = local.position()?.durable.txId ?? 0;
     // The target may even be ahead, because records are sent before they are on disk here.
     const lag = Math.max(0, tip - (view.position?.durable.txId ?? 0));
@@ -259,7 +259,7 @@ export class PrimaryTerm {
     try {
       const txId = await local.pauseWrites(limitMs, 'committed');
       const waits = { limitMs: untilMs - runtime.clock.monotonicMs(), tickMs };
-      if (!(await holdsInTime(runtime, waits, () => local.heldBy(target.nodeId) >= txId))) {
+      if (!(await holdsInTime(runtime, waits, () => local.replicaDurableTxId(target.nodeId) >= txId))) {
         throw new QuorateError('WAIT_TIMEOUT', `${target.name} did not catch up within ${limitMs} ms`, {
           hint: 'The primary was not changed. Try again when there is less write load.',
         });

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  checkConfig,
+  checkGroupConfig,
   compareCandidates,
+  computeQuorumSizes,
+  countMissingTransactions,
   type Decision,
+  insertDecision,
   isAhead,
-  leaderAcks,
   mayBeElected,
-  missingFrom,
-  promotionNumbers,
-  withDecision,
+  primaryAckSettings,
 } from './promotion-rules.ts';
 import type { GroupAcks, GroupConfig, GroupMember, MemberPosition } from './types.ts';
 
@@ -58,7 +58,7 @@ test('whoever answers an election meets at least one who holds what was acknowle
     [...three, member('x', { nosync: true })],
   ]) {
     for (const level of levels) {
-      const { dataMembers, holders, answers } = promotionNumbers(group(members, level));
+      const { dataMembers, holders, answers } = computeQuorumSizes(group(members, level));
       assert.ok(answers > dataMembers - holders, `${members.length} members at ${level.kind}`);
       assert.equal(answers, dataMembers - holders + 1);
     }
@@ -67,38 +67,42 @@ test('whoever answers an election meets at least one who holds what was acknowle
 
 test('the numbers of a promotion count data members only, votes count all', () => {
   const members = [...three, member('w', { witness: true }), member('l', { learner: true })];
-  assert.deepEqual(promotionNumbers(group(members, { kind: 'quorum' })), {
+  assert.deepEqual(computeQuorumSizes(group(members, { kind: 'quorum' })), {
     dataMembers: 3,
     holders: 2,
     answers: 2,
     votes: 3,
   });
-  assert.deepEqual(promotionNumbers(group(five, { kind: 'sync', acks: 1 })), {
+  assert.deepEqual(computeQuorumSizes(group(five, { kind: 'sync', acks: 1 })), {
     dataMembers: 5,
     holders: 2,
     answers: 4,
     votes: 3,
   });
-  assert.equal(promotionNumbers(group(three.slice(0, 2), { kind: 'quorum' })).votes, 1);
+  assert.equal(computeQuorumSizes(group(three.slice(0, 2), { kind: 'quorum' })).votes, 1);
 });
 
 test('a group that may degrade has at times only one holder', () => {
-  const { holders, answers } = promotionNumbers(group(three, { kind: 'sync', acks: 1 }, 'degrade'));
+  const { holders, answers } = computeQuorumSizes(group(three, { kind: 'sync', acks: 1 }, 'degrade'));
   assert.deepEqual([holders, answers], [1, 3]);
 });
 
 test('a primary waits for the others that count, and alone for nobody', () => {
   const members = [...three, member('w', { witness: true }), member('x', { nosync: true })];
-  assert.deepEqual(leaderAcks(group(members, { kind: 'quorum' }), 'a').members, ['b/db', 'c/db']);
-  assert.deepEqual(leaderAcks(group([member('a')], { kind: 'quorum' }), 'a').level, { kind: 'async' });
+  assert.deepEqual(primaryAckSettings(group(members, { kind: 'quorum' }), 'a').members, ['b/db', 'c/db']);
+  assert.deepEqual(primaryAckSettings(group([member('a')], { kind: 'quorum' }), 'a').level, { kind: 'async' });
 });
 
 test('a group that could never commit, or has one member twice, is refused', () => {
-  assert.throws(() => checkConfig(group(three.slice(0, 2), { kind: 'sync', acks: 2 })), { code: 'INVALID_ARGUMENT' });
-  assert.throws(() => checkConfig(group([member('a'), member('a')], { kind: 'async' })), { code: 'INVALID_ARGUMENT' });
+  assert.throws(() => checkGroupConfig(group(three.slice(0, 2), { kind: 'sync', acks: 2 })), {
+    code: 'INVALID_ARGUMENT',
+  });
+  assert.throws(() => checkGroupConfig(group([member('a'), member('a')], { kind: 'async' })), {
+    code: 'INVALID_ARGUMENT',
+  });
   const sameName = [member('a'), member('b', { name: 'a' })];
-  assert.throws(() => checkConfig(group(sameName, { kind: 'async' })), { code: 'INVALID_ARGUMENT' });
-  checkConfig(group(three, { kind: 'sync', acks: 2 }));
+  assert.throws(() => checkGroupConfig(group(sameName, { kind: 'async' })), { code: 'INVALID_ARGUMENT' });
+  checkGroupConfig(group(three, { kind: 'sync', acks: 2 }));
 });
 
 test('a later term goes before any number of transactions, then priority, then the id', () => {
@@ -131,9 +135,9 @@ test('witnesses, learners and members without failover are not elected', () => {
 test('transactions that a former primary has alone do not hide what a failover would lose', () => {
   const leader = { term: 2, tipTxId: 90, startTxId: 60 };
   const former = { term: 1, txId: 100 };
-  assert.equal(missingFrom([former, { term: 2, txId: 80 }], leader), 10);
-  assert.equal(missingFrom([former, { term: 1, txId: 50 }], leader), 30);
-  assert.equal(missingFrom([{ term: 2, txId: 91 }], leader), 0);
+  assert.equal(countMissingTransactions([former, { term: 2, txId: 80 }], leader), 10);
+  assert.equal(countMissingTransactions([former, { term: 1, txId: 50 }], leader), 30);
+  assert.equal(countMissingTransactions([{ term: 2, txId: 91 }], leader), 0);
 });
 
 const refusal = { rule: 'better-member', message: 'two is to be preferred' } as const;
@@ -159,22 +163,22 @@ function decision(candidate: string, previousTerm: number, refused: boolean): De
 test('a journal has the last election first', () => {
   const first = decision('two', 3, false);
   const second = decision('three', 4, true);
-  assert.deepEqual(withDecision(withDecision([], first), second), [second, first]);
+  assert.deepEqual(insertDecision(insertDecision([], first), second), [second, first]);
 });
 
 test('who was refused while another was elected does not hide that election', () => {
   const elected = decision('two', 3, false);
   const late = decision('three', 3, true);
   const next = decision('three', 4, true);
-  assert.deepEqual(withDecision([elected], late), [elected, late]);
-  assert.deepEqual(withDecision([next, elected], late), [next, elected, late]);
+  assert.deepEqual(insertDecision([elected], late), [elected, late]);
+  assert.deepEqual(insertDecision([next, elected], late), [next, elected, late]);
 });
 
 test('a member that has forgotten its transactions does not lower the number of answers', () => {
   for (const members of [three, five]) {
     const [, ...others] = members;
     const forgetful = member('a', { learner: true, hasForgotten: true });
-    const answersOf = (list: readonly GroupMember[]) => promotionNumbers(group(list, { kind: 'quorum' })).answers;
+    const answersOf = (list: readonly GroupMember[]) => computeQuorumSizes(group(list, { kind: 'quorum' })).answers;
     assert.equal(answersOf([forgetful, ...others]), answersOf(members));
     assert.equal(answersOf([member('a', { learner: true }), ...others]), answersOf(members) - 1);
   }
@@ -185,7 +189,7 @@ test('a group with members that have forgotten keeps its quorums, and a primary 
   const levels: GroupAcks['level'][] = [{ kind: 'quorum' }, { kind: 'sync', acks: 2 }, { kind: 'async' }];
   for (const level of levels) {
     const restored = group([forgetful('a'), forgetful('b'), member('c')], level);
-    assert.deepEqual(promotionNumbers(restored), promotionNumbers(group(three, level)));
-    assert.deepEqual(leaderAcks(restored, 'c'), leaderAcks(group(three, level), 'c'));
+    assert.deepEqual(computeQuorumSizes(restored), computeQuorumSizes(group(three, level)));
+    assert.deepEqual(primaryAckSettings(restored, 'c'), primaryAckSettings(group(three, level), 'c'));
   }
 });

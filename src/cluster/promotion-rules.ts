@@ -11,7 +11,7 @@ import { QuorateError } from '../errors/interface.ts';
 import type { GroupConfig, GroupMember, LeaderEntry, MemberDatabase, MemberPosition, MemberView } from './types.ts';
 
 /** Numbers that decide whether a member can become primary; docs/failover.md explains them. */
-export interface PromotionNumbers {
+export interface QuorumSizes {
   /** N: members whose acknowledgements count, including the primary. */
   readonly dataMembers: number;
   /** W: members that are guaranteed to have an acknowledged transaction, at the level of the group. */
@@ -31,12 +31,12 @@ export function countsForAcks({ witness, nosync, learner }: GroupMember): boolea
  * Whether a member counts in the sizes of quorums. A learner whose folder was rolled back (`hasForgotten`) still does, so that these sizes
  * stay the same: its new acknowledgements are valid, but its answer in an election proves nothing.
  */
-export function isHolder(member: GroupMember): boolean {
+export function countsInQuorumSize(member: GroupMember): boolean {
   return countsForAcks({ ...member, learner: member.learner && member.hasForgotten !== true });
 }
 
 /** Turns a learner into a full member. */
-export function withVote({ hasForgotten: _, ...member }: GroupMember): GroupMember {
+export function asVotingMember({ hasForgotten: _, ...member }: GroupMember): GroupMember {
   return { ...member, learner: false };
 }
 
@@ -74,8 +74,8 @@ export function lacksData(
   return ownPosition === undefined || (ownPosition.durable.txId === 0 && mayHaveWritten);
 }
 
-export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): PromotionNumbers {
-  const dataMembers = members.filter(isHolder).length;
+export function computeQuorumSizes({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): QuorumSizes {
+  const dataMembers = members.filter(countsInQuorumSize).length;
   const holders = writeQuorumOf(acks, dataMembers);
   const votes = members.length > 2 ? Math.floor(members.length / 2) + 1 : 1;
   return { dataMembers, holders, answers: dataMembers - holders + 1, votes };
@@ -86,11 +86,11 @@ export function promotionNumbers({ members, acks }: Pick<GroupConfig, 'members' 
  * needed no replica, a candidate whose log ends there has everything, and needs no answers of others.
  * @param last the last transaction of the candidate
  */
-export function numbersAfter(
+export function quorumSizesToReplace(
   { config, leader }: { readonly config: GroupConfig; readonly leader: LeaderEntry | undefined },
   last: Position | undefined,
-): PromotionNumbers {
-  const numbers = promotionNumbers(config);
+): QuorumSizes {
+  const numbers = computeQuorumSizes(config);
   const hasAll = leader?.idleAt !== undefined && isDeepStrictEqual(leader.idleAt, last);
   return hasAll && numbers.holders === 1 ? { ...numbers, answers: 1 } : numbers;
 }
@@ -104,8 +104,8 @@ function writeQuorumOf({ level, whenShort }: GroupConfig['acks'], dataMembers: n
 }
 
 /** Acknowledgement settings of a primary: its replicas are all other members that count. */
-export function leaderAcks({ members, acks, database }: GroupConfig, leaderId: string): AckSettings {
-  const others = members.filter((member) => isHolder(member) && member.nodeId !== leaderId);
+export function primaryAckSettings({ members, acks, database }: GroupConfig, leaderId: string): AckSettings {
+  const others = members.filter((member) => countsInQuorumSize(member) && member.nodeId !== leaderId);
   // A single member is its own majority. An empty list of members would count every replica.
   if (others.length === 0 && acks.level.kind === 'quorum') {
     return { ...acks, level: { kind: 'async' }, members: [] };
@@ -119,8 +119,8 @@ export function memberReplicas({ members, database }: Pick<GroupConfig, 'members
 }
 
 /** @throws QuorateError INVALID_ARGUMENT for a group that could never commit, or with duplicate names or ids */
-export function checkConfig(config: GroupConfig): void {
-  const { dataMembers, holders } = promotionNumbers(config);
+export function checkGroupConfig(config: GroupConfig): void {
+  const { dataMembers, holders } = computeQuorumSizes(config);
   if (holders > dataMembers) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
@@ -176,7 +176,7 @@ export function isAhead(one: MemberPosition, other: MemberPosition): boolean {
  * Number of transactions of a primary that are in no other log; `ends` are the ends of the others. A log that ends in an earlier
  * term may have more transactions than the primary had when it started, but those are not the same.
  */
-export function missingFrom(
+export function countMissingTransactions(
   ends: readonly Position[],
   { term, tipTxId, startTxId = Infinity }: Pick<LeaderEntry, 'term' | 'tipTxId' | 'startTxId'>,
 ): number {
@@ -185,7 +185,7 @@ export function missingFrom(
 }
 
 /** Rules that can prevent a member from becoming primary; docs/failover.md lists them. */
-export type Rule =
+export type RefusalRule =
   | 'not-eligible'
   | 'paused'
   | 'automatic-off'
@@ -230,11 +230,11 @@ export interface Decision {
   readonly resigned?: boolean | undefined;
   /** The reason for a switchover that the old primary has begun by itself. */
   readonly reason?: string | undefined;
-  readonly numbers: PromotionNumbers;
+  readonly numbers: QuorumSizes;
   readonly votes: readonly Vote[];
   /** Term of the new primary. A successful dry run has neither a term nor a refusal. */
   readonly term?: number | undefined;
-  readonly refusal?: { readonly rule: Rule; readonly message: string } | undefined;
+  readonly refusal?: { readonly rule: RefusalRule; readonly message: string } | undefined;
   /** Number of members with data that answered, including the candidate. */
   readonly answered: number;
   /** Transactions in the last heartbeat of the old primary that the new one lacks. */
@@ -249,7 +249,7 @@ export interface Decision {
  * Adds an election to the journal, newest first. A refusal that refers to an already replaced primary is placed after the
  * election that replaced it.
  */
-export function withDecision(journal: readonly Decision[], decision: Decision): readonly Decision[] {
+export function insertDecision(journal: readonly Decision[], decision: Decision): readonly Decision[] {
   const supersedesDecision = ({ refusal, previousTerm }: Decision) =>
     decision.refusal !== undefined && refusal === undefined && decision.previousTerm <= previousTerm;
   const place = journal.findLastIndex(supersedesDecision) + 1;
@@ -266,9 +266,11 @@ export function recordedPosition({
 }
 
 /** Describes the answer of a member, for display. */
-export function describeView({ role, leads, hears }: MemberView): string {
-  if (leads !== undefined) {
-    return `primary of term ${leads.term}`;
+export function describeView({ role, validLeadership, primaryContact }: MemberView): string {
+  if (validLeadership !== undefined) {
+    return `primary of term ${validLeadership.term}`;
   }
-  return hears === undefined ? role : `${role}, heard term ${hears.term} ${Math.round(hears.ageMs)} ms ago`;
+  return primaryContact === undefined
+    ? role
+    : `${role}, heard term ${primaryContact.term} ${Math.round(primaryContact.ageMs)} ms ago`;
 }

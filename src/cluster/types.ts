@@ -123,9 +123,9 @@ export interface MemberView {
   /** Undefined on a witness, and while its database is neither open nor idle. */
   readonly position: MemberPosition | undefined;
   /** Term of the primary that it receives data from, and milliseconds since it last did; absent after a longer silence. */
-  readonly hears?: { readonly term: number; readonly ageMs: number } | undefined;
+  readonly primaryContact?: { readonly term: number; readonly ageMs: number } | undefined;
   /** Set on a primary with a valid lease. */
-  readonly leads?: { readonly term: number } | undefined;
+  readonly validLeadership?: { readonly term: number } | undefined;
   /** Milliseconds for which nobody has used its database. Previous releases do not send it. */
   readonly unusedMs?: number | undefined;
 }
@@ -134,7 +134,7 @@ export interface MemberView {
  * - `election`: the caller wants a primary. The member opens the database, and runs its own election before those of other groups.
  * - `status`: the member leaves an idle database closed.
  */
-export type AskPurpose = 'election' | 'status';
+export type ViewRequestPurpose = 'election' | 'status';
 
 /** Where a node can be called. */
 export type NodeContact = Pick<GroupMember, 'nodeId' | 'host' | 'port'>;
@@ -149,11 +149,11 @@ export interface LeaseConfirmation extends LeaseEpoch {
 /** Calls between the members of a group. Each has a timeout, and throws UNAVAILABLE if the member does not answer. */
 export interface GroupPeers {
   /** Asks a member for its view. Without a purpose, the member opens the database if it is idle. */
-  ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView>;
+  requestView(member: GroupMember, database: string, purpose?: ViewRequestPurpose): Promise<MemberView>;
   /** Makes a member promise a term: from then on it acknowledges no record of a lower one. @throws QuorateError STALE_TERM */
-  promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition>;
+  requestPromise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition>;
   /** Asks a member not to replace the primary of a term for some time while the coordinator is unreachable. @throws STALE_TERM */
-  confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void>;
+  confirmPrimary(member: GroupMember, database: string, term: number, forMs: number): Promise<void>;
   /**
    * Asks a node not to replace the primaries under a node lease for its duration.
    * @throws QuorateError STALE_TERM if the epoch has ended; COORDINATOR_UNAVAILABLE if the node has not seen any epoch since it started
@@ -179,9 +179,9 @@ export interface MemberDatabase {
   /** Whether it has only a part of another database, and cannot become primary. */
   readonly lacksSource: boolean;
   /** Term of the primary, and milliseconds since its last message on the replication stream; undefined without a stream. */
-  heard(): { readonly term: number; readonly ageMs: number } | undefined;
+  lastPrimaryContact(): { readonly term: number; readonly ageMs: number } | undefined;
   /** Milliseconds for which the writer has been stalled; 0 if it works. */
-  silentMs(): number;
+  writerStalledMs(): number;
   /** Milliseconds for which nobody has used the database; undefined while it must stay open. */
   unusedMs(): number | undefined;
   /** Promises a term; resolves when the promise is durable. @throws QuorateError STALE_TERM */
@@ -208,7 +208,7 @@ export interface MemberDatabase {
   pauseWrites(limitMs: number, until: PauseUntil): Promise<number>;
   resumeWrites(): Promise<void>;
   /** Last transaction that a replica is known to have on disk; 0 if it is not connected. */
-  heldBy(nodeId: string): number;
+  replicaDurableTxId(nodeId: string): number;
   /**
    * Whether this replica has diverged from its upstream. `rejoin` saves the transactions that only it has, and makes it follow
    * again.
@@ -219,6 +219,6 @@ export interface MemberDatabase {
    * this member was away. Then `rejoin` keeps the old content aside and copies the new one.
    * @param databaseId that of the group
    */
-  isFormer(databaseId: string): boolean;
+  isOfReplacedDatabase(databaseId: string): boolean;
   rejoin(): Promise<{ readonly transactions: number; readonly file: string | undefined }>;
 }

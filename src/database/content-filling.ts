@@ -17,8 +17,8 @@ import {
   sqlitePath,
   writeSettings,
 } from './database-files.ts';
-import { requireFreeBytes } from './disk-floor.ts';
 import { runMaintenance, workOnFile } from './file-work.ts';
+import { requireFreeBytes } from './free-space-guard.ts';
 import type { DatabaseSettings } from './types.ts';
 
 export interface ContentFilling {
@@ -78,7 +78,7 @@ export async function createFromFile(context: DatabaseContext, imported: Importe
     return;
   }
   makeDatabase(context, settings);
-  TransactionLog.make(runtime.files, logPath(contentPath(directory, firstContent)), databaseId, {
+  TransactionLog.createFiles(runtime.files, logPath(contentPath(directory, firstContent)), databaseId, {
     segmentSizeBytes: limits.logSegmentBytes,
   });
   await using database = await Database.open(context);

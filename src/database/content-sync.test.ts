@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createSeededRandom, SimulatedFileSystem } from '../runtime/interface.ts';
-import { syncContent } from './writer/recovery.ts';
+import { rewriteAndSyncWal } from './writer/recovery.ts';
 
 const wal = '/data/content.sqlite-wal';
 
@@ -16,7 +16,7 @@ test('what SQLite has committed survives a power loss, although an earlier fsync
     files.planFaults(({ kind }) => (kind === 'sync' ? 'io-error' : undefined));
     assert.throws(() => file.syncSync(), { code: 'IO_ERROR' });
     files.planFaults(() => undefined);
-    syncContent(files, '/data/content.sqlite');
+    rewriteAndSyncWal(files, '/data/content.sqlite');
     files.losePower();
     assert.ok(pages.equals(files.readFileSync(wal)));
   }

@@ -49,9 +49,9 @@ export interface StartedWriter {
   /** How long other databases of the same thread have kept the writer from answering, in milliseconds. */
   blockedMs?(): number;
   /** Called before other threads send requests to the writer directly. */
-  prepareClients?(): Promise<void>;
+  pinToThread?(): Promise<void>;
   /** Moves the writer to the thread of a program, an application that embeds the node. Returns false if it is not free within `limitMs`. */
-  lend?(program: DataThreadStart, limitMs: number): Promise<boolean>;
+  lendToProgram?(program: DataThreadStart, limitMs: number): Promise<boolean>;
   /** Ends the writer after it has closed its files; does not wait if its client has failed. */
   stop(): Promise<void>;
 }

@@ -9,7 +9,7 @@ import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { type LogPosition, type Term, TransactionLog } from '../log/interface.ts';
 import { type FileSystem, latestVersion, type StoredFormat, upgradeStored } from '../runtime/interface.ts';
 import type { DatabaseContext } from './database-context.ts';
-import { savedFolder } from './replica/repair.ts';
+import { ensureSavedFolder } from './replica/repair.ts';
 import type { DatabaseSettings, RepairPoint, Upstream } from './types.ts';
 import type { RoleSettings } from './writer/writer-messages.ts';
 
@@ -106,7 +106,7 @@ export function buildContent(
   const directory = contentPath(databaseDirectory, content);
   files.removeSync(directory);
   files.makeDirectorySync(directory);
-  TransactionLog.make(files, logPath(directory), databaseId, {
+  TransactionLog.createFiles(files, logPath(directory), databaseId, {
     // An empty log starts with the database id.
     after: position.txId === 0 ? undefined : position,
     segmentSizeBytes: limits.logSegmentBytes,
@@ -162,7 +162,7 @@ export class DatabaseFiles {
   }
 
   /** Syncs the parent folders: a process that was killed may have created them without doing so. */
-  makeDurable(): void {
+  syncFolders(): void {
     const { runtime, directory } = this.#context;
     runtime.files.syncDirectorySync(path.dirname(directory));
     runtime.files.syncDirectorySync(directory);
@@ -229,7 +229,15 @@ export class DatabaseFiles {
     const { enabled, upstream, delayMs, snapshotSchedule } = replication;
     const isHeld = enabled && snapshotSchedule !== undefined;
     const primary = upstream === undefined ? '' : `${upstream.host}:${upstream.port}/${upstream.database}`;
-    return { role, term, primary, acks, delayMs, isHeld, hasCommittedAll: this.#isWholeLogCommitted };
+    return {
+      role,
+      term,
+      primary,
+      acks,
+      delayMs,
+      appliesOnlyOnRefresh: isHeld,
+      isWholeLogCommitted: this.#isWholeLogCommitted,
+    };
   }
 
   /** Durably stores the settings. `replaceThrough` belongs to one upstream, so it is dropped when the upstream changes. */
@@ -255,14 +263,14 @@ export class DatabaseFiles {
   }
 
   /** Durably switches to the content in this folder, which is a snapshot at `txId`. */
-  switchTo(content: number, txId: number): void {
+  switchToContent(content: number, txId: number): void {
     const generation = this.#awaitedRepair;
     const repair = generation === undefined ? this.#repair : { generation, txId };
     this.#write({ settings: this.#settings, content, promise: this.#promise, repair });
   }
 
   /** Durably marks the current content, so that it is moved to `saved` instead of being deleted when a snapshot has replaced it. */
-  keepContent(): void {
+  markContentToKeep(): void {
     this.#context.runtime.files.writeFileAtomicSync(path.join(this.contentDirectory, keepFileName), new Uint8Array(0));
   }
 
@@ -286,7 +294,7 @@ export class DatabaseFiles {
   }
 
   /** Removes the replaced content after a delay, because readers may be about to open it. */
-  removeOldLater(isOpen: () => boolean): void {
+  removeOldContentLater(isOpen: () => boolean): void {
     this.#context.runtime.timers.after(oldContentRetentionMs, () => {
       if (isOpen()) {
         this.#tryToRemoveOldContent();
@@ -406,7 +414,7 @@ function removeOtherContents(location: DatabaseLocation, content: number): void 
 
 /** Moves a content folder to `saved`, if it exists. Returns its new path. */
 function moveToSaved({ runtime: { files, clock }, directory }: DatabaseLocation, content: number): string {
-  const saved = savedFolder(files, directory);
+  const saved = ensureSavedFolder(files, directory);
   const target = path.join(saved, `${contentName(content)}-${Math.floor(clock.nowMs())}`);
   if (files.existsSync(contentPath(directory, content))) {
     files.renameSync(contentPath(directory, content), target);

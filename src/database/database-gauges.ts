@@ -43,14 +43,14 @@ export interface DatabaseCounts {
 }
 
 /** The components of an open database whose state is read. */
-export interface GaugedParts {
+export interface DatabaseComponents {
   /** @throws QuorateError DATABASE_UNLOADED */
   readonly client: () => WriterClient;
   readonly source: DatabaseSource;
   readonly positions: SharedPositions;
   readonly snapshots: SnapshotStore;
   readonly verifications: Verifications;
-  readonly holds: ReplicaHolds;
+  readonly replicaHolds: ReplicaHolds;
   readonly files: DatabaseFiles;
 }
 
@@ -59,11 +59,11 @@ export interface GaugedParts {
  * busy.
  */
 export class DatabaseGauges {
-  readonly #components: GaugedParts;
+  readonly #components: DatabaseComponents;
   /** Named consumers of change streams, as the writer has last seen them. */
   consumers: readonly ConsumerHold[] = [];
 
-  constructor(components: GaugedParts) {
+  constructor(components: DatabaseComponents) {
     this.#components = components;
   }
 
@@ -85,7 +85,7 @@ export class DatabaseGauges {
   /** Whether requests wait for the writer, snapshots are in use, or a verification runs. An open replication stream does not count. */
   get isBusy(): boolean {
     const { client, snapshots, verifications } = this.#components;
-    return client().isWaiting || snapshots.isNeeded || verifications.size > 0;
+    return client().hasUnansweredRequests || snapshots.isInUse || verifications.size > 0;
   }
 
   counts(): DatabaseCounts {
@@ -118,7 +118,7 @@ export class DatabaseGauges {
 
   /** Replicas that follow or have followed this database, except forgotten ones. */
   knownReplicas(): readonly ReplicaHold[] {
-    return this.#components.holds.list();
+    return this.#components.replicaHolds.list();
   }
 
   /** How far each named consumer of change streams is behind. */
@@ -127,10 +127,10 @@ export class DatabaseGauges {
     const firstTxId = positions.get('logFirst');
     const tip = positions.get('tip');
     const tipBytes = positions.get('tipBytes');
-    return this.consumers.map(({ bytesBefore, ...row }) => ({
+    return this.consumers.map(({ cumulativeLogBytes, ...row }) => ({
       ...row,
       behind: Math.max(0, tip - row.txId),
-      behindBytes: Math.max(0, tipBytes - bytesBefore),
+      behindBytes: Math.max(0, tipBytes - cumulativeLogBytes),
       lost: row.txId + 1 < firstTxId,
     }));
   }

@@ -5,7 +5,7 @@ import type { Statement } from '../sqlite/interface.ts';
 import { tracing } from '../tracing/interface.ts';
 import type { DatabaseContext, StartedWriter } from './database-context.ts';
 import { DatabaseFiles, databaseExists, makeDatabase, readSettings, settingsAtOpening } from './database-files.ts';
-import { DatabaseGauges, type GaugedParts } from './database-gauges.ts';
+import { type DatabaseComponents, DatabaseGauges } from './database-gauges.ts';
 import { ReplicaHolds } from './export/replica-holds.ts';
 import { DatabaseSource } from './export/replication-source.ts';
 import { runMaintenance, workOnFile } from './file-work.ts';
@@ -13,10 +13,10 @@ import { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 import { Lease } from './leadership/terms.ts';
 import { DatabaseMerging } from './merge/merging.ts';
 import { AckRelay, type AckReport } from './primary/ack-relay.ts';
-import { AppliedWaiters, outcomeOf, type TransactionOutcome } from './replica/applied-waiters.ts';
+import { AppliedWaiters, lookUpTransactionOutcome, type TransactionOutcome } from './replica/applied-waiters.ts';
 import { DatabaseSink, Feeds } from './replica/feed.ts';
 import { isUnappliableRecord } from './replica/repair.ts';
-import { FileInbox, SnapshotInstaller } from './snapshots/snapshot-inbox.ts';
+import { FileSnapshotInbox, SnapshotInstaller } from './snapshots/snapshot-inbox.ts';
 import { SnapshotStore } from './snapshots/snapshot-store.ts';
 import type { SnapshotInbox } from './snapshots/types.ts';
 import type {
@@ -42,8 +42,8 @@ import { SharedPositions } from './writer/shared-positions.ts';
 import type { WriterChannel } from './writer/thread-signals.ts';
 import { WalLimit } from './writer/wal-checkpoints.ts';
 import type { WriterClient } from './writer/writer-client.ts';
+import { WriterWatchdog } from './writer/writer-lock.ts';
 import type { WriterCall, WriterCalls, WriterEvent } from './writer/writer-messages.ts';
-import { WriterWatchdog } from './writer/writer-pulse.ts';
 
 /** How long a repair of a primary waits for running writes, in milliseconds. */
 const repairPauseMs = 10_000;
@@ -62,7 +62,7 @@ export class Database implements AsyncDisposable {
   readonly #replicaHolds: ReplicaHolds;
   readonly #snapshots: SnapshotStore;
   /** Receives snapshots from the upstream. */
-  readonly #snapshotInbox: FileInbox;
+  readonly #snapshotInbox: FileSnapshotInbox;
   readonly #appliedWaiters: AppliedWaiters;
   readonly #walLimit: WalLimit;
   /** Comparisons with the same database on other nodes. */
@@ -163,7 +163,7 @@ export class Database implements AsyncDisposable {
       saveRecords: () => client().call('saveRecords', { commonTxId: undefined }),
       changeContent: (content, txId) => this.#changeContent(content, txId),
     });
-    this.#snapshotInbox = new FileInbox(context, installer);
+    this.#snapshotInbox = new FileSnapshotInbox(context, installer);
     this.leadership = this.#createLeadership();
     this.verifications = new Verifications({
       ...context,
@@ -176,14 +176,14 @@ export class Database implements AsyncDisposable {
     this.#walLimit = new WalLimit(context, this.#components());
   }
 
-  #components(): GaugedParts {
+  #components(): DatabaseComponents {
     return {
       client: () => this.#client,
       source: this.#source,
       positions: this.#positions,
       snapshots: this.#snapshots,
       verifications: this.verifications,
-      holds: this.#replicaHolds,
+      replicaHolds: this.#replicaHolds,
       files: this.#files,
     };
   }
@@ -196,17 +196,17 @@ export class Database implements AsyncDisposable {
       positions: this.#positions,
       inbox: () => this.#snapshotInbox,
       databaseId: () => this.#source.databaseId,
-      onRole: () => this.#resetRoleState(),
+      beforeRoleChange: () => this.#resetRoleState(),
       onChanged: () => {
-        this.#source.moved();
-        this.#sink.moved();
+        this.#source.notifyPositionsMoved();
+        this.#sink.notifyProgress();
       },
     });
   }
 
   async #start(): Promise<void> {
     const { name, origin, limits, runtime, signal, startWriter = new DataThreads(runtime).start } = this.#context;
-    this.#files.makeDurable();
+    this.#files.syncFolders();
     const start = {
       name,
       origin,
@@ -214,12 +214,12 @@ export class Database implements AsyncDisposable {
       role: this.#files.role,
       positions: this.#positions.buffer,
       directory: this.#files.contentDirectory,
-      neededFrom: this.#replicaHolds.neededFrom,
+      neededFrom: this.#replicaHolds.neededFromTxId,
       feedModule: this.#context.feedModule,
     };
     this.#writer = await startWriter(start, runtime.logger, (event) => this.#onEvent(event), signal);
     this.#isOpen = true;
-    this.leadership.opened(this.#writer.client);
+    this.leadership.attachWriter(this.#writer.client);
     this.#checkLogStart();
     this.#replicaHolds.resume();
   }
@@ -248,14 +248,14 @@ export class Database implements AsyncDisposable {
       case 'appended': {
         const [, records, lastTxId, traces] = event;
         this.#positions.add('streamedBytes', -records.length);
-        this.#source.appended(records, lastTxId, traces);
+        this.#source.cacheAppendedRecords(records, lastTxId, traces);
         return;
       }
       case 'truncated':
-        this.#source.forget();
-        return this.#replicaHolds.truncated(event[1]);
+        this.#source.resetAfterTruncation();
+        return this.#replicaHolds.clampToTruncatedLog(event[1]);
       case 'feed':
-        return this.feeds.reported(event[1]);
+        return this.feeds.dispatchEvent(event[1]);
       case 'log-opened':
         this.#source.databaseId = event[1];
         return;
@@ -268,22 +268,22 @@ export class Database implements AsyncDisposable {
       case 'ended':
         return this.#context.onWriterEnded?.(this, event[1]);
       case 'at-marker':
-        return this.verifications.reached(event[1]);
+        return this.verifications.onMarkerReached(event[1]);
       case 'consumers':
         this.gauges.consumers = event[1];
         return;
       case 'acks-wanted':
-        return this.#ackRelay.wanted(event[1]);
+        return this.#ackRelay.setAckTarget(event[1]);
       case 'ack-status':
-        return this.#ackRelay.changed(event[1]);
+        return this.#ackRelay.setStatus(event[1]);
       // The positions of the log have advanced.
       case 'moved': {
         const [, tip, commit, byProgram] = event;
         this.#checkLogStart();
-        this.#source.moved({ tip, commit });
-        this.#sink.moved();
-        this.#appliedWaiters.moved();
-        return this.#walLimit.check({ byProgram });
+        this.#source.notifyPositionsMoved({ tip, commit });
+        this.#sink.notifyProgress();
+        this.#appliedWaiters.recheckAll();
+        return this.#walLimit.checkAfterCommit({ byProgram });
       }
     }
   }
@@ -291,19 +291,21 @@ export class Database implements AsyncDisposable {
   #setFailure(failure: DatabaseFailure | undefined): void {
     this.#failure = failure;
     if (failure !== undefined && this.settings.role === 'replica' && isUnappliableRecord(failure)) {
-      this.differences.setOwn(`has stopped after transaction ${this.#positions.get('applied')}: ${failure.message}`);
+      this.differences.setOwnReport(
+        `has stopped after transaction ${this.#positions.get('applied')}: ${failure.message}`,
+      );
     }
     this.#sink.setFailure(failure);
-    this.#sink.moved();
-    this.verifications.checkFailure();
+    this.#sink.notifyProgress();
+    this.verifications.rejectWaitsIfFailed();
   }
 
   #checkLogStart(): void {
     const first = this.#positions.get('logFirst');
     if (first !== this.#firstTxId) {
       this.#firstTxId = first;
-      this.#source.dropped();
-      this.#replicaHolds.logMoved();
+      this.#source.closeDroppedSegments();
+      this.#replicaHolds.warnOfLostReplicas();
     }
   }
 
@@ -368,25 +370,25 @@ export class Database implements AsyncDisposable {
     const oldPath = this.filePath;
     const mayHaveUniqueRows = !this.differences.isEmpty || this.#files.awaitedRepair !== undefined;
     if (mayHaveUniqueRows && this.#positions.get('applied') > 0) {
-      this.#files.keepContent();
+      this.#files.markContentToKeep();
     }
     // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
     this.#positions.set('partial', 1);
-    this.#files.switchTo(content, txId);
+    this.#files.switchToContent(content, txId);
     const { contentDirectory: directory, role } = this.#files;
     await this.#client.call('setContent', { directory, content, role });
     this.#source.reopen();
-    this.#replicaHolds.truncated(this.#positions.get('tip'));
-    this.#snapshots.discard();
+    this.#replicaHolds.clampToTruncatedLog(this.#positions.get('tip'));
+    this.#snapshots.markAllOutdated();
     this.#resetRoleState();
-    this.differences.clearOwn();
+    this.differences.clearOwnReport();
     this.#context.onFileReplaced?.(oldPath, this.filePath);
-    this.#files.removeOldLater(() => this.#isOpen);
+    this.#files.removeOldContentLater(() => this.#isOpen);
   }
 
   /** Clears state that belongs to the previous role or content. */
   #resetRoleState(): void {
-    this.#ackRelay.forget();
+    this.#ackRelay.reset();
     this.#failure = undefined;
     this.#sink.setFailure(undefined);
   }
@@ -446,7 +448,7 @@ export class Database implements AsyncDisposable {
   }
 
   /** Whether reads on this node include the transaction. */
-  shows(position: Position): boolean {
+  isVisible(position: Position): boolean {
     return this.#positions.presenceOf(position) === 'shown';
   }
 
@@ -457,7 +459,7 @@ export class Database implements AsyncDisposable {
 
   /** Whether a transaction committed after its client lost the answer. `term` is 0 when it is unknown. */
   outcome(position: Position): Promise<TransactionOutcome> {
-    return outcomeOf(this.#source, this.#positions.presenceOf(position), position);
+    return lookUpTransactionOutcome(this.#source, this.#positions.presenceOf(position), position);
   }
 
   /**
@@ -465,12 +467,12 @@ export class Database implements AsyncDisposable {
    * program computes. Returns false if the writer is not free within `limitMs`.
    */
   async lendWriter(program: DataThreadStart, limitMs: number): Promise<boolean> {
-    return (await this.#openWriter.lend?.(program, limitMs)) === true;
+    return (await this.#openWriter.lendToProgram?.(program, limitMs)) === true;
   }
 
   /** Opens another channel to the writer, for another thread; see `attachWriter`. */
   async connectWriter(): Promise<WriterChannel> {
-    await this.#openWriter.prepareClients?.();
+    await this.#openWriter.pinToThread?.();
     const { port1, port2 } = new MessageChannel();
     const signals = await this.#client.call('attach', port1);
     return { port: port2, signals };
@@ -504,7 +506,7 @@ export class Database implements AsyncDisposable {
     }
     // Records may have been removed.
     this.#onEvent(['truncated', this.#positions.get('tip')]);
-    this.#snapshots.discard();
+    this.#snapshots.markAllOutdated();
     return report;
   }
 
@@ -529,7 +531,7 @@ export class Database implements AsyncDisposable {
     try {
       return await this.#client.call('repairPrimary', request);
     } finally {
-      this.#snapshots.discard();
+      this.#snapshots.markAllOutdated();
       await this.leadership.reopen();
     }
   }
@@ -550,12 +552,12 @@ export class Database implements AsyncDisposable {
   }
 
   /** Makes this replica accept only a snapshot, which brings a repair. Its content is saved then. @throws QuorateError IO_ERROR … */
-  awaitRepair(generation: number): void {
+  requireRepairSnapshot(generation: number): void {
     this.#files.requireSnapshot(this.#positions.get('tip'), generation);
   }
 
   /** The generation of the repair that this replica has, or will get with the snapshot that it waits for; 0 for none. */
-  get announcedRepair(): number {
+  get repairGeneration(): number {
     return this.#files.awaitedRepair ?? this.lastRepair?.generation ?? 0;
   }
 

@@ -29,11 +29,11 @@ function hashUpTo(toBytes: number): void {
   }
 }
 
-port.on('message', ({ toBytes, ends }: HashRequest) => {
+port.on('message', ({ toBytes, isEndOfFile }: HashRequest) => {
   let answer: HashAnswer | undefined;
   try {
     hashUpTo(toBytes);
-    answer = ends ? { sha256: Uint8Array.from(hash.digest()) } : undefined;
+    answer = isEndOfFile ? { sha256: Uint8Array.from(hash.digest()) } : undefined;
   } catch (error) {
     answer = { error: asQuorateError(error).serialize() };
   }

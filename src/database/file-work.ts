@@ -86,7 +86,7 @@ export interface HashStart {
 export interface HashRequest {
   readonly toBytes: number;
   /** The file ends here. */
-  readonly ends: boolean;
+  readonly isEndOfFile: boolean;
 }
 
 export type HashAnswer = { readonly sha256: Uint8Array } | { readonly error: SerializedError };
@@ -124,7 +124,7 @@ class FileHasher implements AsyncDisposable {
   advance(toBytes: number): void {
     if (toBytes > this.#toBytes && !this.#isDigestRequested) {
       this.#toBytes = toBytes;
-      this.#send({ toBytes, ends: false });
+      this.#send({ toBytes, isEndOfFile: false });
     }
   }
 
@@ -132,7 +132,7 @@ class FileHasher implements AsyncDisposable {
   digest(sizeBytes: number): Promise<Uint8Array> {
     if (!this.#isDigestRequested) {
       this.#isDigestRequested = true;
-      this.#send({ toBytes: sizeBytes, ends: true });
+      this.#send({ toBytes: sizeBytes, isEndOfFile: true });
     }
     return this.#answer.promise;
   }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { catchUp, primarySettings, replicaSettings, scalar, TestFolder } from '../../test/test-database.ts';
-import { ownedKey } from '../sqlite/interface.ts';
+import { keyWithOwner } from '../sqlite/interface.ts';
 import { Database } from './database.ts';
 
 const insert = [{ sql: "INSERT INTO t (v) VALUES ('x')" }];
@@ -49,18 +49,18 @@ test('users have their own keys, also on a replica that has become primary', asy
   await using replica = await Database.create(folder.context('replica'), replicaSettings);
   const write = async ({ writer }: Database, key: string | undefined) =>
     (await writer.transact(insert, { key })).position.txId;
-  assert.equal(await write(primary, ownedKey('order-1', 'ada')), 2);
-  assert.equal(await write(primary, ownedKey('order-1', 'bob')), 3);
+  assert.equal(await write(primary, keyWithOwner('order-1', 'ada')), 2);
+  assert.equal(await write(primary, keyWithOwner('order-1', 'bob')), 3);
   // A node of version 0.1.0 does not name the user.
   assert.equal(await write(primary, 'order-2'), 4);
   await catchUp(primary, replica);
   await replica.updateSettings(primarySettings);
   for (const database of [primary, replica]) {
-    assert.equal(await write(database, ownedKey('order-1', 'ada')), 2);
-    assert.equal(await write(database, ownedKey('order-1', 'bob')), 3);
-    assert.equal(await write(database, ownedKey('order-2', 'ada')), 4);
+    assert.equal(await write(database, keyWithOwner('order-1', 'ada')), 2);
+    assert.equal(await write(database, keyWithOwner('order-1', 'bob')), 3);
+    assert.equal(await write(database, keyWithOwner('order-2', 'ada')), 4);
     assert.ok([2, 3].includes(await write(database, 'order-1')));
-    assert.ok((await write(database, ownedKey('order-1', 'eve'))) > 4);
+    assert.ok((await write(database, keyWithOwner('order-1', 'eve'))) > 4);
   }
 });
 
@@ -80,7 +80,9 @@ test('a key that is too long or empty, or could be that of another user, is refu
   await using database = await open(folder);
   for (const key of ['', 'x'.repeat(201)]) {
     await assert.rejects(database.writer.transact(insert, { key }), { code: 'INVALID_ARGUMENT' });
-    await assert.rejects(database.writer.transact(insert, { key: ownedKey(key, 'ada') }), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(database.writer.transact(insert, { key: keyWithOwner(key, 'ada') }), {
+      code: 'INVALID_ARGUMENT',
+    });
   }
-  assert.throws(() => ownedKey('order-1\0ada', ''), { code: 'INVALID_ARGUMENT' });
+  assert.throws(() => keyWithOwner('order-1\0ada', ''), { code: 'INVALID_ARGUMENT' });
 });

@@ -23,7 +23,6 @@ export {
   setContentAside,
   sqlitePath,
 } from './database-files.ts';
-export { diskSpaceFailure, requireFreeBytes } from './disk-floor.ts';
 export type { DirectAddress } from './export/direct-frames.ts';
 export {
   DirectPositions,
@@ -33,25 +32,26 @@ export {
   encodeDirectRecords,
   type FrameChannel,
   type FrameListener,
-  maxContentBytes,
-  proofBytes,
+  maxFrameContentBytes,
   SocketFrames,
+  secretHalfBytes,
 } from './export/direct-frames.ts';
-export { checkedIndirectReplicas, checkedVersions, reportedReplicas } from './export/replica-versions.ts';
+export { indirectReplicasToReport, sanitizeIndirectReplicas, sanitizeVersions } from './export/replica-versions.ts';
 export { forwardingLogger, type LogEntry, writeLogEntry } from './forwarding-logger.ts';
+export { diskSpaceFailure, requireFreeBytes } from './free-space-guard.ts';
 export { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 export { ResolverFunction } from './merge/resolver-functions.ts';
-export type { LocalRecords, MergeContext, Merging, TakeOptions, TakeReport } from './merge/types.ts';
+export type { LocalRecords, MergeContext, Merging, PullOptions, PullReport } from './merge/types.ts';
 export { ackRuleOf, checkAckSettings, defaultAckSettings } from './primary/acks.ts';
 export { DeferredTransaction } from './primary/deferred-transaction.ts';
 export { LockDeadline } from './primary/lock-deadline.ts';
-export { failureOf, lockTimedOut, positionReplaced, positionTimeout } from './primary/write-errors.ts';
+export { lockTimedOut, positionReplaced, positionTimeout, toDatabaseFailure } from './primary/write-errors.ts';
 export type { ReadOptions, StopRead } from './readers/read-queue.ts';
 export type { ReadAnswer } from './readers/reader-messages.ts';
 export type { ReaderPoolOptions, ReaderPoolStatus } from './readers/reader-pool.ts';
 export { ReaderPool } from './readers/reader-pool.ts';
 export type { SnapshotLimits } from './readers/snapshot-readers.ts';
-export { LimitedSnapshot, type ReadSnapshot } from './readers/snapshot-readers.ts';
+export { IdleLimitedSnapshot, type ReadSnapshot } from './readers/snapshot-readers.ts';
 export type { FeedOwner, FeedRunner, Feeds, RunningFeed } from './replica/feed.ts';
 export { type EarlierRecords, type NewHistory, RestoredContent, startNewHistory } from './restored-content.ts';
 export type { CurrentFile } from './snapshots/snapshot-store.ts';
@@ -60,10 +60,11 @@ export type {
   AckLevel,
   AckSettings,
   AckStatus,
-  Awaited,
+  AwaitedAcks,
   BeginOptions,
   ClientTransaction,
   ConnectedReplicas,
+  ConsecutiveRecords,
   DatabaseFailure,
   DatabasePositions,
   DatabaseSettings,
@@ -72,7 +73,6 @@ export type {
   LogEnds,
   MemberPosition,
   PauseUntil,
-  RecordRun,
   RejoinReport,
   RejoinRequest,
   RepairPhase,
@@ -99,7 +99,7 @@ export { DataThreads } from './writer/data-threads.ts';
 export { loadWriterHost } from './writer/load-writer-host.ts';
 export { ServedWriter } from './writer/served-writer.ts';
 export { SharedPositions } from './writer/shared-positions.ts';
-export { notifier, ThreadSignals, type WriterChannel } from './writer/thread-signals.ts';
+export { createPostNotifier, ThreadSignals, type WriterChannel } from './writer/thread-signals.ts';
 export type { RecordTrace } from './writer/write-trace.ts';
 export { attachWriter, type WriterAttachment } from './writer/writer-client.ts';
 export { portChannel, type WriterPort } from './writer/writer-messages.ts';

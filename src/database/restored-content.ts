@@ -1,6 +1,6 @@
 import { type ErrorCode, isQuorateError } from '../errors/interface.ts';
 import { type LogPosition, type RecordBatch, TransactionLog } from '../log/interface.ts';
-import { partOfFile, ReadConnection } from '../sqlite/interface.ts';
+import { ReadConnection, readMultiPartOfFile } from '../sqlite/interface.ts';
 import type { DatabaseContext } from './database-context.ts';
 import {
   contentPath,
@@ -12,7 +12,7 @@ import {
   writeSettings,
 } from './database-files.ts';
 import { threadedFileWork } from './file-work.ts';
-import { FileInbox } from './snapshots/snapshot-inbox.ts';
+import { FileSnapshotInbox } from './snapshots/snapshot-inbox.ts';
 import type { SnapshotInbox } from './snapshots/types.ts';
 
 /** Errors after which an interrupted restore cannot continue with its file. */
@@ -29,7 +29,7 @@ export class RestoredContent {
 
   constructor(context: DatabaseContext) {
     this.#context = context;
-    this.inbox = new FileInbox(context, {
+    this.inbox = new FileSnapshotInbox(context, {
       isRequired: false,
       promisedTerm: 0,
       check: async () => {},
@@ -126,7 +126,7 @@ export function startNewHistory({ runtime, directory, limits, name }: DatabaseCo
   const contentDirectory = contentPath(directory, content);
   // Earlier records are kept only for an ordinary database. A new multi-primary member would take them for changes of its own that its hub
   // still lacks.
-  const isOrdinary = partOfFile(sqlitePath(contentDirectory), { name, databaseId }) === undefined;
+  const isOrdinary = readMultiPartOfFile(sqlitePath(contentDirectory), { name, databaseId }) === undefined;
   const start = isOrdinary && earlier !== undefined ? earlier : { after, records: [] };
   files.removeSync(logPath(contentDirectory));
   using log = TransactionLog.create(files, logPath(contentDirectory), databaseId, {

@@ -9,11 +9,11 @@ import type { Position } from '../position/interface.ts';
 import type { IndirectReplica, NodeVersions } from '../proto/interface.ts';
 import type {
   ConsumerRow,
+  RowCorrection,
   Statement,
   StatementDescription,
   StatementResult,
   TransactionPragmas,
-  WantedRow,
 } from '../sqlite/interface.ts';
 import type { DirectInvitation, DirectRequest } from './export/direct-frames.ts';
 import type { RecordTrace } from './writer/write-trace.ts';
@@ -204,7 +204,7 @@ export interface RejoinRequest {
   /** Fork point: the last transaction in common with the upstream; undefined when the logs do not reach back to it. */
   readonly commonTxId: TxId | undefined;
   /** Whether to go back to the fork point; if false, a snapshot replaces the content in any case. */
-  readonly mayGoBack: boolean;
+  readonly mayRewind: boolean;
 }
 
 /** Result of making a diverged replica match its upstream again. */
@@ -230,7 +230,7 @@ export interface RepairRequest {
   /** Position at which they were compared; it goes into the repair file. */
   readonly txId: TxId;
   readonly table: string;
-  readonly rows: readonly WantedRow[];
+  readonly rows: readonly RowCorrection[];
 }
 
 export interface RepairReport {
@@ -241,10 +241,10 @@ export interface RepairReport {
   readonly file: string;
 }
 /** Consecutive complete records. */
-export type RecordRun = Omit<RecordBatch, 'end'>;
+export type ConsecutiveRecords = Omit<RecordBatch, 'end'>;
 
 /** What clients of a primary are waiting for. */
-export interface Awaited {
+export interface AwaitedAcks {
   /** Whether they wait until replicas have the newest records on disk. */
   readonly durable: boolean;
   /** Whether they wait until replicas have applied committed records. */
@@ -265,7 +265,7 @@ export interface ReplicationSource {
   /** Position of a record; undefined when the log lacks it. */
   positionOf(txId: TxId): Promise<LogPosition | undefined>;
   /** Whole records from `fromTxId` on, at most about `maxBytes`, at least one. @throws QuorateError SNAPSHOT_REQUIRED */
-  read(fromTxId: TxId, maxBytes: number): Promise<RecordRun>;
+  read(fromTxId: TxId, maxBytes: number): Promise<ConsecutiveRecords>;
   /** The known traced transactions from `fromTxId` through `throughTxId`, at most `limit`. */
   traces(fromTxId: TxId, throughTxId: TxId, limit: number): readonly RecordTrace[];
   /**
@@ -278,7 +278,7 @@ export interface ReplicationSource {
   /** Tells the writer which counted replicas are connected: a write that needs more does not start. */
   connected(replicas: ConnectedReplicas): void;
   /** What clients are waiting for, if anything. */
-  awaited(): Awaited | undefined;
+  awaitedAcks(): AwaitedAcks | undefined;
   /** How many replicas must have the newest records on disk before waiting clients are answered. */
   awaitedCount(): number;
   /** How often the end of the log was truncated: records sent before that may no longer be part of it. */
@@ -299,7 +299,7 @@ export interface ReplicationSource {
    * Keeps the log after `durableTxId` for a replica.
    * @throws QuorateError PERMISSION_DENIED when its id or its name belongs to another user
    */
-  hold(replica: KnownReplica, user: ReplicaUser): void;
+  retainLogForReplica(replica: KnownReplica, user: ReplicaUser): void;
   /**
    * Keeps the log from a record on for a reader that is no replica, until this is called with undefined or the database is closed.
    * @param reader unique name
@@ -310,7 +310,7 @@ export interface ReplicationSource {
   /** Whether only acknowledgements from nodes of the cluster count, as in a failover group. */
   countsNodesOnly(): boolean;
   /** Whether the settings require acknowledgements and the database has not degraded. */
-  asksForAcks(): boolean;
+  requiresAcks(): boolean;
   /** Whether it is a primary whose lease has ended, so that another one may have later transactions. Absent without leases. */
   isLeaseExpired?(): boolean;
   /** Lets a replica connect to the writer's thread; see `DirectReplicas`. Absent if that is impossible. */
@@ -320,7 +320,7 @@ export interface ReplicationSource {
 /** A named consumer of change streams, for which log is kept. */
 export interface ConsumerHold extends ConsumerRow {
   /** Total size of all records up to `txId`. Its difference to `tipBytes` is the lag of the consumer. */
-  readonly bytesBefore: number;
+  readonly cumulativeLogBytes: number;
 }
 
 /** How far a named consumer is behind. */
@@ -362,7 +362,7 @@ export interface ReplicationSink {
   positions(): DatabasePositions;
   /** Size of the logged records that are not yet applied, in bytes. */
   unappliedBytes(): number;
-  ends(): Promise<LogEnds>;
+  logEnds(): Promise<LogEnds>;
   /** Creates an empty log. @throws QuorateError WRONG_DATABASE when the replica has the log of another database */
   initialize(databaseId: Uint8Array): Promise<void>;
   /** The highest term promised to a candidate, 0 if none; anything of a lower term is refused. */
@@ -381,7 +381,7 @@ export interface ReplicationSink {
     records: Uint8Array,
     commitTxId: TxId,
     term: Term,
-    awaited?: Awaited,
+    awaited?: AwaitedAcks,
     traces?: readonly RecordTrace[],
   ): Promise<void>;
   /** Accepts a higher commit position without new records. */
@@ -390,7 +390,7 @@ export interface ReplicationSink {
    * Applies everything that is committed in one SQLite transaction, on a replica with a schedule.
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, DISK_FULL …; readers still see the old state then
    */
-  showAll(): Promise<void>;
+  applyAllCommitted(): Promise<void>;
   /** Calls `listener` after the durable or applied position moved, a term was promised, or applying failed. */
   subscribe(listener: () => void): () => void;
   /** The error that stopped applying, if any. */

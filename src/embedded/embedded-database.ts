@@ -23,18 +23,18 @@ import {
 } from '../api/interface.ts';
 import {
   attachWriter,
+  createPostNotifier,
   DeferredTransaction,
   decodePosition,
   encodePosition,
-  LimitedSnapshot,
-  notifier,
+  IdleLimitedSnapshot,
   SharedPositions,
   type Writer,
 } from '../database/interface.ts';
 import { isQuorateError, QuorateError, withCaller } from '../errors/interface.ts';
 import type { ReadConsistency } from '../node/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import { ConnectionSettings, ownedKey, pragmaOf, splitStatements } from '../sqlite/interface.ts';
+import { ConnectionSettings, keyWithOwner, pragmaOf, splitStatements } from '../sqlite/interface.ts';
 import { EarlierDatabase } from './deprecated-methods.ts';
 import { EmbeddedTransaction } from './embedded-transaction.ts';
 import { HandleWriter } from './handle-writer.ts';
@@ -94,7 +94,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     this.#limits = limits;
     this.#isJoined = isJoined;
     this.#onClose = onClose;
-    this.#port = new CountingWriterPort(port, host.liveness, signals && notifier(signals));
+    this.#port = new CountingWriterPort(port, host.liveness, signals && createPostNotifier(signals));
     this.#port.onClose(() => this.#lose());
     this.#writer = new HandleWriter(attachWriter({ name, port: this.#port, limits }), settings);
     this.#positions = new SharedPositions(positions);
@@ -190,7 +190,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     const written = this.#writer.transact(statements.map(statementNow), {
       bigint,
       acks: level,
-      key: ownedKey(key, application),
+      key: keyWithOwner(key, application),
     });
     const { results, position, acks } = await withCaller(written);
     return {
@@ -215,7 +215,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     this.#transactions.add(transaction);
     try {
       const value = await this.#scope.run(() => action(transaction));
-      await transaction.commit(ownedKey(key, application));
+      await transaction.commit(keyWithOwner(key, application));
       return value;
     } catch (error) {
       await transaction.rollback();
@@ -228,7 +228,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   #deferred(): DeferredTransaction {
     const { transactionIdleTimeoutMs, transactionTotalTimeoutMs: totalTimeoutMs } = this.#limits;
     return new DeferredTransaction({
-      pin: async () => new LimitedSnapshot(this.#reader.pin(), transactionIdleTimeoutMs, this.#runtime.timers),
+      pin: async () => new IdleLimitedSnapshot(this.#reader.pin(), transactionIdleTimeoutMs, this.#runtime.timers),
       begin: () => this.#writer.begin(),
       runtime: this.#runtime,
       totalTimeoutMs,

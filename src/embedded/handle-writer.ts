@@ -19,7 +19,7 @@ export class HandleWriter implements Writer {
 
   transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
     const { pragmas } = this.#settings;
-    this.#settings.setAll(statements);
+    this.#settings.applyPragmasOf(statements);
     return this.#writer.transact(statements, pragmas === undefined ? options : { ...options, pragmas });
   }
 

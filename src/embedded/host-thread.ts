@@ -10,15 +10,15 @@ import {
   serverOptions,
   tlsOptions,
 } from '../config/interface.ts';
-import { forwardingLogger, notifier } from '../database/interface.ts';
+import { createPostNotifier, forwardingLogger } from '../database/interface.ts';
 import { asQuorateError, assertInvariant, isQuorateError, QuorateError } from '../errors/interface.ts';
 import {
   Node,
   NodeBackups,
   type NodeOptions,
   noReplication,
+  processSocketFolder,
   type RoleEvent,
-  sharePath,
   version,
 } from '../node/interface.ts';
 import { acceptProcesses, createNodeRuntime, FoldingLogger, type ProcessLink, Schedule } from '../runtime/interface.ts';
@@ -61,7 +61,7 @@ interface Channel {
 
 const channels: readonly Channel[] = [
   { port: application, onPost: () => {} },
-  ...(blocking === undefined ? [] : [{ port: blocking.port, onPost: notifier(blocking.signals) }]),
+  ...(blocking === undefined ? [] : [{ port: blocking.port, onPost: createPostNotifier(blocking.signals) }]),
 ];
 
 function post({ port, onPost }: Channel, message: HostMessage | typeof aliveMessage, attachment?: Attachment): void {
@@ -153,7 +153,7 @@ async function startMember(options: ServerOptions, serveBeside: ServeBeside): Pr
 /** Starts a node of its own, which listens only if it is told to. */
 async function startNode(options: HostOptions, serveBeside: ServeBeside): Promise<ServedNode> {
   await using opening = new AsyncDisposableStack();
-  const node = opening.use(await Node.open(nodeOptions(options), runtime));
+  const node = opening.use(await Node.openDatabases(nodeOptions(options), runtime));
   opening.use(await serveBeside(node));
   const server = await listen(node, options);
   opening.defer(async () => {
@@ -188,7 +188,7 @@ async function openNode(options: HostOptions, onRole: (event: RoleEvent) => void
   };
   // Processes that start at the same time wait for this one.
   const serveProcesses = async (): Promise<AsyncDisposable> => {
-    const processes = await acceptProcesses(sharePath(options.directory), serve).catch((error: unknown) => {
+    const processes = await acceptProcesses(processSocketFolder(options.directory), serve).catch((error: unknown) => {
       // The disk may be full or read-only, which must not prevent reads.
       runtime.logger.warn({ error: asQuorateError(error).message }, 'other processes cannot use this node');
     });
@@ -228,7 +228,7 @@ async function checkForLater(options: HostOptions): Promise<void> {
   const { backup, tls } = nodeOptions(options);
   using _certificate = openCertificate(runtime, tls, []);
   await using backups = new NodeBackups(runtime, backup);
-  await backups.check();
+  await backups.validateTargets();
 }
 
 /** Opens the node here, unless another process runs it. */

@@ -1,10 +1,10 @@
 import { MessageChannel } from 'node:worker_threads';
 import { defaultPort } from '../config/interface.ts';
 import {
+  createPostNotifier,
   type Database,
   type DataThreadStart,
   encodePosition,
-  notifier,
   portChannel,
   ServedWriter,
   SharedPositions,
@@ -21,7 +21,7 @@ import {
   type Identity,
   type ManagedDatabase,
   type Node,
-  openChanges,
+  openChangeStream,
   refuseSystemDatabase,
   type SqlEndpoint,
   type SubscriptionRequest,
@@ -58,7 +58,7 @@ const ensureTickMs = 10;
 /** The application may read and write all of its databases. */
 const application: Identity = {
   user: '',
-  keyOwner: '',
+  idempotencyKeyOwner: '',
   isNode: false,
   tokenId: '',
   isUnscoped: true,
@@ -136,7 +136,7 @@ export class NodeHost {
 
   /** Keeps a database open until `release`. */
   async #hold(name: string): Promise<{ readonly database: Database; readonly release: () => void }> {
-    const release = this.#node.databases.get(name).hold();
+    const release = this.#node.databases.get(name).keepOpen();
     const database = await this.#require(name).catch((error: unknown) => {
       release();
       throw error;
@@ -202,7 +202,7 @@ export class NodeHost {
       return await database.connectWriter();
     }
     const { port1, port2 } = new MessageChannel();
-    ServedWriter.serve(portChannel(port1, signals && notifier(signals)), this.#writerOf(database));
+    ServedWriter.serve(portChannel(port1, signals && createPostNotifier(signals)), this.#writerOf(database));
     void database.ended.then(() => port1.close());
     return { port: port2 };
   }
@@ -226,7 +226,7 @@ export class NodeHost {
   async #ensure(name: string): Promise<undefined> {
     const { databases, runtime, options } = this.#node;
     const wait = { limitMs: options.limits.groupWriteWaitMs, tickMs: ensureTickMs };
-    const isThere = () => databases.has(name) && databases.creations.of(name) !== 'running';
+    const isThere = () => databases.has(name) && databases.creations.stateOf(name) !== 'running';
     let cause: unknown;
     if (!databases.has(name)) {
       try {
@@ -338,14 +338,14 @@ export class NodeHost {
   async #openChanges(name: string, wanted: SubscriptionRequest): Promise<number> {
     const stream = this.#nextStream;
     this.#nextStream += 1;
-    this.#changes.set(stream, await openChanges(this.#node, name, application, wanted));
+    this.#changes.set(stream, await openChangeStream(this.#node, name, application, wanted));
     return stream;
   }
 
   async #nextChanges({ stream, processed }: HostCalls['nextChanges']['request']): Promise<readonly Uint8Array[]> {
     const subscription = this.#changes.get(stream);
     if (processed !== undefined) {
-      subscription?.processed(processed);
+      subscription?.markProcessed(processed);
     }
     return ((await subscription?.next()) ?? []).map(({ json }) => json);
   }
@@ -354,7 +354,7 @@ export class NodeHost {
     const subscription = this.#changes.get(stream);
     this.#changes.delete(stream);
     if (processed !== undefined) {
-      subscription?.processed(processed);
+      subscription?.markProcessed(processed);
     }
     await subscription?.[Symbol.asyncDispose]();
     return undefined;
@@ -367,11 +367,11 @@ function followRequest(name: string, upstream: UpstreamOptions): FollowRequest {
 }
 
 function statusOf(managed: ManagedDatabase): DatabaseStatus {
-  const { name, state, opened, failure } = managed;
+  const { name, state, openDatabase, failure } = managed;
   return {
     name,
     state,
-    open: opened === undefined ? undefined : openDatabaseStatus(managed, opened),
+    open: openDatabase === undefined ? undefined : openDatabaseStatus(managed, openDatabase),
     failure: failure && { code: failure.code, message: failure.message, hint: failure.hint },
   };
 }

@@ -152,7 +152,7 @@ export class NodeClient implements Disposable {
       const secure = channelSecurity(host, security);
       return [address, secure.credentials, { ...channelOptions, ...secure.options }];
     };
-    this.#pooled = options.connections?.take(address, settings);
+    this.#pooled = options.connections?.acquire(address, settings);
     // One TCP connection for all services. Its channel has the real credentials.
     const shared = { channelOverride: this.#pooled?.channel ?? new Channel(...settings()) };
     const credentials = ChannelCredentials.createInsecure();

@@ -8,7 +8,7 @@ import {
   type Statement,
   type StatementDescription,
   type StatementResult,
-  splitKey,
+  splitKeyAndOwner,
 } from '../sqlite/interface.ts';
 import type { NodeClient } from './node-client.ts';
 import { fromWireStatementResult, toWirePragmas, toWireStatement } from './value-codec.ts';
@@ -163,7 +163,7 @@ function positionOf(answer: Answer): Position {
 }
 
 function keyedCommit(key: string) {
-  return { $case: 'keyedCommit', value: splitKey(key)[0] } as const;
+  return { $case: 'keyedCommit', value: splitKeyAndOwner(key)[0] } as const;
 }
 
 function sentError(json: string): QuorateError {

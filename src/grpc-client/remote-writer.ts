@@ -9,7 +9,13 @@ import type {
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { AckLevel as WireAckLevel } from '../proto/interface.ts';
 import type { Timers } from '../runtime/interface.ts';
-import { classify, type SqlValue, type Statement, type StatementResult, splitKey } from '../sqlite/interface.ts';
+import {
+  classifyStatement,
+  type SqlValue,
+  type Statement,
+  type StatementResult,
+  splitKeyAndOwner,
+} from '../sqlite/interface.ts';
 import type { NodeClient } from './node-client.ts';
 import { RemoteTransaction } from './remote-transaction.ts';
 import { fromWireStatementResult } from './value-codec.ts';
@@ -67,10 +73,10 @@ export class RemoteWriter implements Writer {
         });
         await probe.rollback();
       }
-      const isLookup = key !== undefined && statements.every(({ sql }) => classify(sql) === 'read');
+      const isLookup = key !== undefined && statements.every(({ sql }) => classifyStatement(sql) === 'read');
       const answer = await client.transact(database, isLookup ? [...statements, noWrite] : statements, {
         acks: wireLevel(acks),
-        key: key && splitKey(key)[0],
+        key: key && splitKeyAndOwner(key)[0],
         keepsResults,
         pragmas,
         user,

@@ -73,7 +73,7 @@ async function carry(
       if (message?.$case === 'header') {
         meter = new ProgressMeter(clock, message.value.sizeBytes, message.value.offset);
       } else if (message?.$case === 'chunk' && meter !== undefined) {
-        meter.received(message.value.offset + message.value.content.length);
+        meter.setReceivedBytes(message.value.offset + message.value.content.length);
         onProgress(meter.progress);
       }
       await writeMessage(replica, { message: { $case: 'upstream', value: response } });

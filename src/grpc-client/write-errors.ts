@@ -1,7 +1,7 @@
 import type { ServiceError } from '@grpc/grpc-js';
 import { QuorateError } from '../errors/interface.ts';
 import type { ExecuteRequest } from '../proto/interface.ts';
-import { errorFromGrpc, provesRefusal } from '../replication/interface.ts';
+import { errorFromGrpc, provesNotExecuted } from '../replication/interface.ts';
 
 /** Matches a single read-only statement; anything else may write. */
 const readOnly = /^\s*(SELECT|VALUES|EXPLAIN|WITH(?!.*\b(INSERT|REPLACE|UPDATE|DELETE)\b))\b[^;]*;?\s*$/is;
@@ -18,7 +18,7 @@ export function executeError(
 /** Error of a writing call: COMMIT_IN_DOUBT, unless the error proves that the write never started. */
 export function writeError(error: ServiceError, idempotencyKey = ''): QuorateError {
   const known = errorFromGrpc(error);
-  return provesRefusal(error) ? known : commitInDoubt(known, idempotencyKey);
+  return provesNotExecuted(error) ? known : commitInDoubt(known, idempotencyKey);
 }
 
 /** Error for a write or COMMIT whose answer was lost. */

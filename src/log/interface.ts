@@ -4,11 +4,11 @@
  * `docs/log-format.md` documents the format byte by byte.
  */
 export { LogReader } from './log-reader.ts';
-export { databaseIdBytes, decodeRecord, genesisHash, hashSizeBytes, offsetAfter, RecordEncoder } from './record.ts';
+export { databaseIdBytes, decodeRecord, genesisHash, hashSizeBytes, offsetAfterTxId, RecordEncoder } from './record.ts';
 export { removeHashes, restoreHashes, verifyBatch } from './record-chain.ts';
-export { firstUndatedCounter, isUndated, isUnsetTime } from './record-time.ts';
+export { firstUndatedCounter, isFromUnsetClock, isUndated } from './record-time.ts';
 export type { SizedSegment } from './recovery.ts';
-export { decodeRecords, readRange, splitRecords } from './segment-scanner.ts';
+export { decodeRecords, readLogRange, splitRecords } from './segment-scanner.ts';
 export { TransactionLog } from './transaction-log.ts';
 export type {
   LogOptions,

@@ -152,7 +152,7 @@ describe('a log reader', () => {
     using reader = LogReader.open(files, directory);
     await readAll(reader, 1, log.tip.txId, 1000);
     log.truncateAfter(1);
-    reader.forget();
+    reader.invalidateCache();
     appendFrame(log, [77, 78, 79]);
     const hashes = (await readAll(reader, 1, log.tip.txId, 1000)).flatMap((batch) =>
       [...decodeRecords(batch.bytes)].map(hashOf),
@@ -212,7 +212,7 @@ describe('a log reader on real files', () => {
       const reader = LogReader.open(nodeFileSystem, folder);
       for (let round = 0; round < 20; round += 1) {
         const calls = [1, 20, 40, 59].map((txId) => reader.read(txId, 60, 3000));
-        reader.forget();
+        reader.invalidateCache();
         const batches = await Promise.all(calls);
         assert.deepEqual(
           batches.map((batch) => batch.firstTxId),

@@ -1,15 +1,15 @@
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import { BoundedCache, type FileHandle, type FileSystem } from '../runtime/interface.ts';
-import { decodeRecord, offsetAfter, recordSizeAt, viewOf } from './record.ts';
+import { decodeRecord, offsetAfterTxId, recordSizeAt, viewOf } from './record.ts';
 import {
   checksumSeed,
-  corruptLog,
+  corruptLogError,
   decodeSegmentHeader,
-  existingSegments,
   type FrameHeader,
   frameHeaderBytes,
   isFrameIntact,
   readFrameHeader,
+  requireSegments,
   type SegmentEntry,
   type SegmentHeader,
   segmentHeaderBytes,
@@ -35,7 +35,7 @@ interface RecordSlice {
 export class LogReader {
   readonly #files: FileSystem;
   readonly #directory: string;
-  #segmentList: ReturnType<typeof existingSegments> | undefined;
+  #segmentList: ReturnType<typeof requireSegments> | undefined;
   /** An LRU cache of open segments, by their first txId. */
   readonly #openSegments = new BoundedCache<TxId, SegmentReader>(maxOpenSegments, (reader) => reader.closeWhenIdle());
   #closed = false;
@@ -52,7 +52,7 @@ export class LogReader {
 
   /** The oldest transaction kept, or the next one of an empty log. @throws QuorateError LOG_CORRUPT */
   firstTxId(): TxId {
-    return existingSegments(this.#files, this.#directory)[0].firstTxId;
+    return requireSegments(this.#files, this.#directory)[0].firstTxId;
   }
 
   /**
@@ -66,7 +66,7 @@ export class LogReader {
     const batch = await this.#retryWithFreshSegmentList(() => this.#tryRead(fromTxId, throughTxId, maxBytes));
     if (batch === undefined) {
       const { path } = this.#entryFor(fromTxId);
-      throw corruptLog(
+      throw corruptLogError(
         path,
         0,
         fromTxId,
@@ -90,7 +90,7 @@ export class LogReader {
   }
 
   /** Clears the cached list of segments and closes their files. Call this after the log was truncated. */
-  forget(): void {
+  invalidateCache(): void {
     this.#segmentList = undefined;
     for (const reader of this.#openSegments.values()) {
       reader.closeWhenIdle();
@@ -101,7 +101,7 @@ export class LogReader {
   /** Running calls end with `CANCELLED` or with their result. */
   close(): void {
     this.#closed = true;
-    this.forget();
+    this.invalidateCache();
   }
 
   [Symbol.dispose](): void {
@@ -123,7 +123,7 @@ export class LogReader {
         throw error;
       }
     }
-    this.forget();
+    this.invalidateCache();
     return attempt();
   }
 
@@ -134,7 +134,7 @@ export class LogReader {
     if (last === undefined) {
       return undefined;
     }
-    const { txId, term, hash } = decodeRecord(last.bytes, offsetAfter(last.bytes, last.lastTxId - 1));
+    const { txId, term, hash } = decodeRecord(last.bytes, offsetAfterTxId(last.bytes, last.lastTxId - 1));
     const end = { txId, term, hash: Buffer.from(hash) };
     const bytes = slices.length === 1 ? last.bytes : Buffer.concat(slices.map((slice) => slice.bytes));
     return { bytes, firstTxId: fromTxId, lastTxId: end.txId, end };
@@ -143,7 +143,7 @@ export class LogReader {
   async #startPosition(): Promise<LogPosition> {
     const segment = this.#segmentReaderFor(this.firstTxId());
     const header = await segment.keepOpenDuring(() => segment.header());
-    return header.previous;
+    return header.previousPosition;
   }
 
   #segmentReaderFor(txId: TxId): SegmentReader {
@@ -157,7 +157,7 @@ export class LogReader {
   }
 
   #entryFor(txId: TxId): SegmentEntry {
-    this.#segmentList ??= existingSegments(this.#files, this.#directory);
+    this.#segmentList ??= requireSegments(this.#files, this.#directory);
     const [{ firstTxId }] = this.#segmentList;
     const entry = this.#segmentList.findLast((candidate) => candidate.firstTxId <= txId);
     if (entry === undefined) {
@@ -192,7 +192,7 @@ async function collectSlices(
     slices.push(slice);
     remainingBytes -= slice.bytes.length;
     nextTxId = slice.lastTxId + 1;
-    if (nextTxId > throughTxId || nextTxId < frame.firstTxId + frame.count || remainingBytes <= 0) {
+    if (nextTxId > throughTxId || nextTxId < frame.firstTxId + frame.recordCount || remainingBytes <= 0) {
       break;
     }
   }
@@ -202,7 +202,7 @@ async function collectSlices(
 /** The records `fromTxId … throughTxId` of a frame as far as they fit into `remainingBytes` bytes, but at least one. */
 function sliceOf(frame: LoadedFrame, fromTxId: TxId, throughTxId: TxId, remainingBytes: number): RecordSlice {
   const view = viewOf(frame.records);
-  const start = offsetAfter(frame.records, fromTxId - 1);
+  const start = offsetAfterTxId(frame.records, fromTxId - 1);
   let end = start + recordSizeAt(view, start);
   let lastTxId = fromTxId;
   while (
@@ -289,7 +289,7 @@ class SegmentReader {
    */
   async *frames(fromTxId: TxId, wantedBytes: number): AsyncGenerator<LoadedFrame, void, undefined> {
     const { checksum } = await this.header();
-    let offset = this.#index.startFor(fromTxId) ?? segmentHeaderBytes;
+    let offset = this.#index.searchStartOffset(fromTxId) ?? segmentHeaderBytes;
     // A large `wantedBytes` is only a limit, and there may be far less to read. The first read is then small, because large buffers make
     // the garbage collector run often.
     const firstBytes = Math.ceil(minReadBytes + wantedBytes * frameOverheadFactor);
@@ -301,14 +301,14 @@ class SegmentReader {
         return;
       }
       const sizeBytes = frameHeaderBytes + header.payloadBytes;
-      if (header.firstTxId + header.count > fromTxId) {
+      if (header.firstTxId + header.recordCount > fromTxId) {
         window = await this.#windowCovering(window, offset, sizeBytes);
         const frame = viewInto(window, offset, sizeBytes);
         if (frame.length < sizeBytes || !isFrameIntact(frame, checksumSeed(checksum, offset))) {
           return;
         }
         this.#index.add(header.firstTxId, offset);
-        this.#index.remember(header.firstTxId + header.count, offset + sizeBytes);
+        this.#index.addResumeOffset(header.firstTxId + header.recordCount, offset + sizeBytes);
         yield { ...header, records: frame.subarray(frameHeaderBytes) };
       } else {
         this.#index.add(header.firstTxId, offset);

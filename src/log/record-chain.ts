@@ -6,9 +6,9 @@ import { QuorateError } from '../errors/interface.ts';
 import {
   asBuffer,
   chainDigest,
-  detachedChainDigest,
+  chainDigestOfParts,
   hashSizeBytes,
-  invalidRecord,
+  invalidRecordError,
   recordOverheadBytes,
   recordSizeAt,
   recordTermAt,
@@ -29,7 +29,7 @@ type ChainResult =
  * The hash of a record covers the previous hash, which lies directly before it in memory; only for the first record they must be
  * joined.
  */
-export function followChain(records: Uint8Array, previous: LogPosition): ChainResult {
+export function verifyChain(records: Uint8Array, previous: LogPosition): ChainResult {
   const bytes = asBuffer(records);
   const view = viewOf(bytes);
   let { txId, term }: { txId: TxId; term: Term } = previous;
@@ -44,7 +44,7 @@ export function followChain(records: Uint8Array, previous: LogPosition): ChainRe
     const hashOffset = offset + sizeBytes - hashSizeBytes;
     const expected =
       offset === 0
-        ? detachedChainDigest(previous.hash, bytes.subarray(0, hashOffset))
+        ? chainDigestOfParts(previous.hash, bytes.subarray(0, hashOffset))
         : chainDigest(bytes.subarray(offset - hashSizeBytes, hashOffset));
     if (bytes.toString('latin1', hashOffset, hashOffset + hashSizeBytes) !== expected) {
       return { kind: 'broken-chain', offset, txId };
@@ -87,7 +87,7 @@ function lastHash(bytes: Buffer, previous: LogPosition): Uint8Array {
  * @throws QuorateError PROTOCOL_ERROR when the bytes are not complete, consecutive records
  */
 export function verifyBatch(bytes: Uint8Array, previous: LogPosition): RecordBatch {
-  const result = bytes.length === 0 ? emptyBatchResult : followChain(bytes, previous);
+  const result = bytes.length === 0 ? emptyBatchResult : verifyChain(bytes, previous);
   if (result.kind === 'malformed') {
     throw new QuorateError('PROTOCOL_ERROR', `invalid log record at byte ${result.offset}: ${result.reason}`, {
       hint: 'Nothing was applied. Send the records again from the position that this node reports.',
@@ -114,7 +114,7 @@ export function removeHashes(records: Uint8Array): Buffer {
   for (let offset = 0; offset < records.length; ) {
     const sizeBytes = recordSizeAt(view, offset);
     if (sizeBytes === 0) {
-      throw invalidRecord(records, offset);
+      throw invalidRecordError(records, offset);
     }
     parts.push(records.subarray(offset, offset + sizeBytes - hashSizeBytes));
     offset += sizeBytes;
@@ -136,10 +136,10 @@ export function restoreHashes(withoutHashes: Uint8Array, previousHash: Uint8Arra
     const sizeBytes = view.getUint32(offset, true);
     const next = offset + sizeBytes - hashSizeBytes;
     if (sizeBytes < recordOverheadBytes || next > end) {
-      throw invalidRecord(withoutHashes, offset);
+      throw invalidRecordError(withoutHashes, offset);
     }
     const body = withoutHashes.subarray(offset, next);
-    hash = next === end ? withoutHashes.subarray(end) : Buffer.from(detachedChainDigest(hash, body), 'latin1');
+    hash = next === end ? withoutHashes.subarray(end) : Buffer.from(chainDigestOfParts(hash, body), 'latin1');
     parts.push(body, hash);
     offset = next;
   }

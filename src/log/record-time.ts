@@ -14,11 +14,11 @@ export const firstUndatedCounter = 0xff00;
  * Whether a time comes from a clock that was not set.
  * @param referenceMs a time to compare it with; if that is before 2020, too, the result is false
  */
-export function isUnsetTime(timeMs: number, referenceMs: number): boolean {
+export function isFromUnsetClock(timeMs: number, referenceMs: number): boolean {
   return timeMs < earliestPlausibleTimeMs && referenceMs >= earliestPlausibleTimeMs;
 }
 
 /** Whether a record with a time up to `atMs` may have been written later, because the clock was not set. */
 export function isUndated({ timeMs, timeCounter }: Pick<LogRecord, 'timeMs' | 'timeCounter'>, atMs: number): boolean {
-  return timeCounter >= firstUndatedCounter || isUnsetTime(timeMs, atMs);
+  return timeCounter >= firstUndatedCounter || isFromUnsetClock(timeMs, atMs);
 }

@@ -60,7 +60,7 @@ export function chainDigest(previousHashAndRecord: Uint8Array): string {
 }
 
 /** The chain hash of a record that does not directly follow its predecessor in memory. */
-export function detachedChainDigest(previousHash: Uint8Array, recordWithoutHash: Uint8Array): string {
+export function chainDigestOfParts(previousHash: Uint8Array, recordWithoutHash: Uint8Array): string {
   if (recordWithoutHash.length > copyLimitBytes) {
     return createHash('sha256').update(previousHash).update(recordWithoutHash).digest('binary');
   }
@@ -129,7 +129,7 @@ export function recordTxIdAt(view: DataView, offset: number): number {
 }
 
 /** The offset of the first record after `txId` in a buffer of consecutive records. */
-export function offsetAfter(records: Uint8Array, txId: number): number {
+export function offsetAfterTxId(records: Uint8Array, txId: number): number {
   const view = viewOf(records);
   let offset = 0;
   while (offset < records.length && recordTxIdAt(view, offset) <= txId) {
@@ -149,7 +149,7 @@ export function recordTermAt(view: DataView, offset: number): number {
 export function decodeRecord(bytes: Uint8Array, offset = 0, view = viewOf(bytes)): LogRecord {
   const sizeBytes = recordSizeAt(view, offset);
   if (sizeBytes === 0) {
-    throw invalidRecord(bytes, offset);
+    throw invalidRecordError(bytes, offset);
   }
   const hashOffset = offset + sizeBytes - hashSizeBytes;
   return {
@@ -165,7 +165,7 @@ export function decodeRecord(bytes: Uint8Array, offset = 0, view = viewOf(bytes)
   };
 }
 
-export function invalidRecord(bytes: Uint8Array, offset: number): QuorateError {
+export function invalidRecordError(bytes: Uint8Array, offset: number): QuorateError {
   return new QuorateError('PROTOCOL_ERROR', `invalid log record at byte ${offset} of ${bytes.length}`);
 }
 

@@ -6,12 +6,12 @@ import path from 'node:path';
 import { assertInvariant } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
 import { genesisHash } from './record.ts';
-import { followChain } from './record-chain.ts';
+import { verifyChain } from './record-chain.ts';
 import {
   copyBytes,
-  corruptLog,
-  existingSegments,
+  corruptLogError,
   readSegmentHeader,
+  requireSegments,
   type SegmentEntry,
   segmentHeaderBytes,
   writeZeros,
@@ -24,7 +24,7 @@ import type { LogPosition, LogTail, RecoveryReport, TxId } from './types.ts';
 export interface SizedSegment extends SegmentEntry {
   readonly sizeBytes: number;
   /** Bytes of the records in earlier segments, back to the start of the log when it was opened. */
-  readonly bytesBefore: number;
+  readonly precedingRecordBytes: number;
 }
 
 export interface RecoveredLog {
@@ -62,7 +62,7 @@ interface Predecessor {
  */
 export function recoverLog(files: FileSystem, directory: string): RecoveredLog {
   removeUnfinishedFiles(files, directory);
-  const [first, ...laterSegments] = existingSegments(files, directory);
+  const [first, ...laterSegments] = requireSegments(files, directory);
   const last = laterSegments.at(-1) ?? first;
   // Fails early on a read-only disk, before the whole log is read.
   files.openSync(last.path, 'readwrite').closeSync();
@@ -73,12 +73,12 @@ export function recoverLog(files: FileSystem, directory: string): RecoveredLog {
   for (const next of laterSegments) {
     const complete = readCompleteSegment(files, entry, next.firstTxId - 1, predecessor);
     predecessor = complete.end;
-    segments.push({ ...entry, sizeBytes: complete.sizeBytes, bytesBefore });
+    segments.push({ ...entry, sizeBytes: complete.sizeBytes, precedingRecordBytes: bytesBefore });
     bytesBefore += complete.recordBytes;
     entry = next;
   }
   const tail = recoverLastSegment(files, last, predecessor);
-  segments.push({ ...last, sizeBytes: tail.writer.segment.sizeBytes, bytesBefore });
+  segments.push({ ...last, sizeBytes: tail.writer.segment.sizeBytes, precedingRecordBytes: bytesBefore });
   const records = tail.tip.txId - first.firstTxId + 1;
   const recordBytes = bytesBefore + tail.recordBytes;
   return { segments, writer: tail.writer, tip: tail.tip, recordBytes, report: { cutBytes: tail.cutBytes, records } };
@@ -113,14 +113,14 @@ function removeUnfinishedFiles(files: FileSystem, directory: string): void {
 /** Opens a segment and checks that it continues the previous one. */
 function openScanner(handle: FileHandle, entry: SegmentEntry, predecessor: Predecessor | undefined): SegmentScanner {
   const scanner = new SegmentScanner(handle, entry);
-  const { databaseId, previous } = scanner.header;
+  const { databaseId, previousPosition } = scanner.header;
   if (predecessor !== undefined && Buffer.compare(predecessor.databaseId, databaseId) !== 0) {
-    throw corruptLog(entry.path, 0, entry.firstTxId, 'the segment belongs to another database');
+    throw corruptLogError(entry.path, 0, entry.firstTxId, 'the segment belongs to another database');
   }
-  const expected = predecessor?.position ?? expectedStart(databaseId, previous);
-  const follows = expected.txId === previous.txId && expected.term === previous.term;
-  if (!follows || Buffer.compare(expected.hash, previous.hash) !== 0) {
-    throw corruptLog(entry.path, 0, entry.firstTxId, 'the segment does not continue the previous one');
+  const expected = predecessor?.position ?? expectedStart(databaseId, previousPosition);
+  const follows = expected.txId === previousPosition.txId && expected.term === previousPosition.term;
+  if (!follows || Buffer.compare(expected.hash, previousPosition.hash) !== 0) {
+    throw corruptLogError(entry.path, 0, entry.firstTxId, 'the segment does not continue the previous one');
   }
   return scanner;
 }
@@ -142,7 +142,7 @@ function readCompleteSegment(
   const { position, offset, recordBytes } = readFrames(scanner, lastTxId);
   if (position.txId !== lastTxId) {
     const problem = `a frame is damaged or missing; later segments start at transaction ${lastTxId + 1}`;
-    throw corruptLog(entry.path, offset, position.txId + 1, problem);
+    throw corruptLogError(entry.path, offset, position.txId + 1, problem);
   }
   return { end: { position, databaseId: scanner.header.databaseId }, sizeBytes: scanner.sizeBytes, recordBytes };
 }
@@ -150,7 +150,7 @@ function readCompleteSegment(
 /** Reads frames up to `lastTxId` or to the first invalid frame. */
 function readFrames(scanner: SegmentScanner, lastTxId: TxId): ScanProgress {
   let progress: ScanProgress = {
-    position: scanner.header.previous,
+    position: scanner.header.previousPosition,
     offset: segmentHeaderBytes,
     frameOffset: segmentHeaderBytes,
     recordBytes: 0,
@@ -172,16 +172,16 @@ function readFrames(scanner: SegmentScanner, lastTxId: TxId): ScanProgress {
 
 /** A frame with a valid checksum is complete: if its content is wrong, the log is damaged and the frame must not be removed. */
 function verifyFrame(scanner: SegmentScanner, frame: Frame, position: LogPosition): LogPosition {
-  const result = followChain(frame.records, position);
+  const result = verifyChain(frame.records, position);
   const { path: filePath } = scanner.entry;
   if (result.kind === 'broken-chain') {
-    throw corruptLog(filePath, frame.offset, result.txId, 'its hash does not match the previous transaction');
+    throw corruptLogError(filePath, frame.offset, result.txId, 'its hash does not match the previous transaction');
   }
   if (result.kind === 'malformed') {
-    throw corruptLog(filePath, frame.offset, position.txId + 1, `invalid record: ${result.reason}`);
+    throw corruptLogError(filePath, frame.offset, position.txId + 1, `invalid record: ${result.reason}`);
   }
-  if (frame.firstTxId !== position.txId + 1 || result.end.txId !== position.txId + frame.count) {
-    throw corruptLog(filePath, frame.offset, position.txId + 1, 'the frame header does not match its records');
+  if (frame.firstTxId !== position.txId + 1 || result.end.txId !== position.txId + frame.recordCount) {
+    throw corruptLogError(filePath, frame.offset, position.txId + 1, 'the frame header does not match its records');
   }
   return result.end;
 }
@@ -218,14 +218,14 @@ function recoverLastSegment(
 
 /** Zeroes an incomplete frame after `tail` and returns its size in bytes. @throws QuorateError LOG_CORRUPT */
 function eraseTornTail(handle: FileHandle, scanner: SegmentScanner, tail: number, lastTxId: TxId): number {
-  const end = scanner.endOfContent(tail);
+  const end = scanner.endOfNonZeroBytes(tail);
   if (end === tail) {
     return 0;
   }
   const intactFrameOffset = scanner.findFrame(tail, lastTxId);
   if (intactFrameOffset !== undefined) {
     const problem = `the frame is damaged, and an intact one follows at byte ${intactFrameOffset}`;
-    throw corruptLog(scanner.entry.path, tail, lastTxId + 1, problem);
+    throw corruptLogError(scanner.entry.path, tail, lastTxId + 1, problem);
   }
   writeZeros(handle, tail, end);
   return end - tail;

@@ -19,7 +19,7 @@ describe('a log whose oldest segments are dropped', () => {
   it('keeps every transaction from the given one on, and goes on from its tip', () => {
     const { files, log } = longLog();
     const before = log.positionOf(7);
-    assert.equal(log.dropBefore(7), true);
+    assert.equal(log.removeSegmentsBefore(7), true);
     assert.ok(log.firstTxId > 1 && log.firstTxId <= 7, String(log.firstTxId));
     assert.deepEqual(log.positionOf(7), before);
     appendFrame(log, [10]);
@@ -31,16 +31,16 @@ describe('a log whose oldest segments are dropped', () => {
 
   it('always keeps its newest segment', () => {
     const { log } = longLog();
-    log.dropBefore(log.tip.txId + 1);
+    log.removeSegmentsBefore(log.tip.txId + 1);
     assert.equal(log.segmentFiles.length, 1);
     assert.ok(log.positionOf(log.tip.txId - 1) !== undefined);
-    assert.equal(log.dropBefore(log.tip.txId + 1), false);
+    assert.equal(log.removeSegmentsBefore(log.tip.txId + 1), false);
   });
 
   it('knows the position in front of its first transaction, and none before that', () => {
     const { log } = longLog();
     const positions = new Map([1, 2, 3, 4, 5, 6, 7].map((txId) => [txId, log.positionOf(txId)]));
-    log.dropBefore(7);
+    log.removeSegmentsBefore(7);
     assert.deepEqual(log.positionOf(log.firstTxId - 1), positions.get(log.firstTxId - 1));
     assert.equal(log.positionOf(log.firstTxId - 2), undefined);
   });
@@ -51,7 +51,7 @@ describe('a log whose oldest segments are dropped', () => {
       const begin = files.operations;
       files.planFaults(({ index }) => (index === begin + (seed % 8) ? 'power-loss' : undefined));
       try {
-        log.dropBefore(11);
+        log.removeSegmentsBefore(11);
       } catch {
         // The machine went down.
       }
@@ -64,10 +64,10 @@ describe('a log whose oldest segments are dropped', () => {
     const { files, log } = longLog();
     using reader = LogReader.open(files, directory);
     await reader.read(12, 12, 1);
-    log.dropBefore(9);
+    log.removeSegmentsBefore(9);
     await assert.rejects(
       async () => {
-        reader.forget();
+        reader.invalidateCache();
         await reader.read(1, 12, 100_000);
       },
       { code: 'SNAPSHOT_REQUIRED' },

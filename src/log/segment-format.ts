@@ -34,7 +34,7 @@ export interface SegmentHeader {
   /** 16 bytes. */
   readonly databaseId: Uint8Array;
   /** End of the log when the segment was started; the first record of the segment follows it. */
-  readonly previous: LogPosition;
+  readonly previousPosition: LogPosition;
   /** CRC-32 of the fields above, and the seed of the checksums of all frames in the segment. */
   readonly checksum: number;
 }
@@ -66,20 +66,25 @@ export function encodeSegmentHeader(databaseId: Uint8Array, previous: LogPositio
 export function decodeSegmentHeader(bytes: Uint8Array, entry: SegmentEntry): SegmentHeader {
   const view = viewOf(bytes);
   if (bytes.length < headerOffsets.end || !magic.equals(bytes.subarray(0, magic.length))) {
-    throw corruptLog(entry.path, 0, entry.firstTxId, 'the file is not a log segment');
+    throw corruptLogError(entry.path, 0, entry.firstTxId, 'the file is not a log segment');
   }
   const checksum = view.getUint32(headerOffsets.checksum, true);
   const firstTxId = readSafeInteger(view, headerOffsets.firstTxId);
   if (crc32(bytes.subarray(0, headerOffsets.checksum)) !== checksum) {
-    throw corruptLog(entry.path, 0, entry.firstTxId, 'the checksum of the segment header does not match');
+    throw corruptLogError(entry.path, 0, entry.firstTxId, 'the checksum of the segment header does not match');
   }
   checkFormatVersion(view, entry);
   if (firstTxId !== entry.firstTxId) {
-    throw corruptLog(entry.path, 0, entry.firstTxId, `the header belongs to the segment of transaction ${firstTxId}`);
+    throw corruptLogError(
+      entry.path,
+      0,
+      entry.firstTxId,
+      `the header belongs to the segment of transaction ${firstTxId}`,
+    );
   }
   return {
     databaseId: bytes.slice(headerOffsets.databaseId, headerOffsets.firstTxId),
-    previous: {
+    previousPosition: {
       txId: firstTxId - 1,
       term: readSafeInteger(view, headerOffsets.previousTerm),
       hash: bytes.slice(headerOffsets.previousHash, headerOffsets.checksum),
@@ -115,7 +120,7 @@ export function listSegments(files: FileSystem, directory: string): SegmentEntry
 }
 
 /** The segment files of a log, oldest first. @throws QuorateError LOG_CORRUPT when there are none */
-export function existingSegments(files: FileSystem, directory: string): [SegmentEntry, ...SegmentEntry[]] {
+export function requireSegments(files: FileSystem, directory: string): [SegmentEntry, ...SegmentEntry[]] {
   const [first, ...later] = listSegments(files, directory);
   if (first === undefined) {
     throw new QuorateError('LOG_CORRUPT', `no transaction log found in ${directory}`, {
@@ -126,7 +131,7 @@ export function existingSegments(files: FileSystem, directory: string): [Segment
 }
 
 /** The error for damage in the middle of a log. */
-export function corruptLog(filePath: string, offset: number, txId: TxId, problem: string): QuorateError {
+export function corruptLogError(filePath: string, offset: number, txId: TxId, problem: string): QuorateError {
   return new QuorateError(
     'LOG_CORRUPT',
     `transaction log damaged in ${filePath} at byte ${offset} (transaction ${txId}): ${problem}`,
@@ -152,7 +157,7 @@ export const maxPayloadBytes = maxRecordBytes;
 
 export interface FrameHeader {
   readonly payloadBytes: number;
-  readonly count: number;
+  readonly recordCount: number;
   readonly firstTxId: TxId;
 }
 
@@ -171,7 +176,7 @@ export function writeFrameHeader(target: Buffer, header: FrameHeader, records: U
   const view = viewOf(target);
   view.setUint32(frameOffsets.marker, frameMarkerUint32, true);
   view.setUint32(frameOffsets.payloadBytes, header.payloadBytes, true);
-  view.setUint32(frameOffsets.count, header.count, true);
+  view.setUint32(frameOffsets.count, header.recordCount, true);
   writeSafeInteger(view, frameOffsets.firstTxId, header.firstTxId);
   const checksummedFields = target.subarray(frameOffsets.payloadBytes, frameHeaderBytes);
   view.setUint32(frameOffsets.checksum, crc32(records, crc32(checksummedFields, seed)), true);
@@ -192,7 +197,7 @@ export function readFrameHeader(bytes: Uint8Array): FrameHeader | undefined {
     payloadBytes >= count * recordOverheadBytes &&
     payloadBytes <= maxPayloadBytes &&
     Number.isSafeInteger(firstTxId + count);
-  return plausible ? { payloadBytes, count, firstTxId } : undefined;
+  return plausible ? { payloadBytes, recordCount: count, firstTxId } : undefined;
 }
 
 /** Whether a whole frame, including its header, matches its checksum. */

@@ -4,10 +4,10 @@
  */
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
-import { decodeRecord, invalidRecord, offsetAfter, recordSizeAt, recordTxIdAt, viewOf } from './record.ts';
+import { decodeRecord, invalidRecordError, offsetAfterTxId, recordSizeAt, recordTxIdAt, viewOf } from './record.ts';
 import {
   checksumSeed,
-  corruptLog,
+  corruptLogError,
   type FrameHeader,
   frameHeaderBytes,
   frameMarker,
@@ -88,7 +88,7 @@ export class SegmentScanner {
     let offset = start;
     let recordBytes = 0;
     let header = this.#frameHeaderAt(offset);
-    while (header !== undefined && header.firstTxId + header.count <= txId) {
+    while (header !== undefined && header.firstTxId + header.recordCount <= txId) {
       offset += frameHeaderBytes + header.payloadBytes;
       recordBytes += header.payloadBytes;
       header = this.#frameHeaderAt(offset);
@@ -110,7 +110,7 @@ export class SegmentScanner {
   }
 
   /** The offset after which everything is zero, searching from `offset`. */
-  endOfContent(offset: number): number {
+  endOfNonZeroBytes(offset: number): number {
     let end = offset;
     for (let start = offset; start < this.sizeBytes; start += zeros.length) {
       const bytes = this.#readBytes(start, Math.min(zeros.length, this.sizeBytes - start));
@@ -179,7 +179,7 @@ export function* readRecords(
  * Yields the records from `fromTxId` to a position that is on disk, while another thread writes the log.
  * @throws QuorateError SNAPSHOT_REQUIRED when the log does not have all of them, or has others; LOG_CORRUPT, IO_ERROR
  */
-export function* readRange(
+export function* readLogRange(
   files: FileSystem,
   directory: string,
   fromTxId: TxId,
@@ -209,14 +209,19 @@ function* readSegmentRecords(
   while (txId <= throughTxId) {
     const frame = scanner.frameAt(offset);
     if (frame === undefined) {
-      throw corruptLog(segment.path, offset, txId, 'the frame was intact when the log was opened, but is damaged now');
+      throw corruptLogError(
+        segment.path,
+        offset,
+        txId,
+        'the frame was intact when the log was opened, but is damaged now',
+      );
     }
     for (const record of decodeRecords(Buffer.from(frame.records))) {
       if (record.txId >= txId && record.txId <= throughTxId) {
         yield record;
       }
     }
-    txId = frame.firstTxId + frame.count;
+    txId = frame.firstTxId + frame.recordCount;
     offset = frame.endOffset;
   }
 }
@@ -227,7 +232,7 @@ export function recordBytesUpTo(files: FileSystem, segment: SegmentEntry, txId: 
   const scanner = new SegmentScanner(handle, segment);
   const { offset, recordBytes } = scanner.skipTo(txId + 1);
   const frame = scanner.frameAt(offset);
-  return recordBytes + (frame === undefined ? 0 : offsetAfter(frame.records, txId));
+  return recordBytes + (frame === undefined ? 0 : offsetAfterTxId(frame.records, txId));
 }
 
 /** The records of one frame. */
@@ -259,7 +264,7 @@ export function* splitRecords(bytes: Uint8Array, range: RecordRange): Generator<
   for (let offset = 0; offset < bytes.length; ) {
     const sizeBytes = recordSizeAt(view, offset);
     if (sizeBytes === 0) {
-      throw invalidRecord(bytes, offset);
+      throw invalidRecordError(bytes, offset);
     }
     const txId = recordTxIdAt(view, offset);
     if (txId > range.throughTxId) {

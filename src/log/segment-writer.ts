@@ -44,7 +44,7 @@ export class SegmentWriter {
   }
 
   /** Offset of the next frame. */
-  get tail(): number {
+  get tailOffset(): number {
     return this.#tailOffset;
   }
 
@@ -60,7 +60,7 @@ export class SegmentWriter {
   writeFrame(records: Uint8Array, count: number, firstTxId: TxId): void {
     const header = scratchBuffer.subarray(0, frameHeaderBytes);
     const seed = checksumSeed(this.segment.header.checksum, this.#tailOffset);
-    writeFrameHeader(header, { payloadBytes: records.length, count, firstTxId }, records, seed);
+    writeFrameHeader(header, { payloadBytes: records.length, recordCount: count, firstTxId }, records, seed);
     const end = this.#tailOffset + frameHeaderBytes + records.length;
     this.#dirtyEndOffset = end;
     this.#writeHeaderAndRecords(header, records);
@@ -126,7 +126,7 @@ export class NextSegment {
    * Durably adds up to `maxBytes` zeros, until the file has `sizeBytes`. @throws QuorateError DISK_FULL, IO_ERROR; the file is
    * removed then
    */
-  prepare(sizeBytes: number, maxBytes: number): void {
+  preallocate(sizeBytes: number, maxBytes: number): void {
     this.#discardOnError(() => {
       const handle = this.#fillWithZeros(Math.min(sizeBytes, this.#filledBytes + maxBytes));
       handle.syncSync();

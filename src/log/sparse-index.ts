@@ -24,12 +24,12 @@ export class SparseIndex {
   }
 
   /** Records that `txId` will start at `offset` once it is written. */
-  remember(txId: TxId, offset: number): void {
+  addResumeOffset(txId: TxId, offset: number): void {
     this.#resumeOffsets.setNewest(txId, offset);
   }
 
   /** The best known offset to start searching for `txId`. */
-  startFor(txId: TxId): number | undefined {
+  searchStartOffset(txId: TxId): number | undefined {
     return this.#resumeOffsets.get(txId) ?? this.#frames.findLast((frame) => frame.txId <= txId)?.offset;
   }
 }

@@ -57,7 +57,7 @@ describe('a transaction log on real files', () => {
     const reopened = TransactionLog.open(nodeFileSystem, folder);
     assert.deepEqual(reopened.report, { cutBytes: 0, records: 120 });
     assert.deepEqual(reopened.log.tip, tip);
-    assert.deepEqual(reopened.log.durable, tip);
+    assert.deepEqual(reopened.log.durablePosition, tip);
     assert.deepEqual(Buffer.from(reopened.log.databaseId), Buffer.from(databaseId));
     assert.deepEqual(hashesOf(reopened.log), hashes);
     reopened.log.close();
@@ -160,10 +160,10 @@ describe('a transaction log', () => {
     const { log } = sampleLog();
     appendUnsynced(log, [5]);
     assert.equal(log.tip.txId, 11);
-    assert.equal(log.durable.txId, 10);
+    assert.equal(log.durablePosition.txId, 10);
     assert.throws(() => appendUnsynced(log, [5]), { code: 'INTERNAL' });
     log.sync();
-    assert.equal(log.durable.txId, 11);
+    assert.equal(log.durablePosition.txId, 11);
     const { bytes, hash } = encodeRecord(sampleFields(14), log.tip.hash);
     assert.throws(() => log.append(bytes, 1, { txId: 14, term: 1, hash }), { code: 'INTERNAL' });
   });
@@ -227,7 +227,7 @@ describe('a transaction log', () => {
     for (const use of [() => log.sync(), () => appendUnsynced(log, [1]), () => log.truncateAfter(1)]) {
       assert.throws(use, { code: 'IO_ERROR' });
     }
-    assert.equal(log.durable.txId, 10);
+    assert.equal(log.durablePosition.txId, 10);
     log.close();
   });
 
@@ -237,7 +237,7 @@ describe('a transaction log', () => {
     for (const length of [100, 1000, 6000]) {
       files.planFaults(({ kind }) => (kind === 'write' ? 'disk-full' : undefined));
       assert.throws(() => appendUnsynced(log, [length, length]), { code: 'DISK_FULL' });
-      assert.deepEqual([log.tip, log.durable], [tip, tip]);
+      assert.deepEqual([log.tip, log.durablePosition], [tip, tip]);
       log.prepareNextSegment(1000);
       assert.throws(() => appendUnsynced(log, [3]), { code: 'DISK_FULL' });
       files.planFaults(() => undefined);

@@ -1,12 +1,12 @@
 import path from 'node:path';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { FileHandle, FileSystem } from '../runtime/interface.ts';
-import { genesisHash, hashSizeBytes, offsetAfter } from './record.ts';
+import { genesisHash, hashSizeBytes, offsetAfterTxId } from './record.ts';
 import { type RecoveredLog, recoverLog, resumeLog, type SizedSegment } from './recovery.ts';
 import {
   checksumSeed,
   copyBytes,
-  corruptLog,
+  corruptLogError,
   type FrameHeader,
   frameHeaderBytes,
   listSegments,
@@ -72,9 +72,9 @@ export class TransactionLog {
 
   /** Creates an empty log durably and opens it. @throws as `createFiles` */
   static create(
-    ...[files, directory, databaseId, options = {}]: Parameters<typeof TransactionLog.make>
+    ...[files, directory, databaseId, options = {}]: Parameters<typeof TransactionLog.createFiles>
   ): TransactionLog {
-    TransactionLog.make(files, directory, databaseId, options);
+    TransactionLog.createFiles(files, directory, databaseId, options);
     return TransactionLog.open(files, directory, options).log;
   }
 
@@ -83,7 +83,7 @@ export class TransactionLog {
    * @param databaseId 16 bytes; the hash chain starts with it
    * @throws QuorateError DATABASE_EXISTS, DISK_FULL, IO_ERROR
    */
-  static make(files: FileSystem, directory: string, databaseId: Uint8Array, options: NewLogOptions = {}): void {
+  static createFiles(files: FileSystem, directory: string, databaseId: Uint8Array, options: NewLogOptions = {}): void {
     if (TransactionLog.exists(files, directory)) {
       throw new QuorateError('DATABASE_EXISTS', `a transaction log already exists in ${directory}`);
     }
@@ -138,7 +138,7 @@ export class TransactionLog {
   }
 
   /** The last transaction that survives a power loss. */
-  get durable(): LogPosition {
+  get durablePosition(): LogPosition {
     return this.#durablePosition;
   }
 
@@ -169,7 +169,7 @@ export class TransactionLog {
       return this.#recordBytes;
     }
     const segment = this.#segments.findLast(({ firstTxId }) => firstTxId <= txId + 1) ?? this.#firstSegment;
-    return segment.bytesBefore + recordBytesUpTo(this.#files, segment, txId);
+    return segment.precedingRecordBytes + recordBytesUpTo(this.#files, segment, txId);
   }
 
   /**
@@ -221,12 +221,12 @@ export class TransactionLog {
   prepareNextSegment(maxBytes: number): void {
     this.#checkUsable();
     const sizeBytes = this.#nextSegmentSizeBytes;
-    const isDue = this.#writer.tail >= this.#writer.segment.sizeBytes * preallocationThreshold;
+    const isDue = this.#writer.tailOffset >= this.#writer.segment.sizeBytes * preallocationThreshold;
     if (!isDue || this.#preallocationFailed || this.#nextSegment.filledBytes >= sizeBytes) {
       return;
     }
     try {
-      this.#nextSegment.prepare(sizeBytes, maxBytes);
+      this.#nextSegment.preallocate(sizeBytes, maxBytes);
     } catch {
       this.#preallocationFailed = true;
     }
@@ -265,7 +265,7 @@ export class TransactionLog {
    * @returns whether anything was removed
    * @throws QuorateError IO_ERROR
    */
-  dropBefore(txId: TxId): boolean {
+  removeSegmentsBefore(txId: TxId): boolean {
     this.#checkUsable();
     const firstKeptIndex = this.#segments.findLastIndex((segment) => segment.firstTxId <= txId);
     for (const segment of this.#segments.slice(0, Math.max(0, firstKeptIndex))) {
@@ -284,13 +284,13 @@ export class TransactionLog {
   }
 
   /** Whether nothing has failed and everything is durable, so that `resume` is possible. */
-  get isWhole(): boolean {
+  get isResumable(): boolean {
     return this.#diskFailure === undefined && this.#durablePosition === this.#tip && !this.#writer.hasFailedFrame;
   }
 
   /** The end of the log, for `resume`. */
   get tail(): LogTail {
-    return { tip: this.#tip, offset: this.#writer.tail, recordBytes: this.#recordBytes };
+    return { tip: this.#tip, offset: this.#writer.tailOffset, recordBytes: this.#recordBytes };
   }
 
   /** The segments, oldest first. Each change creates a new array. */
@@ -316,7 +316,7 @@ export class TransactionLog {
   *records(fromTxId: TxId): Iterable<LogRecord> {
     this.#checkUsable();
     assertInvariant(fromTxId >= this.firstTxId, 'records are read from the first transaction kept or later');
-    const startOffset = this.#writer.index.startFor(fromTxId);
+    const startOffset = this.#writer.index.searchStartOffset(fromTxId);
     yield* readRecords(this.#files, this.#segments, { fromTxId, throughTxId: this.#tip.txId, startOffset });
   }
 
@@ -363,7 +363,11 @@ export class TransactionLog {
       this.#files.syncDirectorySync(this.#directory);
     });
     const earlier = replacesEmptySegment ? this.#segments.slice(0, -1) : this.#segments;
-    const added: SizedSegment = { ...segment.entry, sizeBytes: segment.sizeBytes, bytesBefore: this.#recordBytes };
+    const added: SizedSegment = {
+      ...segment.entry,
+      sizeBytes: segment.sizeBytes,
+      precedingRecordBytes: this.#recordBytes,
+    };
     this.#segments = [...earlier, added];
   }
 
@@ -406,7 +410,7 @@ export class TransactionLog {
   #startPosition(): LogPosition {
     const first = this.#firstSegment;
     using handle = this.#files.openSync(first.path, 'read');
-    return readSegmentHeader(handle, first).previous;
+    return readSegmentHeader(handle, first).previousPosition;
   }
 }
 
@@ -473,15 +477,15 @@ function replaceSegment(
 function copyFramePrefix(scanner: SegmentScanner, target: FileHandle, offset: number, lastTxId: TxId): number {
   const frame = scanner.frameAt(offset);
   if (frame === undefined) {
-    throw corruptLog(scanner.entry.path, offset, lastTxId + 1, 'the frame to truncate is damaged');
+    throw corruptLogError(scanner.entry.path, offset, lastTxId + 1, 'the frame to truncate is damaged');
   }
   const count = lastTxId - frame.firstTxId + 1;
   if (count === 0) {
     return offset;
   }
-  const records = frame.records.subarray(0, offsetAfter(frame.records, lastTxId));
+  const records = frame.records.subarray(0, offsetAfterTxId(frame.records, lastTxId));
   const header = Buffer.alloc(frameHeaderBytes);
-  const fields: FrameHeader = { payloadBytes: records.length, count, firstTxId: frame.firstTxId };
+  const fields: FrameHeader = { payloadBytes: records.length, recordCount: count, firstTxId: frame.firstTxId };
   writeFrameHeader(header, fields, records, checksumSeed(scanner.header.checksum, offset));
   target.writeSync(header, offset);
   target.writeSync(records, offset + frameHeaderBytes);

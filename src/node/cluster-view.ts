@@ -9,7 +9,7 @@ import { nodeIdOf, replicaIdOf } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { NodeClient } from '../grpc-client/interface.ts';
 import type { AttachedReplica, DatabaseStatus, StatusResponse } from '../proto/interface.ts';
-import { hasContact } from '../replication/interface.ts';
+import { isInContactWithUpstream } from '../replication/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import type { DatabaseCatalog } from './databases/database-catalog.ts';
 import type { UpstreamClients } from './following/upstream-clients.ts';
@@ -210,7 +210,7 @@ function reportingMember(
 /** The state for clients. An idle database is reported as available, because a request opens it and an idle replica has no lag. */
 function stateOf({ replicator, state }: DatabaseStatus): string {
   if (replicator !== undefined) {
-    return hasContact(replicator) ? 'streaming' : replicator.state;
+    return isInContactWithUpstream(replicator) ? 'streaming' : replicator.state;
   }
   return state === 'idle' ? 'open' : state;
 }

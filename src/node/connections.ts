@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../runtime/interface.ts';
 
 /** Addresses that identify a connection, on every layer of it. */
-export interface ConnectionEnds {
+export interface ConnectionAddresses {
   readonly remoteAddress?: string | undefined;
   readonly remotePort?: number | undefined;
   readonly localAddress?: string | undefined;
@@ -14,12 +14,12 @@ export interface ConnectionEnds {
 }
 
 /** Same key for a TCP connection and the TLS or HTTP/2 session on top of it. */
-export function connectionKey({ remoteAddress, remotePort, localAddress, localPort }: ConnectionEnds): string {
+export function connectionKey({ remoteAddress, remotePort, localAddress, localPort }: ConnectionAddresses): string {
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
 }
 
 /** The address of a client for people, with its port if that is known; empty if it has disconnected. */
-export function addressText({ remoteAddress = '', remotePort }: ConnectionEnds): string {
+export function addressText({ remoteAddress = '', remotePort }: ConnectionAddresses): string {
   const address = remoteAddress.replace(/^::ffff:(?=[\d.]+$)/, '');
   const host = address.includes(':') ? `[${address}]` : address;
   return address === '' || remotePort === undefined ? address : `${host}:${remotePort}`;
@@ -32,7 +32,7 @@ export interface Connection {
   readonly address: string;
   readonly protocol: 'http' | 'grpc';
   /** By the monotonic clock, in milliseconds. */
-  readonly sinceMs: number;
+  readonly openedAtMs: number;
   /** The last user of the connection; empty before a login. */
   user: string;
 }
@@ -42,7 +42,7 @@ export class Connections {
   readonly #clock: Clock;
   readonly #byKey = new Map<string, Connection>();
   /** Cache by the socket or session object of a request, because reading its addresses is slow. */
-  readonly #bySocketOrSession = new WeakMap<ConnectionEnds, Connection>();
+  readonly #bySocketOrSession = new WeakMap<ConnectionAddresses, Connection>();
   #lastId = 0;
 
   constructor(clock: Clock) {
@@ -55,12 +55,12 @@ export class Connections {
     const id = this.#lastId;
     const address = addressText(socket);
     const sinceMs = this.#clock.monotonicMs();
-    this.#byKey.set(key, { id, socket, address, protocol, sinceMs, user: '' });
+    this.#byKey.set(key, { id, socket, address, protocol, openedAtMs: sinceMs, user: '' });
     socket.once('close', () => this.#byKey.delete(key));
   }
 
   /** Records the user of a connection. */
-  use(ends: ConnectionEnds, user: string): void {
+  recordUser(ends: ConnectionAddresses, user: string): void {
     let connection = this.#bySocketOrSession.get(ends);
     if (connection === undefined) {
       connection = this.#byKey.get(connectionKey(ends));
@@ -73,17 +73,17 @@ export class Connections {
   }
 
   /** Oldest first. */
-  get open(): Iterable<Connection> {
+  get openConnections(): Iterable<Connection> {
     return this.#byKey.values();
   }
 
   /** Bytes sent to the peer; grows only while the peer reads. */
-  position(ends: ConnectionEnds): number {
+  sentBytes(ends: ConnectionAddresses): number {
     const socket = this.#byKey.get(connectionKey(ends))?.socket;
     return socket === undefined ? 0 : socket.bytesWritten - queuedBytes(socket);
   }
 
-  disconnect(ends: ConnectionEnds): void {
+  disconnect(ends: ConnectionAddresses): void {
     this.#byKey.get(connectionKey(ends))?.socket.destroy();
   }
 }

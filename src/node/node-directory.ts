@@ -31,7 +31,7 @@ const idleMarker = 'idle';
 const identitySchema = v.object({ nodeId: v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/)), nodeName: v.string() });
 
 /** Folder for the socket through which other processes of the same user reach the node of a data folder. */
-export function sharePath(directory: string): string {
+export function processSocketFolder(directory: string): string {
   return path.join(directory, 'processes');
 }
 
@@ -158,7 +158,7 @@ export class NodeDirectory implements Disposable {
   }
 
   /** The identity of this node; created on the first start. `name` renames the node. */
-  identity(name: string | undefined): NodeIdentity {
+  loadIdentity(name: string | undefined): NodeIdentity {
     const file = path.join(this.#root, 'node.json');
     const stored = this.#runtime.files.existsSync(file) ? this.#readIdentity(file) : undefined;
     const identity = {
@@ -202,7 +202,7 @@ export class NodeDirectory implements Disposable {
 
   isUnloaded(name: string): boolean {
     return (
-      this.creations.of(name) !== undefined ||
+      this.creations.stateOf(name) !== undefined ||
       this.#runtime.files.existsSync(path.join(this.databasePath(name), 'unloaded'))
     );
   }
@@ -244,7 +244,7 @@ export class NodeDirectory implements Disposable {
 
   /** Moves a completed database folder to its final place. */
   adoptDatabase(from: string, name: string): void {
-    if (this.creations.of(name) === 'interrupted') {
+    if (this.creations.stateOf(name) === 'interrupted') {
       // The marker is left from an earlier, interrupted creation with the same name.
       this.creations.delete(name);
     }
@@ -272,7 +272,7 @@ export class NodeDirectory implements Disposable {
 }
 
 /** A creation that a request is running, or that a crash has interrupted. */
-export type Creation = 'running' | 'interrupted';
+export type CreationState = 'running' | 'interrupted';
 
 /**
  * Markers on disk for new databases that may still lack their failover group. After a crash, no user was told that such a database exists, and
@@ -281,7 +281,7 @@ export type Creation = 'running' | 'interrupted';
 export class CreationMarks {
   readonly #directory: string;
   readonly #files: FileSystem;
-  readonly #marks: Map<string, Creation>;
+  readonly #marks: Map<string, CreationState>;
 
   constructor(directory: string, files: FileSystem) {
     this.#directory = directory;
@@ -291,24 +291,24 @@ export class CreationMarks {
   }
 
   /** Undefined if the creation is complete. */
-  of(name: string): Creation | undefined {
+  stateOf(name: string): CreationState | undefined {
     return this.#marks.get(name);
   }
 
-  get interrupted(): readonly string[] {
-    return [...this.#marks.keys()].filter((name) => this.of(name) === 'interrupted');
+  get interruptedNames(): readonly string[] {
+    return [...this.#marks.keys()].filter((name) => this.stateOf(name) === 'interrupted');
   }
 
   /** @throws QuorateError UNAVAILABLE while a request is creating the database */
-  requireDone(name: string): void {
-    if (this.of(name) === 'running') {
+  requireNotRunning(name: string): void {
+    if (this.stateOf(name) === 'running') {
       throw new QuorateError('UNAVAILABLE', `database ${name} is being created`, { hint: 'Try again in a moment.' });
     }
   }
 
   /** @param name a valid name of a database @throws QuorateError DISK_FULL, IO_ERROR; UNAVAILABLE as `requireNotRunning` does */
   add(name: string): void {
-    this.requireDone(name);
+    this.requireNotRunning(name);
     this.#files.makeDirectorySync(this.#directory);
     this.#files.writeFileAtomicSync(path.join(this.#directory, name), new Uint8Array(0));
     this.#marks.set(name, 'running');
@@ -326,6 +326,6 @@ export class CreationMarks {
  * Removes the path of the data folder from a text for remote users, who should not learn the server's disk layout. The
  * remaining relative path still identifies the file.
  */
-export function withoutFolder(text: string, { directory }: { readonly directory: string }): string {
+export function withoutDataFolderPath(text: string, { directory }: { readonly directory: string }): string {
   return text.replaceAll(`${path.resolve(directory)}${path.sep}`, '');
 }

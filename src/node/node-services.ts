@@ -14,7 +14,7 @@ import type {
 import type { QuorateError } from '../errors/interface.ts';
 import {
   type CoalescedHeartbeats,
-  type DirectBudget,
+  type DirectConnectionBudget,
   type GrpcReplicationTransport,
   type NamedReplica,
   type ReplicatorStatus,
@@ -28,7 +28,7 @@ import type { WriterWatch } from './databases/writer-watch.ts';
 import type { NodeAddress } from './following/follow-settings.ts';
 import type { UpstreamClients } from './following/upstream-clients.ts';
 import type { OpenDatabases } from './idle/open-databases.ts';
-import type { ChangesOfUpstreams } from './idle/upstream-changes.ts';
+import type { UpstreamChangesPool } from './idle/upstream-changes.ts';
 import type { WaitingReplicas } from './idle/waiting-replicas.ts';
 import type { NodeDirectory, NodeIdentity } from './node-directory.ts';
 import type { NodeOptions } from './node-options.ts';
@@ -46,20 +46,20 @@ export interface NodeServices {
   /** Sends the heartbeats of quiet replication streams to other nodes. */
   readonly heartbeats: CoalescedHeartbeats;
   /** Limits direct connections, which link the thread of a writer to a replica and bypass the main thread. */
-  readonly directBudget: DirectBudget;
+  readonly directBudget: DirectConnectionBudget;
   /** The scrubbers of all replicas on this node, which compare them with their upstreams in the background. */
   readonly scrubbers: Set<Scrubber>;
   /** Limits how many replicas copy a snapshot at the same time. */
-  readonly copies: Slots;
+  readonly snapshotCopySlots: Slots;
   readonly upstreams: UpstreamClients;
-  readonly writers: Pick<WriterWatch, 'failureOf'>;
+  readonly writerWatch: Pick<WriterWatch, 'failureOf'>;
   readonly backups: NodeBackups;
   readonly backupPeers: BackupPeers;
-  readonly open: OpenDatabases;
+  readonly openDatabases: OpenDatabases;
   /** Changes of upstreams, for replicas without a stream of their own. */
-  readonly upstreamChanges: ChangesOfUpstreams;
+  readonly upstreamChanges: UpstreamChangesPool;
   /** Replicas on other nodes that wait for changes here without a stream of their own. */
-  readonly waiting: WaitingReplicas;
+  readonly waitingReplicas: WaitingReplicas;
   /** Ends change streams and idle readers of a database before it is closed. */
   endReads(database: Database, reason: QuorateError): Promise<void>;
   /** Aborts when the node stops, even during startup. */
@@ -71,7 +71,7 @@ export interface NodeServices {
   /** The other members of the database's group that have its data; empty without a group. */
   otherMembers(database: string): readonly OtherNode[];
   /** Another database of this node; undefined if it does not exist. */
-  find(database: string): OtherDatabase | undefined;
+  findDatabase(database: string): OtherDatabase | undefined;
   /** HTTP address for clients; undefined without an HTTP listener. */
   httpUrl(): string | undefined;
   /** The groups of this node; undefined without a coordinator, and until they are loaded. */
@@ -81,9 +81,9 @@ export interface NodeServices {
 /** The groups of this node, as its databases see them. */
 export interface GroupsOfDatabases {
   /** Call this when a database of a group was opened. */
-  opened(database: string): void;
+  onDatabaseOpened(database: string): void;
   /** Call this when a database was closed, or could not be opened. */
-  closed(database: string): void;
+  onDatabaseClosed(database: string): void;
   /** How the database may be closed when nobody uses it; undefined if this node takes part in no group of it. */
   closeRule(database: string): CloseRule | undefined;
   /** Whether the database is in a group whose primary sends heartbeats for it alone. */
@@ -102,12 +102,12 @@ export interface OtherNode {
 /** A database of this node, as another database of the same node sees it. */
 export interface OtherDatabase {
   /** Undefined while it is not open. */
-  readonly opened: Database | undefined;
+  readonly openDatabase: Database | undefined;
   /** 16 bytes; undefined if unknown. */
   readonly databaseId: Uint8Array | undefined;
   readonly replicatorStatus: ReplicatorStatus | undefined;
   /** How often it was rewound or copied again to follow its upstream, since this node started. */
-  readonly rejoins: number;
+  readonly rejoinCount: number;
   /** Applies new settings. */
   update(change: (current: DatabaseSettings) => DatabaseSettings): Promise<void>;
 }

@@ -8,7 +8,7 @@ import { createNodeRuntime, type FileSystem, type Runtime } from '../runtime/int
 import type { Identity } from './auth/authenticator.ts';
 import { DatabaseAccess } from './databases/database-access.ts';
 import { createFromTemplate } from './databases/database-catalog.ts';
-import { executeSql, LongWork } from './databases/sql.ts';
+import { CooperativeScheduler, executeSql } from './databases/sql.ts';
 import { Node } from './node.ts';
 import type { FollowRequest } from './node-options.ts';
 import { version } from './version.ts';
@@ -38,7 +38,7 @@ async function start(directory: string, maxDatabases = 10, surroundings: Runtime
 }
 
 function open(directory: string, maxDatabases = 10, surroundings: Runtime = runtime): Promise<Node> {
-  return Node.open(
+  return Node.openDatabases(
     {
       ...nodeDefaults,
       directory,
@@ -51,7 +51,7 @@ function open(directory: string, maxDatabases = 10, surroundings: Runtime = runt
 
 const ada: Identity = {
   user: 'ada',
-  keyOwner: 'ada',
+  idempotencyKeyOwner: 'ada',
   isNode: false,
   tokenId: '',
   isUnscoped: true,
@@ -67,7 +67,7 @@ const sql = (node: Node, database: string, text: string) =>
     waitFor: { txId: 0, term: 0 },
     timeoutMs: 0,
     signal: new AbortController().signal,
-    longWork: new LongWork(node.runtime.timers),
+    scheduler: new CooperativeScheduler(node.runtime.timers),
   });
 
 test('a folder belongs to one node at a time, and is free again when that one is closed', async (t) => {
@@ -173,7 +173,7 @@ test('a database is replaced by one restore at a time, and not after it has beco
       databases.restore('shop', { replace: true }, async () => assert.fail('two restores use one folder')),
       { code: 'OVERLOADED' },
     );
-    await databases.change('shop', (_name, current) => ({ ...current, role: 'replica' }));
+    await databases.changeSettings('shop', (_name, current) => ({ ...current, role: 'replica' }));
   });
   await assert.rejects(refused, { code: 'WRONG_ROLE' });
   assert.deepEqual(databases.require('shop').databaseId, databaseId);

@@ -8,7 +8,7 @@ import type {
   ListDatabasesResponse,
   StatusResponse,
 } from '../proto/interface.ts';
-import { CoalescedHeartbeats, DirectBudget, GrpcReplicationTransport } from '../replication/interface.ts';
+import { CoalescedHeartbeats, DirectConnectionBudget, GrpcReplicationTransport } from '../replication/interface.ts';
 import { type Runtime, Slots } from '../runtime/interface.ts';
 import { cutsTextAtNul } from '../sqlite/interface.ts';
 import {
@@ -36,22 +36,22 @@ import type { ClusterView } from './cluster-view.ts';
 import { GroupView, StandaloneView } from './cluster-view.ts';
 import { DatabaseCatalog } from './databases/database-catalog.ts';
 import { databaseList } from './databases/database-list.ts';
-import { defaultDatabaseName, namePatterns } from './databases/database-names.ts';
+import { databaseNameFilter, defaultDatabaseName } from './databases/database-names.ts';
 import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
 import { WriterWatch } from './databases/writer-watch.ts';
 import { type NodeAddress, resolveUpstream } from './following/follow-settings.ts';
-import { checkReplicationFlags, ensureBuiltIn, warnOfUnusedFlags } from './following/replication-flags.ts';
+import { checkReplicationFlags, ensureBuiltInDatabase, warnOfUnusedFlags } from './following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from './following/server-follower.ts';
 import { UpstreamClients } from './following/upstream-clients.ts';
 import { joinCluster, mustJoin, wasRemoved } from './group/cluster-joining.ts';
 import type { Groups } from './group/groups.ts';
 import { openGroups } from './group/open-groups.ts';
-import { LastingProblems, type Problem } from './history/lasting-problems.ts';
 import { NodeHistory } from './history/node-history.ts';
-import { problemsOf } from './history/problems.ts';
+import { type Problem, ProblemRecorder } from './history/problem-recorder.ts';
+import { findNodeProblems } from './history/problems.ts';
 import { OpenDatabases, openLimits } from './idle/open-databases.ts';
-import { ChangesOfUpstreams } from './idle/upstream-changes.ts';
+import { UpstreamChangesPool } from './idle/upstream-changes.ts';
 import { WaitingReplicas } from './idle/waiting-replicas.ts';
 import { NodeDirectory, type NodeIdentity } from './node-directory.ts';
 import type { NodeOptions } from './node-options.ts';
@@ -76,9 +76,9 @@ export class Node implements AsyncDisposable {
   readonly readers: ReaderPool;
   /** SQL that runs for clients. */
   readonly activity: Activity;
-  readonly series: NodeSeries;
+  readonly timeSeries: NodeSeries;
   readonly history: NodeHistory;
-  readonly #problemRecorder: LastingProblems;
+  readonly #problemRecorder: ProblemRecorder;
   readonly threads: DataThreads;
   /** Milliseconds of the monotonic clock. */
   readonly startedAtMs: number;
@@ -86,23 +86,23 @@ export class Node implements AsyncDisposable {
   readonly backupPeers: BackupPeers;
   readonly backupTester: BackupTester;
   /** Earlier states of the databases. */
-  readonly past: PastStates;
+  readonly pastStates: PastStates;
   readonly #transport: GrpcReplicationTransport;
   readonly upstreams: UpstreamClients;
   readonly changeStreams: ChangeSubscriptions;
   /** View of the nodes that have the same databases. */
   readonly clusterView: ClusterView;
   /** The databases that are open now. */
-  readonly open: OpenDatabases;
+  readonly openDatabases: OpenDatabases;
   /** Replicas on other nodes that wait for changes without a stream of their own. */
-  readonly waiting: WaitingReplicas;
+  readonly waitingReplicas: WaitingReplicas;
   /** Sends the heartbeats of quiet streams to other nodes. */
   readonly heartbeats: CoalescedHeartbeats;
   /** Limits how many replicas on this node copy a snapshot at the same time. */
-  readonly copies: Slots;
-  readonly #upstreamChanges: ChangesOfUpstreams;
+  readonly snapshotCopySlots: Slots;
+  readonly #upstreamChanges: UpstreamChangesPool;
   /** Detects stalled writers. */
-  readonly writers: WriterWatch;
+  readonly writerWatch: WriterWatch;
   /** Certificate of its endpoints; undefined for plain text. */
   readonly certificate: ServerCertificate | undefined;
   readonly #directory: NodeDirectory;
@@ -132,9 +132,9 @@ export class Node implements AsyncDisposable {
     this.options = options;
     this.runtime = runtime;
     this.#directory = directory;
-    this.#shouldFollow = namePatterns(options.replication.include, options.replication.exclude);
+    this.#shouldFollow = databaseNameFilter(options.replication.include, options.replication.exclude);
     this.startedAtMs = runtime.clock.monotonicMs();
-    this.identity = directory.identity(options.name);
+    this.identity = directory.loadIdentity(options.name);
     this.readers = new ReaderPool({
       runtime,
       maxProcesses: limits.readerProcesses,
@@ -145,9 +145,9 @@ export class Node implements AsyncDisposable {
       maxPinnedByUser: limits.maxUserReadTransactions,
     });
     this.activity = new Activity(runtime, options.databaseLimits);
-    this.series = new NodeSeries(runtime, () => this.#sampleState());
+    this.timeSeries = new NodeSeries(runtime, () => this.#sampleState());
     this.history = new NodeHistory(runtime, directory.historyPath);
-    this.#problemRecorder = new LastingProblems(runtime, this.history, () => this.#findProblems());
+    this.#problemRecorder = new ProblemRecorder(runtime, this.history, () => this.#findProblems());
     this.threads = new DataThreads(runtime, limits.dataThreads);
     this.backups = new NodeBackups(runtime, options.backup, () => this.databases.find(systemDatabaseName));
     this.certificate = openCertificate(runtime, options.tls, certificateNames(options));
@@ -160,20 +160,20 @@ export class Node implements AsyncDisposable {
       transport: this.#transport,
       runtime,
       // Use half the time of a write, so that a second attempt can still reach the next primary.
-      connectMs: limits.groupWriteWaitMs / 2,
+      connectTimeoutMs: limits.groupWriteWaitMs / 2,
       address: () => this.#address,
     });
-    this.copies = new Slots(options.replicationLimits.maxSnapshotCopies);
-    this.open = new OpenDatabases(runtime, openLimits(limits));
-    this.waiting = this.#newWaitingReplicas();
+    this.snapshotCopySlots = new Slots(options.replicationLimits.maxSnapshotCopies);
+    this.openDatabases = new OpenDatabases(runtime, openLimits(limits));
+    this.waitingReplicas = this.#newWaitingReplicas();
     const { replicationLimits } = options;
     this.heartbeats = new CoalescedHeartbeats(runtime.timers, replicationLimits.heartbeatIntervalMs);
-    this.#upstreamChanges = new ChangesOfUpstreams({ runtime, transport: this.#transport, limits: replicationLimits });
-    this.writers = this.#newWriterWatch();
+    this.#upstreamChanges = new UpstreamChangesPool({ runtime, transport: this.#transport, limits: replicationLimits });
+    this.writerWatch = this.#newWriterWatch();
     this.backupPeers = this.#newBackupPeers();
     this.databases = new DatabaseCatalog(this.#newServices());
     this.backupTester = this.#newBackupTester();
-    this.past = new PastStates({
+    this.pastStates = new PastStates({
       runtime,
       limits: options.databaseLimits,
       newWorkPath: () => directory.newWorkPath(),
@@ -189,7 +189,7 @@ export class Node implements AsyncDisposable {
       keyPath: directory.tokenKeyPath,
       auditPath: directory.auditPath,
       adminPasswordPath: directory.adminPasswordPath,
-      systemDatabase: () => this.databases.find(systemDatabaseName)?.opened,
+      systemDatabase: () => this.databases.find(systemDatabaseName)?.openDatabase,
       isCatchingUp: () => this.#isJoining || isCatchingUp(this.databases.find(systemDatabaseName)),
     });
   }
@@ -199,7 +199,7 @@ export class Node implements AsyncDisposable {
    * @param signal cancels the startup
    * @throws QuorateError DATABASE_LOCKED, TLS_FAILED, IO_ERROR
    */
-  static async open(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
+  static async openDatabases(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
     const directory = NodeDirectory.open(options.directory, runtime);
     try {
       await renewCertificate(runtime, options.tls, certificateNames(options));
@@ -212,7 +212,7 @@ export class Node implements AsyncDisposable {
 
   /** Samples the node for its time series of the last hour. */
   #sampleState(): NodeState {
-    const lags = [...this.open].map(({ name }) => this.databases.find(name)?.replicatorStatus?.lagMs ?? 0);
+    const lags = [...this.openDatabases].map(({ name }) => this.databases.find(name)?.replicatorStatus?.lagMs ?? 0);
     const lagMs = lags.reduce((most, lag) => Math.max(most, lag), 0);
     return { ...this.activity.counts, lagMs, freeDiskBytes: this.#directory.freeBytes() };
   }
@@ -220,7 +220,7 @@ export class Node implements AsyncDisposable {
   #findProblems(): Iterable<Problem> {
     const { directory, databaseLimits } = this.options;
     const { minFreeBytes } = databaseLimits;
-    return problemsOf(this.databases.list(), { directory, minFreeBytes, freeBytes: this.#directory.freeBytes() });
+    return findNodeProblems(this.databases.list(), { directory, minFreeBytes, freeBytes: this.#directory.freeBytes() });
   }
 
   #newBackupPeers(): BackupPeers {
@@ -246,13 +246,25 @@ export class Node implements AsyncDisposable {
       seal: this.backups.seal,
       limits: options.databaseLimits,
       schedule: options.backup?.backupTestSchedule,
-      recordPath: this.#directory.backupTestsPath,
+      lastRunPath: this.#directory.backupTestsPath,
       newWorkPath: () => this.#directory.newWorkPath(),
     });
   }
 
   #newServices(): NodeServices {
-    const { runtime, options, identity, readers, threads, upstreams, writers, backups, open, waiting, copies } = this;
+    const {
+      runtime,
+      options,
+      identity,
+      readers,
+      threads,
+      upstreams,
+      writerWatch,
+      backups,
+      openDatabases,
+      waitingReplicas,
+      snapshotCopySlots,
+    } = this;
     return {
       runtime,
       backups,
@@ -260,24 +272,24 @@ export class Node implements AsyncDisposable {
       identity,
       readers,
       threads,
-      open,
-      waiting,
-      copies,
+      openDatabases,
+      waitingReplicas,
+      snapshotCopySlots,
       upstreamChanges: this.#upstreamChanges,
       directory: this.#directory,
       transport: this.#transport,
       scrubbers: new Set(),
       heartbeats: this.heartbeats,
-      directBudget: new DirectBudget(runtime.clock),
+      directBudget: new DirectConnectionBudget(runtime.clock),
       upstreams,
-      writers,
+      writerWatch,
       signal: this.#signal,
       endReads: ({ name, filePath }, reason) =>
         this.changeStreams.end(reason, name).then(() => readers.release(filePath)),
       address: () => this.#address,
-      find: (database) => this.databases.findAwake(database),
+      findDatabase: (database) => this.databases.findAndWake(database),
       backupPeers: this.backupPeers,
-      otherMembers: (database) => this.#groups?.commands.others(database) ?? [],
+      otherMembers: (database) => this.#groups?.commands.otherDataMembers(database) ?? [],
       httpUrl: () => this.httpUrl,
       groups: () => this.#groups,
       groupReplicas: (database) => {
@@ -341,7 +353,7 @@ export class Node implements AsyncDisposable {
     if (address !== undefined) {
       this.#recordStart();
     }
-    await this.backups.check();
+    await this.backups.validateTargets();
     const systemPath = this.#directory.databasePath(systemDatabaseName);
     const settings = this.databases.find(systemDatabaseName)?.settings;
     const startup = { options, runtime, systemPath, settings, address };
@@ -358,8 +370,8 @@ export class Node implements AsyncDisposable {
     let unrestoredBackupWarnings = isNew ? await unrestoredNodeWarnings(this.backups, this.databases) : [];
     await this.databases.openAll();
     const builtIn = { options, runtime, databases: this.databases, isWanted: this.#shouldFollow };
-    await ensureBuiltIn(builtIn, systemDatabaseName, systemDatabaseName);
-    await ensureBuiltIn(builtIn, defaultDatabaseName, options.replication.database ?? defaultDatabaseName);
+    await ensureBuiltInDatabase(builtIn, systemDatabaseName, systemDatabaseName);
+    await ensureBuiltInDatabase(builtIn, defaultDatabaseName, options.replication.database ?? defaultDatabaseName);
     this.#generatedPassword = await this.security.start(this.options.adminPassword);
     await this.#followServer();
     this.#groups = await this.#openGroups();
@@ -379,8 +391,13 @@ export class Node implements AsyncDisposable {
   }
 
   #newWriterWatch(): WriterWatch {
-    const { runtime, threads, open, options } = this;
-    return new WriterWatch({ runtime, threads, databases: open, timeoutMs: options.limits.writerStallTimeoutMs });
+    const { runtime, threads, openDatabases, options } = this;
+    return new WriterWatch({
+      runtime,
+      threads,
+      databases: openDatabases,
+      timeoutMs: options.limits.writerStallTimeoutMs,
+    });
   }
 
   #recordStart(): void {
@@ -490,7 +507,7 @@ export class Node implements AsyncDisposable {
 
   /** Members of the etcd that this node and others run; none if it runs none. */
   async etcdMembers(): Promise<EtcdMember[]> {
-    return this.#etcd === undefined ? [] : await this.requireAdmission().members();
+    return this.#etcd === undefined ? [] : await this.requireAdmission().etcdMembers();
   }
 
   /** Follows all databases of another server; undefined if this node does not. */
@@ -551,23 +568,23 @@ export class Node implements AsyncDisposable {
     for (const database of this.databases.list()) {
       database.endStreams(reason);
     }
-    this.waiting.endStreams(reason);
+    this.waitingReplicas.endStreams(reason);
     void this.changeStreams.end(reason);
   }
 
   /** Closes everything. Acknowledged writes are already durable. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isReady = false;
-    this.writers[Symbol.dispose]();
-    this.series[Symbol.dispose]();
+    this.writerWatch[Symbol.dispose]();
+    this.timeSeries[Symbol.dispose]();
     this.#problemRecorder[Symbol.dispose]();
-    this.open[Symbol.dispose]();
+    this.openDatabases[Symbol.dispose]();
     this.#upstreamChanges[Symbol.dispose]();
     await this.#follower?.[Symbol.asyncDispose]();
     await this.#groups?.[Symbol.asyncDispose]();
     await this.#etcd?.[Symbol.asyncDispose]();
     await this.changeStreams[Symbol.asyncDispose]();
-    await this.past[Symbol.asyncDispose]();
+    await this.pastStates[Symbol.asyncDispose]();
     await this.readers[Symbol.asyncDispose]();
     // A backup test may be waiting for uploads, which end only when the databases close, so it is awaited after them.
     const tests = this.backupTester[Symbol.asyncDispose]();
@@ -620,10 +637,10 @@ function throwGroupsUnavailable(isReady: boolean): never {
  * A database that a client asks for.
  * @throws QuorateError DATABASE_NOT_FOUND; UNAVAILABLE while the node does not know all of its databases
  */
-export function databaseFor({ databases, isReady, follower }: DatabaseLookup, name: string): ManagedDatabase {
+export function requestedDatabase({ databases, isReady, follower }: DatabaseLookup, name: string): ManagedDatabase {
   if (!databases.has(name)) {
     requireReady(isReady);
-    follower?.requireComplete();
+    follower?.requireAllDatabasesKnown();
   }
   return databases.get(name);
 }
@@ -642,12 +659,12 @@ function certificateStatus({ fingerprint, expiresAtMs, lastError }: CertificateS
  * up with its primary. A replica without an upstream has nothing to catch up with.
  */
 function isCatchingUp(database: ManagedDatabase | undefined): boolean {
-  if (database?.opened === undefined) {
+  if (database?.openDatabase === undefined) {
     return true;
   }
-  const { opened, replicatorStatus, specification } = database;
-  if (opened.settings.role === 'primary') {
-    return !opened.leadership.isLeaseValid();
+  const { openDatabase, replicatorStatus, specification } = database;
+  if (openDatabase.settings.role === 'primary') {
+    return !openDatabase.leadership.isLeaseValid();
   }
   return replicatorStatus === undefined ? specification.isInGroup : !Number.isFinite(replicatorStatus.staleMs);
 }

@@ -26,7 +26,7 @@ export class ReceivedRequests {
   }
 
   /** Bytes in the unanswered requests of the user who has the most. */
-  get mostBytes(): number {
+  get largestUserBytes(): number {
     return [...this.#bytesByUser.values()].reduce((most, bytes) => Math.max(most, bytes), 0);
   }
 
@@ -46,7 +46,7 @@ export class ReceivedRequests {
   }
 
   /** Counts a whole request. Returns the function to call when it no longer needs memory. @throws QuorateError OVERLOADED */
-  hold(user: string, bytes: number): () => void {
+  reserve(user: string, bytes: number): () => void {
     const received = this.begin(user);
     received.add(bytes);
     return received.end;

@@ -7,7 +7,7 @@ import { type Runtime, refusesWrites, type Timer } from '../runtime/interface.ts
 const retryMs = 2_000;
 
 /** Retries an action later if this error means that the disk is full or read-only; otherwise returns undefined. */
-export function retryOnDisk(
+export function retryIfDiskRefusesWrites(
   error: unknown,
   { timers, logger }: Runtime,
   action: () => Promise<unknown>,

@@ -1,6 +1,6 @@
 import { QuorateError } from '../errors/interface.ts';
 import { exceedsShare, type Runtime, Schedule } from '../runtime/interface.ts';
-import { type ConnectionEnds, Connections } from './connections.ts';
+import { type ConnectionAddresses, Connections } from './connections.ts';
 import type { NodeLimits } from './node-options.ts';
 
 /** Interval of the checks, in milliseconds. */
@@ -20,7 +20,7 @@ export interface Peer {
   /** Whose limit applies: a user, or an address before login. */
   readonly owner: string;
   /** Bytes sent so far, which grow as the peer reads. Absent for data that waits until the peer asks for it, which has no time limit. */
-  readonly position?: () => number;
+  readonly sentBytes?: () => number;
   readonly disconnect: () => void;
 }
 
@@ -38,7 +38,7 @@ type UnreadLimits = Pick<NodeLimits, 'unreadTimeoutMs' | 'maxUserUnreadBytes' | 
 interface UnreadUsage {
   readonly bytes: number;
   /** Bytes of the owner with the most. */
-  readonly mostBytes: number;
+  readonly largestOwnerBytes: number;
   /** Peers disconnected since the start. */
   readonly disconnected: number;
 }
@@ -67,7 +67,7 @@ export class UnreadAnswers {
 
   usage(): UnreadUsage {
     const mostBytes = [...this.#bytesByOwner.values()].reduce((most, bytes) => Math.max(most, bytes), 0);
-    return { bytes: this.#totalBytes, mostBytes, disconnected: this.#disconnectedCount };
+    return { bytes: this.#totalBytes, largestOwnerBytes: mostBytes, disconnected: this.#disconnectedCount };
   }
 
   /** Records the owner of a request; any object can represent the request. */
@@ -80,13 +80,13 @@ export class UnreadAnswers {
   }
 
   /** Returns the peer of a connection. */
-  peer(owner: string, ends: ConnectionEnds): Peer {
+  peerOf(owner: string, ends: ConnectionAddresses): Peer {
     const { remoteAddress, remotePort, localAddress, localPort } = ends;
     // Copied, because a closed connection no longer has its addresses.
     const connection = { remoteAddress, remotePort, localAddress, localPort };
     return {
       owner,
-      position: () => this.connections.position(connection),
+      sentBytes: () => this.connections.sentBytes(connection),
       disconnect: () => this.connections.disconnect(connection),
     };
   }
@@ -105,7 +105,7 @@ export class UnreadAnswers {
   }
 
   /** Counts data sent to a peer until the returned function is called. Disconnects a peer that already has too much. */
-  add(peer: Peer, bytes: number): () => void {
+  trackResponse(peer: Peer, bytes: number): () => void {
     if (bytes === 0) {
       return () => {};
     }
@@ -166,7 +166,7 @@ export class UnreadAnswers {
   #checkProgress(): boolean {
     const nowMs = this.#runtime.clock.monotonicMs();
     for (const unread of this.#unread) {
-      const sentBytes = unread.peer.position?.();
+      const sentBytes = unread.peer.sentBytes?.();
       if (sentBytes !== undefined && sentBytes - (unread.sentBytesAtProgress ?? sentBytes) >= minReadBytes) {
         unread.progressAtMs = nowMs;
         unread.sentBytesAtProgress = sentBytes;

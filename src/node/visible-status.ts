@@ -16,7 +16,7 @@ export function visibleStatus(node: Node, identity: Identity, database = ''): St
   const { following, certificate, databases, ...rest } = node.status(database);
   const visible = databases
     .filter((status) => identity.may(status.database, 'read'))
-    .map((status) => (identity.isSysadmin ? status : withoutPlaces(status)));
+    .map((status) => (identity.isSysadmin ? status : withoutBackupLocations(status)));
   if (visible.length === 0) {
     throw new QuorateError(
       'PERMISSION_DENIED',
@@ -33,7 +33,7 @@ export function visibleStatus(node: Node, identity: Identity, database = ''): St
  * The status of a database for users who are not super-admins: without the locations of backups, and without the errors and test results
  * that can reveal them.
  */
-export function withoutPlaces({ backups, replicator, ...status }: DatabaseStatus): DatabaseStatus {
+export function withoutBackupLocations({ backups, replicator, ...status }: DatabaseStatus): DatabaseStatus {
   const { snapshot } = replicator ?? {};
   return {
     ...status,

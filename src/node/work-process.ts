@@ -16,7 +16,7 @@ type WorkReply = { readonly result: unknown } | { readonly error: SerializedErro
  * @param entry file that calls `serveWork`
  * @throws QuorateError CANCELLED, UNAVAILABLE, and the errors of the work
  */
-export async function* workResults<Result>(
+export async function* runInWorkProcess<Result>(
   entry: URL,
   request: unknown,
   signal: AbortSignal,

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FastestReplicas } from './acknowledgements.ts';
+import { ReplicaSpeedRanking } from './acknowledgements.ts';
 
 /** Replicas that confirm when they are told to. */
 function replicas(count: number) {
-  const fastest = new FastestReplicas<{ durableTxId: number }>();
+  const fastest = new ReplicaSpeedRanking<{ durableTxId: number }>();
   const all = Array.from({ length: count }, () => ({ durableTxId: 0 }));
   const confirm = (index: number, durableTxId: number) => {
     const one = all[index];
     assert.ok(one);
     one.durableTxId = durableTxId;
-    fastest.acknowledged(one);
+    fastest.recordAcknowledgement(one);
   };
   all.forEach((_, index) => {
     confirm(index, 1);
   });
-  const first = (wanted: number) => all.flatMap((one, index) => (fastest.includes(one, wanted) ? [index] : []));
+  const first = (wanted: number) => all.flatMap((one, index) => (fastest.isAmongFastest(one, wanted) ? [index] : []));
   return { fastest, all, confirm, first };
 }
 
@@ -44,7 +44,7 @@ test('a replica that goes makes room, and one that comes back stands at the end'
   const { fastest, all, confirm, first } = replicas(3);
   const [one] = all;
   assert.ok(one);
-  fastest.ended(one);
+  fastest.remove(one);
   assert.deepEqual(first(1), [1]);
   confirm(0, 9);
   assert.deepEqual(first(2), [1, 2]);

@@ -17,7 +17,10 @@ export type NamedReplica = Pick<AttachedReplica, 'replicaId' | 'replicaName'>;
 type CountingRules = Pick<ReplicationSource, 'ackMembers' | 'countsNodesOnly'>;
 
 /** Whether the acknowledgements of a replica count. */
-export function counts(replica: NamedReplica & Pick<ReplicaProgress, 'isNode'>, rules: CountingRules): boolean {
+export function isCountedReplica(
+  replica: NamedReplica & Pick<ReplicaProgress, 'isNode'>,
+  rules: CountingRules,
+): boolean {
   const members = rules.ackMembers();
   const isTrusted = replica.isNode || !rules.countsNodesOnly();
   return isTrusted && (members.length === 0 || members.some((member) => matchesMember(member, replica)));
@@ -58,9 +61,9 @@ export class Acknowledgements {
   }
 
   /** Positions of the counted replicas, highest first. Each member counts once, even if two replicas have the same name. */
-  of(rules: CountingRules): { durable: number[]; applied: number[] } {
+  countedPositions(rules: CountingRules): { durable: number[]; applied: number[] } {
     const members = rules.ackMembers();
-    const countedReplicas = [...this.#replicas.values()].filter((replica) => counts(replica, rules));
+    const countedReplicas = [...this.#replicas.values()].filter((replica) => isCountedReplica(replica, rules));
     const replicasByMember: ReplicaProgress[][] =
       members.length === 0
         ? countedReplicas.map((replica) => [replica])
@@ -85,13 +88,13 @@ interface RankedSession {
  * Ranks replicas by how fast they acknowledge. If clients wait for only some of them, records are sent to the fastest ones first.
  * A replica that becomes slow is overtaken by the next one.
  */
-export class FastestReplicas<T extends RankedSession> {
+export class ReplicaSpeedRanking<T extends RankedSession> {
   readonly #ranking: T[] = [];
   /** How often in a row each replica was faster than the one ranked above it. */
   readonly #consecutiveWins = new Map<T, number>();
 
   /** Call this when a session has acknowledged more than before. */
-  acknowledged(session: T): void {
+  recordAcknowledgement(session: T): void {
     const rank = this.#ranking.indexOf(session);
     if (rank < 0) {
       this.#ranking.push(session);
@@ -117,7 +120,7 @@ export class FastestReplicas<T extends RankedSession> {
     }
   }
 
-  ended(session: T): void {
+  remove(session: T): void {
     const rank = this.#ranking.indexOf(session);
     if (rank >= 0) {
       this.#ranking.splice(rank, 1);
@@ -132,7 +135,7 @@ export class FastestReplicas<T extends RankedSession> {
   }
 
   /** Whether the session is among the fastest `count`, or there are fewer than `count`. */
-  includes(session: T, count: number): boolean {
+  isAmongFastest(session: T, count: number): boolean {
     return this.#ranking.length < count || this.#ranking.lastIndexOf(session, count - 1) >= 0;
   }
 }

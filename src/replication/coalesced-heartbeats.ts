@@ -10,7 +10,7 @@ export interface CoalescedSession {
   /** Identifies the session in a coalesced heartbeat. The replica's node chooses it. */
   readonly number: number;
   /** The last transaction, if a heartbeat of the session would only repeat it; otherwise undefined. */
-  quietTxId(): number | undefined;
+  txIdIfQuiet(): number | undefined;
   /** Sends a heartbeat on the session's own stream, if one is due. */
   sendHeartbeat(): void;
 }
@@ -41,7 +41,7 @@ export class CoalescedHeartbeats {
   }
 
   /** Registers the stream of a node, and returns a function that removes it. It replaces an earlier stream with the same id. */
-  connect(receiver: HeartbeatReceiver, send: SendHeartbeats): () => void {
+  registerReceiver(receiver: HeartbeatReceiver, send: SendHeartbeats): () => void {
     const key = receiverKey(receiver);
     this.#receivers.set(key, send);
     return () => {
@@ -52,7 +52,7 @@ export class CoalescedHeartbeats {
   }
 
   /** Takes over the heartbeats of a session until the returned function is called. */
-  add(receiver: HeartbeatReceiver, session: CoalescedSession): () => void {
+  addSession(receiver: HeartbeatReceiver, session: CoalescedSession): () => void {
     const key = receiverKey(receiver);
     const sessions = this.#sessions.get(key) ?? new Set();
     this.#sessions.set(key, sessions.add(session));
@@ -68,7 +68,7 @@ export class CoalescedHeartbeats {
   #sendHeartbeats(): boolean {
     for (const [key, sessions] of this.#sessions) {
       const quiet = [...sessions].flatMap((session) => {
-        const txId = session.quietTxId();
+        const txId = session.txIdIfQuiet();
         return txId === undefined ? [] : [{ number: session.number, txId }];
       });
       const isSent = quiet.length > 0 && this.#receivers.get(key)?.(quiet) === true;

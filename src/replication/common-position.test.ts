@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { fc } from '../../test/fast-check.ts';
 import type { ReplicationSource, Role } from '../database/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
-import { commonPosition, findForkPoint, type HashedHistory } from './common-position.ts';
+import { findCommonPosition, findForkPoint, type HashedHistory } from './common-position.ts';
 
 /** A history as one letter for each transaction: equal letters up to a place are an equal history. */
 function at(history: string, txId: number): LogPosition {
@@ -30,7 +30,7 @@ function upstream(
     acknowledge: () => {},
     truncationCount: () => 0,
     firstTxId: () => firstTxId,
-    hold: () => {},
+    retainLogForReplica: () => {},
     keep: () => {},
     connected: () => {},
     logBytes: () => 0,
@@ -38,12 +38,12 @@ function upstream(
     bytesAt: () => Promise.resolve(0),
     databaseBytes: () => 0,
     isPartial: () => false,
-    awaited: () => undefined,
+    awaitedAcks: () => undefined,
     awaitedCount: () => 0,
     ackMembers: () => [],
     countsNodesOnly: () => false,
     traces: () => [],
-    asksForAcks: () => false,
+    requiresAcks: () => false,
   };
 }
 
@@ -56,39 +56,39 @@ function ends(history: string, committed: number, offered = true) {
 }
 
 test('a replica whose log is a prefix goes on at its end', async () => {
-  assert.equal((await commonPosition(upstream('abcdef'), ends('abc', 1))).txId, 3);
-  assert.equal((await commonPosition(upstream('abcdef'), ends('', 0))).txId, 0);
+  assert.equal((await findCommonPosition(upstream('abcdef'), ends('abc', 1))).txId, 3);
+  assert.equal((await findCommonPosition(upstream('abcdef'), ends('', 0))).txId, 0);
 });
 
 test('a tail that was never committed is cut down to what was', async () => {
-  assert.equal((await commonPosition(upstream('abcdef'), ends('abcX', 3))).txId, 3);
-  assert.equal((await commonPosition(upstream('abc'), ends('abcXY', 2))).txId, 3);
-  assert.equal((await commonPosition(upstream('abc'), ends('XY', 0))).txId, 0);
+  assert.equal((await findCommonPosition(upstream('abcdef'), ends('abcX', 3))).txId, 3);
+  assert.equal((await findCommonPosition(upstream('abc'), ends('abcXY', 2))).txId, 3);
+  assert.equal((await findCommonPosition(upstream('abc'), ends('XY', 0))).txId, 0);
 });
 
 test('nothing that both have is cut, however little the replica knows to be committed', async () => {
   for (let common = 0; common <= 6; common += 1) {
     const replica = `${'abcdef'.slice(0, common)}XYZ`;
-    assert.equal((await commonPosition(upstream('abcdef'), ends(replica, 0))).txId, common);
-    assert.equal((await commonPosition(upstream('abcdef'), ends(replica, 0, false))).txId, 0);
+    assert.equal((await findCommonPosition(upstream('abcdef'), ends(replica, 0))).txId, common);
+    assert.equal((await findCommonPosition(upstream('abcdef'), ends(replica, 0, false))).txId, 0);
   }
 });
 
 test('another committed history is divergence', async () => {
-  await assert.rejects(commonPosition(upstream('abcdef'), ends('abX', 3)), { code: 'DIVERGED' });
-  await assert.rejects(commonPosition(upstream('abc'), ends('abcX', 4)), { code: 'DIVERGED' });
+  await assert.rejects(findCommonPosition(upstream('abcdef'), ends('abX', 3)), { code: 'DIVERGED' });
+  await assert.rejects(findCommonPosition(upstream('abc'), ends('abcX', 4)), { code: 'DIVERGED' });
 });
 
 test('an upstream that is a replica and behind is not divergence, and nothing is cut for it', async () => {
-  await assert.rejects(commonPosition(upstream('abcd', 'replica', 2), ends('abcd', 3)), { code: 'UNAVAILABLE' });
+  await assert.rejects(findCommonPosition(upstream('abcd', 'replica', 2), ends('abcd', 3)), { code: 'UNAVAILABLE' });
 });
 
 test('a replica that ends before the log of its upstream begins needs a snapshot, and is not called diverged', async () => {
   const short = upstream('abcdefgh', 'primary', 8, 5);
-  await assert.rejects(commonPosition(short, ends('abc', 3)), { code: 'SNAPSHOT_REQUIRED' });
-  await assert.rejects(commonPosition(short, ends('', 0)), { code: 'SNAPSHOT_REQUIRED' });
-  await assert.rejects(commonPosition(short, ends('abcxyz', 2)), { code: 'SNAPSHOT_REQUIRED' });
-  assert.equal((await commonPosition(short, ends('abcd', 4))).txId, 4);
+  await assert.rejects(findCommonPosition(short, ends('abc', 3)), { code: 'SNAPSHOT_REQUIRED' });
+  await assert.rejects(findCommonPosition(short, ends('', 0)), { code: 'SNAPSHOT_REQUIRED' });
+  await assert.rejects(findCommonPosition(short, ends('abcxyz', 2)), { code: 'SNAPSHOT_REQUIRED' });
+  assert.equal((await findCommonPosition(short, ends('abcd', 4))).txId, 4);
 });
 
 test('a tail that is older than the end of a replica is not ahead of it, and may go', async () => {
@@ -101,8 +101,8 @@ test('a tail that is older than the end of a replica is not ahead of it, and may
     },
   };
   const ends = { durable: at('abcdef', 6), committed: at('abc', 3), between: [] };
-  await assert.rejects(commonPosition(source, ends), { code: 'UNAVAILABLE' });
-  assert.equal((await commonPosition(later, ends)).txId, 3);
+  await assert.rejects(findCommonPosition(source, ends), { code: 'UNAVAILABLE' });
+  assert.equal((await findCommonPosition(later, ends)).txId, 3);
 });
 
 /** A history whose transactions after `common` are its own, and which has dropped those before `first`. */

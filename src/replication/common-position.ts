@@ -15,7 +15,7 @@ import { genesisHash, type LogPosition } from '../log/interface.ts';
  * that the replica has the others. Everything that the replica knows to be committed must be found here; otherwise the two have
  * diverged, which is always an error.
  */
-export async function commonPosition(source: ReplicationSource, ends: LogEnds): Promise<LogPosition> {
+export async function findCommonPosition(source: ReplicationSource, ends: LogEnds): Promise<LogPosition> {
   requireInLog(source, ends.durable.txId);
   if (await hasPosition(source, ends.durable)) {
     return ends.durable;

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { ReplicationSource } from '../database/interface.ts';
 import { encodeRecord } from '../log/testing/sample-log.ts';
-import { estimateLogRatio } from './compression.ts';
+import { estimateLogCompressionRatio } from './compression.ts';
 
 /** A log of 100 transactions with these operations. */
 function logOf(operationsOf: (txId: number) => Uint8Array) {
@@ -19,14 +19,14 @@ function logOf(operationsOf: (txId: number) => Uint8Array) {
 
 test('the size of a compressed log is estimated from samples of all of it', async () => {
   const { source, reads } = logOf((txId) => (txId > 60 ? randomBytes(10_000) : new Uint8Array(10_000)));
-  const share = await estimateLogRatio(source, 20);
+  const share = await estimateLogCompressionRatio(source, 20);
   assert.ok(share > 0.45 && share < 0.55, `${share}`);
   assert.deepEqual([reads[0], reads.at(-1)], [21, 91]);
-  assert.equal(await estimateLogRatio(source, 100), 1);
+  assert.equal(await estimateLogCompressionRatio(source, 100), 1);
 });
 
 test('few large transactions are enough for an estimate', async () => {
   const { source, reads } = logOf(() => new Uint8Array(5_000_000));
-  assert.ok((await estimateLogRatio(source, 0)) < 0.01);
+  assert.ok((await estimateLogCompressionRatio(source, 0)) < 0.01);
   assert.equal(reads.length, 1);
 });

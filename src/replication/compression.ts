@@ -44,7 +44,7 @@ export function decompressRecords(content: Uint8Array, previousHash: Uint8Array,
  * Estimates the compression ratio from samples: the compressed size as a fraction of the original size.
  * @param read returns the sample at a relative offset between 0 and 1, before and after compression
  */
-export async function estimateRatio(
+export async function estimateCompressionRatio(
   read: (relativeOffset: number) => Promise<readonly [before: Uint8Array, after: Uint8Array]>,
 ): Promise<number> {
   let beforeBytes = 0;
@@ -58,12 +58,12 @@ export async function estimateRatio(
 }
 
 /** Estimates the compression ratio of the log after a transaction. */
-export async function estimateLogRatio(source: ReplicationSource, afterTxId: number): Promise<number> {
+export async function estimateLogCompressionRatio(source: ReplicationSource, afterTxId: number): Promise<number> {
   const count = source.exportableTxId() - afterTxId;
   if (count <= 0) {
     return 1;
   }
-  return await estimateRatio(async (relativeOffset) => {
+  return await estimateCompressionRatio(async (relativeOffset) => {
     const { bytes } = await source.read(afterTxId + 1 + Math.floor(relativeOffset * count), sampleBytes);
     return [bytes, await compressRecords(bytes)];
   });

@@ -6,14 +6,17 @@ import { type Channel, connectivityState, Server, ServerCredentials, type Server
 import { type ExportTxRequest, type ExportTxResponse, ReplicationService } from '../proto/interface.ts';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { ConnectionPool, maxConnectionCalls } from './connection-pool.ts';
-import { upstreamChannel } from './grpc-connection.ts';
+import { upstreamChannelArguments } from './grpc-connection.ts';
 import { GrpcReplicationTransport } from './grpc-transport.ts';
 
 function poolFor(port: number) {
   const time = { nowMs: 0 };
   const clock = { nowMs: () => time.nowMs, monotonicMs: () => time.nowMs };
   const pool = new ConnectionPool({ clock, timers: createNodeRuntime().timers });
-  return { time, take: () => pool.take('peer', () => upstreamChannel({ host: '127.0.0.1', port }, undefined)) };
+  return {
+    time,
+    take: () => pool.acquire('peer', () => upstreamChannelArguments({ host: '127.0.0.1', port }, undefined)),
+  };
 }
 
 async function startServer(t: TestContext) {
@@ -91,7 +94,7 @@ async function sharedConnection(t: TestContext) {
   const { clock, timers } = createNodeRuntime();
   // Time stands still, so that a slow handshake does not lead to a second connection.
   const connections = new ConnectionPool({ clock: { ...clock, monotonicMs: () => 0 }, timers });
-  const tokens = { get: async () => 'token', refused: () => {} };
+  const tokens = { get: async () => 'token', reportRefused: () => {} };
   const transport = new GrpcReplicationTransport({ clock, refusedRetryMs: 1, tokens, connections });
   const open = () => {
     let answer = Promise.withResolvers<unknown>();

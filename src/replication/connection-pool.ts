@@ -48,7 +48,7 @@ export class ConnectionPool {
   }
 
   /** Returns a connection to an address for one call. @param settings returns the arguments for a new channel; its errors are passed on */
-  take(address: string, settings: () => ConstructorParameters<typeof Channel>): PooledConnection {
+  acquire(address: string, settings: () => ConstructorParameters<typeof Channel>): PooledConnection {
     const connection = this.#findUsable(address) ?? this.#open(address, settings());
     connection.activeCalls += 1;
     connection.idleTimer?.cancel();

@@ -5,13 +5,13 @@
  */
 import type { ReplicationLimits } from '../config/interface.ts';
 import {
-  checkedIndirectReplicas,
-  checkedVersions,
+  type ConsecutiveRecords,
   type DirectAddress,
-  type RecordRun,
   type RepairPoint,
   type ReplicationSource,
   type ReplicaUser,
+  sanitizeIndirectReplicas,
+  sanitizeVersions,
 } from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
@@ -27,15 +27,21 @@ import type {
 } from '../proto/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { latestOperation } from '../sqlite/interface.ts';
-import { counts } from './acknowledgements.ts';
+import { isCountedReplica } from './acknowledgements.ts';
 import type { CoalescedHeartbeats, CoalescedSession } from './coalesced-heartbeats.ts';
-import { commonPosition, genesisPosition } from './common-position.ts';
-import { compressRecords, estimateLogRatio } from './compression.ts';
-import type { DirectBudget } from './direct/direct-budget.ts';
+import { findCommonPosition, genesisPosition } from './common-position.ts';
+import { compressRecords, estimateLogCompressionRatio } from './compression.ts';
+import type { DirectConnectionBudget } from './direct/direct-budget.ts';
 import { DirectPath } from './direct/direct-path.ts';
-import { checkPromised, checkReadable, checkRepaired, commonVersion, latestOperationOf } from './handshake.ts';
-import { commitNoticeMs, lingerMs, maxMessageTraces } from './limits.ts';
-import { preferSnapshot } from './snapshot-export.ts';
+import {
+  checkHasLastRepair,
+  checkPromisedTerm,
+  checkReplicaCanApply,
+  latestOperationOf,
+  negotiateProtocolVersion,
+} from './handshake.ts';
+import { commitNoticeDelayMs, lingerMs, maxMessageTraces } from './limits.ts';
+import { requireSnapshotIfPreferable } from './snapshot-export.ts';
 import type { AttachedReplica, ChannelListener, MessageChannel } from './types.ts';
 
 /** Whose acknowledgement clients are waiting for. */
@@ -53,9 +59,9 @@ export interface ExportSessionOptions {
   readonly path?: (() => readonly string[]) | undefined;
   /** Software versions of this node; sent with the path. */
   readonly versions?: NodeVersions | undefined;
-  readonly awaited: () => AwaitedReplica;
+  readonly whoIsAwaited: () => AwaitedReplica;
   /** Whether this replica counts for acknowledgements and is the fastest of those that do. */
-  readonly isFirst: () => boolean;
+  readonly isFastestCounted: () => boolean;
   /** Where a replica can connect to the writer's thread; undefined if it must not. */
   readonly directAddress?: (() => DirectAddress) | undefined;
   /** Called when the replica has promised (durably voted for) a higher term than this database's. */
@@ -65,7 +71,7 @@ export interface ExportSessionOptions {
   /** Sends the heartbeats of many sessions in one message. Default: this session sends its own. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
   /** Limits the direct connections of the node. Default: no limit. */
-  readonly directBudget?: DirectBudget | undefined;
+  readonly directBudget?: DirectConnectionBudget | undefined;
   /** Called when the replica has made progress; throws if its identity belongs to another user. */
   readonly onProgress: () => void;
 }
@@ -132,17 +138,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   /** Whether the replica is connected to the writer's thread. */
-  get isDirect(): boolean {
+  get hasDirectConnection(): boolean {
     return this.#directPath?.isOpen === true;
   }
 
   /** Whether the replica connects only at intervals: its acknowledgements never count. */
-  get refreshes(): boolean {
+  get hasRefreshSchedule(): boolean {
     return this.#startMessage?.refreshes === true;
   }
 
   /** Whether the replica has everything, and needs no stream until there is more. */
-  get mayEnd(): boolean {
+  get canEndUntilNextWrite(): boolean {
     const { tip } = this.#options.source.positions();
     return this.#startMessage?.awaitsChanges === true && this.durableTxId === tip && this.#appliedTxId === tip;
   }
@@ -186,7 +192,11 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     // A former primary may still list this database among its replicas. Entries for this database and its upstreams are dropped.
     const path = this.#options.path?.() ?? [];
     const indirect = start.indirectReplicas.filter(({ replicaId }) => !path.includes(replicaId));
-    return { ...start, versions: checkedVersions(start.versions), indirectReplicas: checkedIndirectReplicas(indirect) };
+    return {
+      ...start,
+      versions: sanitizeVersions(start.versions),
+      indirectReplicas: sanitizeIndirectReplicas(indirect),
+    };
   }
 
   /** The last record that was sent over this stream or over a direct connection. */
@@ -210,7 +220,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       return;
     }
     this.#durableTxId = durableTxId;
-    this.#directPath?.confirmed(durableTxId);
+    this.#directPath?.recordGrpcAck(durableTxId);
     this.#appliedTxId = appliedTxId;
     this.#acknowledgedAtMs = this.#options.runtime.clock.nowMs();
     try {
@@ -262,7 +272,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   }
 
   /** Ends the direct connection. The replica gets another one if clients still wait for it first. */
-  endDirect(): void {
+  endDirectConnection(): void {
     this.#directPath?.end();
     this.#wakeSendLoop?.();
   }
@@ -281,7 +291,9 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#truncationCount = this.#options.source.truncationCount();
     const from = await this.#negotiateStart(start);
     this.#sentBytes = await this.#options.source.bytesAt(from.txId);
-    this.#compressionRatio = this.refreshes ? await estimateLogRatio(this.#options.source, from.txId) : 1;
+    this.#compressionRatio = this.hasRefreshSchedule
+      ? await estimateLogCompressionRatio(this.#options.source, from.txId)
+      : 1;
     if (this.#hasEnded) {
       return;
     }
@@ -291,7 +303,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     this.#options.onProgress();
     this.#directPath = this.#createDirectPath(start);
     this.#unsubscribe = source.subscribe(() => this.#wakeSendLoop?.());
-    this.#send({ $case: 'started', value: this.#startedMessage(commonVersion(start), from) });
+    this.#send({ $case: 'started', value: this.#startedMessage(negotiateProtocolVersion(start), from) });
     this.#scheduleHeartbeats(start);
     await this.#runSendLoop();
   }
@@ -299,15 +311,22 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Creates the direct path; undefined for replicas that do not support it, connect only at intervals, or cannot apply every operation. */
   #createDirectPath(start: ExportStart): DirectPath | undefined {
     const { source, runtime, directAddress: address, directBudget: budget } = this.#options;
-    const mayConnect = start.acceptsDirect === true && !this.refreshes && latestOperationOf(start) >= latestOperation;
+    const mayConnect =
+      start.acceptsDirect === true && !this.hasRefreshSchedule && latestOperationOf(start) >= latestOperation;
     return address === undefined || source.offerDirect === undefined || !mayConnect
       ? undefined
-      : new DirectPath({ source, runtime, address, budget, offer: (value) => this.#send({ $case: 'direct', value }) });
+      : new DirectPath({
+          source,
+          runtime,
+          address,
+          budget,
+          sendOffer: (value) => this.#send({ $case: 'direct', value }),
+        });
   }
 
   async #negotiateStart(start: ExportStart): Promise<LogPosition> {
     const { source } = this.#options;
-    commonVersion(start);
+    negotiateProtocolVersion(start);
     const { databaseId } = source;
     if (databaseId === undefined) {
       throw new QuorateError('UNAVAILABLE', 'this upstream is a replica that has not yet received data itself');
@@ -317,17 +336,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
         hint: 'Check the upstream of the replica. To follow this one, export the data you need, then delete the replica and create it again.',
       });
     }
-    checkPromised(start, this.#options);
-    checkRepaired(start, this.#options.lastRepair?.());
+    checkPromisedTerm(start, this.#options);
+    checkHasLastRepair(start, this.#options.lastRepair?.());
     if (start.durable === undefined || start.committed === undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'the start message lacks the durable or the committed position');
     }
     const { durable, committed, between } = start;
-    const from = await commonPosition(source, { durable, committed, between });
+    const from = await findCommonPosition(source, { durable, committed, between });
     if (from.txId > 0) {
       return from;
     }
-    preferSnapshot(start.acceptsSnapshot, this.#options);
+    requireSnapshotIfPreferable(start.acceptsSnapshot, this.#options);
     return genesisPosition(databaseId);
   }
 
@@ -349,7 +368,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     const clockMs = Math.floor(runtime.clock.nowMs());
     const uncompressedBytes = this.#sentTxId >= tip ? 0 : Math.max(0, source.tipBytes() - this.#sentBytes);
     const unsentBytes = Math.ceil(uncompressedBytes * this.#compressionRatio);
-    const awaited = source.awaited();
+    const awaited = source.awaitedAcks();
     this.#lastHeartbeat = { term, counts: this.#countsForAcks() };
     return { tipTxId: tip, commitTxId: commit, clockMs, unsentBytes, awaited, ...this.#lastHeartbeat };
   }
@@ -357,8 +376,8 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #countsForAcks(): boolean {
     const { source } = this.#options;
     const start = this.#startMessage;
-    const mayCount = start !== undefined && !this.refreshes && source.asksForAcks();
-    return mayCount && counts({ ...start, isNode: this.isNode }, source);
+    const mayCount = start !== undefined && !this.hasRefreshSchedule && source.requiresAcks();
+    return mayCount && isCountedReplica({ ...start, isNode: this.isNode }, source);
   }
 
   #markCommitSent(commit: number): void {
@@ -373,8 +392,8 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       this.#schedule.every(limits.heartbeatIntervalMs, sendHeartbeat);
     } else if (!this.#hasEnded) {
       const { streamId, number } = coalescing;
-      const session: CoalescedSession = { number, sendHeartbeat, quietTxId: () => this.#txIdIfQuiet() };
-      this.#stopCoalescing = heartbeats.add({ user: user.name, streamId }, session);
+      const session: CoalescedSession = { number, sendHeartbeat, txIdIfQuiet: () => this.#txIdIfQuiet() };
+      this.#stopCoalescing = heartbeats.addSession({ user: user.name, streamId }, session);
     }
   }
 
@@ -415,7 +434,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   /** Advances this stream's cursor past what the direct connection has sent. */
   #skipDirectlySent(): void {
-    const { txId = 0, bytes = 0, commitTxId = 0 } = this.#directPath?.sent ?? {};
+    const { txId = 0, bytes = 0, commitTxId = 0 } = this.#directPath?.sentPosition ?? {};
     if (txId > this.#sentTxId) {
       this.#sentTxId = txId;
       this.#sentBytes = bytes;
@@ -430,11 +449,11 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * unacknowledged records, the cursor goes back so that this stream resends them.
    */
   async #manageDirectConnection(direct: DirectPath): Promise<void> {
-    const { source, awaited, isFirst } = this.#options;
+    const { source, whoIsAwaited, isFastestCounted } = this.#options;
     direct.updateTip(source.positions().tip);
-    if (!isFirst()) {
+    if (!isFastestCounted()) {
       direct.end();
-    } else if (awaited() === 'this' && source.awaitedCount() === 1) {
+    } else if (whoIsAwaited() === 'this' && source.awaitedCount() === 1) {
       direct.offerIfDue(this.#durableTxId);
     }
     this.#skipDirectlySent();
@@ -463,7 +482,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
         this.#sentAtMs = runtime.clock.monotonicMs();
         const unsentBytes = Math.max(1, source.tipBytes() - this.#sentBytes);
         const batch = await source.read(this.#sentTxId + 1, Math.min(limits.exportBatchBytes, unsentBytes));
-        checkReadable(this.#startMessage, batch.bytes, runtime.logger);
+        checkReplicaCanApply(this.#startMessage, batch.bytes, runtime.logger);
         await this.#sendRecords(batch);
         this.#sentTxId = batch.lastTxId;
         this.#sentBytes += batch.bytes.length;
@@ -480,12 +499,12 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
    * a replica that is a whole batch behind gets them at once.
    */
   #sendDelayMs(): number {
-    const { source, limits, runtime, awaited } = this.#options;
-    if (this.#directPath?.isAhead(this.durableTxId)) {
+    const { source, limits, runtime, whoIsAwaited } = this.#options;
+    if (this.#directPath?.hasRecordsInFlight(this.durableTxId)) {
       return lingerMs;
     }
     const isBehind = source.tipBytes() - this.#sentBytes >= limits.exportBatchBytes;
-    const awaitedReplica = awaited();
+    const awaitedReplica = whoIsAwaited();
     // Between two writes of a single client, nobody waits for a moment. That must not end a delay that has begun.
     const mayWait = awaitedReplica === 'others' || (awaitedReplica === 'none' && this.#recordsDueAtMs !== undefined);
     if (isBehind || !mayWait) {
@@ -500,17 +519,17 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   async #sendCommit(): Promise<void> {
     const { source, runtime } = this.#options;
     const nowMs = runtime.clock.monotonicMs();
-    this.#commitDueAtMs ??= nowMs + commitNoticeMs;
-    if (nowMs >= this.#commitDueAtMs || source.awaited()?.applied) {
+    this.#commitDueAtMs ??= nowMs + commitNoticeDelayMs;
+    if (nowMs >= this.#commitDueAtMs || source.awaitedAcks()?.applied) {
       this.#send({ $case: 'heartbeat', value: this.#heartbeat() });
     } else {
       await this.#waitForChange(this.#commitDueAtMs - nowMs);
     }
   }
 
-  async #sendRecords({ bytes: uncompressed, firstTxId, lastTxId }: RecordRun): Promise<void> {
+  async #sendRecords({ bytes: uncompressed, firstTxId, lastTxId }: ConsecutiveRecords): Promise<void> {
     const { source, limits } = this.#options;
-    const compressed = this.refreshes;
+    const compressed = this.hasRefreshSchedule;
     const bytes = compressed ? await compressRecords(uncompressed) : uncompressed;
     for (let offset = 0; offset < bytes.length && !this.#hasEnded; offset += limits.exportMessageBytes) {
       const part = bytes.subarray(offset, offset + limits.exportMessageBytes);
@@ -519,7 +538,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       this.#markCommitSent(commit);
       const records = Buffer.from(part.buffer, part.byteOffset, part.length);
       const traces = more ? [] : this.#tracesBetween(firstTxId, lastTxId);
-      const awaited = source.awaited();
+      const awaited = source.awaitedAcks();
       this.#send({ $case: 'records', value: { records, more, commitTxId: commit, awaited, traces, compressed } });
       while (!this.#isWritable && more && !this.#hasEnded) {
         await this.#waitForChange();

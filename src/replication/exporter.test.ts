@@ -35,12 +35,12 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
     read: async (firstTxId) => ({ bytes: Buffer.from('records'), firstTxId, lastTxId: state.tip }),
     subscribe: () => () => {},
     acknowledge: (durable) => counted.push(durable),
-    awaited: () => undefined,
+    awaitedAcks: () => undefined,
     awaitedCount: () => 0,
     ackMembers: () => state.members,
     countsNodesOnly: () => state.nodesOnly,
     traces: () => [],
-    asksForAcks: () => true,
+    requiresAcks: () => true,
     isLeaseExpired: () => state.isLeaseExpired,
     truncationCount: () => state.cuts,
     firstTxId: () => 1,
@@ -49,12 +49,12 @@ async function exporterWithReplicas(scheduled: readonly string[] = []) {
     bytesAt: () => Promise.resolve(0),
     databaseBytes: () => 0,
     isPartial: () => false,
-    hold: () => {},
+    retainLogForReplica: () => {},
     keep: () => {},
     connected: (replicas) => connected.push(replicas),
   };
   const runtime = createNodeRuntime();
-  const callbacks: Partial<ExporterOptions> = { path: () => state.path, waiting: () => state.waiting };
+  const callbacks: Partial<ExporterOptions> = { path: () => state.path, idleReplicas: () => state.waiting };
   const exporter = new Exporter({ source, limits: defaultReplicationLimits, runtime, maxReplicas: 2, ...callbacks });
   for (const name of ['berlin', 'paris']) {
     const peer = { send: (message: ExportTxResponse) => sent.push(message) > 0, end: () => {} };
@@ -102,20 +102,20 @@ test('one replica more than the option allows is refused', async () => {
 test('who counts is asked anew when the members change, though no replica has anything new', async () => {
   const { exporter, counted, state } = await exporterWithReplicas();
   assert.deepEqual(counted.at(-1), [7, 7]);
-  exporter.uncount();
+  exporter.suspendCountingAcks();
   assert.deepEqual(counted.at(-1), []);
   state.members = ['paris', 'rome'];
-  exporter.count();
+  exporter.resumeCountingAcks();
   assert.deepEqual(counted.at(-1), [7, 0]);
 });
 
 test('in a group only nodes of the cluster count, whatever ids and names others have', async () => {
   const { exporter, counted, state } = await exporterWithReplicas();
   state.members = ['berlin/shop', 'paris/shop'];
-  exporter.count();
+  exporter.resumeCountingAcks();
   assert.deepEqual(counted.at(-1), [7, 7]);
   state.nodesOnly = true;
-  exporter.count();
+  exporter.resumeCountingAcks();
   assert.deepEqual(counted.at(-1), [7, 0]);
 });
 
@@ -123,14 +123,14 @@ test('the database knows how many of the replicas that count are connected, and 
   const { exporter, connected, state } = await exporterWithReplicas();
   assert.deepEqual(connected.at(-1), { count: 2, missing: [] });
   state.members = ['paris', 'rome'];
-  exporter.count();
+  exporter.resumeCountingAcks();
   assert.deepEqual(connected.at(-1), { count: 1, missing: ['rome'] });
   exporter.close(new QuorateError('UNAVAILABLE', 'the test ends'));
   assert.deepEqual(connected.at(-1), { count: 0, missing: ['paris', 'rome'] });
   // One that waits for changes without a stream connects when a write needs it.
   const identity = { replicaId: 'paris/shop', replicaName: 'paris', address: '', httpUrl: '', isNode: false };
   state.waiting = [{ ...identity, sentTxId: 7, durableTxId: 7, appliedTxId: 7, acknowledgedAtMs: 0 }];
-  exporter.count();
+  exporter.resumeCountingAcks();
   assert.deepEqual(connected.at(-1), { count: 1, missing: ['rome'] });
 });
 
@@ -145,7 +145,7 @@ test('a replica with a schedule never counts, and is told so', async () => {
 test('what replicas held counts no more when records were cut from the log', async () => {
   const { exporter, counted, state } = await exporterWithReplicas();
   state.cuts += 1;
-  exporter.count();
+  exporter.resumeCountingAcks();
   assert.deepEqual(counted.at(-1), []);
 });
 
@@ -156,7 +156,7 @@ test('every replica is told first of all whom its upstream follows, and again wh
   assert.equal(sent[0]?.message?.$case, 'path');
   assert.deepEqual(paths(), ['me/shop', 'me/shop']);
   state.path = ['me/shop', 'up/shop'];
-  exporter.pathChanged();
+  exporter.broadcastUpstreamPath();
   assert.deepEqual(paths().slice(2), ['me/shop up/shop', 'me/shop up/shop']);
 });
 
@@ -182,7 +182,10 @@ async function coalescingReplica(t: TestContext) {
     acknowledge: (appliedTxId: number) =>
       session.onMessage({ message: { $case: 'acknowledgement', value: { durableTxId: 7, appliedTxId } } }),
     connect: (user: string) =>
-      heartbeats.connect({ user, streamId: 'stream' }, (quiet) => heard.push(`${user} ${JSON.stringify(quiet)}`) > 0),
+      heartbeats.registerReceiver(
+        { user, streamId: 'stream' },
+        (quiet) => heard.push(`${user} ${JSON.stringify(quiet)}`) > 0,
+      ),
     beat: () => {
       heard.length = 0;
       t.mock.timers.tick(limits.heartbeatIntervalMs);

@@ -9,9 +9,15 @@ import type {
 import { QuorateError } from '../errors/interface.ts';
 import type { ExportSnapshotRequest, ExportTxRequest, ExportTxResponse, NodeVersions } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import { Acknowledgements, connectedReplicas, counts, FastestReplicas, type NamedReplica } from './acknowledgements.ts';
+import {
+  Acknowledgements,
+  connectedReplicas,
+  isCountedReplica,
+  type NamedReplica,
+  ReplicaSpeedRanking,
+} from './acknowledgements.ts';
 import type { CoalescedHeartbeats } from './coalesced-heartbeats.ts';
-import type { DirectBudget } from './direct/direct-budget.ts';
+import type { DirectConnectionBudget } from './direct/direct-budget.ts';
 import { type AwaitedReplica, ExportSession } from './export-session.ts';
 import { exportSnapshot, type SnapshotExportOptions } from './snapshot-export.ts';
 import type { AttachedReplica, ChannelListener, MessageChannel } from './types.ts';
@@ -32,9 +38,9 @@ export interface ExporterOptions {
    * Replicas that have everything and connect as soon as they are needed. They count as connected: otherwise, a write that needs them
    * would be refused.
    */
-  readonly waiting?: (() => readonly AttachedReplica[]) | undefined;
+  readonly idleReplicas?: (() => readonly AttachedReplica[]) | undefined;
   /** Former and expected replicas, for the names of the missing ones. */
-  readonly known?: (() => readonly NamedReplica[]) | undefined;
+  readonly knownReplicas?: (() => readonly NamedReplica[]) | undefined;
   /** Called when a replica has promised a higher term than this database's, which means that another node is or is becoming primary. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** The last repair that the content includes. Replicas without it must copy a snapshot. */
@@ -42,7 +48,7 @@ export interface ExporterOptions {
   /** Sends the heartbeats of all databases to a node in one message. Default: each session sends its own heartbeats. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
   /** Limits the direct connections of all databases of a node. Default: no limit. */
-  readonly directBudget?: DirectBudget | undefined;
+  readonly directBudget?: DirectConnectionBudget | undefined;
   /** Called when a replica has got all of a snapshot of this database. */
   readonly onSnapshotSent?: ((replicaId: string) => void) | undefined;
 }
@@ -64,7 +70,7 @@ export class Exporter {
   #acknowledgements = new Acknowledgements();
   /** `truncationCount` of the source when `#acknowledgements` was created. */
   #truncationCount = 0;
-  readonly #speedRanking = new FastestReplicas<ExportSession>();
+  readonly #speedRanking = new ReplicaSpeedRanking<ExportSession>();
   #sentSnapshotBytes = 0;
   /** Whether the rules for counting replicas are being changed. */
   #isCountingSuspended = false;
@@ -98,14 +104,14 @@ export class Exporter {
       user,
       onEnd: () => {
         this.#sessions.delete(session);
-        this.#speedRanking.ended(session);
+        this.#speedRanking.remove(session);
         if (this.#connectedSessions.delete(session)) {
           this.reportConnected();
         }
       },
       onProgress: () => this.#onProgress(session, user),
-      awaited: () => this.#whoIsAwaited(session),
-      isFirst: () => this.#isFastestCounted(session),
+      whoIsAwaited: () => this.#whoIsAwaited(session),
+      isFastestCounted: () => this.#isFastestCounted(session),
       directAddress,
     });
     this.#sessions.add(session);
@@ -116,15 +122,18 @@ export class Exporter {
     const count = this.#options.source.awaitedCount();
     if (count === 0) {
       // This thread does not see clients that wait for a direct connection, so any other replica that has one counts as awaited.
-      return [...this.#connectedSessions].some((other) => other !== session && other.isDirect) ? 'others' : 'none';
+      return [...this.#connectedSessions].some((other) => other !== session && other.hasDirectConnection)
+        ? 'others'
+        : 'none';
     }
-    return this.#speedRanking.includes(session, count) ? 'this' : 'others';
+    return this.#speedRanking.isAmongFastest(session, count) ? 'this' : 'others';
   }
 
   #isFastestCounted(session: ExportSession): boolean {
     const replica = session.status();
-    const mayCount = !this.#isCountingSuspended && replica !== undefined && counts(replica, this.#options.source);
-    return mayCount && this.#speedRanking.includes(session, 1);
+    const mayCount =
+      !this.#isCountingSuspended && replica !== undefined && isCountedReplica(replica, this.#options.source);
+    return mayCount && this.#speedRanking.isAmongFastest(session, 1);
   }
 
   /** Sends a snapshot to a replica. @throws QuorateError as `exportSnapshot` does */
@@ -201,14 +210,17 @@ export class Exporter {
     const replica = session.status();
     if (replica !== undefined) {
       // `hold` comes first, because it throws if the identity belongs to another user, whose acknowledgements must not count.
-      const { refreshes, latestOperation, indirectReplicas } = session;
-      source.hold({ ...replica, refreshes, latestOperation, indirectReplicas }, user);
-      if (session.refreshes) {
+      const { hasRefreshSchedule, latestOperation, indirectReplicas } = session;
+      source.retainLogForReplica(
+        { ...replica, refreshes: hasRefreshSchedule, latestOperation, indirectReplicas },
+        user,
+      );
+      if (session.hasRefreshSchedule) {
         return;
       }
       this.#currentAcknowledgements().update(replica);
-      if (counts(replica, source)) {
-        this.#speedRanking.acknowledged(session);
+      if (isCountedReplica(replica, source)) {
+        this.#speedRanking.recordAcknowledgement(session);
       }
       this.#reportAcknowledged();
       if (!this.#connectedSessions.has(session)) {
@@ -219,7 +231,7 @@ export class Exporter {
   }
 
   /** Updates the positions and connections of the replicas that count under the current settings. */
-  count(): void {
+  resumeCountingAcks(): void {
     this.#isCountingSuspended = false;
     this.#reportAcknowledged();
     this.reportConnected();
@@ -227,15 +239,15 @@ export class Exporter {
 
   /** Tells the database how many counted replicas are connected, and which are missing. Call this when `idleReplicas` has changed. */
   reportConnected(): void {
-    const { source, known = () => [], waiting = () => [] } = this.#options;
-    const replicas = [...[...this.#connectedSessions].flatMap((session) => session.status() ?? []), ...waiting()];
-    const connected = replicas.filter((replica) => counts(replica, source));
-    source.connected(connectedReplicas(connected, source.ackMembers(), known()));
+    const { source, knownReplicas = () => [], idleReplicas = () => [] } = this.#options;
+    const replicas = [...[...this.#connectedSessions].flatMap((session) => session.status() ?? []), ...idleReplicas()];
+    const connected = replicas.filter((replica) => isCountedReplica(replica, source));
+    source.connected(connectedReplicas(connected, source.ackMembers(), knownReplicas()));
   }
 
   #reportAcknowledged(): void {
     const { source } = this.#options;
-    const { durable, applied } = this.#currentAcknowledgements().of(source);
+    const { durable, applied } = this.#currentAcknowledgements().countedPositions(source);
     source.acknowledge(durable, applied);
   }
 
@@ -243,25 +255,28 @@ export class Exporter {
    * Resets all acknowledgements until `resumeCountingAcks`, while the list of counted replicas changes: those given under the old list
    * must not count under the new one.
    */
-  uncount(): void {
+  suspendCountingAcks(): void {
     this.#isCountingSuspended = true;
     for (const session of this.#sessions) {
-      session.endDirect();
+      session.endDirectConnection();
     }
     this.#speedRanking.clear();
     this.#options.source.acknowledge([], []);
   }
 
   /** Notifies the replicas that the upstream of this database has changed. */
-  pathChanged(): void {
+  broadcastUpstreamPath(): void {
     for (const session of this.#sessions) {
       session.sendPath();
     }
   }
 
   /** Whether no replica needs its stream before there are new transactions. */
-  get mayEnd(): boolean {
-    return this.#snapshotTransfers.size === 0 && [...this.#sessions].every(({ mayEnd }) => mayEnd);
+  get canEndUntilNextWrite(): boolean {
+    return (
+      this.#snapshotTransfers.size === 0 &&
+      [...this.#sessions].every(({ canEndUntilNextWrite }) => canEndUntilNextWrite)
+    );
   }
 
   /** The connected replicas. */
@@ -270,7 +285,7 @@ export class Exporter {
   }
 
   /** Whether a replica is receiving a snapshot. */
-  isCopying(replicaId: string): boolean {
+  isSendingSnapshotTo(replicaId: string): boolean {
     return [...this.#snapshotTransfers.values()].includes(replicaId);
   }
 

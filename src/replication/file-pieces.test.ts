@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { CurrentFile } from '../database/interface.ts';
-import { checkPieceBytes, comparePieces, hashPieces, pieceBytesOf } from './file-pieces.ts';
+import { checkPieceBytes, choosePieceBytes, comparePieces, hashPieces } from './file-pieces.ts';
 
 const page = 4096;
 
@@ -15,14 +15,14 @@ function fileOf(content: Buffer, mostBytes = Number.POSITIVE_INFINITY): CurrentF
 }
 
 async function compare(own: Buffer, other: Buffer, fromByte = 0) {
-  const pieceBytes = pieceBytesOf(other.length);
+  const pieceBytes = choosePieceBytes(other.length);
   const hashes = await hashPieces(fileOf(other, 10_000), pieceBytes);
   return await comparePieces(fileOf(own), { pieceBytes, hashes }, fromByte, async () => {});
 }
 
 test('the pieces of a file of any size are accepted', () => {
   for (const terabytes of [0, 0.001, 1, 100]) {
-    checkPieceBytes(pieceBytesOf(terabytes * 1e12));
+    checkPieceBytes(choosePieceBytes(terabytes * 1e12));
   }
 });
 
@@ -47,10 +47,10 @@ test('only pages that differ are sent, also when the file has grown or shrunk or
 });
 
 test('the hashes of a large file fit one message, and an upstream refuses pieces that would fill its memory', () => {
-  assert.equal(pieceBytesOf(100 * page), page);
+  assert.equal(choosePieceBytes(100 * page), page);
   for (const fileBytes of [2 ** 30, 2 ** 37, 2 ** 39]) {
-    assert.ok((fileBytes / pieceBytesOf(fileBytes)) * 16 <= 512 * 1024);
-    checkPieceBytes(pieceBytesOf(fileBytes));
+    assert.ok((fileBytes / choosePieceBytes(fileBytes)) * 16 <= 512 * 1024);
+    checkPieceBytes(choosePieceBytes(fileBytes));
   }
   for (const pieceBytes of [0, 1024, 5000, 2 ** 25, Number.NaN]) {
     assert.throws(() => checkPieceBytes(pieceBytes), { code: 'PROTOCOL_ERROR' });

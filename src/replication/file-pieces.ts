@@ -30,7 +30,7 @@ export interface FilePart {
 }
 
 /** Size of the pieces in which a file is compared: a power of two that keeps their number within the limit, if possible. */
-export function pieceBytesOf(fileBytes: number): number {
+export function choosePieceBytes(fileBytes: number): number {
   let pieceBytes = minPieceBytes;
   while (fileBytes > pieceBytes * maxPieces && pieceBytes < maxPieceBytes) {
     pieceBytes *= 2;
@@ -52,7 +52,7 @@ async function* hashPiecesByBlock(file: CurrentFile, pieceBytes: number): AsyncG
   const readBuffer = Buffer.allocUnsafeSlow(Math.min(Math.max(pieceBytes, readBlockBytes), sizeBytes));
   for (let offset = 0; offset < sizeBytes; offset += readBuffer.length) {
     const block = readBuffer.subarray(0, Math.min(readBuffer.length, sizeBytes - offset));
-    await readWhole(file, block, offset);
+    await readFully(file, block, offset);
     const pieces = Array.from({ length: Math.ceil(block.length / pieceBytes) }, (_, index) =>
       block.subarray(index * pieceBytes, (index + 1) * pieceBytes),
     );
@@ -61,7 +61,7 @@ async function* hashPiecesByBlock(file: CurrentFile, pieceBytes: number): AsyncG
 }
 
 /** Fills `target`. @throws QuorateError IO_ERROR */
-export async function readWhole(file: CurrentFile, target: Uint8Array, offset: number): Promise<void> {
+export async function readFully(file: CurrentFile, target: Uint8Array, offset: number): Promise<void> {
   for (let filled = 0; filled < target.length; ) {
     const count = await file.read(target.subarray(filled), offset + filled);
     if (count === 0) {

@@ -32,7 +32,7 @@ const channelOptions: ChannelOptions = {
   'grpc.use_local_subchannel_pool': 1,
 };
 
-export function bearer(token: string): Metadata {
+export function bearerMetadata(token: string): Metadata {
   const metadata = new Metadata();
   metadata.set('authorization', `Bearer ${token}`);
   return metadata;
@@ -43,7 +43,7 @@ export function addressOf({ host, port }: Pick<Upstream, 'host' | 'port'>): stri
 }
 
 /** Constructor arguments of a client for an upstream. @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, IO_ERROR */
-export function upstreamChannel(
+export function upstreamChannelArguments(
   upstream: Pick<Upstream, 'host' | 'port'>,
   security: ConnectionSecurity | undefined,
 ): [address: string, credentials: ChannelCredentials, options: ChannelOptions] {
@@ -216,7 +216,7 @@ const neverStartedPattern =
  * Whether the error proves that the peer did not execute the request: the peer says so, or never got it. After any other error,
  * the peer may have executed it.
  */
-export function provesRefusal(error: ServiceError): boolean {
+export function provesNotExecuted(error: ServiceError): boolean {
   // If the peer rejects a request as too large, there are headers; if this side rejects an answer, there are none.
   const isStatusFromPeer = error.metadata?.get('content-type').length > 0;
   const isRejectedUnread =

@@ -16,7 +16,13 @@ import { type Clock, createNodeRuntime, type IssuedToken, SharedTokens } from '.
 import type { ConnectionSecurity } from '../tls/interface.ts';
 import type { ConnectionPool, PooledConnection } from './connection-pool.ts';
 import { connectDirectly } from './direct/direct-connection.ts';
-import { addressOf, bearer, errorFromGrpc, errorFromUpstream, upstreamChannel } from './grpc-connection.ts';
+import {
+  addressOf,
+  bearerMetadata,
+  errorFromGrpc,
+  errorFromUpstream,
+  upstreamChannelArguments,
+} from './grpc-connection.ts';
 import { receiveSnapshot } from './threaded-snapshot.ts';
 import type {
   ChannelListener,
@@ -101,7 +107,7 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
       yield* receiveSnapshot({ host, port, security, token, path, request: requestSerialize(request) }, signal);
     } catch (error) {
       if (asQuorateError(error).code === 'UNAUTHENTICATED') {
-        this.tokens.refused(upstream, token);
+        this.tokens.reportRefused(upstream, token);
       }
       throw error;
     }
@@ -111,11 +117,11 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
     ...[upstream, signal, previousAnswer]: Parameters<UpstreamDirectory['listDatabases']>
   ): Promise<ListDatabasesResponse> {
     const token = await this.tokens.get(upstream);
-    const client = new AdminClient(...upstreamChannel(upstream, this.security));
+    const client = new AdminClient(...upstreamChannelArguments(upstream, this.security));
     const { promise, resolve, reject } = Promise.withResolvers<ListDatabasesResponse>();
     const deadline = this.#clock.nowMs() + shortCallTimeoutMs;
     const knownDigest = previousAnswer?.digest ?? Buffer.alloc(0);
-    const call = client.listDatabases({ knownDigest }, bearer(token), { deadline }, (error, response) =>
+    const call = client.listDatabases({ knownDigest }, bearerMetadata(token), { deadline }, (error, response) =>
       error ? reject(errorFromGrpc(error)) : resolve(response),
     );
     const cancel = () => call.cancel();
@@ -127,7 +133,7 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
       return previousAnswer !== undefined && isUnchanged ? previousAnswer : answer;
     } catch (error) {
       if (asQuorateError(error).code === 'UNAUTHENTICATED') {
-        this.tokens.refused(upstream, token);
+        this.tokens.reportRefused(upstream, token);
       }
       throw error;
     } finally {
@@ -137,7 +143,7 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
   }
 
   #logIn(upstream: Upstream): Promise<IssuedToken> {
-    const client = new AdminClient(...upstreamChannel(upstream, this.security));
+    const client = new AdminClient(...upstreamChannelArguments(upstream, this.security));
     const request = { user: upstream.username, password: upstream.password };
     const deadline = this.#clock.nowMs() + shortCallTimeoutMs;
     return new Promise((resolve, reject) => {
@@ -193,7 +199,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
     this.#connection = connection;
     // The address and credentials given here are ignored, because the channel has its own.
     const client = new ReplicationClient('', credentials.createInsecure(), { channelOverride: connection.channel });
-    const call = this.#startCall(client, bearer(token));
+    const call = this.#startCall(client, bearerMetadata(token));
     this.#call = call;
     call.on('status', () => connection.release());
     call.on('data', (message: In) => this.#hasEnded || this.#listener.onMessage(message));
@@ -207,9 +213,9 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
 
   #acquireConnection(): PooledConnection {
     const { connections, security } = this.#transport;
-    const settings = () => upstreamChannel(this.#upstream, security);
+    const settings = () => upstreamChannelArguments(this.#upstream, security);
     if (connections !== undefined) {
-      return connections.take(addressOf(this.#upstream), settings);
+      return connections.acquire(addressOf(this.#upstream), settings);
     }
     const channel = new Channel(...settings());
     return { channel, retire: () => {}, release: () => channel.close() };
@@ -262,7 +268,7 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
       this.#finish(error);
       return;
     }
-    this.#transport.tokens.refused(this.#upstream, token);
+    this.#transport.tokens.reportRefused(this.#upstream, token);
     this.#finish(
       new QuorateError('UNAVAILABLE', `the upstream requires a new login: ${error.message}`, { cause: error }),
     );
@@ -283,7 +289,7 @@ export interface TokenSource {
   /** @throws QuorateError UNAUTHENTICATED, OVERLOADED, UNAVAILABLE */
   get(upstream: Upstream): Promise<string>;
   /** Call this when the upstream has rejected the token. */
-  refused(upstream: Upstream, token: string): void;
+  reportRefused(upstream: Upstream, token: string): void;
 }
 
 interface UpstreamTokensOptions {
@@ -307,7 +313,7 @@ class UpstreamTokens implements TokenSource {
     return this.#tokens.get(tokenCacheKey(upstream), () => this.#logIn(upstream));
   }
 
-  refused(upstream: Upstream, token: string): void {
+  reportRefused(upstream: Upstream, token: string): void {
     this.#tokens.refused(tokenCacheKey(upstream), token);
   }
 }

@@ -19,7 +19,7 @@ type VersionRange = Pick<ExportStart, 'protocolMin' | 'protocolMax'>;
 export const protocolVersions: VersionRange = { protocolMin: 1, protocolMax: 1 };
 
 /** The highest version that both nodes support. @throws QuorateError PROTOCOL_VERSION when there is none */
-export function commonVersion(peer: VersionRange, local = protocolVersions): number {
+export function negotiateProtocolVersion(peer: VersionRange, local = protocolVersions): number {
   const version = Math.min(peer.protocolMax, local.protocolMax);
   if (version < Math.max(peer.protocolMin, local.protocolMin)) {
     const [supported, peerSupported] = [local, peer].map(
@@ -46,7 +46,7 @@ export function latestOperationOf({ latestOperation: latest, refreshes }: Export
  * Call this before records are sent: a replica of an earlier version would log one that it cannot apply, and stop at it.
  * @throws QuorateError PROTOCOL_VERSION
  */
-export function checkReadable(replica: ExportStart | undefined, records: Uint8Array, logger: Logger): void {
+export function checkReplicaCanApply(replica: ExportStart | undefined, records: Uint8Array, logger: Logger): void {
   const latest = replica === undefined ? latestOperation : latestOperationOf(replica);
   for (const { txId, operations } of latest < latestOperation ? decodeRecords(records) : []) {
     if ([...listOperations(operations)].some(({ kind }) => kind > latest)) {
@@ -77,7 +77,7 @@ interface UpstreamTerm {
 }
 
 /** @throws QuorateError STALE_TERM for a replica that has promised a higher term than this upstream's */
-export function checkPromised(
+export function checkPromisedTerm(
   { promisedTerm }: { readonly promisedTerm: number },
   { source, onHigherTerm }: UpstreamTerm,
 ): void {
@@ -97,7 +97,7 @@ export function checkPromised(
  * same on right and wrong copies. A replica that sends no generation is only refused if it would read the log before the repair.
  * @throws QuorateError SNAPSHOT_REQUIRED; PROTOCOL_VERSION for an earlier version, which would replace its content without saving it
  */
-export function checkRepaired(
+export function checkHasLastRepair(
   { repairGeneration, durable, versions }: Pick<ExportStart, 'repairGeneration' | 'durable' | 'versions'>,
   repair: RepairPoint | undefined,
 ): void {
@@ -124,12 +124,12 @@ export function checkRepaired(
 export const maxPathLength = 16;
 
 /** The path that a database sends to its replicas: itself, then its upstreams. */
-export function ownPath(replicaId: string, upstreamPath: readonly string[]): readonly string[] {
+export function pathIncludingSelf(replicaId: string, upstreamPath: readonly string[]): readonly string[] {
   return [replicaId, ...upstreamPath].slice(0, maxPathLength);
 }
 
 /** @throws QuorateError REPLICATION_LOOP when the replica is in the path of its upstream, or the path has its maximum length */
-export function checkPath(replicaId: string, upstreamPath: readonly string[]): void {
+export function checkNoReplicationLoop(replicaId: string, upstreamPath: readonly string[]): void {
   const indexInPath = upstreamPath.indexOf(replicaId);
   if (indexInPath === 0) {
     throw new QuorateError('REPLICATION_LOOP', `the upstream has the same id as this replica (${replicaId})`, {

@@ -13,7 +13,7 @@ export interface UpstreamPosition {
 }
 
 /** The positions of the replica itself, as transaction numbers. */
-export interface OwnPosition {
+export interface LocalPositions {
   readonly durable: number;
   /** Last record that it knows to be committed. */
   readonly commit: number;
@@ -40,7 +40,7 @@ export class LagMeter {
   readonly #silenceThresholdMs: number;
   #upstreamTipTxId = 0;
   #upstreamCommitTxId = 0;
-  #localPositions: OwnPosition = { durable: 0, commit: 0, applied: 0, unappliedBytes: 0 };
+  #localPositions: LocalPositions = { durable: 0, commit: 0, applied: 0, unappliedBytes: 0 };
   #unsentBytes = 0;
   #countsForAcks = false;
   /** Received bytes that are not yet durable. */
@@ -62,15 +62,15 @@ export class LagMeter {
   }
 
   /** A stream has started: the upstream's positions now replace the earlier ones, even if they are lower. */
-  started(position: UpstreamPosition): void {
+  recordStreamStart(position: UpstreamPosition): void {
     this.#upstreamTipTxId = 0;
     this.#upstreamCommitTxId = 0;
     this.#unsyncedBytes = 0;
-    this.heard(position);
+    this.recordHeartbeat(position);
   }
 
   /** Call this for each heartbeat of the upstream. */
-  heard({ tipTxId, commitTxId, unsentBytes, counts }: UpstreamPosition): void {
+  recordHeartbeat({ tipTxId, commitTxId, unsentBytes, counts }: UpstreamPosition): void {
     this.#countsForAcks = counts;
     this.#unsentBytes = unsentBytes;
     this.#upstreamTipTxId = Math.max(this.#upstreamTipTxId, tipTxId);
@@ -78,12 +78,12 @@ export class LagMeter {
   }
 
   /** Call this when a coalesced heartbeat has reported that this transaction is still the upstream's last one. */
-  heardQuiet(txId: number): void {
-    this.heard({ tipTxId: txId, commitTxId: txId, unsentBytes: 0, counts: this.#countsForAcks });
+  recordCoalescedHeartbeat(txId: number): void {
+    this.recordHeartbeat({ tipTxId: txId, commitTxId: txId, unsentBytes: 0, counts: this.#countsForAcks });
   }
 
   /** Call this when records have been received, before they are durable. */
-  arrived(sizeBytes: number, commitTxId: number): void {
+  recordReceived(sizeBytes: number, commitTxId: number): void {
     this.#unsentBytes = Math.max(0, this.#unsentBytes - sizeBytes);
     this.#unsyncedBytes += sizeBytes;
     this.#recordUpstreamMessage(commitTxId);
@@ -97,12 +97,12 @@ export class LagMeter {
   }
 
   /** Call this when received records are durable. */
-  stored(sizeBytes: number): void {
+  recordDurable(sizeBytes: number): void {
     this.#unsyncedBytes = Math.max(0, this.#unsyncedBytes - sizeBytes);
   }
 
   /** Updates the positions of the replica. */
-  moved(local: OwnPosition): void {
+  updateLocalPositions(local: LocalPositions): void {
     this.#localPositions = local;
     this.#upstreamCommitTxId = Math.max(this.#upstreamCommitTxId, local.commit);
     this.#updateCaughtUpTimes();
@@ -119,7 +119,7 @@ export class LagMeter {
   }
 
   /** The known positions of the upstream, for another meter. Received bytes that are not yet durable count as unsent. */
-  get upstream(): UpstreamPosition {
+  get upstreamPosition(): UpstreamPosition {
     const { upstreamTipTxId: tipTxId } = this;
     return {
       tipTxId,

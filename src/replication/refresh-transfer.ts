@@ -1,7 +1,7 @@
 import type { CurrentFile } from '../database/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
 import type { SnapshotDifference, SnapshotRefresh } from '../proto/interface.ts';
-import { hashPieces, pieceBytesOf } from './file-pieces.ts';
+import { choosePieceBytes, hashPieces } from './file-pieces.ts';
 
 /** A compressed log up to this size in bytes is received without checking whether a snapshot would be smaller. */
 const shortLogBytes = 1024 * 1024;
@@ -69,7 +69,7 @@ export class RefreshTransfer {
   }
 
   /** Call this when the log is too long, or the upstream no longer has it. */
-  logRefused({ details }: QuorateError): void {
+  recordLogRefused({ details }: QuorateError): void {
     const bytes = details?.['logBytes'];
     this.#logTerm = details?.['term'];
     this.#logBytes = typeof bytes === 'number' ? bytes : undefined;
@@ -77,19 +77,19 @@ export class RefreshTransfer {
   }
 
   /** Call this when the upstream begins to send a log of this many bytes. */
-  logStarted(bytes: number): void {
+  recordLogStarted(bytes: number): void {
     if (!this.#isSnapshotInstalled) {
       this.#logBytes = bytes;
     }
   }
 
   /** Whether a snapshot of this term has everything that is committed in the replica's log. */
-  containsLog(snapshotTerm: number): boolean {
+  snapshotContainsLog(snapshotTerm: number): boolean {
     return this.#logTerm === snapshotTerm;
   }
 
   /** Without room for a second copy of the file, the log is received, whatever its size. Returns whether that is possible. */
-  snapshotFailed({ code }: QuorateError): boolean {
+  tryFallBackToLog({ code }: QuorateError): boolean {
     if (code !== 'DISK_FULL' || this.#logBytes === undefined) {
       return false;
     }
@@ -100,22 +100,22 @@ export class RefreshTransfer {
   }
 
   /** Describes the replica's own file to the upstream. Reading it ends with the signal. */
-  async request(committedTxId: number, signal?: AbortSignal): Promise<SnapshotRefresh> {
+  async describeLocalFile(committedTxId: number, signal?: AbortSignal): Promise<SnapshotRefresh> {
     this.#localFile = abortableFile(signal, await this.#content.currentFile());
-    const pieceBytes = this.#localFile === undefined ? 0 : pieceBytesOf(this.#localFile.sizeBytes);
+    const pieceBytes = this.#localFile === undefined ? 0 : choosePieceBytes(this.#localFile.sizeBytes);
     const hashes = this.#localFile === undefined ? Buffer.alloc(0) : await hashPieces(this.#localFile, pieceBytes);
     return { pieceBytes, hashes, logBytes: this.#logBytes ?? 0, committedTxId };
   }
 
   /** Call this when the upstream has compared its file with that of the replica. */
-  compared({ changedBytes, fileBytes }: SnapshotDifference): void {
+  recordComparison({ changedBytes, fileBytes }: SnapshotDifference): void {
     this.#snapshotBytes = changedBytes;
     this.#fileBytes = fileBytes;
     this.#pagesBytes = this.#localFile !== undefined && changedBytes < fileBytes ? changedBytes : undefined;
   }
 
   /** Call this when the upstream begins to send a file. An upstream of an earlier version has not compared it before. */
-  offered(fileBytes: number, offset: number): void {
+  recordSnapshotHeader(fileBytes: number, offset: number): void {
     if (this.#snapshotBytes === undefined) {
       this.#snapshotBytes = fileBytes - offset;
       this.#fileBytes = fileBytes;
@@ -124,11 +124,11 @@ export class RefreshTransfer {
   }
 
   /** The replica's own file, whose equal parts are not sent. */
-  get file(): CurrentFile | undefined {
+  get localFile(): CurrentFile | undefined {
     return this.#localFile;
   }
 
-  installed(): void {
+  markSnapshotInstalled(): void {
     this.#isSnapshotInstalled = true;
   }
 }

@@ -5,14 +5,14 @@
  */
 import type { ReplicationLimits } from '../config/interface.ts';
 import {
-  type Awaited,
-  checkedVersions,
+  type AwaitedAcks,
   type decodeDirectRecords,
   type FrameChannel,
   type FrameListener,
   type LogEnds,
   type RecordTrace,
   type ReplicationSink,
+  sanitizeVersions,
 } from '../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../errors/interface.ts';
 import { databaseIdBytes, hashSizeBytes, type LogPosition } from '../log/interface.ts';
@@ -32,9 +32,9 @@ import { latestOperation } from '../sqlite/interface.ts';
 import { parseTraceparent } from '../tracing/interface.ts';
 import { decompressRecords } from './compression.ts';
 import { DirectConnection, RecordDeduplicator } from './direct/direct-connection.ts';
-import { checkPath, commonVersion, latestTermOf, protocolVersions } from './handshake.ts';
+import { checkNoReplicationLoop, latestTermOf, negotiateProtocolVersion, protocolVersions } from './handshake.ts';
 import { type LagMeter, newLagMeter } from './lag-meter.ts';
-import { acknowledgeMs, maxMessageTraces } from './limits.ts';
+import { maxMessageTraces, unawaitedAckDelayMs } from './limits.ts';
 import type { ChannelListener, CoalescedStream, ExportStream } from './types.ts';
 
 export interface ReplicaIdentity {
@@ -79,7 +79,7 @@ export interface ReplicaSessionOptions {
   /** Called with the replica ids of the upstream and of its upstreams, and with its versions; with none when it is refused as a loop. */
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** Called with new positions of the upstream. `began` is true at the start of a stream, when all earlier positions become invalid. */
-  readonly onHeard?: ((lag: LagMeter, stream: { readonly began: boolean }) => void) | undefined;
+  readonly onUpstreamPosition?: ((lag: LagMeter, stream: { readonly began: boolean }) => void) | undefined;
   /** Called when streaming starts. */
   readonly onStreaming?: (() => void) | undefined;
   /** Called once, with the error if there was one. */
@@ -112,7 +112,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   #lastMessageAtMs: number;
   #lastAcknowledged = { durable: -1, applied: -1 };
   /** What clients of the upstream wait for. */
-  #awaitedByClients: Awaited | undefined;
+  #awaitedByClients: AwaitedAcks | undefined;
   #isWritable = true;
   #unsubscribe: () => void = () => {};
   readonly #schedule: Schedule;
@@ -123,13 +123,13 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#assembler = new RecordAssembler(options.limits.maxRecordBytes);
     this.lag = options.lag ?? newLagMeter(options.runtime.clock, options.limits);
     this.#lastMessageAtMs = options.runtime.clock.monotonicMs();
-    this.measure();
+    this.updateLag();
   }
 
   /** Updates the lag. */
-  measure(): void {
+  updateLag(): void {
     const { sink } = this.#options;
-    this.lag.moved({ ...sink.positions(), unappliedBytes: sink.unappliedBytes() });
+    this.lag.updateLocalPositions({ ...sink.positions(), unappliedBytes: sink.unappliedBytes() });
   }
 
   /** Starts on a channel whose messages go to this session. */
@@ -139,7 +139,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#armWatchdog();
     try {
       // A snapshot will replace the content, so it need not match the upstream.
-      const { durable, committed, between } = wantsSnapshot ? emptyLogEnds : await sink.ends();
+      const { durable, committed, between } = wantsSnapshot ? emptyLogEnds : await sink.logEnds();
       const start = {
         ...protocolVersions,
         database,
@@ -212,8 +212,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   #onPath({ replicaIds: path, versions }: UpstreamPath): void {
     const { identity, onUpstreamPath } = this.#options;
     try {
-      checkPath(identity.replicaId, path);
-      onUpstreamPath?.(path, checkedVersions(versions));
+      checkNoReplicationLoop(identity.replicaId, path);
+      onUpstreamPath?.(path, sanitizeVersions(versions));
     } catch (error) {
       onUpstreamPath?.([]);
       throw error;
@@ -251,7 +251,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   /** Truncates the log to the agreed position, then accepts records. */
   async #prepareLog(started: ExportStarted): Promise<void> {
     const { sink } = this.#options;
-    commonVersion({ protocolMin: started.protocol, protocolMax: started.protocol });
+    negotiateProtocolVersion({ protocolMin: started.protocol, protocolMax: started.protocol });
     if (started.databaseId.length !== databaseIdBytes) {
       throw new QuorateError(
         'PROTOCOL_ERROR',
@@ -265,7 +265,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     }
     this.#checkLogBytes(started.heartbeat?.unsentBytes ?? 0);
     await sink.initialize(started.databaseId);
-    const { durable } = await sink.ends();
+    const { durable } = await sink.logEnds();
     const from = started.from?.txId ?? 0;
     if (from > durable.txId) {
       throw new QuorateError(
@@ -306,8 +306,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#phase = 'streaming';
     this.#unsubscribe = this.#options.sink.subscribe(() => this.#onSinkProgress());
     if (started.heartbeat !== undefined) {
-      this.lag.started(started.heartbeat);
-      this.#options.onHeard?.(this.lag, { began: true });
+      this.lag.recordStreamStart(started.heartbeat);
+      this.#options.onUpstreamPosition?.(this.lag, { began: true });
       this.#options.sink.commitTo(started.heartbeat.commitTxId, this.#upstreamTerm);
     }
     this.#options.onStreaming?.();
@@ -358,8 +358,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   #recordArrival({ records, commitTxId, awaited }: Pick<Records, 'commitTxId' | 'awaited'> & WithRecords): void {
-    this.lag.arrived(records.length, commitTxId);
-    this.#options.onHeard?.(this.lag, { began: false });
+    this.lag.recordReceived(records.length, commitTxId);
+    this.#options.onUpstreamPosition?.(this.lag, { began: false });
     this.#awaitedByClients = awaited;
   }
 
@@ -370,7 +370,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   #append(message: Pick<Records, 'commitTxId' | 'awaited' | 'traces'> & WithRecords, term: number): void {
     const records = this.#deduplicator === undefined ? message.records : this.#deduplicator.filterNew(message.records);
     const sizeBytes = records?.length ?? 0;
-    this.lag.stored(message.records.length - sizeBytes);
+    this.lag.recordDurable(message.records.length - sizeBytes);
     if (records === undefined) {
       return;
     }
@@ -386,7 +386,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   #onDurable(sizeBytes: number): void {
     const { receiveWindowBytes } = this.#options.limits;
-    this.lag.stored(sizeBytes);
+    this.lag.recordDurable(sizeBytes);
     const wasFull = this.#unsyncedBytes > receiveWindowBytes;
     this.#unsyncedBytes -= sizeBytes;
     if (wasFull && this.#unsyncedBytes <= receiveWindowBytes && !this.#hasEnded) {
@@ -396,8 +396,8 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
   }
 
   #onHeartbeat(heartbeat: Heartbeat): void {
-    this.lag.heard(heartbeat);
-    this.#options.onHeard?.(this.lag, { began: false });
+    this.lag.recordHeartbeat(heartbeat);
+    this.#options.onUpstreamPosition?.(this.lag, { began: false });
     this.#awaitedByClients = heartbeat.awaited;
     this.#upstreamTerm = Math.max(this.#upstreamTerm, heartbeat.term);
     this.#options.sink.commitTo(heartbeat.commitTxId, this.#upstreamTerm);
@@ -405,7 +405,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   #onSinkProgress(): void {
     const { sink } = this.#options;
-    this.measure();
+    this.updateLag();
     if (this.#endIfFenced()) {
       return;
     }
@@ -439,11 +439,12 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     const hasNewDurable = durable !== this.#lastAcknowledged.durable;
     const hasNewApplied = applied !== this.#lastAcknowledged.applied;
     const isAcknowledgedDirectly = this.#directConnection?.acknowledge(durable) === durable;
-    const isDurableAwaited = !isAcknowledgedDirectly && (this.lag.upstream.counts || this.#awaitedByClients?.durable);
+    const isDurableAwaited =
+      !isAcknowledgedDirectly && (this.lag.upstreamPosition.counts || this.#awaitedByClients?.durable);
     if ((hasNewDurable && isDurableAwaited) || (hasNewApplied && this.#awaitedByClients?.applied)) {
       this.#sendAcknowledgement();
     } else if (hasNewDurable || hasNewApplied) {
-      this.#schedule.within(acknowledgeMs, () => this.#sendAcknowledgement(), 'acknowledge');
+      this.#schedule.within(unawaitedAckDelayMs, () => this.#sendAcknowledgement(), 'acknowledge');
     }
   }
 
@@ -501,7 +502,7 @@ interface WithRecords {
 type ReceivedDirectly = ReturnType<typeof decodeDirectRecords>;
 
 /** Records are sent over a direct connection only when clients wait for them to be durable. */
-const awaitingDurable: Awaited = { durable: true, applied: false };
+const awaitingDurable: AwaitedAcks = { durable: true, applied: false };
 
 const zeroPosition: LogPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
 const emptyLogEnds: LogEnds = { durable: zeroPosition, committed: zeroPosition, between: [] };

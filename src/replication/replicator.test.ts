@@ -33,7 +33,7 @@ function startSeeding(copies?: Slots) {
   const installed = Promise.withResolvers<void>();
   const inbox = {
     isRequired: false,
-    received: () => ({ snapshotId: '', bytes: 0 }),
+    resumePoint: () => ({ snapshotId: '', bytes: 0 }),
     install: () => {
       installing.resolve();
       return installed.promise;
@@ -44,14 +44,14 @@ function startSeeding(copies?: Slots) {
     yield { message: { $case: 'end', value: { sha256: Buffer.alloc(32) } } };
   }
   const replicator = new Replicator({
-    tokens: { get: async () => 'token', refused: () => {} },
+    tokens: { get: async () => 'token', reportRefused: () => {} },
     sink,
     feeds,
     runtime: createNodeRuntime(nullLogger),
     limits: defaultReplicationLimits,
     upstream: { host: 'nowhere', port: 1, database: 'shop', username: '', password: '' },
     transport: { openExport: () => assert.fail('the feeds are used') },
-    snapshots: { inbox, transport: { openSnapshot }, copies },
+    snapshots: { inbox, transport: { openSnapshot }, copySlots: copies },
     identity: { replicaId: 'node/shop', replicaName: 'berlin', httpUrl: '' },
   });
   replicator.start();
@@ -95,7 +95,7 @@ test('a refused replica continues when the upstream was upgraded or replaced, a 
   const diverged = Promise.withResolvers<void>();
   const note = ({ state }: { readonly state?: string }) => state === 'diverged' && diverged.resolve();
   await using replicator = new Replicator({
-    tokens: { get: async () => 'token', refused: () => {} },
+    tokens: { get: async () => 'token', reportRefused: () => {} },
     sink,
     feeds,
     runtime: createNodeRuntime({ ...nullLogger, warn: note }),
@@ -119,7 +119,7 @@ test('a lower term is accepted only for a requested snapshot, and never in a gro
       },
     } as unknown as Feeds;
     await using replicator = new Replicator({
-      tokens: { get: async () => 'token', refused: () => {} },
+      tokens: { get: async () => 'token', reportRefused: () => {} },
       sink,
       feeds,
       runtime: createNodeRuntime(nullLogger),
@@ -159,7 +159,7 @@ function startRefresh(currentFile: RefreshedContent['currentFile'], begin: Snaps
   } as unknown as Feeds;
   const inbox = {
     isRequired: false,
-    received: () => ({ snapshotId: '', bytes: 0 }),
+    resumePoint: () => ({ snapshotId: '', bytes: 0 }),
     begin,
     pause: async () => {},
   } as unknown as SnapshotInbox;
@@ -171,7 +171,7 @@ function startRefresh(currentFile: RefreshedContent['currentFile'], begin: Snaps
   }
   const transfer = new RefreshTransfer({ databaseBytes: () => 9e6, currentFile });
   const replicator = new Replicator({
-    tokens: { get: async () => 'token', refused: () => {} },
+    tokens: { get: async () => 'token', reportRefused: () => {} },
     sink,
     feeds,
     runtime: createNodeRuntime(nullLogger),

@@ -10,15 +10,15 @@ import { type LagMeter, newLagMeter } from './lag-meter.ts';
 import type { RefreshTransfer } from './refresh-transfer.ts';
 import type { ReplicaIdentity } from './replica-session.ts';
 import { Seeding } from './seeding.ts';
-import { feedSession, localSession, type OpenSession, type SessionListener } from './session-feed.ts';
+import { type OpenSession, openLocalSession, openWriterThreadSession, type SessionListener } from './session-feed.ts';
 import type {
-  ChangeWait,
   CoalescedStream,
   ReplicationTransport,
   ReplicatorState,
   ReplicatorStatus,
   SnapshotTransport,
   StreamSharing,
+  UpstreamChangeWaiter,
 } from './types.ts';
 
 export interface ReplicatorOptions {
@@ -44,7 +44,7 @@ export interface ReplicatorOptions {
   /** Called with the replica ids of the upstream and of its upstreams; with none when it cannot be reached. */
   readonly onUpstreamPath?: ((path: readonly string[], versions?: NodeVersions) => void) | undefined;
   /** Waits for changes without a stream while the upstream has closed its idle database. */
-  readonly changes?: ChangeWait | undefined;
+  readonly changes?: UpstreamChangeWaiter | undefined;
   /** Shares connections and heartbeats with other replicas of the same upstream node. Without it, the replica has its own. */
   readonly sharing?: StreamSharing | undefined;
   /**
@@ -76,7 +76,7 @@ interface SnapshotOptions {
   readonly inbox: SnapshotInbox;
   readonly transport: SnapshotTransport;
   /** Limits how many replicas of this node copy a snapshot at the same time. */
-  readonly copies?: Slots | undefined;
+  readonly copySlots?: Slots | undefined;
 }
 
 interface RepairOptions {
@@ -147,7 +147,7 @@ export class Replicator implements AsyncDisposable {
   }
 
   /** Resolves when the replica follows its upstream for the first time, or the first attempt has failed. */
-  get settled(): Promise<void> {
+  get firstAttemptSettled(): Promise<void> {
     return this.#firstAttemptSettled.promise;
   }
 
@@ -160,7 +160,7 @@ export class Replicator implements AsyncDisposable {
     const { upstream, snapshots } = this.#options;
     const { host, port, database } = upstream;
     const progress = this.#seeding?.progress;
-    this.#session?.measure();
+    this.#session?.updateLag();
     return {
       state: this.#state,
       reason: this.#reason,
@@ -174,7 +174,7 @@ export class Replicator implements AsyncDisposable {
   }
 
   /** Connects again if the indirect replicas have changed, because only the first message of a session has them. */
-  reportReplicas(): void {
+  reportIndirectReplicas(): void {
     if (!isDeepStrictEqual(this.#options.indirectReplicas?.() ?? [], this.#reportedIndirectReplicas)) {
       this.#reconnect.abort();
       this.#session?.end();
@@ -211,12 +211,12 @@ export class Replicator implements AsyncDisposable {
       return false;
     }
     const { changes, sharing } = this.#options;
-    using streamRegistration = sharing?.join();
+    using streamRegistration = sharing?.registerReplica();
     this.#sharing = streamRegistration?.isShared ? sharing : undefined;
     while (!this.#schedule.hasEnded) {
       const error = await this.#runSessionOrSeed();
       if (error.code === 'DATABASE_IDLE' && changes !== undefined) {
-        this.#didAcksCount = this.#lag.upstream.counts;
+        this.#didAcksCount = this.#lag.upstreamPosition.counts;
         return true;
       }
       if (error.code === 'UNAVAILABLE' && this.#reconnect.signal.aborted) {
@@ -230,7 +230,7 @@ export class Replicator implements AsyncDisposable {
     return false;
   }
 
-  async #awaitChanges(changes: ChangeWait | undefined): Promise<void> {
+  async #awaitChanges(changes: UpstreamChangeWaiter | undefined): Promise<void> {
     if (!this.#schedule.hasEnded) {
       this.#setState('idle', '');
       await changes?.wait(AbortSignal.any([this.#schedule.signal, this.#reconnect.signal]));
@@ -249,7 +249,7 @@ export class Replicator implements AsyncDisposable {
     if (refresh === undefined) {
       this.#setState('snapshot-needed', error.message);
     } else {
-      refresh.transfer.logRefused(error);
+      refresh.transfer.recordLogRefused(error);
     }
     try {
       const repairGeneration = error.details?.['repairGeneration'];
@@ -263,7 +263,7 @@ export class Replicator implements AsyncDisposable {
       return this.#schedule.hasEnded ? error : await this.#runSession();
     } catch (failure) {
       const reason = asQuorateError(failure);
-      const fallsBackToLog = !this.#schedule.hasEnded && refresh?.transfer.snapshotFailed(reason);
+      const fallsBackToLog = !this.#schedule.hasEnded && refresh?.transfer.tryFallBackToLog(reason);
       return fallsBackToLog ? await this.#runSession() : reason;
     }
   }
@@ -277,10 +277,13 @@ export class Replicator implements AsyncDisposable {
     return this.#wantsSnapshot && this.#options.mayLowerTerm === true;
   }
 
-  async #copySnapshot({ inbox, transport, copies }: SnapshotOptions): Promise<void> {
+  async #copySnapshot({ inbox, transport, copySlots }: SnapshotOptions): Promise<void> {
     const { upstream, identity, runtime, sink, refresh } = this.#options;
-    this.#setState('copying', copies?.isFull ? `waits because ${copies.limit} other replicas copy a snapshot` : '');
-    using _slot = await copies?.take(this.#schedule.signal);
+    this.#setState(
+      'copying',
+      copySlots?.isFull ? `waits because ${copySlots.limit} other replicas copy a snapshot` : '',
+    );
+    using _slot = await copySlots?.take(this.#schedule.signal);
     this.#setState('copying', '');
     this.#seeding = new Seeding({
       inbox,
@@ -336,8 +339,8 @@ export class Replicator implements AsyncDisposable {
     try {
       this.#session =
         feeds === undefined || tokens === undefined
-          ? localSession(options, listener)
-          : feedSession({ ...options, feeds, tokens }, listener);
+          ? openLocalSession(options, listener)
+          : openWriterThreadSession({ ...options, feeds, tokens }, listener);
       this.#setState('negotiating', '');
       const error = await ended.promise;
       return error ?? new QuorateError('UNAVAILABLE', 'the upstream closed the stream');
@@ -361,7 +364,7 @@ export class Replicator implements AsyncDisposable {
     const subscription = this.#sharing.subscribe((txId) => {
       if (this.#state === 'streaming') {
         Atomics.store(heardAtMs, 0, BigInt(Math.floor(this.#options.runtime.clock.monotonicMs())));
-        this.#lag.heardQuiet(txId);
+        this.#lag.recordCoalescedHeartbeat(txId);
       }
     });
     const { streamId, number } = subscription;
@@ -378,8 +381,8 @@ export class Replicator implements AsyncDisposable {
       this.#options.runtime.logger.warn({ error: String(error) }, 'cannot delete a partly received snapshot');
     });
     this.#setState('streaming', '');
-    const { commitTxId, unsentBytes } = this.#lag.upstream;
-    this.#options.refresh?.transfer.logStarted(unsentBytes);
+    const { commitTxId, unsentBytes } = this.#lag.upstreamPosition;
+    this.#options.refresh?.transfer.recordLogStarted(unsentBytes);
     this.#options.refresh?.onStreaming(this.#openedAtMs, commitTxId);
   }
 
@@ -419,7 +422,7 @@ export class Replicator implements AsyncDisposable {
     }
     const isStillRunning = await this.#schedule.pause(this.#retryDelayMs(code));
     if (isStillRunning && this.#sharing !== undefined) {
-      this.#releaseReconnectSlot = await this.#sharing.awaitTurn(this.#schedule.signal);
+      this.#releaseReconnectSlot = await this.#sharing.acquireReconnectSlot(this.#schedule.signal);
     }
     return !this.#schedule.hasEnded;
   }
@@ -455,6 +458,12 @@ export class Replicator implements AsyncDisposable {
 }
 
 /** Whether a replica learns at once when its upstream has something new: over its own stream, or while the upstream is idle. */
-export function hasContact({ state, reason }: { readonly state: string; readonly reason: string }): boolean {
+export function isInContactWithUpstream({
+  state,
+  reason,
+}: {
+  readonly state: string;
+  readonly reason: string;
+}): boolean {
   return state === 'streaming' || (state === 'idle' && reason === '');
 }

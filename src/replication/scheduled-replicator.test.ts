@@ -17,17 +17,17 @@ const local = (...time: [number, number, number, number?, number?]) => new Date(
 test('a cron expression is due at that local time, and replicas start within five minutes after it', () => {
   const nightly = parseSchedule('0 3 * * *');
   const evening = local(2030, 0, 10, 22);
-  assert.equal(nightly.next(evening, always(0)), local(2030, 0, 11, 3));
-  assert.equal(nightly.next(local(2030, 0, 11, 3), always(0)), local(2030, 0, 12, 3));
-  assert.equal(nightly.next(evening, always(1)), local(2030, 0, 11, 3, 5));
-  assert.equal(parseSchedule('*/10 * * * *').next(evening, always(1)), evening + 11 * minute);
+  assert.equal(nightly.nextAtMs(evening, always(0)), local(2030, 0, 11, 3));
+  assert.equal(nightly.nextAtMs(local(2030, 0, 11, 3), always(0)), local(2030, 0, 12, 3));
+  assert.equal(nightly.nextAtMs(evening, always(1)), local(2030, 0, 11, 3, 5));
+  assert.equal(parseSchedule('*/10 * * * *').nextAtMs(evening, always(1)), evening + 11 * minute);
 });
 
 test('an interval counts from the last refresh, and missed ones are spread after a restart', () => {
   const often = parseSchedule('every 15m');
-  assert.equal(often.next(hour, always(1)), hour + 15 * minute);
-  assert.equal(often.makeUp(hour, always(0)), hour);
-  assert.equal(often.makeUp(hour, always(1)), hour + 1.5 * minute);
+  assert.equal(often.nextAtMs(hour, always(1)), hour + 15 * minute);
+  assert.equal(often.catchUpAtMs(hour, always(0)), hour);
+  assert.equal(often.catchUpAtMs(hour, always(1)), hour + 1.5 * minute);
 });
 
 test('a schedule that is invalid, never due or too frequent is refused', () => {
@@ -44,8 +44,8 @@ test('a nightly refresh runs once in the nights in which clocks change', (t) => 
   process.env['TZ'] = 'Europe/Berlin';
   const nightly = parseSchedule('30 2 * * *');
   const runsAfter = (time: string) => {
-    const first = nightly.next(Date.parse(time), always(0));
-    return [first, nightly.next(first + 1, always(0))].map((atMs) => new Date(atMs).toISOString());
+    const first = nightly.nextAtMs(Date.parse(time), always(0));
+    return [first, nightly.nextAtMs(first + 1, always(0))].map((atMs) => new Date(atMs).toISOString());
   };
   // 02:30 does not exist in this night.
   assert.deepEqual(runsAfter('2027-03-27T12:00Z'), ['2027-03-28T01:00:00.000Z', '2027-03-29T00:30:00.000Z']);
@@ -80,12 +80,12 @@ class World {
     this.#timers.clear();
     this.replicator = new ScheduledReplicator({
       schedule: parseSchedule(schedule),
-      recordPath: path.join(this.#folder, 'refresh.json'),
+      lastRefreshPath: path.join(this.#folder, 'refresh.json'),
       content: { databaseBytes: () => 0, currentFile: async () => undefined },
       replicator: {
         sink: this.#sink(),
         feeds: this.#feeds(),
-        tokens: { get: async () => 'token', refused: () => {} },
+        tokens: { get: async () => 'token', reportRefused: () => {} },
         runtime: this.#runtime(),
         limits: defaultReplicationLimits,
         upstream: { host: 'nowhere', port: 1, database: 'shop', username: '', password: '' },
@@ -131,7 +131,7 @@ class World {
         this.#listeners.add(listener);
         return () => this.#listeners.delete(listener);
       },
-      showAll: async () => {
+      applyAllCommitted: async () => {
         this.refreshes += 1;
         this.shown = this.received;
       },
@@ -146,7 +146,7 @@ class World {
       setImmediate(() => {
         if (this.isUpstreamDown) {
           this.open -= 1;
-          owner.ended(new QuorateError('UNAVAILABLE', 'no connection'));
+          owner.onEnd(new QuorateError('UNAVAILABLE', 'no connection'));
           return;
         }
         const position = { tipTxId: this.tip, commitTxId: this.tip, unsentBytes: 100, counts: false };

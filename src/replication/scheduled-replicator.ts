@@ -5,7 +5,7 @@
 import { Cron } from 'croner';
 import * as v from 'valibot';
 import { parseDurationMs } from '../config/interface.ts';
-import { failureOf } from '../database/interface.ts';
+import { toDatabaseFailure } from '../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../errors/interface.ts';
 import { isoTime, OptionalFile, type Random, type Runtime, Schedule } from '../runtime/interface.ts';
 import { type RefreshedContent, RefreshTransfer, type TransferReport } from './refresh-transfer.ts';
@@ -18,7 +18,7 @@ const workingStates: ReadonlySet<ReplicatorState> = new Set(['connecting', 'nego
 interface ScheduledReplicatorOptions extends Omit<RefreshRunOptions, 'onFailure'> {
   readonly schedule: RefreshSchedule;
   /** Path of the file that stores the time and position of the last refresh. */
-  readonly recordPath: string;
+  readonly lastRefreshPath: string;
 }
 
 /**
@@ -41,10 +41,10 @@ export class ScheduledReplicator implements AsyncDisposable {
   #nextAtMs = 0;
 
   constructor(options: ScheduledReplicatorOptions) {
-    const { replicator, recordPath } = options;
+    const { replicator, lastRefreshPath } = options;
     this.#options = options;
     this.#timers = new Schedule(replicator.runtime.timers);
-    this.#lastRefreshFile = lastRefreshFileAt(replicator.runtime, recordPath);
+    this.#lastRefreshFile = lastRefreshFileAt(replicator.runtime, lastRefreshPath);
     const completed = this.#lastRefreshFile.read();
     // The replica may have changed since then, for example because it was a primary or was set up again.
     this.#lastRefresh = completed?.txId === replicator.sink.positions().applied ? completed : undefined;
@@ -65,7 +65,7 @@ export class ScheduledReplicator implements AsyncDisposable {
     }
     // If the clock was wrong, the last refresh may seem to be in the future.
     const dueMs = this.#nextStartAfter(Math.min(this.#lastRefresh.asOfMs, nowMs));
-    this.#scheduleRunAt(dueMs < nowMs ? schedule.makeUp(nowMs, replicator.runtime.random) : dueMs);
+    this.#scheduleRunAt(dueMs < nowMs ? schedule.catchUpAtMs(nowMs, replicator.runtime.random) : dueMs);
   }
 
   status(): ReplicatorStatus {
@@ -129,7 +129,7 @@ export class ScheduledReplicator implements AsyncDisposable {
 
   #nextStartAfter(timeMs: number): number {
     const { schedule, replicator } = this.#options;
-    return schedule.next(timeMs, replicator.runtime.random);
+    return schedule.nextAtMs(timeMs, replicator.runtime.random);
   }
 
   #scheduleRunAt(atMs: number): void {
@@ -175,7 +175,7 @@ export class ScheduledReplicator implements AsyncDisposable {
   }
 
   #recordFailure(error: QuorateError): void {
-    this.#lastError = failureOf(error, this.#nowMs);
+    this.#lastError = toDatabaseFailure(error, this.#nowMs);
     this.#detachWaiters().reject(error);
   }
 
@@ -260,7 +260,7 @@ class RefreshRun {
     if (!this.#isComplete) {
       throw this.#failure ?? new QuorateError('CANCELLED', 'the refresh was cancelled');
     }
-    await sink.showAll();
+    await sink.applyAllCommitted();
     return { asOfMs: Math.floor(this.#asOfMs), txId: sink.positions().applied, transfer: this.#transfer.report };
   }
 }
@@ -306,9 +306,9 @@ interface RefreshSchedule {
   /** As the user has written it. */
   readonly text: string;
   /** Start of the first refresh that is due after a time. */
-  next(afterMs: number, random: Random): number;
+  nextAtMs(afterMs: number, random: Random): number;
   /** Start of a refresh that was missed while the node was down. */
-  makeUp(nowMs: number, random: Random): number;
+  catchUpAtMs(nowMs: number, random: Random): number;
 }
 
 /**
@@ -322,12 +322,12 @@ export function parseSchedule(text: string): RefreshSchedule {
     random.next() * Math.min((next(atMs) - atMs) * jitterFraction, maxJitterMs);
   return {
     text,
-    next: (afterMs, random) => {
+    nextAtMs: (afterMs, random) => {
       const atMs = next(afterMs);
       // Only cron times need jitter, because intervals begin at different moments anyway.
       return interval === undefined ? atMs + jitterMs(atMs, random) : atMs;
     },
-    makeUp: (nowMs, random) => nowMs + jitterMs(nowMs, random),
+    catchUpAtMs: (nowMs, random) => nowMs + jitterMs(nowMs, random),
   };
 }
 

@@ -12,7 +12,7 @@ import {
 } from '../proto/interface.ts';
 import type { Clock, Runtime } from '../runtime/interface.ts';
 import { decompress } from './compression.ts';
-import { readWhole } from './file-pieces.ts';
+import { readFully } from './file-pieces.ts';
 import { latestTermOf, protocolVersions } from './handshake.ts';
 import type { LagMeter } from './lag-meter.ts';
 import type { RefreshTransfer } from './refresh-transfer.ts';
@@ -76,9 +76,9 @@ export class Seeding {
     try {
       for await (const { message } of open(await this.#buildRequest())) {
         if (message?.$case === 'header') {
-          refresh?.offered(message.value.sizeBytes, message.value.offset);
+          refresh?.recordSnapshotHeader(message.value.sizeBytes, message.value.offset);
         } else if (message?.$case === 'difference') {
-          refresh?.compared(message.value);
+          refresh?.recordComparison(message.value);
         }
         if (refresh?.isLogSmallest) {
           return;
@@ -109,7 +109,7 @@ export class Seeding {
 
   async #buildRequest(): Promise<ExportSnapshotRequest> {
     const { inbox, database, identity, sink, discardsLog, refresh, signal } = this.#options;
-    const { snapshotId, bytes } = inbox.received();
+    const { snapshotId, bytes } = inbox.resumePoint();
     this.#promisedTerm = latestTermOf(sink, { discardsLog });
     return {
       ...protocolVersions,
@@ -119,7 +119,7 @@ export class Seeding {
       snapshotId,
       offset: bytes,
       promisedTerm: this.#promisedTerm,
-      refresh: await refresh?.request(sink.positions().commit, signal),
+      refresh: await refresh?.describeLocalFile(sink.positions().commit, signal),
       backups: [],
     };
   }
@@ -136,7 +136,7 @@ export class Seeding {
       );
     }
     const header = headerOf(message);
-    const containsLog = refresh?.containsLog(header.position.term);
+    const containsLog = refresh?.snapshotContainsLog(header.position.term);
     await inbox.begin({ ...header, containsLog }, message.offset, this.#promisedTerm);
     this.#meter = new ProgressMeter(runtime.clock, message.sizeBytes, message.offset);
     this.#snapshotTxId = message.position?.txId ?? 0;
@@ -158,9 +158,9 @@ export class Seeding {
 
   /** Copies a part that has not changed from the replica's own file. */
   async #copyFromLocalFile({ offset, sizeBytes }: SnapshotReuse): Promise<void> {
-    const { file } = this.#options.refresh ?? {};
+    const { localFile } = this.#options.refresh ?? {};
     const endByte = offset + sizeBytes;
-    if (file === undefined || endByte > file.sizeBytes) {
+    if (localFile === undefined || endByte > localFile.sizeBytes) {
       throw new QuorateError(
         'PROTOCOL_ERROR',
         'the upstream refers to a part of a file that this replica does not have',
@@ -169,14 +169,14 @@ export class Seeding {
     const copyBuffer = Buffer.allocUnsafeSlow(Math.min(localCopyChunkBytes, sizeBytes));
     for (let at = offset; at < endByte; at += copyBuffer.length) {
       const part = copyBuffer.subarray(0, Math.min(copyBuffer.length, endByte - at));
-      await readWhole(file, part, at);
+      await readFully(localFile, part, at);
       await this.#write(at, part);
     }
   }
 
   #recordProgress(receivedBytes: number): void {
     const { runtime, identity } = this.#options;
-    this.#meter?.received(receivedBytes);
+    this.#meter?.setReceivedBytes(receivedBytes);
     this.#updateLag((this.progress?.sizeBytes ?? receivedBytes) - receivedBytes);
     if (runtime.clock.monotonicMs() >= this.#nextProgressLogAtMs) {
       this.#nextProgressLogAtMs += logIntervalMs;
@@ -186,7 +186,7 @@ export class Seeding {
 
   /** Until streaming resumes, the position of the snapshot is all that is known of the upstream. */
   #updateLag(unsentBytes: number): void {
-    this.#options.lag.heard({
+    this.#options.lag.recordHeartbeat({
       tipTxId: this.#snapshotTxId,
       commitTxId: this.#snapshotTxId,
       unsentBytes,
@@ -197,7 +197,7 @@ export class Seeding {
   async #install({ sha256 }: SnapshotEnd): Promise<void> {
     this.#options.onInstalling();
     await this.#options.inbox.install(sha256);
-    this.#options.refresh?.installed();
+    this.#options.refresh?.markSnapshotInstalled();
   }
 }
 
@@ -225,7 +225,7 @@ export class ProgressMeter {
     this.#startedAtMs = clock.monotonicMs();
   }
 
-  received(totalBytes: number): void {
+  setReceivedBytes(totalBytes: number): void {
     this.#receivedBytes = totalBytes;
   }
 

@@ -48,7 +48,7 @@ export function createFeedRunner(): FeedRunner {
     open(start: unknown, sink: ReplicationSink, owner: FeedOwner) {
       const { token, ...settings } = start as FeedStart;
       const report = (event: SessionEvent) => owner.report(event);
-      const tokens: TokenSource = { get: async () => token, refused: () => report({ kind: 'token-refused' }) };
+      const tokens: TokenSource = { get: async () => token, reportRefused: () => report({ kind: 'token-refused' }) };
       const { clock } = runtime;
       const { security, limits } = settings;
       const transport = new GrpcReplicationTransport({
@@ -60,22 +60,26 @@ export function createFeedRunner(): FeedRunner {
       });
       let lastReportAtMs = -Infinity;
       let reportedCounts = false;
-      const session = localSession(
+      const session = openLocalSession(
         { ...settings, sink, transport, runtime },
         {
           onUpstreamPath: (replicaIds, versions) => report({ kind: 'path', replicaIds, versions }),
           onStreaming: () => report({ kind: 'streaming' }),
-          onHeard: (lag, { began }) => {
+          onUpstreamPosition: (lag, { began }) => {
             const nowMs = runtime.clock.monotonicMs();
             // `counts` says whether this replica's acknowledgements count. Its change is never throttled: coalesced heartbeats do not
             // repeat it.
-            if (began || nowMs - lastReportAtMs >= positionReportIntervalMs || lag.upstream.counts !== reportedCounts) {
+            if (
+              began ||
+              nowMs - lastReportAtMs >= positionReportIntervalMs ||
+              lag.upstreamPosition.counts !== reportedCounts
+            ) {
               lastReportAtMs = nowMs;
-              reportedCounts = lag.upstream.counts;
-              report({ kind: 'heard', upstream: lag.upstream, began });
+              reportedCounts = lag.upstreamPosition.counts;
+              report({ kind: 'heard', upstream: lag.upstreamPosition, began });
             }
           },
-          onEnd: (error) => owner.ended(error),
+          onEnd: (error) => owner.onEnd(error),
         },
       );
       return { close: () => session.end() };
@@ -92,9 +96,9 @@ interface FeedSessionOptions extends SessionSettings {
 }
 
 /** Opens a session on the writer's thread and controls it from the node's thread. */
-export function feedSession(options: FeedSessionOptions, listener: SessionListener): OpenSession {
+export function openWriterThreadSession(options: FeedSessionOptions, listener: SessionListener): OpenSession {
   const { sink, lag, upstream, tokens } = options;
-  const measure = () => lag.moved({ ...sink.positions(), unappliedBytes: sink.unappliedBytes() });
+  const measure = () => lag.updateLocalPositions({ ...sink.positions(), unappliedBytes: sink.unappliedBytes() });
   measure();
   const unsubscribe = sink.subscribe(measure);
   let ended = false;
@@ -113,21 +117,21 @@ export function feedSession(options: FeedSessionOptions, listener: SessionListen
       case 'streaming':
         return listener.onStreaming();
       case 'heard':
-        return event.began ? lag.started(event.upstream) : lag.heard(event.upstream);
+        return event.began ? lag.recordStreamStart(event.upstream) : lag.recordHeartbeat(event.upstream);
       case 'token-refused':
-        return tokens.refused(upstream, token);
+        return tokens.reportRefused(upstream, token);
     }
   };
   const open = (token: string) => {
     const report = (event: unknown) => (ended ? undefined : receive(event as SessionEvent, token));
-    feed = ended ? undefined : openFeed(options, token, { report, ended: end });
+    feed = ended ? undefined : openFeed(options, token, { report, onEnd: end });
   };
   tokens
     .get(upstream)
     .then(open)
     .catch((error: unknown) => end(asQuorateError(error)));
   return {
-    measure,
+    updateLag: measure,
     end: () => {
       feed?.close();
       end(undefined);
@@ -165,7 +169,7 @@ export interface SessionListener {
 /** A session on this or another thread. */
 export interface OpenSession {
   /** Updates the lag. */
-  measure(): void;
+  updateLag(): void;
   end(): void;
 }
 
@@ -204,9 +208,9 @@ interface LocalSessionOptions extends SessionSettings {
 }
 
 /** Opens a session on the current thread. */
-export function localSession(
+export function openLocalSession(
   options: LocalSessionOptions,
-  listener: SessionListener & Pick<ReplicaSessionOptions, 'onHeard'>,
+  listener: SessionListener & Pick<ReplicaSessionOptions, 'onUpstreamPosition'>,
 ): OpenSession {
   const { transport, upstream } = options;
   const openDirect = transport.openDirect?.bind(transport, upstream);

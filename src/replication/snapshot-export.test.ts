@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SnapshotPace } from './snapshot-export.ts';
+import { SnapshotPacer } from './snapshot-export.ts';
 
 interface Writers {
   /** Transactions per millisecond while a snapshot is sent, and while it rests. */
@@ -11,7 +11,7 @@ interface Writers {
 /** Sends pieces of 5 ms for a minute of simulated time; returns the part of it that was work, and of the writes that was left. */
 async function sendFor(tolerated: number, { whileSent, whileResting }: Writers) {
   const state = { nowMs: 0, committed: 0, workMs: 0 };
-  const pace = new SnapshotPace({
+  const pace = new SnapshotPacer({
     runtime: {
       clock: { nowMs: () => state.nowMs, monotonicMs: () => state.nowMs },
       timers: {
@@ -31,7 +31,7 @@ async function sendFor(tolerated: number, { whileSent, whileResting }: Writers) 
     state.nowMs += 5;
     state.workMs += 5;
     state.committed += 5 * whileSent;
-    await pace.step();
+    await pace.pauseForWriters();
   }
   return { share: state.workMs / state.nowMs, left: state.committed / (state.nowMs * whileResting) };
 }

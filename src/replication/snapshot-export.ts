@@ -21,10 +21,10 @@ import type {
 } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { hasPosition } from './common-position.ts';
-import { compress, estimateRatio, sampleBytes } from './compression.ts';
+import { compress, estimateCompressionRatio, sampleBytes } from './compression.ts';
 import { checkPieceBytes, comparePieces, type FilePart } from './file-pieces.ts';
-import { checkPromised, commonVersion } from './handshake.ts';
-import { maxBackups } from './limits.ts';
+import { checkPromisedTerm, negotiateProtocolVersion } from './handshake.ts';
+import { maxBackupSnapshots } from './limits.ts';
 
 /** Version of the snapshot format. */
 export const snapshotFormat = 1;
@@ -51,7 +51,7 @@ export interface SnapshotExportOptions {
 
 /** Limits the speed of one transfer. */
 interface Pacing {
-  readonly pacer: SnapshotPace;
+  readonly pacer: SnapshotPacer;
   readonly beganMs: number;
   sentBytes: number;
 }
@@ -64,11 +64,11 @@ interface Pacing {
 export async function exportSnapshot(request: ExportSnapshotRequest, options: SnapshotExportOptions): Promise<void> {
   const { source, user, snapshots, send } = options;
   checkRequest(request, source);
-  checkPromised(request, options);
+  checkPromisedTerm(request, options);
   const { replicaId, replicaName, refresh } = request;
   const backup = await findUsableBackupSnapshot(request, options);
   if (backup !== undefined) {
-    source.hold({ replicaId, replicaName, durableTxId: backup.txId }, user);
+    source.retainLogForReplica({ replicaId, replicaName, durableTxId: backup.txId }, user);
     await send({ $case: 'backup', value: backup });
     return;
   }
@@ -76,13 +76,13 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
   using lease = await snapshots.acquire(request.snapshotId, refresh ? refresh.committedTxId + 1 : newestTxId);
   const { header } = lease;
   const durableTxId = header.position.txId;
-  source.hold({ replicaId, replicaName, durableTxId, refreshes: refresh !== undefined }, user);
+  source.retainLogForReplica({ replicaId, replicaName, durableTxId, refreshes: refresh !== undefined }, user);
   const isResumed = header.snapshotId === request.snapshotId && request.offset <= header.sizeBytes;
   const offset = isResumed ? request.offset : 0;
   const pacing = newPacing(options);
   const parts = await partsToSend(lease, offset, refresh, async () => {
     throwIfCancelled(options.signal);
-    await pacing.pacer.step();
+    await pacing.pacer.pauseForWriters();
   });
   if (refresh !== undefined) {
     const difference = await estimateDifference(lease, parts);
@@ -108,7 +108,7 @@ async function findUsableBackupSnapshot(
   options: SnapshotExportOptions,
 ): Promise<Position | undefined> {
   const { source } = options;
-  for (const position of backups.slice(0, maxBackups)) {
+  for (const position of backups.slice(0, maxBackupSnapshots)) {
     const isCommitted = position.txId <= source.positions().commit;
     if (isCommitted && (await hasPosition(source, position))) {
       const logBytes = source.tipBytes() - (await source.bytesAt(position.txId));
@@ -129,7 +129,7 @@ function throwIfCancelled(signal: AbortSignal): void {
 async function estimateDifference(lease: SnapshotLease, parts: readonly FilePart[]): Promise<SnapshotDifference> {
   const changed = parts.filter(({ isEqual }) => !isEqual);
   const changedBytes = changed.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  const compressionRatio = await estimateRatio(async (place) => {
+  const compressionRatio = await estimateCompressionRatio(async (place) => {
     const content = await readSample(lease, changed, Math.floor(place * changedBytes));
     return [content, await compress(content)];
   });
@@ -169,7 +169,7 @@ async function partsToSend(
 }
 
 function newPacing({ source, limits, runtime, signal }: SnapshotExportOptions): Pacing {
-  const pacer = new SnapshotPace({
+  const pacer = new SnapshotPacer({
     runtime,
     committedCount: () => source.positions().commit,
     toleratedWriteLoss: limits.snapshotWriteLossPercent / 100,
@@ -180,7 +180,7 @@ function newPacing({ source, limits, runtime, signal }: SnapshotExportOptions): 
 
 function checkRequest(request: ExportSnapshotRequest, source: ReplicationSource): void {
   const { databaseId } = request;
-  commonVersion(request);
+  negotiateProtocolVersion(request);
   const localId = source.databaseId;
   if (localId === undefined) {
     throw new QuorateError('UNAVAILABLE', 'this upstream is a replica that has not yet received data itself');
@@ -228,7 +228,7 @@ async function sendPart(
     offset += content.length;
     pacing.sentBytes += sent.length;
     await throttle(pacing, options);
-    await pacing.pacer.step();
+    await pacing.pacer.pauseForWriters();
   }
 }
 
@@ -273,7 +273,7 @@ type LogSizeContext = Pick<SnapshotExportOptions, 'source' | 'limits'>;
  * and columns of another one), whose log has data that is no longer published.
  * @throws QuorateError SNAPSHOT_REQUIRED
  */
-export function preferSnapshot(acceptsSnapshot: boolean, options: LogSizeContext): void {
+export function requireSnapshotIfPreferable(acceptsSnapshot: boolean, options: LogSizeContext): void {
   const { source } = options;
   const logBytes = source.logBytes();
   const isLongLog = acceptsSnapshot && isSlowerThanSnapshot(logBytes, options);
@@ -323,7 +323,7 @@ interface SnapshotPaceOptions {
  * w/r) of their speed, and s is chosen so that this equals the tolerated loss. On a machine with enough resources for both, w is
  * close to r, and s close to 1.
  */
-export class SnapshotPace {
+export class SnapshotPacer {
   readonly #options: SnapshotPaceOptions;
   #phaseStartedAtMs: number;
   #commitsAtPhaseStart: number;
@@ -338,7 +338,7 @@ export class SnapshotPace {
   }
 
   /** Call this after each piece; pauses if necessary. @throws QuorateError CANCELLED when the signal aborts */
-  async step(): Promise<void> {
+  async pauseForWriters(): Promise<void> {
     const { runtime, toleratedWriteLoss, signal } = this.#options;
     const elapsedMs = runtime.clock.monotonicMs() - this.#phaseStartedAtMs;
     if (toleratedWriteLoss >= 1 || elapsedMs < minSendMs) {

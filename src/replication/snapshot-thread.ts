@@ -6,7 +6,7 @@
 import { parentPort } from 'node:worker_threads';
 import { Client, type ServiceError } from '@grpc/grpc-js';
 import { asQuorateError, assertInvariant } from '../errors/interface.ts';
-import { bearer, errorFromUpstream, upstreamChannel } from './grpc-connection.ts';
+import { bearerMetadata, errorFromUpstream, upstreamChannelArguments } from './grpc-connection.ts';
 import type { SnapshotDownload, SnapshotEvent } from './threaded-snapshot.ts';
 
 /** Maximum number of unprocessed messages; beyond it, the upstream waits. */
@@ -40,9 +40,15 @@ function postToParent(message: Buffer): void {
 
 async function receive({ host, port: serverPort, security, path, request, token }: SnapshotDownload): Promise<void> {
   const passThrough = (bytes: Buffer) => bytes;
-  const client = new Client(...upstreamChannel({ host, port: serverPort }, security));
+  const client = new Client(...upstreamChannelArguments({ host, port: serverPort }, security));
   try {
-    const call = client.makeServerStreamRequest(path, passThrough, passThrough, Buffer.from(request), bearer(token));
+    const call = client.makeServerStreamRequest(
+      path,
+      passThrough,
+      passThrough,
+      Buffer.from(request),
+      bearerMetadata(token),
+    );
     for await (const message of call as AsyncIterable<Buffer>) {
       postToParent(message);
       unprocessedMessages += 1;

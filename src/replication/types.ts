@@ -39,7 +39,7 @@ export interface ExportStream extends MessageChannel<ExportTxRequest> {
 }
 
 /** Tells a replica that has everything when its upstream changes, without a stream of its own. */
-export interface ChangeWait {
+export interface UpstreamChangeWaiter {
   /** Resolves when the replica should connect, or the signal aborts. */
   wait(signal: AbortSignal): Promise<void>;
   /** The status while the replica waits. `reason` says why changes may go unnoticed, and is empty if they cannot. */
@@ -58,11 +58,11 @@ export interface CoalescedStream extends Coalescing {
 /** Lets many replicas of one upstream node share connections, heartbeats and attempts to reconnect. */
 export interface StreamSharing {
   /** Registers a replica that needs a stream, until the result is disposed of. The first few get their own connection and heartbeats. */
-  join(): Disposable & { readonly isShared: boolean };
+  registerReplica(): Disposable & { readonly isShared: boolean };
   /** @param onHeartbeat gets the last transaction of the upstream, which is committed */
   subscribe(onHeartbeat: (txId: number) => void): HeartbeatSubscription;
   /** Resolves when a replica may reconnect, or the signal aborts. Call the result when it streams or has failed. */
-  awaitTurn(signal: AbortSignal): Promise<() => void>;
+  acquireReconnectSlot(signal: AbortSignal): Promise<() => void>;
   /** Call this when a session has started, which shows that the node is reachable. */
   reportStreaming(): void;
 }

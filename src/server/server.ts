@@ -69,7 +69,7 @@ export class Server implements AsyncDisposable {
     await using resources = new AsyncDisposableStack();
     const advertiseAddress = await advertisedAddress(options.host, options.cluster);
     const cluster = options.cluster && { ...options.cluster, advertiseAddress };
-    const node = resources.use(await Node.open({ ...options, cluster }, runtime, signal));
+    const node = resources.use(await Node.openDatabases({ ...options, cluster }, runtime, signal));
     const beside = await serveBeside?.(node);
     resources.use(beside);
     const eventLoop = resources.use(new EventLoopWatch(runtime));
@@ -109,15 +109,15 @@ export class Server implements AsyncDisposable {
       await this.node.runtime.timers.sleep(drainDelayMs);
     }
     const { runtime } = this.node;
-    const databases = [...this.node.open];
-    using hung = new HungWriters({ runtime, databases, patienceMs: drainTimeoutMs });
+    const databases = [...this.node.openDatabases];
+    using hung = new HungWriters({ runtime, databases, drainTimeoutMs: drainTimeoutMs });
     this.node.stopStreams();
     await Promise.all([this.#grpc.close(drainTimeoutMs), this.#http.close(drainTimeoutMs)]);
     this.#eventLoop[Symbol.dispose]();
     await this.#beside?.[Symbol.asyncDispose]();
     await this.node[Symbol.asyncDispose]();
     await this.#spans?.[Symbol.asyncDispose]();
-    this.#hungWriters = hung.names;
+    this.#hungWriters = hung.abandonedDatabases;
   }
 
   /** Databases whose writers were still stuck at shutdown. Their threads keep the process from exiting until it is killed. */

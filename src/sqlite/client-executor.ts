@@ -4,23 +4,23 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import type { CaptureStrategy, RowByRow, ScanOrder, WriteSet } from './capture/capture-strategy.ts';
-import { AmbiguousRowid, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
+import type { CaptureStrategy, RowByRowStrategy, ScanOrderStrategy, WriteSet } from './capture/capture-strategy.ts';
+import { AmbiguousRowidError, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
 import { tableOfEarlyTypeCheck } from './capture/conflict-triggers.ts';
-import { setsLastRowid, unkeyedParent } from './capture/foreign-keys.ts';
+import { parentWithoutUniqueKey, setsLastRowid } from './capture/foreign-keys.ts';
 import { contentHash, reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
 import type { PrivateSchema } from './merge/private-schema.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
 import type { Savepoint, SavepointStack } from './savepoint-stack.ts';
-import { requireSchemaReaders, validateSchemaChange } from './schema/schema-rules.ts';
-import { legacyAlterText } from './schema/schema-statements.ts';
+import { requireReplicasSupportSchema, validateSchemaChange } from './schema/schema-rules.ts';
+import { legacyAlterSql } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
 import type { TableShape } from './schema/table-shape.ts';
-import { besideTempTable, dropsTable } from './schema/table-successors.ts';
+import { dropsTable, tempTableMarker } from './schema/table-successors.ts';
 import { parseSavepoint, requireSavepointRoom } from './sql/statement-text.ts';
-import { mapSqliteError, requireTransaction } from './sqlite-errors.ts';
+import { mapSqliteError, rethrowIfTransactionEnded } from './sqlite-errors.ts';
 import { countersAfterFailure } from './statements/connection-counters.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
 import type { BoundParameters } from './statements/value-binding.ts';
@@ -104,7 +104,9 @@ export class ClientExecutor {
     this.#hasStatementStarted = false;
     try {
       const result = this.#runWithCaptureFallback(client, request, integerType);
-      const counters = this.#hasStatementStarted ? this.#counters.after(client.counters, result) : client.counters;
+      const counters = this.#hasStatementStarted
+        ? this.#counters.countersAfterStatement(client.counters, result)
+        : client.counters;
       client.counters = counters;
       const { columns, columnTypes, rows, changes, lastInsertRowid } = result;
       return client.keepsCounters ? { columns, columnTypes, rows, changes, lastInsertRowid, counters } : result;
@@ -120,7 +122,7 @@ export class ClientExecutor {
     try {
       return this.#prepareAndRun(client, request, integerType);
     } catch (error) {
-      requireTransaction(this.#db, error);
+      rethrowIfTransactionEnded(this.#db, error);
       return this.#retryPrepare(error, client, request, integerType);
     }
   }
@@ -132,10 +134,10 @@ export class ClientExecutor {
     request: Statement,
     integerType: IntegerType,
   ): StatementResult {
-    if (error instanceof AmbiguousRowid && this.#preparer.captureNetEffect(error.table)) {
+    if (error instanceof AmbiguousRowidError && this.#preparer.captureNetEffect(error.table)) {
       return this.#runWithCaptureFallback(client, request, integerType);
     }
-    const parent = unkeyedParent(error, request.sql, this.#catalogue.current);
+    const parent = parentWithoutUniqueKey(error, request.sql, this.#catalogue.current);
     if (parent !== undefined) {
       const insert = () => this.#prepareAndRun(client, request, integerType);
       return this.#savepoints.atomically(() =>
@@ -151,17 +153,17 @@ export class ClientExecutor {
     const statement = this.#preparer.prepare(request.sql);
     const bound = statement.bind(request);
     const { effects, finalState } = statement;
-    if (statement.counterUse.readsTotal || (effects.firesTriggers && this.#capture.keys !== undefined)) {
+    if (statement.counterUse.readsTotalChanges || (effects.firesTriggers && this.#capture.keyBlocks !== undefined)) {
       this.#privateSchema.install();
     }
     if (finalState !== undefined) {
-      client.mayChange(this.#db, finalState);
+      client.markForLogging(this.#db, finalState);
     }
     const run = () =>
       statement.returnsRows ? this.#fetchRows(statement, bound, integerType) : statement.execute(bound);
     const execute = () => {
       this.#hasStatementStarted = true;
-      return this.#counters.attempt(statement.counterUse, client.counters, run);
+      return this.#counters.runWithClientCounters(statement.counterUse, client.counters, run);
     };
     const result = this.#runWithStrategy(statement.strategy, client, { statement, execute });
     client.usesTemp ||= effects.createsTemp;
@@ -175,7 +177,7 @@ export class ClientExecutor {
       case 'savepoint':
         return this.#runSavepointCommand(client, execution.statement);
       case 'rows':
-        return strategy.writes.virtual !== undefined
+        return strategy.writes.virtualTables !== undefined
           ? this.#writeVirtualTable(strategy.writes, client, execution)
           : this.#writeRows(strategy.writes, execution);
       case 'scan-order':
@@ -193,7 +195,7 @@ export class ClientExecutor {
     if (statement.counterUse.setsChanges === false) {
       return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
     }
-    const { changes, lastInsertRowid } = this.#counters.native;
+    const { changes, lastInsertRowid } = this.#counters.connectionCounters;
     return { columns, columnTypes, rows, changes: Number(changes), lastInsertRowid };
   }
 
@@ -201,20 +203,22 @@ export class ClientExecutor {
    * Runs one statement that changes rows, captures them, and checks their number against SQLite's counters. The statement is undone if it
    * fails. Multi-primary merges and imports use this, too.
    */
-  write<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
-    if (writes.virtual !== undefined) {
-      this.#capture.automaticMerges.trackWrites(writes.virtual);
-      this.#capture.shadow.open();
+  runCapturedWrite<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
+    if (writes.virtualTables !== undefined) {
+      this.#capture.automaticMerges.trackWrites(writes.virtualTables);
+      this.#capture.shadowTables.open();
     }
     const captured = () => this.#capture.run(writes, statement);
-    return writes.undoneBy === 'sqlite' ? this.#savepoints.statement(captured) : this.#savepoints.atomically(captured);
+    return writes.undoneBy === 'sqlite'
+      ? this.#savepoints.runWithoutSavepoint(captured)
+      : this.#savepoints.atomically(captured);
   }
 
   #writeRows(writes: WriteSet, execution: Execution): StatementResult {
     try {
-      return this.write(writes, execution.execute);
+      return this.runCapturedWrite(writes, execution.execute);
     } catch (error) {
-      requireTransaction(this.#db, error);
+      rethrowIfTransactionEnded(this.#db, error);
       return this.#retryWrite(error, writes, execution);
     }
   }
@@ -247,7 +251,7 @@ export class ClientExecutor {
     try {
       this.#capture.dryRunWithoutTriggers(table, execute);
     } finally {
-      this.#savepoints.undo(savepoint);
+      this.#savepoints.rollbackAndRelease(savepoint);
     }
   }
 
@@ -271,7 +275,7 @@ export class ClientExecutor {
   #logImplicitTables(client: ClientTransaction): void {
     const before = this.#catalogue.current;
     const { tables } = this.#catalogue.refresh();
-    this.#capture.triggers.follow(before);
+    this.#capture.triggers.removeOutdatedTriggers(before);
     this.#preparer.clear();
     client.changesSchema = true;
     for (const [name, { sql }] of tables) {
@@ -286,7 +290,7 @@ export class ClientExecutor {
    * Runs an UPDATE in the order of SQLite's index scan, which capture triggers would change to the order of rowids. The order only matters
    * for several rows, and most updates change one, so it first runs like any other statement.
    */
-  #updateInScanOrder(strategy: ScanOrder, execution: Execution): StatementResult {
+  #updateInScanOrder(strategy: ScanOrderStrategy, execution: Execution): StatementResult {
     const { writes } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
@@ -304,7 +308,7 @@ export class ClientExecutor {
   }
 
   /** Undoes an UPDATE that has succeeded in SQLite's own order but was too large to capture, and refuses it if the order matters. */
-  #repeatInRowidOrder(strategy: ScanOrder, start: Savepoint, execution: Execution): StatementResult {
+  #repeatInRowidOrder(strategy: ScanOrderStrategy, start: Savepoint, execution: Execution): StatementResult {
     const { writes, table, isRepeatable } = strategy;
     const hashContent = () => (isRepeatable ? contentHash(this.#db, table) : undefined);
     const expected = hashContent();
@@ -317,7 +321,7 @@ export class ClientExecutor {
    * Runs an INSERT so that each row sees the `last_insert_rowid()` of the one before, which capture triggers would prevent. That only
    * matters for several rows, so it first runs like any other statement.
    */
-  #insertRowByRow(strategy: RowByRow, execution: Execution): StatementResult {
+  #insertRowByRow(strategy: RowByRowStrategy, execution: Execution): StatementResult {
     const { writes, table } = strategy;
     return this.#savepoints.atomically(() => {
       const start = this.#savepoints.top;
@@ -331,7 +335,7 @@ export class ClientExecutor {
   }
 
   /** Runs a statement with its capture triggers, and undoes it unless it has changed at most one row. Call this in a new savepoint. */
-  #trySingleRow(strategy: ScanOrder | RowByRow, execution: Execution): StatementResult | undefined {
+  #trySingleRow(strategy: ScanOrderStrategy | RowByRowStrategy, execution: Execution): StatementResult | undefined {
     if (strategy.resolvesConflicts) {
       return undefined;
     }
@@ -349,7 +353,7 @@ export class ClientExecutor {
     try {
       return action();
     } catch (error) {
-      requireTransaction(this.#db, error);
+      rethrowIfTransactionEnded(this.#db, error);
       if (mapSqliteError(error).code === 'CONSTRAINT_VIOLATION') {
         return undefined;
       }
@@ -374,19 +378,19 @@ export class ClientExecutor {
     const { sql, effects } = execution.statement;
     const before = this.#catalogue.current;
     this.#capture.triggers.removeBeforeSchemaChange(sql, effects.alteredTables);
-    if (writes.virtual !== undefined) {
-      this.#capture.shadow.openFor(writes.tables);
+    if (writes.virtualTables !== undefined) {
+      this.#capture.shadowTables.openFor(writes.tables);
     }
     const { changes } = this.#writeRows(writes, execution);
     this.#capture.flush();
     const after = this.#catalogue.refresh(sql);
     validateSchemaChange(before, after, effects.createdTable);
     this.#checkSchema(before, after);
-    this.#capture.triggers.follow(before);
+    this.#capture.triggers.removeOutdatedTriggers(before);
     if (!after.rows.equals(before.rows)) {
-      const loggedSql = this.#isLegacyAlterTableOn() ? legacyAlterText(sql, before.tables, after.tables) : sql;
-      const mayRebuild = client.usesTemp && this.#capture.keys !== undefined && dropsTable(sql);
-      this.#logSchemaChange(before, execution.statement, mayRebuild ? loggedSql + besideTempTable : loggedSql);
+      const loggedSql = this.#isLegacyAlterTableOn() ? legacyAlterSql(sql, before.tables, after.tables) : sql;
+      const mayRebuild = client.usesTemp && this.#capture.keyBlocks !== undefined && dropsTable(sql);
+      this.#logSchemaChange(before, execution.statement, mayRebuild ? loggedSql + tempTableMarker : loggedSql);
     }
     return changes;
   }
@@ -396,11 +400,11 @@ export class ClientExecutor {
     const table = tableFromSelect === undefined ? undefined : this.#catalogue.current.tables.get(tableFromSelect);
     const { buffer } = this.#capture;
     const loggedSql = table?.sql ?? sql;
-    requireSchemaReaders(before, loggedSql, this.#options.readers?.());
+    requireReplicasSupportSchema(before, loggedSql, this.#options.readers?.());
     buffer.append(operationKinds.schema, Buffer.from(loggedSql, 'utf8'));
     if (table !== undefined) {
       this.#capture.captureAllRows(table);
-      buffer.closeRows();
+      buffer.closeRowsOperation();
     }
   }
 
@@ -414,7 +418,7 @@ export class ClientExecutor {
     const { action, name } = parseSavepoint(statement.sql);
     const savepoints = this.#savepoints;
     if (action === 'savepoint') {
-      requireSavepointRoom(savepoints.top.depth - client.start.depth);
+      requireSavepointRoom(savepoints.top.depth - client.startSavepoint.depth);
       this.#capture.flush();
       savepoints.push(name);
       return emptyResult;

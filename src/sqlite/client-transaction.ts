@@ -7,14 +7,14 @@ import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
 import type { CaptureBuffer } from './capture/capture-buffer.ts';
 import type { FinalState } from './capture/capture-strategy.ts';
-import { readPlainRows } from './digest/stored-rows.ts';
+import { readRowsWithStrings } from './digest/stored-rows.ts';
 import { ByteWriter } from './operations/byte-writer.ts';
 import { operationKinds, pragmaCodes, sequenceFlags } from './operations/operation-format.ts';
 import type { Savepoint } from './savepoint-stack.ts';
 import { hasTable, isInternalName } from './schema/internal-schema.ts';
 import {
   hideInternalStatistics,
-  renewSchemaVersion,
+  incrementSchemaVersion,
   sequencesSql,
   sequenceTable,
   statisticsSql,
@@ -27,11 +27,11 @@ import type { ConnectionCounters, SqlValue } from './types.ts';
 /** State of the open client transaction. */
 export class ClientTransaction {
   /** Its savepoint, or the start of the batch; see `PrimaryConnection.beginClient`. */
-  readonly start: Savepoint;
+  readonly startSavepoint: Savepoint;
   /** The schema when it began. */
-  readonly schema: SchemaSnapshot;
+  readonly schemaAtStart: SchemaSnapshot;
   /** The number of statements that ran without an error. */
-  statements = 0;
+  statementCount = 0;
   counters: ConnectionCounters = initialCounters;
   /**
    * Whether the client keeps `changes()`, `total_changes()` and `last_insert_rowid()` between transactions, so that its results must have
@@ -39,9 +39,9 @@ export class ClientTransaction {
    */
   keepsCounters = false;
   /** AUTOINCREMENT tables that may have new rows. */
-  readonly sequences = new Set<string>();
+  readonly touchedSequences = new Set<string>();
   /** All of sqlite_sequence must be logged: a statement wrote to it, or the schema changed. */
-  allSequences = false;
+  logsAllSequences = false;
   changesSchema = false;
   /** TEMP objects were created; they are dropped at the end of the transaction. */
   usesTemp = false;
@@ -53,25 +53,25 @@ export class ClientTransaction {
   statisticsBefore: string | undefined;
 
   constructor(start: Savepoint, schema: SchemaSnapshot) {
-    this.start = start;
-    this.schema = schema;
+    this.startSavepoint = start;
+    this.schemaAtStart = schema;
   }
 
   /** Whether it has no savepoint, so that only a rollback of the whole batch undoes it. */
-  get undoesBatch(): boolean {
-    return this.start.depth === 0;
+  get lacksSavepoint(): boolean {
+    return this.startSavepoint.depth === 0;
   }
 
   /**
    * Marks state to be logged at the end of the transaction. Call this before a statement that may change it. A rollback leaves the marks,
    * which only logs an unchanged value.
    */
-  mayChange(db: DatabaseSync, { sequences, statistics, header }: FinalState): void {
+  markForLogging(db: DatabaseSync, { sequences, statistics, header }: FinalState): void {
     if (sequences === 'all') {
-      this.allSequences = true;
+      this.logsAllSequences = true;
     } else {
       for (const name of sequences) {
-        this.sequences.add(name);
+        this.touchedSequences.add(name);
       }
     }
     if (statistics) {
@@ -91,12 +91,14 @@ const writer = new ByteWriter(payloadLimitBytes);
  * Appends the operations for the end of a transaction: values of sqlite_sequence, sqlite_stat1, user_version, application_id.
  */
 export function appendFinalState(db: DatabaseSync, client: ClientTransaction, buffer: CaptureBuffer): void {
-  const logsAllSequences = client.allSequences || (client.changesSchema && client.sequences.size > 0);
+  const logsAllSequences = client.logsAllSequences || (client.changesSchema && client.touchedSequences.size > 0);
   const touchedPayload =
-    logsAllSequences || client.sequences.size === 0 ? undefined : encodeTouchedSequences(db, client.sequences);
+    logsAllSequences || client.touchedSequences.size === 0
+      ? undefined
+      : encodeTouchedSequences(db, client.touchedSequences);
   if (touchedPayload !== undefined) {
     buffer.append(operationKinds.sequences, touchedPayload);
-  } else if (logsAllSequences || client.sequences.size > 0) {
+  } else if (logsAllSequences || client.touchedSequences.size > 0) {
     appendAllSequences(db, buffer);
   }
   if (client.statisticsBefore !== undefined) {
@@ -113,7 +115,7 @@ function appendStatistics(db: DatabaseSync, before: string, buffer: CaptureBuffe
   const statistics = statisticsSql(db);
   if (statistics !== before) {
     buffer.append(operationKinds.schema, Buffer.from(statistics));
-    renewSchemaVersion(db);
+    incrementSchemaVersion(db);
   }
 }
 
@@ -130,7 +132,7 @@ function encodePayload(write: (target: ByteWriter) => void): Uint8Array {
  */
 function appendAllSequences(db: DatabaseSync, buffer: CaptureBuffer): void {
   const rows = hasTable(db, 'sqlite_sequence')
-    ? [...readPlainRows(db, sequenceTable, {})].map((row) => row?.values)
+    ? [...readRowsWithStrings(db, sequenceTable, {})].map((row) => row?.values)
     : [];
   const sequences = new Map(rows.map((values = []) => values as readonly SqlValue[] as [SqlValue, SqlValue]));
   if (sequences.size === rows.length && [...sequences.keys()].every((name) => typeof name === 'string')) {
@@ -180,8 +182,8 @@ function encodePragma(db: DatabaseSync, code: number, name: string): Uint8Array 
 }
 
 /** TEMP objects last as long as the client transaction, so a transaction that only creates one is a mistake. */
-export function refuseLoneTempStatement(client: ClientTransaction): void {
-  if (client.usesTemp && client.statements === 1) {
+export function refuseOnlyCreatingTemp(client: ClientTransaction): void {
+  if (client.usesTemp && client.statementCount === 1) {
     throw new QuorateError('UNSUPPORTED_STATEMENT', 'TEMP objects are dropped at the end of each transaction', {
       hint: 'Create and use it in one interactive transaction or batch, or use an ordinary table.',
     });

@@ -8,7 +8,7 @@ const large = 'x'.repeat(5000);
 function updates(pair: ReplicatedPair, ...statements: string[]) {
   pair.run(...statements);
   pair.assertEqual();
-  using describer = pair.replica.describer();
+  using describer = pair.replica.createRecordDescriber();
   const changes = [...describer.describe(pair.captured.at(-1)!)];
   return changes.flatMap((change) => (change.kind === 'update' ? [[change.table, change.before, change.after]] : []));
 }

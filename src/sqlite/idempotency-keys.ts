@@ -8,7 +8,7 @@ import { ByteReader } from './operations/byte-reader.ts';
 import { ByteWriter } from './operations/byte-writer.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import { payloadOf } from './operations/row-changes.ts';
-import { keyTable } from './schema/internal-schema.ts';
+import { idempotencyKeyTable } from './schema/internal-schema.ts';
 
 /** How long a key is kept, in milliseconds, by the clock of the primary that recorded it. */
 export const idempotencyWindowMs = 24 * 60 * 60 * 1000;
@@ -56,16 +56,18 @@ export class IdempotencyKeys {
   #insertsUntilPrune = keysPerPrune;
 
   constructor(db: DatabaseSync) {
-    const select = `SELECT tx_id, term, at_ms FROM main.${keyTable} WHERE at_ms >= ?1 AND key`;
+    const select = `SELECT tx_id, term, at_ms FROM main.${idempotencyKeyTable} WHERE at_ms >= ?1 AND key`;
     this.#find = db.prepare(`${select} = ?2 UNION ALL ${select} BETWEEN ?3 AND ?4 LIMIT 1`);
-    this.#insert = db.prepare(`INSERT OR REPLACE INTO main.${keyTable} (key, tx_id, term, at_ms) VALUES (?, ?, ?, ?)`);
-    this.#remove = db.prepare(`DELETE FROM main.${keyTable} WHERE key = ?`);
-    this.#prune = db.prepare(`DELETE FROM main.${keyTable} WHERE at_ms < ?`);
+    this.#insert = db.prepare(
+      `INSERT OR REPLACE INTO main.${idempotencyKeyTable} (key, tx_id, term, at_ms) VALUES (?, ?, ?, ?)`,
+    );
+    this.#remove = db.prepare(`DELETE FROM main.${idempotencyKeyTable} WHERE key = ?`);
+    this.#prune = db.prepare(`DELETE FROM main.${idempotencyKeyTable} WHERE at_ms < ?`);
   }
 
   /** The transaction that used the key within the window before `nowMs`. */
   find(key: string, nowMs: number): KeyedTransaction | undefined {
-    const [clientKey, owner] = splitKey(key);
+    const [clientKey, owner] = splitKeyAndOwner(key);
     const [from, to] =
       owner === undefined ? [clientKey + ownerSeparator, clientKey + ownerSeparator + lastCharacter] : [key, key];
     const row = this.#find.get(nowMs - idempotencyWindowMs, clientKey, from, to);
@@ -89,7 +91,7 @@ export class IdempotencyKeys {
 }
 
 /** Binds a client's key, if there is one, to its user. @throws QuorateError INVALID_ARGUMENT */
-export function ownedKey(key: string | undefined, owner: string | undefined): string | undefined {
+export function keyWithOwner(key: string | undefined, owner: string | undefined): string | undefined {
   if (key === undefined || owner === undefined) {
     return key;
   }
@@ -102,14 +104,14 @@ export function ownedKey(key: string | undefined, owner: string | undefined): st
 }
 
 /** The client's key, and its owner if it is known. */
-export function splitKey(key: string): readonly [key: string, owner?: string] {
+export function splitKeyAndOwner(key: string): readonly [key: string, owner?: string] {
   const at = key.indexOf(ownerSeparator);
   return at < 0 ? [key] : [key.slice(0, at), key.slice(at + 1)];
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
-export function checkKey(key: string): void {
-  const { length } = splitKey(key)[0];
+export function validateIdempotencyKey(key: string): void {
+  const { length } = splitKeyAndOwner(key)[0];
   if (length === 0 || length > maxKeyLength) {
     throw new QuorateError('INVALID_ARGUMENT', `an idempotency key must have 1 to ${maxKeyLength} characters`, {
       hint: 'Use a UUID.',
@@ -117,9 +119,9 @@ export function checkKey(key: string): void {
   }
 }
 
-export function encodeKey({ key, txId, term, timeMs, outcome }: KeyedTransaction): Uint8Array {
+export function encodeKeyedTransaction({ key, txId, term, timeMs, outcome }: KeyedTransaction): Uint8Array {
   const writer = new ByteWriter(payloadLimitBytes);
-  const [clientKey, owner] = splitKey(key);
+  const [clientKey, owner] = splitKeyAndOwner(key);
   writer.name(clientKey);
   writer.varint(txId);
   writer.varint(term);
@@ -133,17 +135,17 @@ export function encodeKey({ key, txId, term, timeMs, outcome }: KeyedTransaction
   return writer.bytes.subarray(0, writer.length);
 }
 
-export function decodeKey(reader: ByteReader): KeyedTransaction {
+export function decodeKeyedTransaction(reader: ByteReader): KeyedTransaction {
   const keyed = { key: reader.name(), txId: reader.varint(), term: reader.varint(), timeMs: reader.varint() };
-  if (reader.done) {
+  if (reader.isAtEnd) {
     return keyed;
   }
   const withOwner = { ...keyed, key: keyed.key + ownerSeparator + reader.name() };
-  return reader.done ? withOwner : { ...withOwner, outcome: reader.sizedView() };
+  return reader.isAtEnd ? withOwner : { ...withOwner, outcome: reader.sizedView() };
 }
 
 /** The results that were logged with the idempotency key of a transaction. */
-export function loggedOutcome(operations: Uint8Array): Uint8Array | undefined {
+export function readLoggedResults(operations: Uint8Array): Uint8Array | undefined {
   const payload = payloadOf(operations, operationKinds.key);
-  return payload && decodeKey(new ByteReader(payload)).outcome;
+  return payload && decodeKeyedTransaction(new ByteReader(payload)).outcome;
 }

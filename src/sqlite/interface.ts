@@ -6,18 +6,23 @@
  */
 
 export { inverseOperations } from './apply/operation-applier.ts';
-export type { ToleratedRow } from './apply/row-applier.ts';
-export type { RepairedRow, RepairOutcome, WantedRow } from './apply/row-repair.ts';
+export type { OverwrittenRow } from './apply/row-applier.ts';
+export type { RepairedRow, RepairOutcome, RowCorrection } from './apply/row-repair.ts';
 export type { ChangeFilterOptions } from './changes/change-filter.ts';
 export { ChangeReader } from './changes/change-reader.ts';
-export { beforeAllRows, type RowsPosition } from './changes/existing-rows.ts';
+export { beforeAllRows, type ExistingRowsPosition } from './changes/existing-rows.ts';
 export type { RowEvent } from './changes/row-event.ts';
 export { rowJson, valueJson } from './changes/row-event.ts';
-export { hasStreamedChanges, type RecordChange, restartAdvice, type StreamedTable } from './changes/streamed-tables.ts';
+export {
+  hasStreamedChanges,
+  type RecordChange,
+  restartStreamHint,
+  type StreamedTable,
+} from './changes/streamed-tables.ts';
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
-export { checkpointFile, contentSizeSql, keepWal, requireNodeFeatures } from './files/database-file.ts';
-export { placeDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
+export { checkpointFile, contentSizeSql, holdWalOpen, requireNodeFeatures } from './files/database-file.ts';
+export { moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
 export { MemoryConnection, type MemoryOptions } from './files/memory-connection.ts';
 export {
   type KeyRange,
@@ -43,15 +48,21 @@ export {
   FrozenFile,
 } from './files/snapshot.ts';
 export {
-  checkKey,
   idempotencyWindowMs,
   type KeyedTransaction,
-  loggedOutcome,
-  ownedKey,
-  splitKey,
+  keyWithOwner,
+  readLoggedResults,
+  splitKeyAndOwner,
+  validateIdempotencyKey,
 } from './idempotency-keys.ts';
-export { batched, dumpStatements, importContent, LoadFile, rowStatements } from './import/dump.ts';
-export { DumpWatch } from './import/dump-statements.ts';
+export {
+  batchByLength,
+  DumpLoader,
+  dumpStatements,
+  streamFileForImport,
+  tableInsertStatements,
+} from './import/dump.ts';
+export { DumpDetector } from './import/dump-statements.ts';
 export {
   type AdoptedFile,
   adoptFile,
@@ -60,57 +71,63 @@ export {
   type ImportProgress,
   importDatabase,
 } from './import/import.ts';
-export type { ConsumerRow, LogNeeds } from './log-needs.ts';
+export type { ConsumerRow, LogRetentionNeeds } from './log-needs.ts';
 export type { ApplyContinuation, ComparedRows } from './merge/apply-round.ts';
 export { ownersTableSql } from './merge/client-rules.ts';
-export { certainOffsetMs, onHubClock } from './merge/clock-offset.ts';
-export { addWritersSql, conflictsTableSql, membersTableSql } from './merge/conflict-log.ts';
+export { provenClockOffsetMs, toHubClock } from './merge/clock-offset.ts';
+export { addWritersColumnSql, conflictsTableSql, membersTableSql } from './merge/conflict-log.ts';
 export type { CopyProgress } from './merge/hub-change-applier.ts';
-export { type AppliedRows, HubChangeApplier, maxUnstoredTransactions } from './merge/hub-change-applier.ts';
-export { type AppliedHubPositions, appliedHubPositions } from './merge/hub-changes.ts';
+export { type ApplyResult, HubChangeApplier, maxUnstoredTransactions } from './merge/hub-change-applier.ts';
+export { type AppliedHubPositions, hubPositionsInRecord } from './merge/hub-changes.ts';
 export type { HubReplica } from './merge/hub-file.ts';
 export {
   continuesMerged,
-  isOtherCopy,
+  isForkedMemberError,
   isSameTransaction,
   requireOwnTransaction,
   requireSameRecords,
-  transactionOf,
+  toMergedTransaction,
 } from './merge/member-history.ts';
 export {
-  lastMerged,
+  lastMergedTxId,
   type MergedTransaction,
   type MergePosition,
   MergePositions,
   noTransaction,
 } from './merge/merge-positions.ts';
 export {
-  appliedHubPosition,
   clearIdempotencyKeys,
-  endPart,
   initializeMemberFile,
   type LastKey,
-  mergedTransaction,
-  partOfFile,
+  readAppliedHubPosition,
+  readMergedTransaction,
+  readMultiPartOfFile,
+  removeMultiPrimaryState,
 } from './merge/part.ts';
 export {
-  isRefusal,
+  isContentError,
   type MemberRecord,
   mergeRecords,
   RecordMerger,
   splitIntoMergeRuns,
 } from './merge/record-merger.ts';
-export type { PlainRow, RowConflict, RowFunction } from './merge/row-resolver.ts';
+export type { PlainRow, ResolverCallback, RowConflict } from './merge/row-resolver.ts';
 export { resolversTableSql, tablesWithRules } from './merge/row-resolver.ts';
 export { type BrokenRule, brokenRuleIn } from './merge/table-rules.ts';
-export { hubNameOf, isPartial, type MultiPart, sourceOf, sourcesOf } from './multi-part.ts';
+export {
+  collectionSourcesOf,
+  hubReplicaNameOf,
+  isPartial,
+  type MultiPart,
+  sourceDatabaseNameOf,
+} from './multi-part.ts';
 export { RawText } from './operations/byte-reader.ts';
 export {
   latestOperation,
   type MissingUpgrade,
   missingUpgrade,
   type ReplicaCapabilities,
-  requireReaders,
+  requireReplicaSupport,
 } from './operations/later-features.ts';
 export { decodeResults, encodeResults } from './operations/logged-results.ts';
 export { markerIdBytes, markerOf, operationKinds, termStartOperations } from './operations/operation-format.ts';
@@ -131,11 +148,11 @@ export {
   publicationStatements,
 } from './publications/publication.ts';
 export {
-  hasSubscribers,
+  hasSubscriberTables,
   type SubscriberScope,
   subscriberScope,
   subscriberTables,
-  withSubscribers,
+  withSubscriberTables,
 } from './publications/subscribers.ts';
 export { type QueryOptions, ReadConnection, type ReadOptions } from './read-connection.ts';
 export { describeRecord } from './recovery/described-record.ts';
@@ -148,22 +165,28 @@ export {
 } from './recovery/row-comparison.ts';
 export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
-export { emptinessSql, suspendedTriggersTable } from './schema/internal-schema.ts';
+export { isDatabaseEmptySql, suspendedTriggersTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
 export type { PragmaCall } from './sql/pragmas.ts';
-export { ConnectionSettings, enforcesForeignKeys, isLasting, isOn, pragmaOf } from './sql/pragmas.ts';
+export {
+  ConnectionSettings,
+  enforcesForeignKeys,
+  isClientScopedPragma,
+  isPragmaValueOn,
+  pragmaOf,
+} from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {
-  classify,
+  type CooperativeSplitOptions,
+  classifyStatement,
   type SplitScript,
   splitCooperatively,
   splitScript,
   splitStatements,
-  type TurnOptions,
 } from './sql/statement-splitter.ts';
 export {
-  ForeignKeysWatch,
+  ForeignKeysPragmaChecker,
   parseSavepoint,
   readStatement,
   readStatements,
@@ -193,8 +216,8 @@ export {
   scalarFunction,
 } from './statements/program-functions.ts';
 export { rowBytes } from './statements/sqlite-statement.ts';
-export { acceptsValues, boundValues, type ParameterList } from './statements/value-binding.ts';
-export { onlyInQueries } from './statements/writer-functions.ts';
+export { acceptsValueCount, boundValues, type ParameterList } from './statements/value-binding.ts';
+export { functionOnlyInQueriesError } from './statements/writer-functions.ts';
 export type {
   AppliedPosition,
   CapturedTransaction,

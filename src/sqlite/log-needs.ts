@@ -3,17 +3,17 @@
  * and those that its hub has not merged. The hub is the database that merges the writes of all members in multi-primary replication.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { mergeTable } from './schema/internal-schema.ts';
+import { mergeProgressTable } from './schema/internal-schema.ts';
 
 /** The records that the content of a database needs from the log, on every node that has a copy. */
-export interface LogNeeds {
+export interface LogRetentionNeeds {
   /** On a member of a multi-primary hub: the first transaction that the hub may lack, which is never dropped. Otherwise infinite. */
-  readonly merging: number;
+  readonly firstUnmergedTxId: number;
   /** Named consumers of change streams. What they need is dropped only when the log exceeds its maximum size. */
   readonly consumers: readonly ConsumerRow[];
 }
 
-const firstUnmergedSql = `SELECT min(own_tx_id) + 1 AS needed FROM main.${mergeTable}
+const firstUnmergedSql = `SELECT min(own_tx_id) + 1 AS needed FROM main.${mergeProgressTable}
   WHERE own_tx_id > 0 AND EXISTS (SELECT 1 FROM main.sqlite_schema WHERE name = 'quorate_members')`;
 
 /** Number of consumers whose log is kept, and that status shows. */
@@ -35,7 +35,7 @@ export interface ConsumerRow {
 }
 
 /** Reads what the content needs from the log. */
-export class LogNeedsReader {
+export class LogRetentionNeedsReader {
   readonly #db: DatabaseSync;
   readonly #readFirstUnmerged: StatementSync;
   readonly #hasConsumers: StatementSync;
@@ -47,9 +47,9 @@ export class LogNeedsReader {
   }
 
   /** @param databaseId the id of this database's log */
-  read(databaseId: Uint8Array): LogNeeds {
+  read(databaseId: Uint8Array): LogRetentionNeeds {
     return {
-      merging: Number(this.#readFirstUnmerged.get()?.['needed'] ?? Number.POSITIVE_INFINITY),
+      firstUnmergedTxId: Number(this.#readFirstUnmerged.get()?.['needed'] ?? Number.POSITIVE_INFINITY),
       consumers: this.#hasConsumers.get() === undefined ? [] : this.#readConsumers(databaseId),
     };
   }

@@ -42,7 +42,7 @@ function schemaCost(sqlOf: (i: number) => string): SchemaCost {
     using primary = PrimaryConnection.open(files[0] as string);
     using replica = ReplicaConnection.open(files[1] as string);
     const costs = Array.from({ length: 15 }, (_, i) => {
-      let captured = primary.marker(new Uint8Array(16));
+      let captured = primary.markerRecord(new Uint8Array(16));
       const onPrimary = cost(() => {
         primary.begin();
         primary.beginClient();

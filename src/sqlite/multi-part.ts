@@ -23,17 +23,17 @@ export type MultiPart =
 type KeySlot = number;
 
 /** Name of the replica of the hub on the nodes of a member. */
-export function hubNameOf(database: string): string {
+export function hubReplicaNameOf(database: string): string {
   return `${database}-hub`;
 }
 
 /** Name of the database on this node from which a member or publication takes its rows; undefined for others. */
-export function sourceOf(part: MultiPart | undefined): string | undefined {
+export function sourceDatabaseNameOf(part: MultiPart | undefined): string | undefined {
   return part?.kind === 'member' ? part.hub : part?.kind === 'publication' ? part.source : undefined;
 }
 
 /** Names of the sources of a collection; undefined for others. */
-export function sourcesOf(part: MultiPart | undefined): readonly string[] | undefined {
+export function collectionSourcesOf(part: MultiPart | undefined): readonly string[] | undefined {
   return part?.kind === 'collection' ? part.sources : undefined;
 }
 

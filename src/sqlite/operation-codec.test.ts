@@ -42,7 +42,7 @@ test('every value that SQLite can hold survives byte for byte', () => {
       });
       const reader = new ByteReader(bytes);
       const read: StoredValue[] = values.map(() => reader.value());
-      assert.ok(reader.done);
+      assert.ok(reader.isAtEnd);
       for (const [i, item] of values.entries()) {
         const same =
           item instanceof Uint8Array ? Buffer.compare(item, read[i] as Uint8Array) === 0 : Object.is(item, read[i]);

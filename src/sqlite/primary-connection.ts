@@ -5,25 +5,25 @@ import { ChangeCapture } from './capture/change-capture.ts';
 import { DeferredForeignKeys } from './capture/foreign-keys.ts';
 import { ReplayCheck } from './capture/replay-check.ts';
 import { ClientExecutor, emptyResult } from './client-executor.ts';
-import { appendFinalState, ClientTransaction, dropTempObjects, refuseLoneTempStatement } from './client-transaction.ts';
+import { appendFinalState, ClientTransaction, dropTempObjects, refuseOnlyCreatingTemp } from './client-transaction.ts';
 import { compactFile, compactionMarker, isCompaction } from './files/compaction.ts';
-import { opened } from './files/database-file.ts';
-import { encodeKey, IdempotencyKeys, type KeyedTransaction } from './idempotency-keys.ts';
+import { initializeOrClose } from './files/database-file.ts';
+import { encodeKeyedTransaction, IdempotencyKeys, type KeyedTransaction } from './idempotency-keys.ts';
 import type { MergeConnection } from './merge/captured-rows.ts';
 import { ClientRules } from './merge/client-rules.ts';
 import { KeyBlocks } from './merge/key-blocks.ts';
-import { partIn } from './merge/part.ts';
+import { readMultiPart } from './merge/part.ts';
 import { PrivateSchema } from './merge/private-schema.ts';
 import { markerOperations, operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
 import { SavepointStack } from './savepoint-stack.ts';
-import { emptinessSql } from './schema/internal-schema.ts';
+import { isDatabaseEmptySql } from './schema/internal-schema.ts';
 import { SchemaHistory } from './schema/schema-history.ts';
 import { TableCatalogue } from './schema/table-catalogue.ts';
 import { pragmaStatements } from './sql/pragmas.ts';
 import { isDiskFull } from './sqlite-errors.ts';
 import type { ProgramFunction } from './statements/program-functions.ts';
-import { SizeLimit } from './statements/resource-limits.ts';
+import { DatabaseSizeLimit } from './statements/resource-limits.ts';
 import { StatementPreparer } from './statements/statement-preparer.ts';
 import { WriterFunctions } from './statements/writer-functions.ts';
 import type {
@@ -66,9 +66,9 @@ export class PrimaryConnection extends WritingConnection {
   /** A copy of the schema that only this connection uses, in which Quorate has rewritten definitions such as those of triggers. */
   readonly #privateSchema: PrivateSchema;
   readonly #multiPrimaryRules: ClientRules | undefined;
-  readonly #sizeLimit: SizeLimit | undefined;
+  readonly #sizeLimit: DatabaseSizeLimit | undefined;
   /** The role in multi-primary or partial replication: hub, member, publication or collection. Undefined for an ordinary database. */
-  readonly multi: PrimaryOptions['multi'];
+  readonly multiPrimaryRole: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
   readonly #replayCheck: ReplayCheck | undefined;
   readonly #knownReplicas: PrimaryOptions['readers'];
@@ -87,8 +87,8 @@ export class PrimaryConnection extends WritingConnection {
     super(db);
     this.#db = db;
     this.#catalogue = new TableCatalogue(db);
-    const { multi = partIn(db, options.identity) } = options;
-    this.multi = multi;
+    const { multi = readMultiPart(db, options.identity) } = options;
+    this.multiPrimaryRole = multi;
     this.#knownReplicas = options.readers;
     const keyBlocks = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keyBlocks, options);
@@ -109,7 +109,7 @@ export class PrimaryConnection extends WritingConnection {
       appliedPragmas,
     });
     this.#multiPrimaryRules = multi && new ClientRules(db, this.#catalogue, multi);
-    this.#sizeLimit = options.maxDatabaseBytes ? new SizeLimit(db, options.maxDatabaseBytes) : undefined;
+    this.#sizeLimit = options.maxDatabaseBytes ? new DatabaseSizeLimit(db, options.maxDatabaseBytes) : undefined;
     this.#executor = new ClientExecutor({
       db,
       catalogue: this.#catalogue,
@@ -123,7 +123,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#deferredForeignKeys = new DeferredForeignKeys(db);
     this.#idempotencyKeys = new IdempotencyKeys(db);
     this.#schemaHistory = new SchemaHistory(db);
-    this.#replayCheck = ReplayCheck.of(db, this.#catalogue, options);
+    this.#replayCheck = ReplayCheck.createIfEnabled(db, this.#catalogue, options);
   }
 
   /**
@@ -133,7 +133,10 @@ export class PrimaryConnection extends WritingConnection {
    */
   static open(path: string, options: PrimaryOptions = {}): PrimaryConnection {
     return withMappedErrors(() =>
-      opened(openForWriting(path, { primary: true, ...options }), (db) => new PrimaryConnection(db, options)),
+      initializeOrClose(
+        openForWriting(path, { primary: true, ...options }),
+        (db) => new PrimaryConnection(db, options),
+      ),
     );
   }
 
@@ -157,11 +160,11 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Whether the database has no content of clients. */
   get isEmpty(): boolean {
-    return withMappedErrors(() => Object.values(this.#db.prepare(emptinessSql).get() ?? {}).some(Number));
+    return withMappedErrors(() => Object.values(this.#db.prepare(isDatabaseEmptySql).get() ?? {}).some(Number));
   }
 
   /** The lower-level access that imports and merges of other primaries' changes use inside a client transaction. */
-  get merging(): MergeConnection {
+  get mergeConnection(): MergeConnection {
     const rollbacks = () => this.#rollbackCount;
     return {
       get rollbacks() {
@@ -172,10 +175,11 @@ export class PrimaryConnection extends WritingConnection {
       capture: this.#capture,
       savepoints: this.#savepoints,
       hasEarlierReplicas: () => this.#knownReplicas?.().some(({ versions }) => versions === undefined) === true,
-      write: (writes, statement) => this.#runDetectingRollback(() => this.#executor.write(writes, statement)),
+      write: (writes, statement) =>
+        this.#runDetectingRollback(() => this.#executor.runCapturedWrite(writes, statement)),
       run: (statement) => this.#run(this.#requireClientForMerge(), statement, 'number'),
-      asReplication: (action) => this.#requireClientForMerge() && this.asReplication(action),
-      markSequenceChanged: (table) => this.#requireClient().sequences.add(table),
+      asReplication: (action) => this.#requireClientForMerge() && this.runWithoutSchemaTriggers(action),
+      markSequenceChanged: (table) => this.#requireClient().touchedSequences.add(table),
     };
   }
 
@@ -183,7 +187,7 @@ export class PrimaryConnection extends WritingConnection {
   #requireClientForMerge(): ClientTransaction {
     const client = this.#requireClient();
     client.isMerging = true;
-    this.#sizeLimit?.end();
+    this.#sizeLimit?.disable();
     return client;
   }
 
@@ -202,7 +206,7 @@ export class PrimaryConnection extends WritingConnection {
         this.#preparer.clear();
       }
       this.#savepoints.begin();
-      this.#replayCheck?.transactionBegan();
+      this.#replayCheck?.onBegin();
     });
   }
 
@@ -215,7 +219,7 @@ export class PrimaryConnection extends WritingConnection {
     withMappedErrors(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#hasJustCompacted = false;
     this.#reclaimSpace();
-    this.#replayCheck?.committed();
+    this.#replayCheck?.onCommit();
   }
 
   /** Rolls back the whole batch, unless SQLite has already done so. @param cause the error that makes this necessary */
@@ -236,7 +240,7 @@ export class PrimaryConnection extends WritingConnection {
     const start = withMappedErrors(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#clientTransaction = client;
-    this.#sizeLimit?.begin();
+    this.#sizeLimit?.enable();
     if (pragmas !== undefined) {
       withMappedErrors(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, 'number')));
     }
@@ -256,7 +260,7 @@ export class PrimaryConnection extends WritingConnection {
       return emptyResult;
     }
     const result = withMappedErrors(() => this.#run(client, statement, options.bigint === true ? 'bigint' : 'number'));
-    client.statements++;
+    client.statementCount++;
     return result;
   }
 
@@ -270,7 +274,7 @@ export class PrimaryConnection extends WritingConnection {
       return statement();
     } catch (error) {
       this.#detectDiskFull(error);
-      const clientError = this.#sizeLimit?.explain(error) ?? error;
+      const clientError = this.#sizeLimit?.translateError(error) ?? error;
       if (!this.#db.isTransaction) {
         this.rollback();
       }
@@ -282,8 +286,8 @@ export class PrimaryConnection extends WritingConnection {
    * Repeats changes of another primary inside the open client transaction: triggers of the schema do not fire, and the changes are
    * captured. Call it again after a rollback to a savepoint and after a schema change. Only with a `multiPrimaryRole`.
    */
-  asReplication<Result>(action: () => Result): Result {
-    assertInvariant(this.multi !== undefined, 'the database has several primaries');
+  runWithoutSchemaTriggers<Result>(action: () => Result): Result {
+    assertInvariant(this.multiPrimaryRole !== undefined, 'the database has several primaries');
     return withMappedErrors(() => this.#privateSchema.asReplication(action));
   }
 
@@ -305,25 +309,25 @@ export class PrimaryConnection extends WritingConnection {
     return withMappedErrors(() => {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
       this.#runDetectingRollback(() => this.#capture.flush());
-      refuseLoneTempStatement(client);
+      refuseOnlyCreatingTemp(client);
       if (client.usesTemp) {
         dropTempObjects(this.#db);
         this.#preparer.clear();
       }
       this.#updateRulesForSchema(client);
       this.#checkDeferredForeignKeys(client);
-      this.#multiPrimaryRules?.checkOwners(client, this.#capture.buffer);
-      this.#sizeLimit?.end();
+      this.#multiPrimaryRules?.checkWrittenRows(client, this.#capture.buffer);
+      this.#sizeLimit?.disable();
       appendFinalState(this.#db, client, this.#capture.buffer);
       if (keyed !== undefined) {
         this.#idempotencyKeys.add(keyed);
-        this.#capture.buffer.append(operationKinds.key, encodeKey(keyed));
+        this.#capture.buffer.append(operationKinds.key, encodeKeyedTransaction(keyed));
       }
       this.#resetPragmas(client);
       const schema = this.#catalogue.current;
       const operations = this.#capture.finish();
-      this.#schemaHistory.add(client.schema, schema, operations);
-      this.#savepoints.keep(client.start);
+      this.#schemaHistory.recordChange(client.schemaAtStart, schema, operations);
+      this.#savepoints.releaseAllSince(client.startSavepoint);
       this.#clientTransaction = undefined;
       const captured = { operations, schemaHash: schema.rows.hash };
       this.#replayCheck?.add(captured);
@@ -337,16 +341,16 @@ export class PrimaryConnection extends WritingConnection {
    * table is renamed.
    */
   logFullRows(tables: Iterable<string>): void {
-    this.#capture.buffer.fullRows = new Set(tables);
+    this.#capture.buffer.fullRowTables = new Set(tables);
   }
 
   /** The content of a record that only marks a position in the log. */
-  marker(id: Uint8Array): CapturedTransaction {
+  markerRecord(id: Uint8Array): CapturedTransaction {
     return { operations: markerOperations(id), schemaHash: this.schemaHash };
   }
 
   /** The transaction that recently used an idempotency key, in this batch or before it. */
-  findKey(key: string, nowMs: number): KeyedTransaction | undefined {
+  findByIdempotencyKey(key: string, nowMs: number): KeyedTransaction | undefined {
     return withMappedErrors(() => this.#idempotencyKeys.find(key, nowMs));
   }
 
@@ -360,11 +364,11 @@ export class PrimaryConnection extends WritingConnection {
     if (client === undefined) {
       return;
     }
-    if (client.undoesBatch || !this.#db.isTransaction) {
+    if (client.lacksSavepoint || !this.#db.isTransaction) {
       return this.rollback();
     }
-    this.#sizeLimit?.end();
-    withMappedErrors(() => this.#savepoints.undo(client.start));
+    this.#sizeLimit?.disable();
+    withMappedErrors(() => this.#savepoints.rollbackAndRelease(client.startSavepoint));
     this.#closeClient();
   }
 
@@ -385,7 +389,7 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   override close(): void {
-    this.#capture.shadow.discard();
+    this.#capture.shadowTables.discard();
     if (this.#replayCheck !== undefined) {
       this.#savepoints.rollback();
       this.#replayCheck.close();
@@ -419,9 +423,9 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   /** Checks deferred foreign keys if the transaction may have violated any. */
-  #checkDeferredForeignKeys({ schema, changesSchema, usesTemp }: ClientTransaction): void {
+  #checkDeferredForeignKeys({ schemaAtStart, changesSchema, usesTemp }: ClientTransaction): void {
     const isDeferred = this.#preparer.authorizer.appliedPragmas.has('defer_foreign_keys');
-    if (schema.deferredForeignKeys || changesSchema || usesTemp || isDeferred) {
+    if (schemaAtStart.hasDeferredForeignKeys || changesSchema || usesTemp || isDeferred) {
       this.#deferredForeignKeys.check();
     }
   }
@@ -436,10 +440,10 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Call this after the client transaction, if there is one, was rolled back. */
   #closeClient(): void {
-    this.#sizeLimit?.end();
+    this.#sizeLimit?.disable();
     this.#resetPragmas(this.#clientTransaction);
     this.#clientTransaction = undefined;
-    if (this.#capture.clearFailure()) {
+    if (this.#capture.clearCommitRefusal()) {
       // Whatever has made the capture fail, the next transaction starts with new triggers and statements.
       this.#capture.triggers.reset();
       this.#preparer.clear();

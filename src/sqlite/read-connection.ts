@@ -7,40 +7,40 @@ import { type Row, type RowOptions, rowObject, rowsOf } from '../api/interface.t
 import { QuorateError } from '../errors/interface.ts';
 import type { Position, TermStart } from '../position/interface.ts';
 import {
-  closeAuthorized,
+  clearAuthorizerAndClose,
   type FallbackAccess,
+  initializeOrClose,
   openDatabaseFile,
-  opened,
   openReadable,
-  valueLimit,
+  valueSizeLimitOption,
 } from './files/database-file.ts';
 import { defaultBusyTimeoutMs, defaultMaxCachedStatements } from './primary-options.ts';
 import { StateTable, suspendedTriggersTable } from './schema/internal-schema.ts';
 import {
   type ConnectionSettings,
-  isLasting,
+  isClientScopedPragma,
   pragmaOf,
   pragmaRefusal,
   pragmaToRun,
   readPragmaRefusal,
 } from './sql/pragmas.ts';
-import { classify, singleStatement } from './sql/statement-splitter.ts';
+import { classifyStatement, singleStatement } from './sql/statement-splitter.ts';
 import { foldCase } from './sql/tokenizer.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
 import { counterFunctions, initialCounters } from './statements/connection-counters.ts';
 import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from './statements/forwarded-triggers.ts';
 import { withLimitAsSubquery } from './statements/limited-write.ts';
 import { PreparedStatement } from './statements/prepared-statement.ts';
-import { calledFunctions, type ProgramFunction, runsOnlyOnPrimary } from './statements/program-functions.ts';
-import { isSchemaTable, withVisibleSchema } from './statements/rewritten-statement.ts';
+import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from './statements/program-functions.ts';
+import { isSchemaTable, withInternalTablesHidden } from './statements/rewritten-statement.ts';
 import {
   closeStatement,
   collectRows,
+  iterateStatement,
   type ResultLimits,
   StatementCache,
-  stepped,
 } from './statements/sqlite-statement.ts';
-import { internalRefusal, readRefusal, revealsPath } from './statements/statement-authorizer.ts';
+import { readRefusal, reservedNameRefusal, revealsPath } from './statements/statement-authorizer.ts';
 import { bindParameters } from './statements/value-binding.ts';
 import type {
   AppliedPosition,
@@ -52,7 +52,7 @@ import type {
   StatementKind,
   StatementResult,
 } from './types.ts';
-import { prepareWholeText } from './whole-text.ts';
+import { prepareWithoutNulTruncation } from './whole-text.ts';
 import { withMappedErrors } from './writing-connection.ts';
 
 /** Type of integers, and limits on the result of one query. */
@@ -113,9 +113,9 @@ export class ReadConnection implements Disposable {
   /** Opens an existing database. @throws QuorateError IO_ERROR if it does not exist */
   static open(path: string, options: ReadOptions = {}): ReadConnection {
     const timeout = options.busyTimeoutMs ?? defaultBusyTimeoutMs;
-    const settings = { readOnly: true, defensive: true, timeout, ...valueLimit(options.maxValueBytes) };
+    const settings = { readOnly: true, defensive: true, timeout, ...valueSizeLimitOption(options.maxValueBytes) };
     const open = (location: string, fallbackAccess?: FallbackAccess) =>
-      opened(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
+      initializeOrClose(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
     return withMappedErrors(() => openReadable(path, open));
   }
 
@@ -136,7 +136,7 @@ export class ReadConnection implements Disposable {
       prepared.readsBigInts = options.bigint === true;
       const bound = bindParameters(prepared.parameters, parameters, { exactNumbers });
       const rows = collectRows(prepared.statement, bound, options);
-      this.#fallbackAccess?.check();
+      this.#fallbackAccess?.requireFileUnchanged();
       const { columns, columnTypes } = prepared.description;
       return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
     });
@@ -149,7 +149,7 @@ export class ReadConnection implements Disposable {
   describe(text: string): StatementDescription {
     return withMappedErrors(() => {
       const sql = singleStatement(text);
-      return this.#prepareUncached(sql, classify(sql)).description;
+      return this.#prepareUncached(sql, classifyStatement(sql)).description;
     });
   }
 
@@ -160,12 +160,12 @@ export class ReadConnection implements Disposable {
   prepare(text: string): PreparedStatement {
     return withMappedErrors(() => {
       const sql = singleStatement(text);
-      return this.#prepareUncached(sql, classify(sql));
+      return this.#prepareUncached(sql, classifyStatement(sql));
     });
   }
 
   /** Whether an error of `prepare` only means that this is a replica, whose triggers are suspended. */
-  lacksTrigger(error: unknown): boolean {
+  isCausedBySuspendedTrigger(error: unknown): boolean {
     return error instanceof Error && withMappedErrors(() => needsSuspendedTrigger(this.#db, error));
   }
 
@@ -180,10 +180,10 @@ export class ReadConnection implements Disposable {
    * The functions that a statement calls, also through views and triggers, in lower case. If it cannot be prepared here, because it needs a
    * table of an open transaction, these are the calls in its text.
    */
-  functionsOf(sql: string): ReadonlySet<string> {
-    if (classify(sql) === 'schema') {
+  functionsCalledBy(sql: string): ReadonlySet<string> {
+    if (classifyStatement(sql) === 'schema') {
       // SQLite changes its schema table with statements of its own, which always call its own functions.
-      return runsOnlyOnPrimary(sql) ? new Set() : calledFunctions(sql);
+      return createsViewOrTrigger(sql) ? new Set() : calledFunctions(sql);
     }
     const { calledFunctionNames: called, writtenTables: written } = this.#usageOf(sql);
     return new Set([...called, ...withMappedErrors(() => calledBySuspendedTriggers(this.#db, written))]);
@@ -198,7 +198,7 @@ export class ReadConnection implements Disposable {
     } catch {
       return {
         calledFunctionNames: new Set(calledFunctions(sql)),
-        writtenTables: new Set(classify(sql) === 'read' ? [] : namesIn(sql)),
+        writtenTables: new Set(classifyStatement(sql) === 'read' ? [] : namesIn(sql)),
       };
     } finally {
       this.#usage = undefined;
@@ -213,7 +213,10 @@ export class ReadConnection implements Disposable {
   isKeyLookup(text: string): boolean {
     return withMappedErrors(() => {
       const sql = singleStatement(text);
-      return classify(sql) === 'read' && isKeyLookup(this.#db, withVisibleSchema(sql, { suspendedTriggers: true }));
+      return (
+        classifyStatement(sql) === 'read' &&
+        isKeyLookup(this.#db, withInternalTablesHidden(sql, { suspendedTriggers: true }))
+      );
     });
   }
 
@@ -237,7 +240,7 @@ export class ReadConnection implements Disposable {
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       const rows = prepared.statement.all(...(bound as SqlValue[])) as unknown as SqlValue[][];
-      this.#fallbackAccess?.check();
+      this.#fallbackAccess?.requireFileUnchanged();
       return rowsOf({ columns: prepared.description.columns, rows }, options?.returnArrays);
     } catch (error) {
       throw mapSqliteError(error);
@@ -251,7 +254,7 @@ export class ReadConnection implements Disposable {
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
       const values = prepared.statement.get(...(bound as SqlValue[])) as unknown as SqlValue[] | undefined;
-      this.#fallbackAccess?.check();
+      this.#fallbackAccess?.requireFileUnchanged();
       return values && toRequestedRowFormat(prepared, values, options);
     } catch (error) {
       throw mapSqliteError(error);
@@ -268,7 +271,7 @@ export class ReadConnection implements Disposable {
       prepared = this.#statements.checkOut(sql) ?? this.#prepareRead(sql);
       prepared.readsBigInts = options?.readBigInts === true;
       const bound = bindParameters(prepared.parameters, parameters);
-      for (const values of stepped(prepared.statement, bound as SqlValue[])) {
+      for (const values of iterateStatement(prepared.statement, bound as SqlValue[])) {
         yield toRequestedRowFormat(prepared, values as readonly SqlValue[], options);
       }
     } catch (error) {
@@ -312,7 +315,7 @@ export class ReadConnection implements Disposable {
   }
 
   close(): void {
-    closeAuthorized(this.#db);
+    clearAuthorizerAndClose(this.#db);
   }
 
   [Symbol.dispose](): void {
@@ -333,7 +336,7 @@ export class ReadConnection implements Disposable {
 
   #prepareRead(text: string): PreparedStatement {
     const sql = singleStatement(text);
-    const kind = classify(sql);
+    const kind = classifyStatement(sql);
     if (kind !== 'read' && kind !== 'pragma') {
       throw readOnlyRefusal();
     }
@@ -341,9 +344,10 @@ export class ReadConnection implements Disposable {
   }
 
   #prepareUncached(text: string, kind: StatementKind): PreparedStatement {
-    const sql = kind === 'pragma' ? this.#rewritePragma(text) : withVisibleSchema(text, { suspendedTriggers: true });
+    const sql =
+      kind === 'pragma' ? this.#rewritePragma(text) : withInternalTablesHidden(text, { suspendedTriggers: true });
     const supportedSql = withLimitAsSubquery(this.#db, sql, () => this.#stateTable.read());
-    const statement = prepareWholeText(this.#db, supportedSql, (query) => this.#prepareAuthorized(query));
+    const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) => this.#prepareAuthorized(query));
     return new PreparedStatement(statement, sql);
   }
 
@@ -365,7 +369,7 @@ export class ReadConnection implements Disposable {
     const pragma = pragmaOf(text);
     if (pragma !== undefined && this.#settings !== undefined) {
       this.#settings.set(pragma, { inTransaction: false });
-      if (isLasting(pragma) && pragma.argument === null) {
+      if (isClientScopedPragma(pragma) && pragma.argument === null) {
         return `SELECT ${this.#settings.valueOf(pragma.name)} AS ${pragma.name}`;
       }
     }
@@ -393,7 +397,7 @@ export class ReadConnection implements Disposable {
       return this.#refusal === undefined ? sqlite.SQLITE_OK : sqlite.SQLITE_DENY;
     }
     const call = { name: (first as string).toLowerCase(), argument: second };
-    const refusal = readPragmaRefusal(call) ?? internalRefusal(second ?? '');
+    const refusal = readPragmaRefusal(call) ?? reservedNameRefusal(second ?? '');
     if (refusal === undefined) {
       return sqlite.SQLITE_OK;
     }

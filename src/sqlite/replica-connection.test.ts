@@ -164,9 +164,9 @@ test('the log of an upstream can neither open other files, nor end its transacti
     const writer = new ByteWriter(1_000);
     writer.byte(operationKinds.schema);
     writer.name(sql);
-    const record = { operations: writer.take(), schemaHash: 0n };
+    const record = { operations: writer.finish(), schemaHash: 0n };
     assert.throws(() => pair.apply(record), /is not allowed/, sql);
-    using describer = pair.replica.describer();
+    using describer = pair.replica.createRecordDescriber();
     assert.deepEqual([...describer.describe(record)], [{ kind: 'schema', sql }]);
     assert.equal(existsSync(other), false, sql);
   }

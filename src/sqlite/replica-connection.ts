@@ -1,12 +1,12 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
 import { OperationApplier, type UndoOptions } from './apply/operation-applier.ts';
-import type { Tolerate } from './apply/row-applier.ts';
-import type { RepairOutcome, WantedRow } from './apply/row-repair.ts';
+import type { DivergedRowHandler } from './apply/row-applier.ts';
+import type { RepairOutcome, RowCorrection } from './apply/row-repair.ts';
 import { restoreTriggers, suspendTriggers } from './apply/suspended-triggers.ts';
 import { compactFile } from './files/compaction.ts';
-import { opened } from './files/database-file.ts';
-import { copyingStatement } from './merge/hub-change-applier.ts';
+import { initializeOrClose } from './files/database-file.ts';
+import { prepareIsCopyingQuery } from './merge/hub-change-applier.ts';
 import type { RecordDescriber } from './operations/readable-operations.ts';
 import { openForWriting, WritingConnection, withMappedErrors } from './writing-connection.ts';
 
@@ -35,7 +35,7 @@ export class ReplicaConnection extends WritingConnection {
   /** Opens or creates a database for a replica, and suspends its triggers. */
   static open(path: string): ReplicaConnection {
     return withMappedErrors(() =>
-      opened(openForWriting(path, { primary: false }), (db) => {
+      initializeOrClose(openForWriting(path, { primary: false }), (db) => {
         db.exec('BEGIN IMMEDIATE');
         suspendTriggers(db);
         db.exec('COMMIT');
@@ -62,7 +62,7 @@ export class ReplicaConnection extends WritingConnection {
   get #copyProgressQuery(): StatementSync | undefined {
     const { schemaHash } = this;
     if (this.#copyProgressCache?.schemaHash !== schemaHash) {
-      this.#copyProgressCache = { schemaHash, query: withMappedErrors(() => copyingStatement(this.#db)) };
+      this.#copyProgressCache = { schemaHash, query: withMappedErrors(() => prepareIsCopyingQuery(this.#db)) };
     }
     return this.#copyProgressCache.query;
   }
@@ -93,7 +93,7 @@ export class ReplicaConnection extends WritingConnection {
    * @throws QuorateError DIVERGED when a row differs from the primary's; SCHEMA_MISMATCH when a table or the resulting schema
    * does; PROTOCOL_ERROR for malformed operations
    */
-  apply(operations: Uint8Array, schemaHash: bigint, onDivergedRow?: Tolerate): void {
+  apply(operations: Uint8Array, schemaHash: bigint, onDivergedRow?: DivergedRowHandler): void {
     withMappedErrors(() => this.#applier.apply(operations, onDivergedRow));
     if (this.#applier.schemaHash !== schemaHash) {
       throw new QuorateError('SCHEMA_MISMATCH', "the schema differs from the primary's", {
@@ -113,13 +113,13 @@ export class ReplicaConnection extends WritingConnection {
   }
 
   /** Overwrites rows inside the open transaction, without logging. @throws QuorateError SCHEMA_MISMATCH, or an error of SQLite */
-  repair(table: string, corrections: readonly WantedRow[]): RepairOutcome {
+  repair(table: string, corrections: readonly RowCorrection[]): RepairOutcome {
     return withMappedErrors(() => this.#applier.repair(table, corrections));
   }
 
   /** Describes records for display. @param schemaHash the schema hash of the record before the first described one, if there is one */
-  describer(schemaHash?: bigint): RecordDescriber {
-    return this.#applier.describer(schemaHash);
+  createRecordDescriber(schemaHash?: bigint): RecordDescriber {
+    return this.#applier.createRecordDescriber(schemaHash);
   }
 
   /** Restores the triggers, as the last step of a recovery, inside its transaction. */

@@ -12,7 +12,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { CaptureState, ChangeCapture } from './capture/change-capture.ts';
-import { checkParsedSchema } from './schema/sqlite-tables.ts';
+import { refreshParsedSchema } from './schema/sqlite-tables.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
 
 /** The objects that mirror SQLite's transaction. */
@@ -122,7 +122,7 @@ export class SavepointStack {
   /**
    * Like `release`, but `start` may also be the start of the transaction. Then all savepoints are released, and the transaction stays open.
    */
-  keep(start: Savepoint): void {
+  releaseAllSince(start: Savepoint): void {
     const outermost = this.#savepoints[Math.max(start.depth, 1)];
     if (outermost !== undefined) {
       this.release(outermost);
@@ -143,7 +143,7 @@ export class SavepointStack {
   }
 
   /** Undoes the changes since a savepoint and removes it, unless SQLite has already rolled back the whole transaction. */
-  undo(savepoint: Savepoint): void {
+  rollbackAndRelease(savepoint: Savepoint): void {
     if (this.#db.isTransaction) {
       this.rollbackTo(savepoint);
       this.release(savepoint);
@@ -160,13 +160,13 @@ export class SavepointStack {
       this.release(savepoint);
       return result;
     } catch (error) {
-      this.undo(savepoint);
+      this.rollbackAndRelease(savepoint);
       throw error;
     }
   }
 
   /** Runs a single statement that SQLite itself undoes completely if it fails, so that it needs no savepoint. */
-  statement<Result>(action: () => Result): Result {
+  runWithoutSavepoint<Result>(action: () => Result): Result {
     const state = this.#readMirroredState();
     try {
       return action();
@@ -188,7 +188,7 @@ export class SavepointStack {
       catalogue.restore(state.schema);
       capture.triggers.invalidate();
       statements.clear();
-      checkParsedSchema(this.#db);
+      refreshParsedSchema(this.#db);
     }
   }
 

@@ -61,7 +61,7 @@ const hints: Partial<Record<ErrorCode, string>> = {
 };
 
 /** The error of SQLite for a row without a parent. */
-export function violatedForeignKey(hint?: string): QuorateError {
+export function foreignKeyViolationError(hint?: string): QuorateError {
   return new QuorateError('CONSTRAINT_VIOLATION', 'FOREIGN KEY constraint failed', {
     hint,
     details: { sqliteCode: 'SQLITE_CONSTRAINT_FOREIGNKEY', sqliteErrorNumber: 787 },
@@ -179,7 +179,7 @@ function fromNodeError(error: unknown): QuorateError {
  * in the log.
  * @throws the error, if it has ended the transaction
  */
-export function requireTransaction(db: DatabaseSync, error: unknown): void {
+export function rethrowIfTransactionEnded(db: DatabaseSync, error: unknown): void {
   if (!db.isTransaction) {
     throw error;
   }

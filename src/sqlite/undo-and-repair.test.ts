@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { inverseOperations } from './apply/operation-applier.ts';
-import type { WantedRow } from './apply/row-repair.ts';
+import type { RowCorrection } from './apply/row-repair.ts';
 import { logicalDigest, PinnedSnapshot, type SnapshotRow } from './files/pinned-snapshot.ts';
 import { ReplicatedPair, type Sql } from './testing/replicated-pair.ts';
 import type { CapturedTransaction } from './types.ts';
@@ -86,7 +86,10 @@ test('a transaction that is taken back gives its idempotency key back', () => {
   const captured = pair.primary.endClient(keyed);
   pair.primary.commit();
   pair.apply(captured);
-  assert.deepEqual([...pair.replica.describer().describe(captured)].at(-1), { kind: 'key', idempotencyKey: 'order-7' });
+  assert.deepEqual([...pair.replica.createRecordDescriber().describe(captured)].at(-1), {
+    kind: 'key',
+    idempotencyKey: 'order-7',
+  });
   const keys = 'SELECT count(*) AS n FROM _quorate_key';
   assert.deepEqual(pair.inspectReplica(keys), [{ n: 1 }]);
   undo(pair, [captured]);
@@ -130,7 +133,7 @@ test('changes are described with the names of columns, and values that JSON lack
   const { captured } = pair.capture("UPDATE pairs SET v = 2.0 WHERE a = 'a'", "DELETE FROM pairs WHERE a = 'c'");
   pair.apply(captured);
   assert.deepEqual(
-    [...pair.replica.describer().describe(captured)],
+    [...pair.replica.createRecordDescriber().describe(captured)],
     [
       { kind: 'update', table: 'pairs', key: { a: 'a', b: 1 }, before: { v: 1.5 }, after: { v: { real: '2' } } },
       {
@@ -157,7 +160,7 @@ function rowsOf(file: string, table: string): Map<string, SnapshotRow> {
 }
 
 /** What makes a table of the replica equal to that of the primary. */
-function wantedRows(pair: ReplicatedPair, table: string): WantedRow[] {
+function wantedRows(pair: ReplicatedPair, table: string): RowCorrection[] {
   const right = rowsOf(pair.primaryFile, table);
   const wrong = rowsOf(pair.replicaFile, table);
   return [...new Set([...right.keys(), ...wrong.keys()])].flatMap((key) => {
@@ -168,7 +171,7 @@ function wantedRows(pair: ReplicatedPair, table: string): WantedRow[] {
   });
 }
 
-function repair(pair: ReplicatedPair, table: string, wanted: readonly WantedRow[]) {
+function repair(pair: ReplicatedPair, table: string, wanted: readonly RowCorrection[]) {
   pair.replica.begin();
   const outcome = pair.replica.repair(table, wanted);
   pair.replica.commit();

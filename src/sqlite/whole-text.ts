@@ -4,8 +4,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
-import { firstKeyword, outerTokens, tokenize } from './sql/tokenizer.ts';
-import { closeStatement, endQuietly } from './statements/sqlite-statement.ts';
+import { firstKeyword, tokenize, topLevelTokenIndexes } from './sql/tokenizer.ts';
+import { closeIteratorIgnoringErrors, closeStatement } from './statements/sqlite-statement.ts';
 import type { SqlValue } from './types.ts';
 
 let isTextTruncated: boolean | undefined;
@@ -23,7 +23,7 @@ export function cutsTextAtNul(): boolean {
  * Prepares a statement whose texts are not truncated at a NUL on any version of Node.js. That only works for queries, not for RETURNING.
  * @param prepare prepares SQL with the current schema
  */
-export function prepareWholeText(
+export function prepareWithoutNulTruncation(
   db: DatabaseSync,
   sql: string,
   prepare: (sql: string) => StatementSync,
@@ -56,7 +56,7 @@ function escapingSql(sql: string, columnCount: number): string {
  */
 function asSubquery(sql: string, columnCount: number): string {
   const tokens = tokenize(sql);
-  const outer = outerTokens(tokens).flatMap((i) => tokens[i] ?? []);
+  const outer = topLevelTokenIndexes(tokens).flatMap((i) => tokens[i] ?? []);
   const isCompound = outer.some(({ text }) => ['UNION', 'INTERSECT', 'EXCEPT'].includes(text));
   const empty = `SELECT ${Array(columnCount).fill('CAST(NULL AS BLOB)').join(', ')} WHERE 0 UNION ALL `;
   const start = outer.find(({ text }) => text === 'SELECT' || text === 'VALUES')?.start;
@@ -146,7 +146,7 @@ class WholeTextQuery {
         yield unescapeRow(next.value);
       }
     } finally {
-      endQuietly(rows);
+      closeIteratorIgnoringErrors(rows);
     }
   }
 

@@ -6,19 +6,19 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant } from '../errors/interface.ts';
 import type { TermStart } from '../position/interface.ts';
 import { restoreTriggers } from './apply/suspended-triggers.ts';
-import { contentBytes, dropRowidKeepers } from './files/compaction.ts';
+import { dropRowidPreservingIndexes, usedPageBytes } from './files/compaction.ts';
 import {
   type CheckpointMode,
   type CheckpointResult,
-  closeAuthorized,
+  clearAuthorizerAndClose,
   contentSizeSql,
-  freeUndonePages,
+  initializeOrClose,
   openDatabaseFile,
-  opened,
   runCheckpoint,
-  valueLimit,
+  truncateUnusedWal,
+  valueSizeLimitOption,
 } from './files/database-file.ts';
-import { type LogNeeds, LogNeedsReader } from './log-needs.ts';
+import { type LogRetentionNeeds, LogRetentionNeedsReader } from './log-needs.ts';
 import { defaultBusyTimeoutMs } from './primary-options.ts';
 import { createInternalTables, requireUtf8, StateTable } from './schema/internal-schema.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
@@ -50,9 +50,9 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     // Otherwise every statement would fail once the last rowid exceeds 2^53, since it is part of the result.
     readBigInts: true,
     timeout: busyTimeoutMs ?? defaultBusyTimeoutMs,
-    ...valueLimit(maxValueBytes),
+    ...valueSizeLimitOption(maxValueBytes),
   });
-  return opened(file, (db) => {
+  return initializeOrClose(file, (db) => {
     requireUtf8(db);
     // A replica does not repeat the primary's CHECK constraints.
     db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA ignore_check_constraints = ${!primary}`);
@@ -61,7 +61,7 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     );
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);
-    dropRowidKeepers(db);
+    dropRowidPreservingIndexes(db);
     if (primary) {
       restoreTriggers(db);
     }
@@ -83,14 +83,14 @@ export function withMappedErrors<Result>(action: () => Result): Result {
 export abstract class WritingConnection implements Disposable {
   readonly #db: DatabaseSync;
   readonly #stateTable: StateTable;
-  readonly #retentionNeeds: LogNeedsReader;
+  readonly #retentionNeeds: LogRetentionNeedsReader;
   readonly #readWalState: StatementSync;
   readonly #readContentSize: StatementSync;
 
   protected constructor(db: DatabaseSync) {
     this.#db = db;
     this.#stateTable = new StateTable(db);
-    this.#retentionNeeds = new LogNeedsReader(db);
+    this.#retentionNeeds = new LogRetentionNeedsReader(db);
     this.#readWalState = db.prepare('PRAGMA wal_checkpoint(NOOP)');
     this.#readWalState.setReturnArrays(true);
     this.#readContentSize = db.prepare(contentSizeSql);
@@ -107,7 +107,7 @@ export abstract class WritingConnection implements Disposable {
   }
 
   /** What the content needs from the log with this database id. */
-  logNeeds(databaseId: Uint8Array): LogNeeds {
+  readRetentionNeeds(databaseId: Uint8Array): LogRetentionNeeds {
     return withMappedErrors(() => this.#retentionNeeds.read(databaseId));
   }
 
@@ -127,7 +127,7 @@ export abstract class WritingConnection implements Disposable {
 
   /** Size of the used pages, in bytes. */
   get contentBytes(): number {
-    return withMappedErrors(() => contentBytes(this.#db));
+    return withMappedErrors(() => usedPageBytes(this.#db));
   }
 
   /** Moves committed pages from the WAL into the database file, and fsyncs it. Call this outside a transaction. */
@@ -138,7 +138,7 @@ export abstract class WritingConnection implements Disposable {
   /** Gives the space of rolled-back pages back to a nearly full disk; see `freeUndonePages`. Call this after a rollback. */
   protected releaseRolledBackPages(): void {
     try {
-      freeUndonePages(this.#db);
+      truncateUnusedWal(this.#db);
     } catch {
       // The rollback itself has succeeded, so it must not fail here. A later one tries again.
     }
@@ -161,7 +161,7 @@ export abstract class WritingConnection implements Disposable {
   }
 
   close(): void {
-    closeAuthorized(this.#db);
+    clearAuthorizerAndClose(this.#db);
   }
 
   [Symbol.dispose](): void {

@@ -173,7 +173,7 @@ function copyBack(client: NodeClient, beforeWrites: () => Promise<unknown>, maxL
         }
         await receive(response);
       }),
-    { begin, clock: createNodeRuntime().clock, maxLength },
+    { begin, clock: createNodeRuntime().clock, maxSqlLength: maxLength },
   );
 }
 

@@ -6,7 +6,7 @@ import type { Database, DatabaseSettings } from '../../src/database/interface.ts
 import { QuorateError } from '../../src/errors/interface.ts';
 import { DatabaseBackup } from '../../src/node/backup/database-backup.ts';
 import type { NodeBackups } from '../../src/node/backup/node-backups.ts';
-import { UploadReports } from '../../src/node/backup/upload-reports.ts';
+import { UploadReporter } from '../../src/node/backup/upload-reports.ts';
 import { DatabaseSpecification } from '../../src/node/databases/specification.ts';
 import type { ReportUploadsRequest } from '../../src/proto/interface.ts';
 import { createSeededRandom, SimulatedFileSystem } from '../../src/runtime/interface.ts';
@@ -28,12 +28,12 @@ class Member {
     const backups: Partial<NodeBackups> = {
       runtime,
       defaultTargets: this.targets,
-      targets: { open: async () => options.store } as never,
+      targetStores: { open: async () => options.store } as never,
       uploaderOptions: () => options,
     };
     const client = { backups: group, [Symbol.dispose]: () => {} };
     const connect = async () => ({ client, tokenRefused: () => {} });
-    const reports = new UploadReports({ runtime, nodeId: String(index), connect });
+    const reports = new UploadReporter({ runtime, nodeId: String(index), connect });
     const replication = index === 0 ? { enabled: false } : { enabled: true, upstream };
     this.node = node;
     this.#settings = { role: index === 0 ? 'primary' : 'replica', term: 1, replication, group: { id: 'shop' } };
@@ -41,9 +41,9 @@ class Member {
       specification: () => new DatabaseSpecification({ name: 'shop', settings: this.#settings }),
       node: backups as NodeBackups,
       isStreaming: () => this.isStreaming,
-      isNew: () => false,
+      isCreationPending: () => false,
       isUpstreamAudited: () => true,
-      reports: () => reports,
+      uploadReporter: () => reports,
     });
   }
 
@@ -83,7 +83,9 @@ class Group {
     if (!this.primary.isAlive || !this.primaryKnowsReports) {
       throw new QuorateError('UNAVAILABLE', 'no answer');
     }
-    return { assignments: reports.flatMap((report) => this.primary.backup.duty.assign(nodeId, report) ?? []) };
+    return {
+      assignments: reports.flatMap((report) => this.primary.backup.uploadDuty.answerReport(nodeId, report) ?? []),
+    };
   }
 
   write(): void {
@@ -101,7 +103,7 @@ class Group {
 
   /** Whether each member must keep the database open. */
   get needs(): boolean[] {
-    return this.members.map(({ backup }) => backup.needsDatabase);
+    return this.members.map(({ backup }) => backup.needsOpenDatabase);
   }
 }
 
@@ -157,7 +159,7 @@ test('no member closes its database before the backup has its transactions, whoe
   group.one.kill();
   group.primary.kill();
   assert.equal(await group.after(7_000), 'dead dead current');
-  assert.equal(group.two.backup.needsDatabase, false);
+  assert.equal(group.two.backup.needsOpenDatabase, false);
 });
 
 test('members close one after the other, then send nothing, and the same one continues', async () => {

@@ -198,7 +198,7 @@ export function testSemantics({ name, open }: SemanticsSubject): void {
     const prefix = freshPrefix();
     let calls = 0;
     const mirror = coordinator.mirror(prefix, {
-      wants: () => true,
+      wantsKey: () => true,
       update: () => {
         calls += 1;
         throw new Error('the listener of a test');

@@ -5,7 +5,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync }
 import os from 'node:os';
 import path from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { installedEtcd, type ManagedEtcd } from '../../src/cluster/interface.ts';
+import { installedEtcdVersion, type ManagedEtcd } from '../../src/cluster/interface.ts';
 import { eventually, untilState } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
 import { coordinatorOf, ManagedCluster, put } from './managed-cluster.ts';
@@ -51,7 +51,7 @@ const laterVersions = process.env['QUORATE_LATER_ETCD']?.split(':');
 describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
   test('a recovery refuses an etcd that is too new for its data, and leaves that data as it is', async (t) => {
     const cluster = new ManagedCluster(t);
-    const version = await installedEtcd();
+    const version = await installedEtcdVersion();
     await put(await coordinatorOf(t, await cluster.start('one', { found: true })), 'before');
     await untilState('the stored version', async () => (await storedVersion(cluster, 'one')) === version);
     await cluster.stop('one');
@@ -63,7 +63,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
 
   test('a node whose etcd is two versions ahead runs no member, until it has a suitable one', async (t) => {
     const cluster = new ManagedCluster(t);
-    const version = await installedEtcd();
+    const version = await installedEtcdVersion();
     const one = await cluster.start('one', { found: true });
     await cluster.untilRoles(one, ['leader']);
     const uninstall = claimVersion(t, after(version, 2));
@@ -81,7 +81,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
 
   test('a member is not started again with an etcd that is two versions ahead, also while the others are off', async (t) => {
     const cluster = new ManagedCluster(t);
-    const version = await installedEtcd();
+    const version = await installedEtcdVersion();
     const one = await cluster.start('one', { found: true });
     await cluster.join('two', one);
     await untilState('the version is stored', async () => (await storedVersion(cluster, 'two')) === version);
@@ -107,7 +107,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
         await cluster.stop(name);
         await cluster.untilRoles(await cluster.start(name), ['leader', 'voter', 'voter']);
       }
-      const version = await installedEtcd();
+      const version = await installedEtcdVersion();
       await untilState('all have the version', async () => (await storedVersion(cluster, 'one')) === version);
     }
     const coordinator = await coordinatorOf(t, cluster.running.get('one') as ManagedEtcd);
@@ -120,7 +120,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await cluster.join('two', one);
     await cluster.untilRoles(one, ['leader', 'learner']);
     await cluster.stop('two');
-    await cluster.change('two', { host: '127.0.0.2', mayServe: () => true });
+    await cluster.change('two', { host: '127.0.0.2', belongsToCluster: () => true });
     const two = await cluster.start('two');
     await eventually(
       () => memberOf(one, 'two'),
@@ -149,7 +149,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     rmSync(directory, { recursive: true });
     cpSync(`${directory}-image`, directory, { recursive: true });
 
-    await cluster.change(name, { mayServe: () => true });
+    await cluster.change(name, { belongsToCluster: () => true });
     await cluster.start(name);
     await untilState(
       'the node has a new member',
@@ -166,7 +166,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     const snapshots = path.join((await cluster.options('three')).directory, 'data', 'member', 'snap');
     rmSync(snapshots, { recursive: true });
     writeFileSync(snapshots, 'a file in the place of a folder');
-    await cluster.change('three', { mayServe: () => true });
+    await cluster.change('three', { belongsToCluster: () => true });
     await cluster.start('three');
     await untilState(
       'the node has a new member',

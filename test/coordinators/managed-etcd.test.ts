@@ -50,7 +50,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
 
     // A fourth one runs a member as soon as another is removed.
-    await cluster.change('four', { mayServe: () => true });
+    await cluster.change('four', { belongsToCluster: () => true });
     const four = await cluster.join('four', one);
     assert.equal(four.processId, undefined);
     await cluster.stop('three');
@@ -166,7 +166,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
       );
   }
 
-  const small = { quotaBytes: 16 * 1024 * 1024, mayServe: () => true };
+  const small = { quotaBytes: 16 * 1024 * 1024, belongsToCluster: () => true };
 
   test('a member that is full of old values makes room by itself', async (t) => {
     const cluster = new ManagedCluster(t);

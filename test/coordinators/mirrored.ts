@@ -11,7 +11,7 @@ export class Mirrored {
   constructor(t: Pick<TestContext, 'after'>, coordinator: Coordinator, prefix: string) {
     this.#prefix = prefix;
     const mirror = coordinator.mirror(prefix, {
-      wants: (key) => !key.endsWith('unwanted'),
+      wantsKey: (key) => !key.endsWith('unwanted'),
       update: (update) => this.#apply(update),
     });
     t.after(() => mirror[Symbol.dispose]());

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { exitCodeOf, isQuorateError } from '../../src/errors/interface.ts';
-import { importContent } from '../../src/sqlite/interface.ts';
+import { streamFileForImport } from '../../src/sqlite/interface.ts';
 import { quorate } from '../command-line.ts';
 import { loginToken } from '../hrana-server.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows } from '../server-process.ts';
@@ -277,7 +277,7 @@ test('exports and imports on a full disk say so and leave no file behind, and th
     rmSync(file, { force: true });
     using source = new DatabaseSync(file);
     source.exec(`CREATE TABLE item AS SELECT randomblob(${blobBytes}) AS text`);
-    return client.importDatabase({ database: 'copy', role: '', replication: undefined }, importContent(file));
+    return client.importDatabase({ database: 'copy', role: '', replication: undefined }, streamFileForImport(file));
   };
   const refusal = { code: 'DISK_FULL', hint: /[Ff]ree (up )?some space|Free up space/ };
   const partial = () => disk.paths.filter((name) => /work\/|\.part|copy/.test(name));

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import { conflictsTableSql, membersTableSql } from '../../src/sqlite/merge/conflict-log.ts';
-import { isOtherCopy } from '../../src/sqlite/merge/member-history.ts';
+import { isForkedMemberError } from '../../src/sqlite/merge/member-history.ts';
 import { resolversTableSql } from '../../src/sqlite/merge/row-resolver.ts';
 import { databaseIdOf, MergeNode, type NodeCopy } from '../../src/sqlite/merge/testing/merge-node.ts';
 import { memoryFolder } from '../../src/sqlite/merge/testing/run-worlds.ts';
@@ -70,7 +70,7 @@ export class LocalCluster implements Cluster, Disposable {
   }
 
   async query(node: NodeName, queries: readonly string[]): Promise<readonly Result[]> {
-    const { db } = this.#node(node).connection.merging;
+    const { db } = this.#node(node).connection.mergeConnection;
     return queries.map((sql) => toResult(db.prepare(sql).all().map(Object.values)));
   }
 
@@ -91,7 +91,7 @@ export class LocalCluster implements Cluster, Disposable {
       this.#exchange(name, connection);
       return true;
     } catch (error) {
-      if (isOtherCopy(error)) {
+      if (isForkedMemberError(error)) {
         return false;
       }
       throw error;
@@ -105,13 +105,13 @@ export class LocalCluster implements Cluster, Disposable {
     this.#nowMs += stepMs + member.delayMs;
     // As a server does, the member first compares its log with what the hub has merged.
     hub.merge(member);
-    for (const record of member.records(member.mergedBy(hub) + 1)) {
+    for (const record of member.records(member.lastTxIdMergedBy(hub) + 1)) {
       if (record.txId <= throughTxId && hasLocalChanges(record.operations)) {
         hub.merge(member, record);
       }
     }
     if (takes) {
-      member.take(hub);
+      member.pull(hub);
     }
   }
 

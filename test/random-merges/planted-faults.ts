@@ -2,7 +2,7 @@
 import { LastChanges } from '../../src/sqlite/merge/last-changes.ts';
 import { MergePositions } from '../../src/sqlite/merge/merge-positions.ts';
 import { RowResolver } from '../../src/sqlite/merge/row-resolver.ts';
-import { SourceSchemas } from '../../src/sqlite/merge/source-schemas.ts';
+import { SchemaTranslator } from '../../src/sqlite/merge/schema-translator.ts';
 import { MergeNode } from '../../src/sqlite/merge/testing/merge-node.ts';
 import { rowItems } from '../../src/sqlite/operations/operation-format.ts';
 import { changedValues, isRekeyed, type RowChange } from '../../src/sqlite/operations/row-changes.ts';
@@ -22,8 +22,8 @@ const changesOtherRows = /nobody (wrote|deleted|inserted)/;
 const losesSilently = /silently/;
 
 function identifyByRowid(): Disposable {
-  return patch(SourceSchemas.prototype, 'identify', (identify) => {
-    return function (this: SourceSchemas, translated, ...change) {
+  return patch(SchemaTranslator.prototype, 'identify', (identify) => {
+    return function (this: SchemaTranslator, translated, ...change) {
       const table = { ...(translated.table as TableShape), primaryKey: [] };
       return identify.call(this, { ...translated, table }, ...change);
     };
@@ -31,8 +31,8 @@ function identifyByRowid(): Disposable {
 }
 
 function ignoreRebuilds(): Disposable {
-  return patch(SourceSchemas.prototype, 'find', (find) => {
-    return function (this: SourceSchemas, ...table) {
+  return patch(SchemaTranslator.prototype, 'find', (find) => {
+    return function (this: SchemaTranslator, ...table) {
       return { ...find.apply(this, table), rebuilt: undefined };
     };
   });
@@ -41,8 +41,8 @@ function ignoreRebuilds(): Disposable {
 /** A row that is inserted again gets the new key of an earlier change, as from a reader that does not reset it. */
 function keepChangedKey(): Disposable {
   let newKey: RowChange['newKey'] = [];
-  return patch(SourceSchemas.prototype, 'changesOf', (changesOf) => {
-    return function (this: SourceSchemas, ...record) {
+  return patch(SchemaTranslator.prototype, 'changesOf', (changesOf) => {
+    return function (this: SchemaTranslator, ...record) {
       return changesOf.apply(this, record).map(({ table, change }) => {
         newKey = isRekeyed(change) ? change.newKey : newKey;
         return { table, change: change.isReinserted ? { ...change, newKey } : change };
@@ -64,14 +64,14 @@ function compareValuesOfDeletions(): Disposable {
   return patch(RowResolver.prototype, 'unseenIn', (unseenIn) => {
     return function (this: RowResolver, table, change) {
       const found = unseenIn.call(this, table, change);
-      return change.kind === rowItems.delete && !found?.isNew ? undefined : found;
+      return change.kind === rowItems.delete && !found?.isKeyCreated ? undefined : found;
     };
   });
 }
 
 function dropEqualReinsertions(): Disposable {
-  return patch(SourceSchemas.prototype, 'changesOf', (changesOf) => {
-    return function (this: SourceSchemas, ...record) {
+  return patch(SchemaTranslator.prototype, 'changesOf', (changesOf) => {
+    return function (this: SchemaTranslator, ...record) {
       return changesOf
         .apply(this, record)
         .filter(({ change }) => !change.isReinserted || changedValues(change).length > 0);

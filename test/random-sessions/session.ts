@@ -75,7 +75,7 @@ export class Session implements Disposable {
       case 'roll back batch':
         return comparison.rollback();
       case 'drop plain':
-        return comparison.dropPlain();
+        return comparison.stopComparingWithPlainSqlite();
       default:
         comparison.commit();
         return this.#maintain(step.kind);
@@ -86,7 +86,7 @@ export class Session implements Disposable {
     const outcome = this.comparison.execute(statement);
     this.statements += 1;
     this.failedStatements += Number(typeof outcome === 'string');
-    this.comparedStatements += Number(this.comparison.comparesPlain);
+    this.comparedStatements += Number(this.comparison.comparesWithPlainSqlite);
     return outcome;
   }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { violatedKey } from '../../src/sqlite/testing/plain-sqlite.ts';
+import { foreignKeyErrorMessage } from '../../src/sqlite/testing/plain-sqlite.ts';
 import { ReplicatedPair } from '../../src/sqlite/testing/replicated-pair.ts';
 import { RandomSource } from '../random-source.ts';
 
@@ -60,7 +60,11 @@ function compare(seed: number): void {
     steps.push(sql);
     const actual = attempt(() => pair.run(sql).changes);
     const expected = attempt(() => plain.prepare(sql).run().changes);
-    if (actual === violatedKey && expected !== violatedKey && schema.join().includes('SET NULL')) {
+    if (
+      actual === foreignKeyErrorMessage &&
+      expected !== foreignKeyErrorMessage &&
+      schema.join().includes('SET NULL')
+    ) {
       // SQLite alone has not looked for the parent of the new row: see the README.
       return;
     }

@@ -1,5 +1,11 @@
 import type { AckLevel, AckSettings } from '../../src/database/interface.ts';
-import { type AckRule, ackRuleOf, asyncRule, defaultAckSettings, lowerOf } from '../../src/database/primary/acks.ts';
+import {
+  type AckRule,
+  ackRuleOf,
+  asyncRule,
+  defaultAckSettings,
+  weakerAckRule,
+} from '../../src/database/primary/acks.ts';
 import { type Archive, recordsOf } from './archive.ts';
 import { namesIn } from './record-names.ts';
 import type { SimulatedNode } from './simulated-node.ts';
@@ -52,7 +58,7 @@ export class AckWatch {
 
   #rule(level: AckLevel | undefined): AckRule {
     const rules = this.#inForce.map((settings) => ruleIn(settings, level));
-    return rules.reduce(lowerOf);
+    return rules.reduce(weakerAckRule);
   }
 
   /** The settings are about to change: what waits then asks for no more than they do. */
@@ -64,7 +70,7 @@ export class AckWatch {
   #lower(): void {
     const rule = this.#rule(undefined);
     for (const [name, asked] of this.#asked) {
-      this.#asked.set(name, lowerOf(asked, rule));
+      this.#asked.set(name, weakerAckRule(asked, rule));
     }
   }
 

@@ -64,8 +64,8 @@ export class EagerSource implements ReplicationSource {
     return this.#source.isPartial();
   }
 
-  hold(replica: KnownReplica, user: ReplicaUser): void {
-    this.#source.hold(replica, user);
+  retainLogForReplica(replica: KnownReplica, user: ReplicaUser): void {
+    this.#source.retainLogForReplica(replica, user);
   }
 
   keep(reader: string, fromTxId: number | undefined): void {
@@ -84,8 +84,8 @@ export class EagerSource implements ReplicationSource {
     return [];
   }
 
-  awaited() {
-    return this.#source.awaited();
+  awaitedAcks() {
+    return this.#source.awaitedAcks();
   }
 
   awaitedCount() {
@@ -100,8 +100,8 @@ export class EagerSource implements ReplicationSource {
     return this.#source.countsNodesOnly();
   }
 
-  asksForAcks(): boolean {
-    return this.#source.asksForAcks();
+  requiresAcks(): boolean {
+    return this.#source.requiresAcks();
   }
 
   offerDirect(request: Parameters<NonNullable<ReplicationSource['offerDirect']>>[0]) {

@@ -116,13 +116,13 @@ export class NodeProcess implements HostedProcess {
       const replicator = this.#replicator;
       this.#replicator = undefined;
       await replicator?.[Symbol.asyncDispose]();
-      this.#exporter?.uncount();
+      this.#exporter?.suspendCountingAcks();
       try {
         this.#isHalfChanged = true;
         await database.updateSettings(settings);
         this.#isHalfChanged = false;
       } finally {
-        this.#exporter?.count();
+        this.#exporter?.resumeCountingAcks();
         this.#follow(database);
       }
     });
@@ -133,7 +133,7 @@ export class NodeProcess implements HostedProcess {
     return this.#exclusively(async (database) => {
       await this.#replicator?.[Symbol.asyncDispose]();
       try {
-        return await database.rejoin({ commonTxId, mayGoBack: true });
+        return await database.rejoin({ commonTxId, mayRewind: true });
       } finally {
         this.#follow(database);
       }

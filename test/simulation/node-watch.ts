@@ -2,9 +2,9 @@ import {
   type Database,
   type DatabasePositions,
   decodeDirectAck,
-  proofBytes,
   type ReplicationSink,
   type SnapshotInbox,
+  secretHalfBytes,
 } from '../../src/database/interface.ts';
 import type { ReplicationTransport } from '../../src/replication/interface.ts';
 
@@ -120,7 +120,7 @@ export class NodeWatch {
         return sink.databaseId;
       },
       positions: () => sink.positions(),
-      ends: () => sink.ends(),
+      logEnds: () => sink.logEnds(),
       promisedTerm: () => sink.promisedTerm(),
       unappliedBytes: () => sink.unappliedBytes(),
       initialize: (databaseId) => sink.initialize(databaseId),
@@ -130,7 +130,7 @@ export class NodeWatch {
       },
       append: (records, commitTxId, term, awaited) => sink.append(records, commitTxId, term, awaited),
       commitTo: (commitTxId, term) => sink.commitTo(commitTxId, term),
-      showAll: () => sink.showAll(),
+      applyAllCommitted: () => sink.applyAllCommitted(),
       subscribe: (listener) => sink.subscribe(listener),
       failure: () => sink.failure(),
     };
@@ -174,7 +174,7 @@ export class NodeWatch {
       get isRequired() {
         return inbox.isRequired;
       },
-      received: () => inbox.received(),
+      resumePoint: () => inbox.resumePoint(),
       begin: (header, offset, term) => inbox.begin(header, offset, term),
       write: (offset, content) => inbox.write(offset, content),
       install: async (sha256) => {
@@ -216,7 +216,7 @@ export class NodeWatch {
         openDirect: (upstream, offer, listener) => {
           const channel = openDirect(upstream, offer, listener);
           const send = (frame: Uint8Array) => {
-            if (frame.length < proofBytes) {
+            if (frame.length < secretHalfBytes) {
               this.#confirm(decodeDirectAck(frame), database.positions().durable);
             }
             channel.send(frame);

@@ -10,7 +10,7 @@ import {
 import { withoutCopyMark } from '../../changes/interface.ts';
 import { asQuorateError, type SerializedError } from '../../errors/interface.ts';
 import { createBackoff, type Runtime } from '../../runtime/interface.ts';
-import { batched, RawText, valueJson } from '../../sqlite/interface.ts';
+import { batchByLength, RawText, valueJson } from '../../sqlite/interface.ts';
 import type { DeadLetters } from './dead-letters.ts';
 import { idStart, type Message, type Sink } from './sink.ts';
 
@@ -207,7 +207,9 @@ function* messagesOf(consumer: string, { token, changes }: ChangedTransaction): 
   let part = 0;
   let sent = 0;
   // A transaction is always divided in the same way, so that its parts keep their ids.
-  for (const jsons of batched(changes.values().map(changeJson), maxBatchBytes, (json) => Buffer.byteLength(json))) {
+  for (const jsons of batchByLength(changes.values().map(changeJson), maxBatchBytes, (json) =>
+    Buffer.byteLength(json),
+  )) {
     part += 1;
     sent += jsons.length;
     const isLast = sent === changes.length;

@@ -214,7 +214,8 @@ function newNode(
   return {
     settings: { ...kept.settings, ...settings },
     secrets: { ...kept.secrets, ...secrets },
-    former: former.values.coordinator === 'none' ? undefined : configEntries(formerCoordinatorOptions, former),
+    formerCoordinator:
+      former.values.coordinator === 'none' ? undefined : configEntries(formerCoordinatorOptions, former),
     directory: folder,
     runtime,
   };

@@ -8,7 +8,7 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import { bytesText, databaseStatusJson } from '../../node/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { fileError } from '../../runtime/interface.ts';
-import { importContent, placeDatabaseFile, requireFreePath } from '../../sqlite/interface.ts';
+import { moveDatabaseFile, requireFreePath, streamFileForImport } from '../../sqlite/interface.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { databasesText, printDatabase } from '../status/status-text.ts';
 import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
@@ -153,7 +153,7 @@ function addImport(group: Command, context: CommandContext): void {
         });
       }
       const create = { database: name, role: '', replication: undefined };
-      printDatabase(context, json, await client.importDatabase(create, cancellable(importContent(file))));
+      printDatabase(context, json, await client.importDatabase(create, cancellable(streamFileForImport(file))));
     },
   );
 }
@@ -215,7 +215,7 @@ async function receive(content: AsyncIterable<Uint8Array>, file: string, require
     await receiveFile(content, partial);
     const { size } = statSync(partial);
     requireTarget();
-    placeDatabaseFile(partial, file);
+    moveDatabaseFile(partial, file);
     return size;
   } catch (error) {
     rmSync(partial, { force: true });

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Comparison, compareNodes } from '../../grpc-client/interface.ts';
-import { differingCopyName, multiPrimaryRefusal } from '../../node/interface.ts';
+import { differingCopyName, multiPrimaryRepairError } from '../../node/interface.ts';
 import type { DatabaseStatus, DifferingCopy } from '../../proto/interface.ts';
 import { type CommandContext, collect, type Given, onServer } from '../command-context.ts';
 import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
@@ -53,7 +53,7 @@ export function addRepairCommand(program: Command, context: CommandContext): voi
     using copies = new Copies(context, values);
     await copies.connect(database, flags.with);
     if (copies.primary.status.multi !== undefined) {
-      throw multiPrimaryRefusal(database);
+      throw multiPrimaryRepairError(database);
     }
     await new Repair(context, values, copies, await copies.trusted(values.trust)).run();
   });

@@ -1,6 +1,6 @@
 import { isErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import { copiedText } from '../../node/interface.ts';
+import { rowCopyProgressText } from '../../node/interface.ts';
 import type { DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { progressText } from '../status/storage-text.ts';
@@ -79,7 +79,7 @@ export async function waitForPublication(
       throw reasonOf(`${name} was created but cannot copy all rows now`, publication.lastError);
     }
     if (publication?.progress !== undefined) {
-      line.show('copying', `${name}: ${copiedText(publication.progress)}`);
+      line.show('copying', `${name}: ${rowCopyProgressText(publication.progress)}`);
     }
     // Until it has taken something, it does not know its progress.
     return publication?.progress === undefined && publication?.takenTxId !== 0 ? status : undefined;

@@ -1,5 +1,10 @@
 import { formatDuration } from '../../config/interface.ts';
-import { countedAbsence, outdatedMembers, type RemovalRules, removalCommand } from '../../node/interface.ts';
+import {
+  findUnreachableQuorumMembers,
+  outdatedMembers,
+  type RemovalRules,
+  removalCommand,
+} from '../../node/interface.ts';
 import type { Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { renderTable } from '../terminal/text-table.ts';
@@ -44,12 +49,15 @@ function healthText(group: Group): string {
 }
 
 /** Unreachable members that make writes need more of the others, with the command that removes them; empty if there are none. */
-export function lostText(groups: readonly Group[], rules: RemovalRules = { isManaged: false, forced: [] }): string {
+export function lostText(
+  groups: readonly Group[],
+  rules: RemovalRules = { isManaged: false, nodesNeedingForce: [] },
+): string {
   // Only a primary can remove a member.
   const led = groups.filter(({ leader, health }) =>
     health?.members.some((one) => one.nodeId === leader && one.reachable),
   );
-  const names = [...new Set(led.flatMap((group) => countedAbsence(group)?.names ?? []))];
+  const names = [...new Set(led.flatMap((group) => findUnreachableQuorumMembers(group)?.names ?? []))];
   const [first] = names;
   return first === undefined ? '' : `${names.join(', ')}, if lost for good: ${removalCommand(first, rules)}`;
 }

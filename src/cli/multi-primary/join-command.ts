@@ -3,7 +3,7 @@ import { defineOptions, option } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { MemberRequest, NodeClient } from '../../grpc-client/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
-import { hubNameOf } from '../../sqlite/interface.ts';
+import { hubReplicaNameOf } from '../../sqlite/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { type DatabaseAddress, parseDatabaseAddress } from '../databases/database-options.ts';
 import { waitForReplica } from '../databases/replica-wait.ts';
@@ -56,7 +56,7 @@ export async function createMember(
   client: NodeClient,
   { address, credentials, isQuiet, request }: WantedMember,
 ): Promise<void> {
-  const hub = hubNameOf(request.database);
+  const hub = hubReplicaNameOf(request.database);
   const { databases } = await client.status();
   const find = (name: string) => databases.find((one) => one.database === name);
   requireFree(request.database, find(request.database), address);
@@ -116,6 +116,6 @@ async function joinHub(context: CommandContext, client: NodeClient, request: Mem
       throw error;
     }
   }
-  await waitForReplica(context, client, hubNameOf(request.database), isQuiet);
+  await waitForReplica(context, client, hubReplicaNameOf(request.database), isQuiet);
   return await client.multi.join(request);
 }

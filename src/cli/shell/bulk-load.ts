@@ -1,11 +1,11 @@
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type NodeClient, type RemoteBeginOptions, RemoteTransaction } from '../../grpc-client/interface.ts';
 import {
-  classify,
-  DumpWatch,
-  emptinessSql,
+  classifyStatement,
+  DumpDetector,
+  DumpLoader,
   firstKeyword,
-  LoadFile,
+  isDatabaseEmptySql,
   type Statement,
   type StatementResult,
   type TransactionPragmas,
@@ -38,8 +38,8 @@ export class BulkLoad implements Disposable {
   /** Statements to repeat in the file; undefined if the transaction stays on the server. */
   #ran: Statement[] | undefined = [];
   #ranLength = 0;
-  #file: LoadFile | undefined;
-  readonly #dump = new DumpWatch();
+  #file: DumpLoader | undefined;
+  readonly #dump = new DumpDetector();
   /** Settled when the server has answered all statements that were sent. */
   #answered: Promise<unknown> = Promise.resolve();
   /** The change to a file after the server has refused a statement. */
@@ -66,7 +66,7 @@ export class BulkLoad implements Disposable {
 
   /** Whether a script can go on before this statement is answered: it returns no rows, and the transaction stays on the server. */
   sendsAhead(sql: string): boolean {
-    const kind = classify(sql);
+    const kind = classifyStatement(sql);
     const returnsRows = kind !== 'schema' && (kind !== 'write' || /\breturning\b/i.test(sql));
     const hasMoved = this.#file !== undefined || this.#retry !== undefined;
     const moves = hasMoved || (this.#ran !== undefined && this.#isBulk(this.#ran, { sql }));
@@ -90,7 +90,7 @@ export class BulkLoad implements Disposable {
 
   /** Runs a statement on the server. If it or one before it makes the transaction change to a file, it is repeated there. */
   async #send(statement: Statement): Promise<StatementResult> {
-    const canBeDump = this.#dump.note(statement.sql);
+    const canBeDump = this.#dump.observeStatement(statement.sql);
     const earlier = this.#ran?.length;
     this.#ran?.push(statement);
     this.#ranLength += lengthOf(statement);
@@ -101,7 +101,11 @@ export class BulkLoad implements Disposable {
       const ran = this.#ran?.slice(0, earlier);
       // With other errors, the statement would fail in a file, too.
       this.#ran = undefined;
-      if (ran !== undefined && canBeDump && this.#dump.needsFile(statement.sql, asQuorateError(outcome.reason))) {
+      if (
+        ran !== undefined &&
+        canBeDump &&
+        this.#dump.needsTemporaryFile(statement.sql, asQuorateError(outcome.reason))
+      ) {
         this.#retry = this.#answered.then(() => this.#move(ran));
       }
     }
@@ -123,7 +127,7 @@ export class BulkLoad implements Disposable {
   /** Continues in a file, unless the database has content. */
   async #move(ran: readonly Statement[]): Promise<void> {
     this.#ran = undefined;
-    const { results } = await this.#client.execute(this.#database, [{ sql: emptinessSql }]);
+    const { results } = await this.#client.execute(this.#database, [{ sql: isDatabaseEmptySql }]);
     if (!isEmptyDatabase(results[0])) {
       return;
     }
@@ -131,7 +135,7 @@ export class BulkLoad implements Disposable {
     if (this.#isDisposed) {
       throw new QuorateError('CANCELLED', 'the transaction was rolled back');
     }
-    this.#file = LoadFile.create(this.#pragmas);
+    this.#file = DumpLoader.create(this.#pragmas);
     for (const statement of ran) {
       this.#file.run(statement);
     }
@@ -159,9 +163,9 @@ export class BulkLoad implements Disposable {
   }
 
   /** For users who may write but not import, and for replicas that forward writes. The limits of transactions apply. */
-  async #write(file: LoadFile): Promise<void> {
+  async #write(file: DumpLoader): Promise<void> {
     using transaction = await RemoteTransaction.begin({ client: this.#client }, this.#database, { foreignKeys: false });
-    if (!isEmptyDatabase(await transaction.run({ sql: emptinessSql }))) {
+    if (!isEmptyDatabase(await transaction.run({ sql: isDatabaseEmptySql }))) {
       throw this.#conflict();
     }
     const sent = new SentStatements();

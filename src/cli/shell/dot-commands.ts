@@ -1,7 +1,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { StatusResponse } from '../../proto/interface.ts';
 import { ScratchFolder } from '../../runtime/interface.ts';
-import { dumpStatements, rowStatements } from '../../sqlite/interface.ts';
+import { dumpStatements, tableInsertStatements } from '../../sqlite/interface.ts';
 import { receiveFile } from '../databases/database-commands.ts';
 import { detailText, statusText } from '../status/status-text.ts';
 import { storageText } from '../status/storage-text.ts';
@@ -65,7 +65,8 @@ const commands: Readonly<Record<string, DotCommand>> = {
   '.rows': {
     usage: 'TABLE',
     help: 'Print SQL that adds the rows of a table to another database; existing rows are kept. Needs admin permission.',
-    run: ({ session, signal }, [table = '']) => printDump(session, signal, (file) => rowStatements(file, table)),
+    run: ({ session, signal }, [table = '']) =>
+      printDump(session, signal, (file) => tableInsertStatements(file, table)),
   },
   '.nodes': {
     usage: '',

@@ -3,8 +3,8 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import {
   ConnectionSettings,
-  DumpWatch,
-  ForeignKeysWatch,
+  DumpDetector,
+  ForeignKeysPragmaChecker,
   firstKeyword,
   readStatements,
 } from '../../sqlite/interface.ts';
@@ -47,17 +47,17 @@ export async function loadScript(lines: AsyncIterable<string>, options: ScriptLo
     return await load.commit();
   } catch (thrown) {
     load.abandon();
-    throw atLine(load.dump.explain(asQuorateError(thrown)), load.failedLine ?? buffer.firstLine);
+    throw atLine(load.dump.withDumpHint(asQuorateError(thrown)), load.failedLine ?? buffer.firstLine);
   }
 }
 
 class ScriptLoad {
-  readonly dump = new DumpWatch();
+  readonly dump = new DumpDetector();
   readonly #options: ScriptLoadOptions;
   readonly #transaction = new ShellTransaction();
   readonly #sent = new SentStatements();
   readonly #settings = new ConnectionSettings(() => {});
-  readonly #foreignKeys = new ForeignKeysWatch();
+  readonly #foreignKeys = new ForeignKeysPragmaChecker();
   /** Pragmas at the beginning. They wait for the transaction, because one of them may set `foreign_keys` for it. */
   #pragmas: string[] = [];
   #statements = 0;
@@ -86,10 +86,10 @@ class ScriptLoad {
       );
     }
     if (action === undefined) {
-      this.dump.note(sql);
+      this.dump.observeStatement(sql);
       this.#foreignKeys.check(sql);
     }
-    const setting = firstKeyword(sql) === 'PRAGMA' ? readStatements(sql)[0]?.setting : undefined;
+    const setting = firstKeyword(sql) === 'PRAGMA' ? readStatements(sql)[0]?.clientScopedPragma : undefined;
     const isBegun = this.#transaction.state !== 'none';
     if (setting !== undefined && !isBegun) {
       this.#settings.set(setting, { inTransaction: false });

@@ -2,7 +2,7 @@ import { createReadStream } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { textOf } from '../../formats/interface.ts';
-import { DumpWatch, splitScript, splitStatements } from '../../sqlite/interface.ts';
+import { DumpDetector, splitScript, splitStatements } from '../../sqlite/interface.ts';
 import { SentStatements } from './bulk-load.ts';
 import { runDotCommand } from './dot-commands.ts';
 import { fileError } from './file-error.ts';
@@ -18,7 +18,7 @@ export class ScriptRunner {
   readonly #depth: number;
   readonly #buffer = new StatementBuffer();
   readonly #sent = new SentStatements();
-  readonly #dump = new DumpWatch();
+  readonly #dump = new DumpDetector();
   #hasQuit = false;
 
   constructor(session: ShellSession, depth = 0) {
@@ -63,14 +63,14 @@ export class ScriptRunner {
       await this.#runStatements(this.#buffer.takeRest(), signal);
       await this.#sent.settle();
     } catch (thrown) {
-      throw atLine(this.#dump.explain(asQuorateError(thrown)), this.#sent.failedLine ?? this.#buffer.firstLine);
+      throw atLine(this.#dump.withDumpHint(asQuorateError(thrown)), this.#sent.failedLine ?? this.#buffer.firstLine);
     }
   }
 
   async #runStatements(statements: readonly string[], signal: AbortSignal): Promise<void> {
     for (const sql of statements) {
       if (shellCommand(sql) === undefined) {
-        this.#dump.note(sql);
+        this.#dump.observeStatement(sql);
       }
       const isAhead = this.#session.transaction.sendsAhead(sql);
       await this.#sent.run(isAhead, () => this.#session.run(sql, signal), this.#buffer.firstLine);

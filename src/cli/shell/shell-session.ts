@@ -2,7 +2,7 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   ConnectionSettings,
-  classify,
+  classifyStatement,
   readStatements,
   type SqlParameters,
   type SqlValue,
@@ -96,16 +96,16 @@ export class ShellSession implements Disposable {
 
   /** Runs a statement, in the transaction if one is open. */
   async query(sql: string, signal: AbortSignal, parameters?: SqlParameters): Promise<Rows> {
-    const kind = classify(sql);
+    const kind = classifyStatement(sql);
     if (kind === 'schema') {
       this.#names = undefined;
     }
-    const setting = kind === 'pragma' ? readStatements(sql)[0]?.setting : undefined;
+    const setting = kind === 'pragma' ? readStatements(sql)[0]?.clientScopedPragma : undefined;
     const inTransaction = this.transaction.state !== 'none';
     if (setting !== undefined) {
       this.#settings.set(setting, { inTransaction });
       if (!inTransaction) {
-        return this.#settings.answer(setting);
+        return this.#settings.resultOfPragma(setting);
       }
     }
     if (inTransaction) {
@@ -119,7 +119,7 @@ export class ShellSession implements Disposable {
   async runTogether(statements: readonly Statement[], signal: AbortSignal): Promise<readonly Rows[]> {
     const { pragmas } = this.#settings;
     this.#settings.transactionEnded();
-    if (statements.some(({ sql }) => classify(sql) === 'schema')) {
+    if (statements.some(({ sql }) => classifyStatement(sql) === 'schema')) {
       this.#names = undefined;
     }
     try {
@@ -212,7 +212,7 @@ export class ShellSession implements Disposable {
 function cancelled(statements: readonly Statement[], cause: unknown): QuorateError {
   return new QuorateError('CANCELLED', 'the statement was cancelled', {
     cause,
-    hint: statements.every(({ sql }) => classify(sql) === 'read')
+    hint: statements.every(({ sql }) => classifyStatement(sql) === 'read')
       ? undefined
       : 'It may still have been committed. Check before you retry.',
   });

@@ -1,10 +1,10 @@
 import {
+  assessCluster,
   type ClusterDescription,
   type Condition,
   type NodeView,
   type Prediction,
-  predict,
-  type Rated,
+  type RatedDatabase,
   roleText,
   severities,
   versionProblems,
@@ -39,7 +39,7 @@ const reservedRows = 20;
 /** A summary of the node, followed by the nodes of its cluster and its databases, those with problems first. */
 export function overviewText(description: ClusterDescription, size: OverviewSize): string {
   const { status, groups } = description;
-  const prediction = predict(description);
+  const prediction = assessCluster(description);
   const { rated, nodes, coordinatorProblems } = prediction;
   const canRemove = coordinatorProblems.every(({ level }) => level !== 'broken');
   const idle = rated.filter((one) => one.status.state === 'idle').length;
@@ -83,7 +83,7 @@ function linesOf(text: string): number {
   return text.split('\n').length - 1;
 }
 
-function countsText(rated: readonly Rated[]): string {
+function countsText(rated: readonly RatedDatabase[]): string {
   const count = (severity: Condition['severity']) =>
     rated.filter(({ condition }) => condition.severity === severity).length;
   const parts: readonly (readonly [number, string])[] = [
@@ -132,7 +132,7 @@ function nodesTable(nodes: readonly NodeView[], { columns, all = false }: Overvi
 
 const databaseHeading = ['database', 'role', 'lag', 'safe on', 'condition'];
 
-function databasesPart(rated: readonly Rated[], { columns, rows, all = false }: OverviewSize): string {
+function databasesPart(rated: readonly RatedDatabase[], { columns, rows, all = false }: OverviewSize): string {
   // Four lines are taken by the heading, its rule, the summary of the rest, and the cursor.
   const room = rows === undefined ? (all ? rated.length : defaultLines) : Math.max(1, rows - 4);
   const shown = rated.slice(0, room);
@@ -141,7 +141,7 @@ function databasesPart(rated: readonly Rated[], { columns, rows, all = false }: 
   return fittedTable(databaseHeading, shown.map(databaseRow), columns) + more;
 }
 
-function databaseRow({ status, condition }: Rated): CellContent[] {
+function databaseRow({ status, condition }: RatedDatabase): CellContent[] {
   return [
     shortName(status.database),
     roleText(status),

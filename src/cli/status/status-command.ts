@@ -2,7 +2,13 @@ import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import { type ClusterDescription, nodeViews, predict, statusJson, versionProblems } from '../../node/interface.ts';
+import {
+  assessCluster,
+  type ClusterDescription,
+  nodeViews,
+  statusJson,
+  versionProblems,
+} from '../../node/interface.ts';
 import type { DatabaseStatus, EtcdMember, ListGroupsResponse } from '../../proto/interface.ts';
 import { clientOptions } from '../client-options.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
@@ -75,7 +81,7 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
 
 function jsonOf(seen: ClusterDescription, database: string): object {
   const { status, etcd } = seen;
-  const { outlook, failures, problems, advice, nodes } = predict(seen);
+  const { outlook, failures, problems, advice, nodes } = assessCluster(seen);
   return {
     ...statusJson(status),
     nodes,

@@ -1,5 +1,11 @@
 import { formatDuration } from '../../config/interface.ts';
-import { bytesText, copiedText, databaseStatusJson, differingCopyName, roleText } from '../../node/interface.ts';
+import {
+  bytesText,
+  databaseStatusJson,
+  differingCopyName,
+  roleText,
+  rowCopyProgressText,
+} from '../../node/interface.ts';
 import type {
   AttachedReplica,
   DatabaseStatus,
@@ -56,7 +62,7 @@ export function safeOnText({ loss, replicas, commitTxId }: DatabaseStatus): stri
 function followsText({ replicator, replication, role, multi, publication }: DatabaseStatus): string {
   if (publication?.source) {
     const { source, progress } = publication;
-    return progress === undefined ? source : `${source} (${copiedText(progress)})`;
+    return progress === undefined ? source : `${source} (${rowCopyProgressText(progress)})`;
   }
   if (multi?.hub) {
     return `${multi.hub} (${multi.state})`;

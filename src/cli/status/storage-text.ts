@@ -1,4 +1,4 @@
-import { bytesText, copyingText } from '../../node/interface.ts';
+import { bytesText, snapshotTransferText } from '../../node/interface.ts';
 import type { ConsumerHold, DatabaseStatus, SnapshotProgress } from '../../proto/interface.ts';
 
 const defaultBarWidth = 30;
@@ -25,7 +25,7 @@ export function seedingText(databases: readonly DatabaseStatus[]): string {
     .flatMap(({ database, replicator }) =>
       replicator?.snapshot === undefined
         ? []
-        : [`${database}: ${copyingText(replicator)}  ${progressText(replicator.snapshot)}\n`],
+        : [`${database}: ${snapshotTransferText(replicator)}  ${progressText(replicator.snapshot)}\n`],
     )
     .join('');
 }

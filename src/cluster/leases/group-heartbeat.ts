@@ -13,11 +13,11 @@ export interface GroupHeartbeatOptions {
   /** The end of the lease before the first heartbeat. */
   readonly untilMs: number;
   /** Writes a heartbeat to the coordinator. @throws QuorateError LEASE_LOST */
-  readonly send: (count: number) => Promise<void>;
+  readonly sendHeartbeat: (count: number) => Promise<void>;
   /** Sends the batched heartbeats of this node at once. */
   readonly flush: () => void;
   /** Resolves when all other members have agreed not to replace this primary for some milliseconds. */
-  readonly confirm: (forMs: number) => Promise<unknown>;
+  readonly requestConfirmations: (forMs: number) => Promise<unknown>;
   /** Whether the writer of the database has stopped making progress. */
   readonly isStalled: () => boolean;
   /** Called when the end of the lease has moved. */
@@ -90,11 +90,11 @@ export class GroupHeartbeat implements TermLease {
   }
 
   async #renew(): Promise<void> {
-    const { runtime, send } = this.#options;
+    const { runtime, sendHeartbeat } = this.#options;
     const startMs = runtime.clock.monotonicMs();
     this.#heartbeatCount += 1;
     try {
-      await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', send(this.#heartbeatCount));
+      await answerInTime(runtime.timers, this.#leaseMs / 2, 'the coordinator', sendHeartbeat(this.#heartbeatCount));
     } catch (error) {
       if (isLeaseLost(error)) {
         throw error;
@@ -108,9 +108,14 @@ export class GroupHeartbeat implements TermLease {
 
   /** Extends the lease without the coordinator. All members must confirm it, because any one that does not could be elected. */
   async #requestConfirmations(reason: QuorateError): Promise<void> {
-    const { runtime, confirm } = this.#options;
+    const { runtime, requestConfirmations } = this.#options;
     const startMs = runtime.clock.monotonicMs();
-    await answerInTime(runtime.timers, this.#leaseMs / 4, 'confirmation by all members', confirm(this.#leaseMs));
+    await answerInTime(
+      runtime.timers,
+      this.#leaseMs / 4,
+      'confirmation by all members',
+      requestConfirmations(this.#leaseMs),
+    );
     this.#setFailsafe(reason);
     this.#extendLease(startMs);
   }

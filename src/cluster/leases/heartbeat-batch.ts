@@ -8,7 +8,7 @@ import {
   type Coordinator,
   type CoordinatorChange,
   type CoordinatorCondition,
-  maxCommitParts,
+  maxCommitOperations,
 } from '../coordinator.ts';
 
 /** How long a heartbeat waits for those of other groups, in milliseconds. Groups that have shared a commit then stay in phase. */
@@ -37,7 +37,7 @@ export class HeartbeatBatch implements Disposable {
   add(condition: CoordinatorCondition, change: CoordinatorChange): Promise<CommitAnswer> {
     return new Promise((resolve, reject) => {
       this.#pendingHeartbeats.push({ condition, change, resolve, reject });
-      if (this.#pendingHeartbeats.length === maxCommitParts) {
+      if (this.#pendingHeartbeats.length === maxCommitOperations) {
         this.flush();
       } else {
         this.#schedule.within(batchWindowMs, () => this.flush());

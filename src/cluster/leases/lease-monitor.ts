@@ -18,7 +18,7 @@ export interface LeaseMonitorOptions {
   /** Identifies this start of the node. Epochs with this incarnation are its own, and are not monitored. */
   readonly incarnation: string;
   /** Since when the coordinator has answered this node in time, by the monotonic clock. */
-  readonly reachableSinceMs: () => number;
+  readonly coordinatorReachableSinceMs: () => number;
   /** Extra milliseconds for answers, because this node is slow itself. */
   readonly slackMs: () => number;
   /** Called when `epochStatus` or `isAlive` may return something else for a node. */
@@ -70,7 +70,7 @@ export class LeaseMonitor implements Disposable {
   }
 
   /** Whether a primary may still commit under an epoch. */
-  statusOf(nodeId: string, { leaseMs, epoch }: LeaseEpoch): EpochStatus {
+  epochStatus(nodeId: string, { leaseMs, epoch }: LeaseEpoch): EpochStatus {
     const { map } = this.#options;
     const lease = map.lease({ nodeId, leaseMs });
     if (lease === undefined ? map.revision < epoch : lease.revision <= epoch) {
@@ -112,7 +112,7 @@ export class LeaseMonitor implements Disposable {
    * seen the end of the epoch, so one that has not seen it knows that it has not replaced that node.
    * @throws QuorateError STALE_TERM, COORDINATOR_UNAVAILABLE
    */
-  confirm(confirmation: LeaseConfirmation): void {
+  confirmLease(confirmation: LeaseConfirmation): void {
     const { map } = this.#options;
     const { nodeId, epoch, leaseMs, isHeld } = confirmation;
     const observation = this.#observations.get(leaseKey(confirmation));
@@ -209,7 +209,7 @@ export class LeaseMonitor implements Disposable {
       return this.silentMs(lease) > leaseMs;
     }
     // While the coordinator was unreachable, that node could not have renewed its lease either.
-    const silentMs = Math.min(this.silentMs(lease), this.#nowMs - this.#options.reachableSinceMs());
+    const silentMs = Math.min(this.silentMs(lease), this.#nowMs - this.#options.coordinatorReachableSinceMs());
     return silentMs > graceLeasePeriods * leaseMs;
   }
 

@@ -24,12 +24,12 @@ for (const isHeld of [true, false]) {
     } as unknown as NodeLeaseOptions);
     lease.start();
     await nextTurn();
-    assert.equal(lease.current?.epoch, 5);
+    assert.equal(lease.validEpoch?.epoch, 5);
     nowMs = 10_000;
     for (const action of [...due]) {
       action();
     }
     await nextTurn();
-    assert.equal(lease.current?.epoch, isHeld ? 5 : undefined);
+    assert.equal(lease.validEpoch?.epoch, isHeld ? 5 : undefined);
   });
 }

@@ -34,9 +34,9 @@ export interface NodeLeaseOptions extends LeaseName {
 export interface LeaseHolder {
   readonly isOpen: boolean;
   /** The other members of its group. */
-  others(): readonly NodeContact[];
+  otherMembers(): readonly NodeContact[];
   /** Called when the end of its lease may have moved. */
-  onChanged(): void;
+  onLeaseEndChanged(): void;
   /** Called when the epoch has ended. Its lease has ended with it. */
   onEpochEnded(): void;
   /** Makes the group renew a lease of its own. */
@@ -85,7 +85,7 @@ export class NodeLease {
   }
 
   /** The current epoch while the coordinator's renewal holds. Only then can more groups be attached. */
-  get current(): LeaseEpoch | undefined {
+  get validEpoch(): LeaseEpoch | undefined {
     const { leaseMs } = this.#options;
     return this.#epoch !== undefined && this.#nowMs < this.#renewedUntilMs
       ? { leaseMs, epoch: this.#epoch }
@@ -97,7 +97,7 @@ export class NodeLease {
   }
 
   /** Since when all renewals have reached the coordinator in time; Infinity after one that has not. */
-  get renewsSinceMs(): number {
+  get renewalsOnTimeSinceMs(): number {
     return this.#renewalsOnTimeSinceMs;
   }
 
@@ -139,7 +139,7 @@ export class NodeLease {
     if (this.#confirmationLimitMs <= this.#renewedUntilMs) {
       return this.#renewedUntilMs;
     }
-    const confirmed = holder.others().map(({ nodeId }) => this.#confirmedUntilMs.get(nodeId) ?? -Infinity);
+    const confirmed = holder.otherMembers().map(({ nodeId }) => this.#confirmedUntilMs.get(nodeId) ?? -Infinity);
     return Math.max(this.#renewedUntilMs, Math.min(this.#confirmationLimitMs, ...confirmed));
   }
 
@@ -262,7 +262,7 @@ export class NodeLease {
     if (epoch !== this.#epoch) {
       return;
     }
-    const wasValid = this.current !== undefined;
+    const wasValid = this.validEpoch !== undefined;
     this.#renewedUntilMs = Math.max(this.#renewedUntilMs, leaseEnd(startMs, this.#options.leaseMs));
     this.#notifyHolders();
     if (!wasValid) {
@@ -276,7 +276,9 @@ export class NodeLease {
     if (epoch !== this.#epoch || this.#holders.size === 0) {
       return;
     }
-    const others = new Map([...this.#holders].flatMap((holder) => holder.others()).map((node) => [node.nodeId, node]));
+    const others = new Map(
+      [...this.#holders].flatMap((holder) => holder.otherMembers()).map((node) => [node.nodeId, node]),
+    );
     const confirmation = { nodeId, leaseMs, epoch, isHeld: this.#isValidForAllHolders };
     const untilMs = leaseEnd(this.#nowMs, leaseMs);
     this.#confirmationLimitMs = untilMs;
@@ -313,7 +315,7 @@ export class NodeLease {
   #notifyHolders(): void {
     for (const holder of this.#openHolders) {
       if (holder.isOpen) {
-        holder.onChanged();
+        holder.onLeaseEndChanged();
       } else {
         this.#openHolders.delete(holder);
       }

@@ -15,7 +15,7 @@ import { fixedLease, leaseEnd, type TermLease } from './term-lease.ts';
 
 export interface PrimaryLeaseOptions {
   readonly store: GroupStore;
-  readonly peers: Pick<GroupPeers, 'confirm'>;
+  readonly peers: Pick<GroupPeers, 'confirmPrimary'>;
   /** This node's copy of the database. */
   readonly local: MemberDatabase;
   readonly runtime: Runtime;
@@ -97,13 +97,13 @@ export class PrimaryLease implements LeaseHolder {
   }
 
   /** Whether the writer is stalled, so that another member should take over. */
-  get isStalled(): boolean {
+  get isWriterStalled(): boolean {
     const { local, slackMs } = this.#options;
-    return local.silentMs() >= this.#leaseMs / 2 + slackMs();
+    return local.writerStalledMs() >= this.#leaseMs / 2 + slackMs();
   }
 
   /** Whether a state of the group shows this term. An `attach` whose answer was lost may have given it another revision. */
-  recognizes({ leader, revisions }: GroupState): boolean {
+  matchesTermIn({ leader, revisions }: GroupState): boolean {
     const { nodeId, term } = this.#options;
     const isAttached = leader?.lease !== undefined && revisions.leader === revisions.term;
     if (isAttached && leader.nodeId === nodeId && leader.term === term && revisions.term > this.#acquiredRevision) {
@@ -124,11 +124,12 @@ export class PrimaryLease implements LeaseHolder {
       database,
       leaseMs: this.#leaseMs,
       untilMs: Math.min(this.#lease.untilMs, leaseEnd(runtime.clock.monotonicMs(), this.#leaseMs)),
-      send: (count) => this.#sendHeartbeat(count),
-      flush: () => store.flush(),
-      confirm: (forMs) => Promise.all(this.others().map((member) => peers.confirm(member, database, term, forMs))),
-      isStalled: () => this.isStalled,
-      onChanged: () => this.onChanged(),
+      sendHeartbeat: (count) => this.#sendHeartbeat(count),
+      flush: () => store.flushHeartbeats(),
+      requestConfirmations: (forMs) =>
+        Promise.all(this.otherMembers().map((member) => peers.confirmPrimary(member, database, term, forMs))),
+      isStalled: () => this.isWriterStalled,
+      onChanged: () => this.onLeaseEndChanged(),
       onExpired: () => {
         const message = 'the lease of this primary has expired; it rejects writes until the lease is renewed';
         runtime.logger.warn({ database, term }, message);
@@ -154,14 +155,14 @@ export class PrimaryLease implements LeaseHolder {
     const lease = this.#lease;
     const wasSilent = runtime.clock.monotonicMs() - lease.untilMs > this.#leaseMs;
     // While the read is on its way, the term can resign or change to the node's lease. A heartbeat must not overwrite that entry.
-    if (wasSilent && !(this.recognizes(await store.read()) && this.#lease === lease)) {
+    if (wasSilent && !(this.matchesTermIn(await store.read()) && this.#lease === lease)) {
       throw new QuorateError('LEASE_LOST', 'another member has become primary');
     }
-    await store.heartbeat(this.#acquiredRevision, { ...this.#leaderEntry(), count });
+    await store.sendHeartbeat(this.#acquiredRevision, { ...this.#leaderEntry(), count });
   }
 
   /** Commits under an epoch that the entry in the coordinator names. It must not hold a node lease yet. */
-  hold(nodeLease: NodeLease, epoch: number): void {
+  useNodeLease(nodeLease: NodeLease, epoch: number): void {
     const lease = this.#isWithdrawn ? undefined : nodeLease.hold(epoch, this);
     this.#replaceLease(lease ?? fixedLease(-Infinity));
     this.#nodeLease = lease && nodeLease;
@@ -173,7 +174,7 @@ export class PrimaryLease implements LeaseHolder {
    * @throws QuorateError COORDINATOR_UNAVAILABLE
    */
   async attach(observed: GroupState, nodeLease: NodeLease): Promise<void> {
-    const lease = nodeLease.current;
+    const lease = nodeLease.validEpoch;
     if (lease === undefined || this.#isWithdrawn) {
       return;
     }
@@ -183,7 +184,7 @@ export class PrimaryLease implements LeaseHolder {
     const revision = await this.#options.store.attachLease(observed, { nodeId, lease, term, tipTxId, atMs });
     if (revision !== undefined) {
       this.#acquiredRevision = revision;
-      this.hold(nodeLease, lease.epoch);
+      this.useNodeLease(nodeLease, lease.epoch);
     }
   }
 
@@ -230,19 +231,19 @@ export class PrimaryLease implements LeaseHolder {
     return this.#options.local.isOpen;
   }
 
-  others(): readonly GroupMember[] {
+  otherMembers(): readonly GroupMember[] {
     const { config, nodeId } = this.#options;
     return config()?.members.filter((member) => member.nodeId !== nodeId) ?? [];
   }
 
   /** Call this when the database was reopened. */
-  opened(): void {
+  onDatabaseOpened(): void {
     this.#nodeLease?.markOpen(this);
-    this.onChanged();
+    this.onLeaseEndChanged();
   }
 
   /** Passes the end of the lease to the database. */
-  onChanged(): void {
+  onLeaseEndChanged(): void {
     const { local } = this.#options;
     if (local.isOpen) {
       local.setLease(this.#lease.untilMs);

@@ -5,14 +5,14 @@
 import { Metadata } from '@grpc/grpc-js';
 import type { etcd } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { range } from '../etcd-requests.ts';
+import { rangeRequest } from '../etcd-requests.ts';
 import {
+  describeEtcdError,
   type EtcdAddress,
   type EtcdError,
   EtcdMember,
   type EtcdRequest,
   EtcdSession,
-  reasonOf,
 } from '../etcd-session.ts';
 
 /** Milliseconds for a change that needs a majority, over all members. */
@@ -38,7 +38,7 @@ export interface Lineage {
 }
 
 /** An etcd cluster, as one of its members describes it. */
-export interface FoundCluster extends Lineage {
+export interface EtcdClusterDescription extends Lineage {
   readonly clusterId: bigint;
   readonly members: readonly etcd.Member[];
 }
@@ -57,13 +57,13 @@ export class EtcdAdministration implements Disposable {
   }
 
   /** @throws errors of etcd, or QuorateError COORDINATOR_UNAVAILABLE, like all other calls */
-  async list(): Promise<readonly etcd.Member[]> {
+  async listMembers(): Promise<readonly etcd.Member[]> {
     const request: EtcdRequest<etcd.MemberListResponse> = ({ cluster }, ...call) => cluster.memberList({}, ...call);
-    return (await this.#session.repeat((to) => to.send(request))).members;
+    return (await this.#session.withFailover((to) => to.send(request))).members;
   }
 
   /** Adds a member without a vote. Returns all members. */
-  async add(peerUrl: string): Promise<readonly etcd.Member[]> {
+  async addLearner(peerUrl: string): Promise<readonly etcd.Member[]> {
     const member = { peerUrls: [peerUrl], isLearner: true };
     return (
       await this.#sendChangeOnce<etcd.MemberAddResponse>(({ cluster }, ...call) => cluster.memberAdd(member, ...call))
@@ -76,13 +76,13 @@ export class EtcdAdministration implements Disposable {
     );
   }
 
-  async remove(id: bigint): Promise<void> {
+  async removeMember(id: bigint): Promise<void> {
     await this.#sendChangeOnce<etcd.MemberRemoveResponse>(({ cluster }, ...call) =>
       cluster.memberRemove({ ID: id }, ...call),
     );
   }
 
-  async move(id: bigint, peerUrl: string): Promise<void> {
+  async updatePeerUrl(id: bigint, peerUrl: string): Promise<void> {
     const member = { ID: id, peerUrls: [peerUrl] };
     await this.#sendChangeOnce<etcd.MemberUpdateResponse>(({ cluster }, ...call) =>
       cluster.memberUpdate(member, ...call),
@@ -91,8 +91,8 @@ export class EtcdAdministration implements Disposable {
 
   /** Sends a change once, to a member that has just answered: without an answer, it may have been made. */
   async #sendChangeOnce<Response>(request: EtcdRequest<Response>): Promise<Response> {
-    await this.list();
-    return await this.#session.attempt(this.#session.member, changeTimeoutMs, (to) => to.send(request));
+    await this.listMembers();
+    return await this.#session.runOnMember(this.#session.currentMember, changeTimeoutMs, (to) => to.send(request));
   }
 
   status(address: EtcdAddress): Promise<etcd.StatusResponse> {
@@ -101,18 +101,22 @@ export class EtcdAdministration implements Disposable {
 
   /** The revision of one member, after it has applied all that the cluster has committed. This needs a majority. */
   async revision(address: EtcdAddress): Promise<Pick<etcd.ResponseHeader, 'clusterId' | 'revision'>> {
-    const { header } = await this.#sendToMember(address, statusTimeoutMs, range({ key: generationKey, limit: 1n }));
+    const { header } = await this.#sendToMember(
+      address,
+      statusTimeoutMs,
+      rangeRequest({ key: generationKey, limit: 1n }),
+    );
     return { clusterId: header?.clusterId ?? 0n, revision: header?.revision ?? 0n };
   }
 
   /** What one member knows of its cluster. This needs no majority. */
-  async describe(address: EtcdAddress): Promise<FoundCluster> {
+  async describeCluster(address: EtcdAddress): Promise<EtcdClusterDescription> {
     const { members } = await this.#sendToMember<etcd.MemberListResponse>(
       address,
       statusTimeoutMs,
       ({ cluster }, ...call) => cluster.memberList({}, ...call),
     );
-    const request = range({ key: generationKey, limit: 1n, serializable: true });
+    const request = rangeRequest({ key: generationKey, limit: 1n, serializable: true });
     const { header, kvs } = await this.#sendToMember(address, statusTimeoutMs, request);
     const [generation, owner = ''] = Buffer.from(kvs[0]?.value ?? '0')
       .toString()
@@ -138,7 +142,7 @@ export class EtcdAdministration implements Disposable {
     return alarms.filter(({ alarm }) => alarm === noSpaceAlarm).map(({ memberId }) => memberId);
   }
 
-  async disarm(address: EtcdAddress, memberId: bigint): Promise<void> {
+  async disarmSpaceAlarm(address: EtcdAddress, memberId: bigint): Promise<void> {
     const request = { action: deactivateAction, memberId, alarm: noSpaceAlarm };
     await this.#sendToMember<etcd.AlarmResponse>(address, changeTimeoutMs, ({ maintenance }, ...call) =>
       maintenance.alarm(request, ...call),
@@ -154,7 +158,7 @@ export class EtcdAdministration implements Disposable {
         kv.compact(request, ...call),
       );
     } catch (error) {
-      if (!alreadyCompactedPattern.test(reasonOf(error as EtcdError))) {
+      if (!alreadyCompactedPattern.test(describeEtcdError(error as EtcdError))) {
         throw error;
       }
     }
@@ -190,7 +194,7 @@ export class EtcdAdministration implements Disposable {
     } catch (error) {
       // Disconnecting makes the next request use the current certificate. A refusal by a learner is no reason: its connection is good, and
       // other requests may be using it.
-      if (!refusedByLearnerPattern.test(reasonOf(error as EtcdError))) {
+      if (!refusedByLearnerPattern.test(describeEtcdError(error as EtcdError))) {
         member.disconnect();
         this.#connections.delete(name);
       }

@@ -35,15 +35,15 @@ export interface EtcdProcessOptions {
   /** Command-line flags of etcd. */
   readonly flags: readonly string[];
   /** Called before each start, because the installed program can change at any time. Returns why it must not start now. */
-  readonly refuseStart: () => Promise<QuorateError | undefined>;
+  readonly checkBeforeStart: () => Promise<QuorateError | undefined>;
   /** Asks the process for any answer; has a time limit. */
-  readonly check: () => Promise<ProcessAnswer>;
+  readonly checkLiveness: () => Promise<LivenessResult>;
   /** Called when the other members have removed this one. The process is not started again. */
   readonly onRemoved: () => void;
 }
 
 /** `closed`: it does not listen yet, or not any more. `silentChecks`: nothing came in time. */
-export type ProcessAnswer = 'answers' | 'closed' | 'silent';
+export type LivenessResult = 'answers' | 'closed' | 'silent';
 
 /** An etcd process, started again whenever it ends or hangs. */
 export class EtcdProcess implements AsyncDisposable {
@@ -73,18 +73,18 @@ export class EtcdProcess implements AsyncDisposable {
   }
 
   /** Resolves when the process has answered for the first time, or with the reason why it repeatedly has not. */
-  get begun(): Promise<QuorateError | undefined> {
+  get startOutcome(): Promise<QuorateError | undefined> {
     return this.#startOutcome.promise;
   }
 
   /** Like `startOutcome`, but resolves with CANCELLED as soon as the signal aborts. */
-  async begunUnless(signal: AbortSignal | undefined): Promise<QuorateError | undefined> {
+  async awaitStart(signal: AbortSignal | undefined): Promise<QuorateError | undefined> {
     const cancel = () => this.#startOutcome.resolve(new QuorateError('CANCELLED', 'the start of etcd was cancelled'));
     if (signal?.aborted) {
       cancel();
     }
     using _listener = signal && addAbortListener(signal, cancel);
-    return await this.begun;
+    return await this.startOutcome;
   }
 
   /** Why etcd does not run or answer; undefined while it does. */
@@ -106,7 +106,7 @@ export class EtcdProcess implements AsyncDisposable {
 
   async #supervise(): Promise<void> {
     do {
-      const refusal = await this.#options.refuseStart();
+      const refusal = await this.#options.checkBeforeStart();
       const problem = refusal ?? (this.#schedule.hasEnded ? stoppedError() : await this.#runOnce());
       if (this.#schedule.hasEnded) {
         return;
@@ -175,7 +175,7 @@ export class EtcdProcess implements AsyncDisposable {
       if (!(await watchdogSchedule.pause(hasAnswered ? checkIntervalMs.running : checkIntervalMs.starting))) {
         return;
       }
-      const answer = await this.#options.check();
+      const answer = await this.#options.checkLiveness();
       silentChecks = answer === 'silent' ? silentChecks + 1 : 0;
       if (answer === 'answers' && !hasAnswered && !watchdogSchedule.hasEnded) {
         hasAnswered = true;
@@ -291,7 +291,7 @@ function etcdEnvironment(): NodeJS.ProcessEnv {
 }
 
 /** The minor version of the installed etcd, such as `3.4`. @throws QuorateError COORDINATOR_UNAVAILABLE if there is none */
-export async function installedEtcd(): Promise<string> {
+export async function installedEtcdVersion(): Promise<string> {
   try {
     const { stdout } = await promisify(execFile)('etcd', ['--version'], { env: etcdEnvironment() });
     const version = minorVersionIn(stdout);

@@ -2,7 +2,7 @@
 import type { Runtime } from '../../runtime/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
 import { EtcdAdministration } from './etcd-administration.ts';
-import { EtcdProcess, type EtcdProcessOptions, installedEtcd } from './etcd-process.ts';
+import { EtcdProcess, type EtcdProcessOptions, installedEtcdVersion } from './etcd-process.ts';
 import { askClusterVersion } from './etcd-version.ts';
 import { restoreData } from './restored-data.ts';
 
@@ -10,23 +10,23 @@ import { restoreData } from './restored-data.ts';
 export type RunningEtcd = Pick<EtcdProcess, keyof EtcdProcess>;
 
 /** The public part of `EtcdAdministration`. */
-export type Administration = Pick<EtcdAdministration, keyof EtcdAdministration>;
+export type EtcdAdminClient = Pick<EtcdAdministration, keyof EtcdAdministration>;
 
 /** See the top of this file. */
 export interface EtcdProgram {
-  readonly version: typeof installedEtcd;
+  readonly version: typeof installedEtcdVersion;
   readonly askClusterVersion: typeof askClusterVersion;
   readonly restoreData: typeof restoreData;
   start(options: EtcdProcessOptions, runtime: Runtime): RunningEtcd;
   /** @param addresses of the members that answer for the whole cluster */
-  administer(addresses: () => readonly EtcdAddress[], runtime: Runtime): Administration;
+  createAdminClient(addresses: () => readonly EtcdAddress[], runtime: Runtime): EtcdAdminClient;
 }
 
 /** The etcd that is installed on this machine. */
 export const installedProgram: EtcdProgram = {
-  version: installedEtcd,
+  version: installedEtcdVersion,
   askClusterVersion,
   restoreData,
   start: (options, runtime) => EtcdProcess.start(options, runtime),
-  administer: (addresses, runtime) => new EtcdAdministration(addresses, runtime),
+  createAdminClient: (addresses, runtime) => new EtcdAdministration(addresses, runtime),
 };

@@ -6,7 +6,7 @@ import path from 'node:path';
 import type { etcd } from '../../proto/interface.ts';
 import { isoTime, type Runtime } from '../../runtime/interface.ts';
 import type { EtcdAddress } from '../etcd-session.ts';
-import type { Administration } from './etcd-program.ts';
+import type { EtcdAdminClient } from './etcd-program.ts';
 
 /** A file is rewritten when it is larger than this, and less than half of it is used. */
 const minDefragmentBytes = 64 * 1024 * 1024;
@@ -24,13 +24,13 @@ interface OtherMember {
 
 /** Maintains the storage of a running etcd: compaction, defragmentation, space alarms and periodic snapshots. */
 export class EtcdUpkeep {
-  readonly #administration: Administration;
+  readonly #administration: EtcdAdminClient;
   readonly #runtime: Runtime;
   readonly #directory: string;
   #spaceFreedAtMs = -Infinity;
 
   /** @param directory for snapshots */
-  constructor(administration: Administration, directory: string, runtime: Runtime) {
+  constructor(administration: EtcdAdminClient, directory: string, runtime: Runtime) {
     this.#administration = administration;
     this.#runtime = runtime;
     this.#directory = directory;
@@ -59,10 +59,10 @@ export class EtcdUpkeep {
     await this.#defragment(ownAddress, alarms);
     // etcd refuses to defragment a learner, which would raise the alarm again. Its node starts a new member with a small copy.
     for (const { id } of others.filter(({ learner }) => learner && alarms.length > 0)) {
-      await this.#administration.remove(id);
+      await this.#administration.removeMember(id);
     }
     for (const alarm of alarms) {
-      await this.#administration.disarm(ownAddress, alarm);
+      await this.#administration.disarmSpaceAlarm(ownAddress, alarm);
     }
   }
 
@@ -79,7 +79,7 @@ export class EtcdUpkeep {
   }
 
   /** Keeps a few copies of the member's data, for when all members have lost or damaged theirs. */
-  async keepSnapshots(ownAddress: EtcdAddress): Promise<void> {
+  async takeSnapshotIfDue(ownAddress: EtcdAddress): Promise<void> {
     const { clock, files } = this.#runtime;
     const names = files.listSync(this.#directory).filter((name) => !name.endsWith(partialSuffix));
     const name = `${isoTime(clock.nowMs()).replaceAll(':', '-')}.db`;

@@ -10,8 +10,8 @@
  * the id of its cluster of nodes.
  */
 import type { EtcdAddress } from '../etcd-session.ts';
-import type { FoundCluster } from './etcd-administration.ts';
-import type { Administration } from './etcd-program.ts';
+import type { EtcdClusterDescription } from './etcd-administration.ts';
+import type { EtcdAdminClient } from './etcd-program.ts';
 
 /** The generation of a new recovery. It is at least the current time, so that the later of two recoveries of the same cluster wins. */
 export function nextGeneration(last: number, nowMs: number): number {
@@ -29,12 +29,12 @@ interface ClusterSearch {
 
 /** The etcd clusters of this cluster of nodes, the latest generation first. Learners list no members, and are left out. */
 export async function findClusters(
-  administration: Administration,
+  administration: EtcdAdminClient,
   search: ClusterSearch,
-): Promise<readonly FoundCluster[]> {
+): Promise<readonly EtcdClusterDescription[]> {
   const { members, others, owner } = search;
   const describeAll = async (addresses: readonly EtcdAddress[]) => {
-    const answers = await Promise.allSettled(addresses.map((address) => administration.describe(address)));
+    const answers = await Promise.allSettled(addresses.map((address) => administration.describeCluster(address)));
     return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
   };
   const [atMemberAddresses, unknown] = await Promise.all([describeAll(members), describeAll(others)]);

@@ -2,7 +2,7 @@
 import https from 'node:https';
 import { text } from 'node:stream/consumers';
 import { socketSecurity } from '../../tls/interface.ts';
-import type { ProcessAnswer } from './etcd-process.ts';
+import type { LivenessResult } from './etcd-process.ts';
 import { listeningHost, type ManagedEtcdOptions, securityOf, urlOf } from './member-options.ts';
 
 /** Milliseconds for the process to say that it is alive. */
@@ -20,7 +20,7 @@ export class LivenessCheck implements Disposable {
     this.#onAnswer = onAnswer;
   }
 
-  run(): Promise<ProcessAnswer> {
+  run(): Promise<LivenessResult> {
     const { host, peerPort } = this.#options;
     return new Promise((resolve) => {
       try {

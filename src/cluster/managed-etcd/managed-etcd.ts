@@ -10,20 +10,26 @@ import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { etcd } from '../../proto/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
-import { type EtcdAddress, type EtcdError, reasonOf } from '../etcd-session.ts';
-import type { FoundCluster } from './etcd-administration.ts';
-import { installedEtcd } from './etcd-process.ts';
-import type { Administration, RunningEtcd } from './etcd-program.ts';
+import { describeEtcdError, type EtcdAddress, type EtcdError } from '../etcd-session.ts';
+import type { EtcdClusterDescription } from './etcd-administration.ts';
+import { installedEtcdVersion } from './etcd-process.ts';
+import type { EtcdAdminClient, RunningEtcd } from './etcd-program.ts';
 import { EtcdUpkeep } from './etcd-upkeep.ts';
 import { clusterVersionIn, versionProblem } from './etcd-version.ts';
 import { findClusters, nextGeneration } from './generation.ts';
 import { LivenessCheck } from './liveness-check.ts';
 import { hasDiverged } from './member-divergence.ts';
-import { dataMissing, type EtcdInvitation, type KnownMember, knownMember, MemberFile } from './member-file.ts';
+import {
+  dataMissingError,
+  type EtcdInvitation,
+  MemberFile,
+  type StoredEtcdMember,
+  toStoredMember,
+} from './member-file.ts';
 import {
   addressOf,
   dataFolder,
-  flagsOf,
+  etcdFlagsOf,
   type ManagedEtcdOptions,
   programOf,
   urlOf,
@@ -86,7 +92,7 @@ export class ManagedEtcd implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #memberFile: MemberFile;
   readonly #schedule: Schedule;
-  readonly #administration: Administration;
+  readonly #administration: EtcdAdminClient;
   readonly #upkeep: EtcdUpkeep;
   readonly #liveness: LivenessCheck;
   /** Undefined while this node only uses the members of others. */
@@ -115,16 +121,16 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#schedule = new Schedule(runtime.timers);
     this.#liveness = new LivenessCheck(options, (answer) => this.#storeClusterVersion(answer));
     this.#addresses = this.#currentAddresses();
-    this.#administration = programOf(options).administer(() => this.#addresses, runtime);
+    this.#administration = programOf(options).createAdminClient(() => this.#addresses, runtime);
     this.#upkeep = new EtcdUpkeep(this.#administration, path.join(options.directory, 'snapshots'), runtime);
     this.#process = file.content?.removed ? undefined : this.#startProcess(extraFlags);
   }
 
   #startProcess(extraFlags: readonly string[] = []): RunningEtcd {
     const process = {
-      flags: [...flagsOf(this.#options, this.#memberFile.content?.begin), ...extraFlags],
-      refuseStart: () => this.#installedVersionProblem(),
-      check: () => this.#liveness.run(),
+      flags: [...etcdFlagsOf(this.#options, this.#memberFile.content?.begin), ...extraFlags],
+      checkBeforeStart: () => this.#installedVersionProblem(),
+      checkLiveness: () => this.#liveness.run(),
       onRemoved: () => this.#markRemoved(),
     };
     return programOf(this.#options).start(process, this.#runtime);
@@ -143,7 +149,7 @@ export class ManagedEtcd implements AsyncDisposable {
       await programOf(options).version();
     }
     const managed = new ManagedEtcd(options, file, runtime);
-    const problem = await managed.#process?.begunUnless(options.signal);
+    const problem = await managed.#process?.awaitStart(options.signal);
     if (problem !== undefined && (isNew || isConfigurationError(problem) || problem.code === 'CANCELLED')) {
       await managed[Symbol.asyncDispose]();
       throw problem;
@@ -198,7 +204,7 @@ export class ManagedEtcd implements AsyncDisposable {
   static async #restartAsOnlyMember(options: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): Promise<void> {
     const { directory, name } = options;
     if (!hasData(directory, runtime) || file.content?.removed) {
-      throw dataMissing(directory);
+      throw dataMissingError(directory);
     }
     const isLearner = file.content?.members.some((member) => member.name === name && member.learner);
     if (isLearner) {
@@ -213,7 +219,7 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Runs the member until it is the healthy leader of itself alone. */
   static async #runUntilOnlyMember(...parameters: [ManagedEtcdOptions, MemberFile, Runtime, string[]?]): Promise<void> {
     await using recovered = new ManagedEtcd(...parameters);
-    const problem = await recovered.#process?.begun;
+    const problem = await recovered.#process?.startOutcome;
     if (problem !== undefined) {
       throw problem;
     }
@@ -230,7 +236,7 @@ export class ManagedEtcd implements AsyncDisposable {
       return undefined;
     }
     await this.#upkeep.freeSpace(this.#ownAddress, []);
-    const stored = await this.#administration.describe(this.#ownAddress);
+    const stored = await this.#administration.describeCluster(this.#ownAddress);
     const last = Math.max(stored.generation, this.#memberFile.content?.generation ?? 0);
     const generation = nextGeneration(last, this.#runtime.clock.nowMs());
     const owner = this.#options.cluster?.()?.id ?? stored.owner;
@@ -274,8 +280,8 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   async #checkMemberHealth(
-    member: KnownMember,
-  ): Promise<{ member: KnownMember; status?: etcd.StatusResponse; problem?: string | undefined }> {
+    member: StoredEtcdMember,
+  ): Promise<{ member: StoredEtcdMember; status?: etcd.StatusResponse; problem?: string | undefined }> {
     if (member.clientUrl === '') {
       return { member, problem: 'has not started yet' };
     }
@@ -285,7 +291,7 @@ export class ManagedEtcd implements AsyncDisposable {
       return { member, status, problem: problems.join('; ') || undefined };
     } catch (error) {
       const own = member.name === this.#options.name ? this.#process?.problem?.message : undefined;
-      return { member, problem: own ?? reasonOf(error as EtcdError) };
+      return { member, problem: own ?? describeEtcdError(error as EtcdError) };
     }
   }
 
@@ -296,11 +302,11 @@ export class ManagedEtcd implements AsyncDisposable {
    */
   async addMember(member: NewMember): Promise<EtcdInvitation> {
     return await this.#retryUntilDone(`no place for ${member.name}`, async (isPastHalfTime) => {
-      const members = await this.#administration.list();
+      const members = await this.#administration.listMembers();
       const former = members.find(({ name, peerUrls }) => name === member.name || peerUrls.includes(member.peerUrl));
       if (former !== undefined) {
         await this.#requireNotRunning(former);
-        await this.#administration.remove(former.ID);
+        await this.#administration.removeMember(former.ID);
         return undefined;
       }
       if (members.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
@@ -309,14 +315,18 @@ export class ManagedEtcd implements AsyncDisposable {
       const learner = members.find(({ isLearner }) => isLearner);
       if (learner === undefined) {
         return {
-          answer: this.#buildInvitation(member.name, member.peerUrl, await this.#administration.add(member.peerUrl)),
+          answer: this.#buildInvitation(
+            member.name,
+            member.peerUrl,
+            await this.#administration.addLearner(member.peerUrl),
+          ),
         };
       }
       // etcd has only one learner at a time. One that does not run has nothing to lose, and its node can take a free place later.
-      if (await this.#isFollowingLeader(knownMember(learner))) {
+      if (await this.#isFollowingLeader(toStoredMember(learner))) {
         await this.#administration.promote(learner.ID);
       } else if (isPastHalfTime()) {
-        await this.#administration.remove(learner.ID);
+        await this.#administration.removeMember(learner.ID);
       }
       return undefined;
     });
@@ -357,11 +367,11 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Takes a member out for good. @throws QuorateError MEMBER_NOT_FOUND, COORDINATOR_UNAVAILABLE */
   async removeMember(name: string): Promise<void> {
     await this.#retryUntilDone(`cannot remove ${name}`, async () => {
-      const found = (await this.#administration.list()).find((member) => member.name === name);
+      const found = (await this.#administration.listMembers()).find((member) => member.name === name);
       if (found === undefined) {
         throw new QuorateError('MEMBER_NOT_FOUND', `the managed etcd has no member ${name}`);
       }
-      await this.#administration.remove(found.ID);
+      await this.#administration.removeMember(found.ID);
       return { answer: undefined };
     });
     await this.#refreshMembers();
@@ -407,7 +417,7 @@ export class ManagedEtcd implements AsyncDisposable {
    * Whether a learner runs and knows a leader. etcd would also promote one that was lost a moment ago, and with only one other voter, that
    * would cost the cluster its majority.
    */
-  async #isFollowingLeader({ id, clientUrl }: KnownMember): Promise<boolean> {
+  async #isFollowingLeader({ id, clientUrl }: StoredEtcdMember): Promise<boolean> {
     const statusRequest = clientUrl === '' ? undefined : this.#administration.status(this.#addressOf(clientUrl));
     const status = await statusRequest?.catch(() => undefined);
     return status?.header?.memberId.toString(16) === id && status.leader !== 0n;
@@ -456,7 +466,7 @@ export class ManagedEtcd implements AsyncDisposable {
       await (reason === undefined ? this.#maintainMember() : this.#discardOwnMember(reason));
     } catch (error) {
       // Errors are normal while there is no majority, or a member has not caught up. The next round tries again.
-      this.#runtime.logger.debug({ reason: reasonOf(error as EtcdError) }, 'cannot look after etcd now');
+      this.#runtime.logger.debug({ reason: describeEtcdError(error as EtcdError) }, 'cannot look after etcd now');
     } finally {
       this.#isMaintaining = false;
     }
@@ -480,7 +490,7 @@ export class ManagedEtcd implements AsyncDisposable {
       await this.#maintainCluster(own);
     }
     if (!this.#ownMember?.learner) {
-      await this.#upkeep.keepSnapshots(own);
+      await this.#upkeep.takeSnapshotIfDue(own);
     }
   }
 
@@ -524,7 +534,7 @@ export class ManagedEtcd implements AsyncDisposable {
     );
   }
 
-  get #ownMember(): KnownMember | undefined {
+  get #ownMember(): StoredEtcdMember | undefined {
     return this.#memberFile.content?.members.find(({ name }) => name === this.#options.name);
   }
 
@@ -561,9 +571,9 @@ export class ManagedEtcd implements AsyncDisposable {
     const { name, host, clientPort, peerPort } = this.#options;
     const isOwn = (member: etcd.Member) =>
       member.name === name || (member.name === '' && member.peerUrls.includes(urlOf(host, peerPort)));
-    const own = (await this.#administration.list()).find(isOwn);
+    const own = (await this.#administration.listMembers()).find(isOwn);
     if (own !== undefined && (own.clientUrls.includes(urlOf(host, clientPort)) || !(await this.#isRunning(own)))) {
-      await this.#administration.remove(own.ID);
+      await this.#administration.removeMember(own.ID);
     }
   }
 
@@ -588,7 +598,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     const { name, host, peerPort, directory } = this.#options;
     const peerUrl = urlOf(host, peerPort);
-    const begin = this.#buildInvitation(name, peerUrl, await this.#administration.add(peerUrl));
+    const begin = this.#buildInvitation(name, peerUrl, await this.#administration.addLearner(peerUrl));
     this.#isJoining = true;
     try {
       this.#runtime.files.removeSync(dataFolder(directory));
@@ -597,7 +607,7 @@ export class ManagedEtcd implements AsyncDisposable {
         return;
       }
       this.#process = this.#startProcess();
-      const problem = await this.#process.begun;
+      const problem = await this.#process.startOutcome;
       if (problem !== undefined && !this.#schedule.hasEnded) {
         await this.#undoVacancyFill(peerUrl, problem);
       }
@@ -609,7 +619,7 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Whether this node still belongs to the cluster of nodes; false if that cannot be determined now. */
   async #belongsToCluster(): Promise<boolean> {
     try {
-      return (await this.#options.mayServe?.()) === true;
+      return (await this.#options.belongsToCluster?.()) === true;
     } catch {
       return false;
     }
@@ -625,14 +635,14 @@ export class ManagedEtcd implements AsyncDisposable {
     await this.#process?.[Symbol.asyncDispose]();
     this.#process = undefined;
     this.#memberFile.write({ members: this.#memberFile.content?.members ?? [], removed: true });
-    const added = (await this.#administration.list()).find(({ peerUrls }) => peerUrls.includes(peerUrl));
+    const added = (await this.#administration.listMembers()).find(({ peerUrls }) => peerUrls.includes(peerUrl));
     if (added !== undefined) {
-      await this.#administration.remove(added.ID);
+      await this.#administration.removeMember(added.ID);
     }
   }
 
   /** The other members that have started. */
-  get #otherMembers(): readonly KnownMember[] {
+  get #otherMembers(): readonly StoredEtcdMember[] {
     const members = this.#memberFile.content?.members ?? [];
     return members.filter(({ name, clientUrl }) => name !== this.#options.name && clientUrl !== '');
   }
@@ -645,7 +655,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const known = this.#memberFile.content?.generation ?? 0;
     const found = await this.#findClusters();
     // A recovery by an earlier version has stored no generation.
-    const isNewer = ({ generation, clusterId }: FoundCluster) =>
+    const isNewer = ({ generation, clusterId }: EtcdClusterDescription) =>
       generation > known || (generation === known && ownClusterId !== undefined && clusterId !== ownClusterId);
     const newer = found.find(isNewer);
     const latest = newer ?? found.find(({ generation }) => generation === known);
@@ -662,7 +672,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  #findClusters(): Promise<readonly FoundCluster[]> {
+  #findClusters(): Promise<readonly EtcdClusterDescription[]> {
     const { id: owner, hosts = [] } = this.#options.cluster?.() ?? {};
     const members = new Set([...this.endpoints(), ...this.#otherMembers.map(({ clientUrl }) => clientUrl)]);
     const others = hosts.map((host) => urlOf(host, this.#options.clientPort)).filter((url) => !members.has(url));
@@ -671,10 +681,10 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Whether a cluster lists this node's member: by id, or by address if the member has just begun and does not know its id yet. */
-  #isListedIn({ members }: FoundCluster): boolean {
+  #isListedIn({ members }: EtcdClusterDescription): boolean {
     const own = this.#ownMember;
     const peerUrl = urlOf(this.#options.host, this.#options.peerPort);
-    return members.map(knownMember).some((member) => (own ? member.id === own.id : member.peerUrl === peerUrl));
+    return members.map(toStoredMember).some((member) => (own ? member.id === own.id : member.peerUrl === peerUrl));
   }
 
   /** Does the maintenance for the whole cluster, which only the node of etcd's leader does. */
@@ -687,7 +697,7 @@ export class ManagedEtcd implements AsyncDisposable {
     }));
     await this.#upkeep.freeSpace(own, others);
     const { id: owner } = this.#options.cluster?.() ?? {};
-    const stored = await this.#administration.describe(own);
+    const stored = await this.#administration.describeCluster(own);
     if (owner !== undefined && stored.owner !== owner) {
       await this.#administration.storeLineage({ generation: stored.generation, owner });
     }
@@ -695,7 +705,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Reads the list of members. Returns false if no member answers; the stored list then stays. */
   async #refreshMembers(): Promise<boolean> {
-    const members = await this.#administration.list().catch(() => undefined);
+    const members = await this.#administration.listMembers().catch(() => undefined);
     if (members !== undefined && !this.#schedule.hasEnded && !this.#isJoining) {
       this.#updateMembers(members);
     }
@@ -703,7 +713,7 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   #updateMembers(members: readonly etcd.Member[]): void {
-    const known = members.map(knownMember);
+    const known = members.map(toStoredMember);
     this.#memberFile.setMembers(known);
     const { name, host, peerPort } = this.#options;
     const isListed = known.some((member) => member.name === name || member.peerUrl === urlOf(host, peerPort));
@@ -722,7 +732,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const { host, peerPort } = this.#options;
     const own = this.#ownMember;
     if (own !== undefined && own.peerUrl !== urlOf(host, peerPort)) {
-      await this.#administration.move(BigInt(`0x${own.id}`), urlOf(host, peerPort));
+      await this.#administration.updatePeerUrl(BigInt(`0x${own.id}`), urlOf(host, peerPort));
     }
   }
 
@@ -774,7 +784,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
 /** For a new cluster. @throws QuorateError COORDINATOR_UNAVAILABLE if etcd is not installed; FORMAT_VERSION if it is too old */
 export async function requireEtcd(): Promise<void> {
-  const problem = versionProblem(await installedEtcd(), undefined);
+  const problem = versionProblem(await installedEtcdVersion(), undefined);
   if (problem !== undefined) {
     throw problem;
   }
@@ -783,10 +793,10 @@ export async function requireEtcd(): Promise<void> {
 /** @throws QuorateError MEMBER_EXISTS if another member has a leader */
 async function requireNoMajority(
   options: ManagedEtcdOptions,
-  members: readonly Pick<KnownMember, 'name' | 'clientUrl'>[],
+  members: readonly Pick<StoredEtcdMember, 'name' | 'clientUrl'>[],
   runtime: Runtime,
 ): Promise<void> {
-  using administration = programOf(options).administer(() => [], runtime);
+  using administration = programOf(options).createAdminClient(() => [], runtime);
   for (const { clientUrl, name } of members.filter((member) => member.clientUrl !== '')) {
     const status = await administration.status(addressOf(clientUrl, options)).catch(() => undefined);
     if (status !== undefined && status.leader !== 0n) {
@@ -810,7 +820,7 @@ function prepareMemberFolder({ directory, begin }: ManagedEtcdOptions, file: Mem
   }
   const first = begin ?? earlier;
   if (first === undefined) {
-    throw dataMissing(directory);
+    throw dataMissingError(directory);
   }
   const isMember = 'found' in first || first.initialCluster !== '';
   file.write({ members: [], begin: first, ...(!isMember && { removed: true }) });
@@ -833,7 +843,7 @@ function usefulVoters(members: number, maxVoters: number): number {
 }
 
 function unavailableError(what: string, cause: EtcdError | undefined): QuorateError {
-  const reason = cause === undefined ? 'the members are not ready' : reasonOf(cause);
+  const reason = cause === undefined ? 'the members are not ready' : describeEtcdError(cause);
   return new QuorateError('COORDINATOR_UNAVAILABLE', `${what}: ${reason}`, {
     cause,
     hint: 'A majority of the members must run, and all of them for a change.',

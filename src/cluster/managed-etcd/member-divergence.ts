@@ -9,7 +9,7 @@
  * between those that this member returns before and after it.
  */
 import type { EtcdAddress } from '../etcd-session.ts';
-import type { Administration } from './etcd-program.ts';
+import type { EtcdAdminClient } from './etcd-program.ts';
 
 /**
  * A member that does not answer, or belongs to another cluster, counts as equal.
@@ -17,7 +17,7 @@ import type { Administration } from './etcd-program.ts';
  * @throws errors of etcd if `ownAddress` does not answer
  */
 export async function hasDiverged(
-  administration: Pick<Administration, 'revision'>,
+  administration: Pick<EtcdAdminClient, 'revision'>,
   ownAddress: EtcdAddress,
   others: readonly EtcdAddress[],
 ): Promise<boolean> {

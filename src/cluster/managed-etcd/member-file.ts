@@ -43,11 +43,11 @@ const contentSchema = v.looseObject({
   generation: v.optional(v.number()),
 });
 
-export type KnownMember = v.InferOutput<typeof memberSchema>;
+export type StoredEtcdMember = v.InferOutput<typeof memberSchema>;
 export type MemberFileContent = v.InferOutput<typeof contentSchema>;
 
 /** A member as the file has it. */
-export function knownMember({ ID, name, peerUrls, clientUrls, isLearner }: etcd.Member): KnownMember {
+export function toStoredMember({ ID, name, peerUrls, clientUrls, isLearner }: etcd.Member): StoredEtcdMember {
   return { id: ID.toString(16), name, peerUrl: peerUrls[0] ?? '', clientUrl: clientUrls[0] ?? '', learner: isLearner };
 }
 
@@ -78,7 +78,7 @@ export class MemberFile {
   }
 
   /** Stores the current members. A failed write is tolerated, because the node needs the file only while no member answers. */
-  setMembers(members: readonly KnownMember[]): void {
+  setMembers(members: readonly StoredEtcdMember[]): void {
     const { removed, clusterVersion } = this.#content ?? {};
     const kept = { ...(removed && { removed }), ...(clusterVersion && { clusterVersion }), ...this.#generationField };
     this.#writeIfChanged({ ...kept, members: [...members] });
@@ -106,14 +106,18 @@ export class MemberFile {
 }
 
 /** The error for a node that has no data and was not told how to begin. */
-export function dataMissing(directory: string): QuorateError {
+export function dataMissingError(directory: string): QuorateError {
   return new QuorateError('MEMBER_NOT_FOUND', `${directory} has no data of a member of the managed etcd`, {
     details: { path: directory },
   });
 }
 
 /** Stores how the member in a new folder begins, for a node that opens it later. @throws QuorateError DISK_FULL, IO_ERROR */
-export function storeBegin(directory: string, begin: NonNullable<MemberFileContent['begin']>, runtime: Runtime): void {
+export function storeEtcdBootstrap(
+  directory: string,
+  begin: NonNullable<MemberFileContent['begin']>,
+  runtime: Runtime,
+): void {
   runtime.files.makeDirectorySync(directory);
   new MemberFile(directory, runtime).write({ members: [], begin });
 }

@@ -31,7 +31,7 @@ export interface ManagedEtcdOptions {
   /** Maximum size of etcd's data in bytes. Default 2 GiB. */
   readonly quotaBytes?: number | undefined;
   /** Whether the node belongs to the cluster now. If so, and it runs no member, it fills a vacancy in etcd. Default: never. */
-  readonly mayServe?: (() => boolean | Promise<boolean>) | undefined;
+  readonly belongsToCluster?: (() => boolean | Promise<boolean>) | undefined;
   /** The cluster of nodes, once the node has joined it. Any of its hosts may run a member of which this node does not know. */
   readonly cluster?: (() => { readonly id: string; readonly hosts: readonly string[] } | undefined) | undefined;
   /** Cancels `open`, which then throws CANCELLED. */
@@ -47,7 +47,7 @@ export function programOf({ program = installedProgram }: ManagedEtcdOptions): E
 const defaultQuotaBytes = 2 * 1024 ** 3;
 
 /** @param begin how a member without data begins */
-export function flagsOf(options: ManagedEtcdOptions, begin: NonNullable<MemberFile['content']>['begin']): string[] {
+export function etcdFlagsOf(options: ManagedEtcdOptions, begin: NonNullable<MemberFile['content']>['begin']): string[] {
   const { directory, name, host, clientPort, peerPort, tls, quotaBytes = defaultQuotaBytes } = options;
   const isJoining = begin !== undefined && 'initialCluster' in begin;
   const peerUrl = urlOf(host, peerPort);

@@ -8,16 +8,16 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { RecordTrace } from '../writer/write-trace.ts';
 
 /** Size of each half of the secret that the primary sends over gRPC, in bytes. Each side authenticates with one half in its first frame. */
-export const proofBytes = 16;
+export const secretHalfBytes = 16;
 
 /** Maximum size of the records in a frame, in bytes; larger ones are sent over gRPC. */
-export const maxDirectBytes = 1024 * 1024;
+export const maxDirectRecordBytes = 1024 * 1024;
 
 /** Maximum size of the content of a frame that a replica accepts, in bytes: records, and traces of them. */
-export const maxContentBytes = 2 * maxDirectBytes;
+export const maxFrameContentBytes = 2 * maxDirectRecordBytes;
 
 /** Maximum size of what one side has written and the other has not read, in bytes. */
-const maxUnreadBytes = 4 * maxDirectBytes;
+const maxUnreadBytes = 4 * maxDirectRecordBytes;
 
 const lengthBytes = 4;
 /** Transaction ids have 48 bits. */

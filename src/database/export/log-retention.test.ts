@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { defaultDatabaseLimits } from '../../config/interface.ts';
 import type { SegmentInfo } from '../../log/interface.ts';
-import { dropTarget, type RetentionLimits } from './log-retention.ts';
+import { firstRetainedTxId, type RetentionLimits } from './log-retention.ts';
 
 /** Segments of 100 bytes and ten records each, written one per second. */
 function segments(count: number): SegmentInfo[] {
@@ -17,7 +17,7 @@ function target(
   neededFrom = nobody,
   nowMs = 1_000_000,
 ): number {
-  return dropTarget({
+  return firstRetainedTxId({
     segments: segments(count),
     neededFrom,
     limits: { ...defaultDatabaseLimits, logRetentionMinBytes: 0, ...limits },

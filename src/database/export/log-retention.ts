@@ -9,7 +9,7 @@ import type { Clock, Logger } from '../../runtime/interface.ts';
 import {
   type ConsumerRow,
   hasStreamedChanges,
-  type LogNeeds,
+  type LogRetentionNeeds,
   type ReplicaCapabilities,
 } from '../../sqlite/interface.ts';
 import type { ConsumerHold } from '../types.ts';
@@ -45,7 +45,14 @@ export interface RetentionState {
  * segments that a replica needs are dropped only when the log exceeds its maximum size. When the disk is almost full, only the
  * minimum is kept: writes are more important, and a replica can copy a snapshot.
  */
-export function dropTarget({ segments, neededFrom, isDiskShort, nowMs, beganAtMs, ...state }: RetentionState): TxId {
+export function firstRetainedTxId({
+  segments,
+  neededFrom,
+  isDiskShort,
+  nowMs,
+  beganAtMs,
+  ...state
+}: RetentionState): TxId {
   const limits = isDiskShort ? minimumRetention(state.limits) : state.limits;
   let remainingBytes = segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   let keepFromTxId = segments[0]?.firstTxId ?? 0;
@@ -92,7 +99,7 @@ export class LogRetention {
   readonly #options: LogRetentionOptions;
   #neededFromTxId: TxId;
   /** Replicas that run an earlier version. The log must contain nothing that they cannot apply. */
-  earlierReplicas: readonly ReplicaCapabilities[] = [];
+  earlierVersionReplicas: readonly ReplicaCapabilities[] = [];
   #consumers: readonly ConsumerRow[] = [];
   #nextRunAtMs = 0;
   /** The end of the log when old segments were last looked for. */
@@ -104,9 +111,9 @@ export class LogRetention {
   }
 
   /** Sets the oldest record that a known replica has not acknowledged, and the replicas that run an earlier version. */
-  hold(neededFrom: TxId, earlierVersionReplicas: readonly ReplicaCapabilities[] = []): void {
+  setReplicaNeeds(neededFrom: TxId, earlierVersionReplicas: readonly ReplicaCapabilities[] = []): void {
     this.#neededFromTxId = neededFrom;
-    this.earlierReplicas = earlierVersionReplicas;
+    this.earlierVersionReplicas = earlierVersionReplicas;
   }
 
   /**
@@ -114,7 +121,7 @@ export class LogRetention {
    * newest commits of SQLite, and the log restores them. Errors must not hold up writes.
    * @param checkpoint checkpoints SQLite's WAL; returns the last transaction that is then fsynced, or undefined if that is not possible now
    */
-  step(log: TransactionLog, role: Pick<WriterRole, 'logNeeds'>, checkpoint: () => number | undefined): void {
+  runIfDue(log: TransactionLog, role: Pick<WriterRole, 'logNeeds'>, checkpoint: () => number | undefined): void {
     const { clock, logger, database } = this.#options;
     if (clock.monotonicMs() < this.#nextRunAtMs) {
       return;
@@ -144,7 +151,7 @@ export class LogRetention {
     }
   }
 
-  #dropOldSegments(log: TransactionLog, needs: LogNeeds, checkpoint: () => number | undefined): void {
+  #dropOldSegments(log: TransactionLog, needs: LogRetentionNeeds, checkpoint: () => number | undefined): void {
     const segments = log.segmentFiles;
     if (segments.length < 2) {
       return;
@@ -152,7 +159,7 @@ export class LogRetention {
     const keepFromTxId = this.#firstTxIdToKeep(log, segments);
     if (keepFromTxId > log.firstTxId) {
       // On a member of a multi-primary database, the records that its hub (which merges all changes) may lack are never dropped.
-      this.#dropSegmentsBefore(log, Math.min(keepFromTxId, needs.merging, (checkpoint() ?? 0) + 1));
+      this.#dropSegmentsBefore(log, Math.min(keepFromTxId, needs.firstUnmergedTxId, (checkpoint() ?? 0) + 1));
     }
   }
 
@@ -163,13 +170,13 @@ export class LogRetention {
     const next = this.#consumers.map(({ txId }) => txId + 1).filter((txId) => txId >= log.firstTxId);
     const neededFrom = Math.min(this.#neededFromTxId, ...next);
     const state = { segments, neededFrom, limits, isDiskShort: isDiskShort() };
-    return dropTarget({ ...state, nowMs: clock.nowMs(), beganAtMs });
+    return firstRetainedTxId({ ...state, nowMs: clock.nowMs(), beganAtMs });
   }
 
   #dropSegmentsBefore(log: TransactionLog, keepFromTxId: TxId): void {
     const { logger, database } = this.#options;
     const sizeBeforeBytes = log.sizeBytes;
-    if (log.dropBefore(keepFromTxId)) {
+    if (log.removeSegmentsBefore(keepFromTxId)) {
       const fields = { database, firstTxId: log.firstTxId, droppedBytes: sizeBeforeBytes - log.sizeBytes };
       logger.info(fields, 'deleted old log segments');
     }
@@ -184,14 +191,14 @@ function consumerHoldOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
   const bytesBefore = log.recordBytesAt(row.txId);
   const isNearTip = row.txId + 1 >= log.firstTxId && log.recordBytes - bytesBefore <= maxScannedBytes;
   if (row.txId >= log.tip.txId || !isNearTip) {
-    return { ...row, bytesBefore };
+    return { ...row, cumulativeLogBytes: bytesBefore };
   }
   for (const { operations } of log.records(row.txId + 1)) {
     if (hasStreamedChanges(operations)) {
-      return { ...row, bytesBefore };
+      return { ...row, cumulativeLogBytes: bytesBefore };
     }
   }
-  return { ...row, txId: log.tip.txId, bytesBefore: log.recordBytes };
+  return { ...row, txId: log.tip.txId, cumulativeLogBytes: log.recordBytes };
 }
 
 function recordTimeMs(log: TransactionLog, txId: TxId): number | undefined {

@@ -9,10 +9,10 @@ function traces(count: number): RecordTrace[] {
 test('traces that a message has no room for are counted', () => {
   const recent = new RecentTraces();
   recent.add(traces(10));
-  assert.deepEqual(recent.between(2, 6, 3), traces(4).slice(1));
-  assert.equal(recent.unreported, 2);
-  assert.equal(recent.between(1, 10, 10).length, 10);
-  assert.equal(recent.unreported, 2);
+  assert.deepEqual(recent.tracesInRange(2, 6, 3), traces(4).slice(1));
+  assert.equal(recent.unreportedCount, 2);
+  assert.equal(recent.tracesInRange(1, 10, 10).length, 10);
+  assert.equal(recent.unreportedCount, 2);
 });
 
 test('traced transactions that a replica does not follow until they are applied are counted', () => {
@@ -26,6 +26,6 @@ test('traced transactions that a replica does not follow until they are applied 
       notFollowed += 1;
     },
   );
-  replica.logged({ traces: traces(1030), atMs: 0 });
+  replica.recordLogged({ traces: traces(1030), atMs: 0 });
   assert.equal(notFollowed, 6);
 });

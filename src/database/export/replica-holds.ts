@@ -7,7 +7,7 @@ import type { NodeVersions } from '../../proto/interface.ts';
 import { OptionalFile, type Runtime, type Timer } from '../../runtime/interface.ts';
 import type { ReplicaCapabilities } from '../../sqlite/interface.ts';
 import type { KnownReplica, ReplicaHold, ReplicationSource, ReplicaUser } from '../types.ts';
-import { restrictingReaders, versionsSchema } from './replica-versions.ts';
+import { replicasRestrictingLog, versionsSchema } from './replica-versions.ts';
 
 const fileName = 'replicas.json';
 
@@ -111,7 +111,7 @@ export class ReplicaHolds {
   }
 
   /** The oldest record that a known replica or another reader needs; beyond the end of any log if none is needed. */
-  get neededFrom(): TxId {
+  get neededFromTxId(): TxId {
     if (this.#awaitsReader) {
       return 0;
     }
@@ -269,7 +269,7 @@ export class ReplicaHolds {
   }
 
   /** Call this after the end of the log was truncated: what replicas have after it is not in this history. */
-  truncated(tipTxId: TxId): void {
+  clampToTruncatedLog(tipTxId: TxId): void {
     for (const [id, replica] of this.#replicas) {
       if (replica.durableTxId > tipTxId) {
         this.#replicas.set(id, { ...replica, durableTxId: tipTxId });
@@ -282,7 +282,7 @@ export class ReplicaHolds {
   }
 
   /** Call this after records were dropped from the log: warns about replicas that now need a snapshot. */
-  logMoved(): void {
+  warnOfLostReplicas(): void {
     const firstLoggedTxId = this.#options.source.firstTxId();
     for (const { replicaId, replicaName, durableTxId } of this.#replicas.values()) {
       if (durableTxId + 1 >= firstLoggedTxId) {
@@ -332,7 +332,7 @@ export class ReplicaHolds {
     if (hasChanged || (isDue && this.#hasAdvanced())) {
       this.#save();
     }
-    this.#options.onNeeded(this.neededFrom, restrictingReaders([...this.#replicas.values()]));
+    this.#options.onNeeded(this.neededFromTxId, replicasRestrictingLog([...this.#replicas.values()]));
     if (hasChanged) {
       this.#onChange?.();
     }

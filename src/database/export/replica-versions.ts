@@ -18,21 +18,21 @@ const versionSchema = v.pipe(v.string(), v.regex(/^[\w.+-]{1,64}$/));
 export const versionsSchema = v.object({ quorate: versionSchema, node: versionSchema, sqlite: versionSchema });
 
 /** Versions that another node has sent. Malformed ones count as unknown, because they are stored and displayed. */
-export function checkedVersions(versions: NodeVersions | undefined): NodeVersions | undefined {
+export function sanitizeVersions(versions: NodeVersions | undefined): NodeVersions | undefined {
   return v.is(versionsSchema, versions) ? versions : undefined;
 }
 
 /** Limits and validates the indirect replicas that another node has reported. */
-export function checkedIndirectReplicas(replicas: readonly IndirectReplica[]): IndirectReplica[] {
+export function sanitizeIndirectReplicas(replicas: readonly IndirectReplica[]): IndirectReplica[] {
   return replicas.slice(0, maxIndirectReplicas).map(({ replicaId, replicaName, versions }) => ({
     replicaId: replicaId.slice(0, maxNameLength),
     replicaName: replicaName.slice(0, maxNameLength),
-    versions: checkedVersions(versions),
+    versions: sanitizeVersions(versions),
   }));
 }
 
 /** The replicas, direct or not, that may restrict what this database logs. */
-export function restrictingReaders(knownReplicas: readonly KnownReplica[]): ReplicaCapabilities[] {
+export function replicasRestrictingLog(knownReplicas: readonly KnownReplica[]): ReplicaCapabilities[] {
   const direct = knownReplicas.map(({ replicaName, latestOperation, versions }) => ({
     replicaName,
     latestOperation,
@@ -49,7 +49,7 @@ export function restrictingReaders(knownReplicas: readonly KnownReplica[]): Repl
 }
 
 /** What a replica reports to its upstream about its own replicas. Its own version stands for those with the same SQLite. */
-export function reportedReplicas(knownReplicas: readonly KnownReplica[]): IndirectReplica[] {
+export function indirectReplicasToReport(knownReplicas: readonly KnownReplica[]): IndirectReplica[] {
   // A replica that is still copying its first snapshot has not sent its versions yet.
   const withReportedVersions = knownReplicas.filter((replica) => replica.latestOperation !== undefined);
   return [...withReportedVersions, ...indirectReplicas(knownReplicas)]

@@ -37,8 +37,8 @@ function newSource() {
 
 test('records are sent only when the news of them has arrived, so that they come from memory', async () => {
   const { source, bytes } = newSource();
-  source.appended(bytes, 3);
-  source.moved({ tip: 3, commit: 3 });
+  source.cacheAppendedRecords(bytes, 3);
+  source.notifyPositionsMoved({ tip: 3, commit: 3 });
   assert.equal(source.exportableTxId(), 3);
   assert.deepEqual((await source.read(1, 100_000)).lastTxId, 3);
 });
@@ -46,17 +46,17 @@ test('records are sent only when the news of them has arrived, so that they come
 test('without news the shared positions count: after a start, a truncation or a change of role', () => {
   const { source } = newSource();
   assert.equal(source.exportableTxId(), 5);
-  source.moved({ tip: 3, commit: 3 });
-  source.forget();
+  source.notifyPositionsMoved({ tip: 3, commit: 3 });
+  source.resetAfterTruncation();
   assert.equal(source.exportableTxId(), 5);
-  source.moved({ tip: 3, commit: 3 });
-  source.moved();
+  source.notifyPositionsMoved({ tip: 3, commit: 3 });
+  source.notifyPositionsMoved();
   assert.equal(source.exportableTxId(), 5);
 });
 
 test('records that did not come as news are read from the files', async () => {
   const { source } = newSource();
-  source.moved({ tip: 3, commit: 3 });
+  source.notifyPositionsMoved({ tip: 3, commit: 3 });
   const run = await source.read(2, 100_000);
   assert.deepEqual([run.firstTxId, run.lastTxId], [2, 3]);
 });
@@ -70,7 +70,7 @@ test('records are kept in memory only for subscribers that read them at once', (
     },
     { readsAtOnce: false },
   );
-  source.moved({ tip: 3, commit: 3 });
+  source.notifyPositionsMoved({ tip: 3, commit: 3 });
   assert.deepEqual([calls, demands], [1, []]);
   const endReading = source.subscribe(() => {});
   end();

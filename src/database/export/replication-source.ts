@@ -8,12 +8,12 @@ import type { FileSystem } from '../../runtime/interface.ts';
 import { Listeners } from '../listeners.ts';
 import type { AckRelay } from '../primary/ack-relay.ts';
 import type {
-  Awaited,
+  AwaitedAcks,
   ConnectedReplicas,
+  ConsecutiveRecords,
   DatabasePositions,
   DatabaseSettings,
   KnownReplica,
-  RecordRun,
   ReplicationSource,
   ReplicaUser,
   Role,
@@ -104,7 +104,7 @@ export class DatabaseSource implements ReplicationSource {
     return this.#openReader().positionOf(txId);
   }
 
-  async read(fromTxId: number, maxBytes: number): Promise<RecordRun> {
+  async read(fromTxId: number, maxBytes: number): Promise<ConsecutiveRecords> {
     const throughTxId = this.exportableTxId();
     return (
       this.#tailCache.read(fromTxId, throughTxId, maxBytes) ??
@@ -113,12 +113,12 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   traces(fromTxId: number, throughTxId: number, limit: number): readonly RecordTrace[] {
-    return this.#traces.between(fromTxId, throughTxId, limit);
+    return this.#traces.tracesInRange(fromTxId, throughTxId, limit);
   }
 
   /** Number of traced transactions that were not reported to replicas. */
   get unreportedTraces(): number {
-    return this.#traces.unreported;
+    return this.#traces.unreportedCount;
   }
 
   subscribe(listener: () => void, { readsAtOnce = true } = {}): () => void {
@@ -141,13 +141,13 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   /** Caches records that the writer has just appended to the log. */
-  appended(bytes: Uint8Array, lastTxId: number, traces: readonly RecordTrace[] = []): void {
+  cacheAppendedRecords(bytes: Uint8Array, lastTxId: number, traces: readonly RecordTrace[] = []): void {
     this.#tailCache.add({ bytes, firstTxId: decodeRecord(bytes).txId, lastTxId });
     this.#traces.add(traces);
   }
 
   /** Wakes the subscribers after the log has moved. @param reported the positions in the writer's message; default: the shared ones */
-  moved(reported?: LogEnd): void {
+  notifyPositionsMoved(reported?: LogEnd): void {
     this.#reportedByWriter = reported;
     this.#listeners.notify();
   }
@@ -180,7 +180,7 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   /** Keeps the log after a replica's durable position for it. */
-  hold(replica: KnownReplica, user: ReplicaUser): void {
+  retainLogForReplica(replica: KnownReplica, user: ReplicaUser): void {
     this.#options.holds().update(replica, user);
   }
 
@@ -194,12 +194,12 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   connected(replicas: ConnectedReplicas): void {
-    this.#options.acks.connected(replicas);
+    this.#options.acks.setConnectedReplicas(replicas);
   }
 
   /** What clients wait for: that replicas have the newest records on disk, or have applied them. */
-  awaited(): Awaited | undefined {
-    return this.#options.acks.awaited;
+  awaitedAcks(): AwaitedAcks | undefined {
+    return this.#options.acks.awaitedAcks;
   }
 
   awaitedCount(): number {
@@ -214,8 +214,8 @@ export class DatabaseSource implements ReplicationSource {
     return this.#options.settings().group !== undefined;
   }
 
-  asksForAcks(): boolean {
-    return this.#options.acks.asksFor(this.#options.settings().acks);
+  requiresAcks(): boolean {
+    return this.#options.acks.requiresAcks(this.#options.settings().acks);
   }
 
   isLeaseExpired(): boolean {
@@ -228,8 +228,8 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   /** Call this when the oldest records were dropped, to close their files. */
-  dropped(): void {
-    this.#reader?.forget();
+  closeDroppedSegments(): void {
+    this.#reader?.invalidateCache();
   }
 
   truncationCount(): number {
@@ -237,12 +237,12 @@ export class DatabaseSource implements ReplicationSource {
   }
 
   /** Clears all caches after the end of the log was truncated. */
-  forget(): void {
+  resetAfterTruncation(): void {
     this.#truncationCount += 1;
     this.#reportedByWriter = undefined;
     this.#tailCache.clear();
     this.#traces.clear();
-    this.#reader?.forget();
+    this.#reader?.invalidateCache();
   }
 
   /** Switches to the log in another folder. */
@@ -298,7 +298,7 @@ export class TailCache {
   }
 
   /** Copies a batch. If it does not continue the last one, the cache is emptied first. */
-  add({ bytes, firstTxId, lastTxId }: RecordRun): void {
+  add({ bytes, firstTxId, lastTxId }: ConsecutiveRecords): void {
     const last = this.#chunks.at(-1);
     if (last !== undefined && last.lastTxId + 1 !== firstTxId) {
       this.clear();
@@ -339,7 +339,7 @@ export class TailCache {
    * Batches from the one that starts exactly at `fromTxId` to at most `throughTxId`, about `maxBytes` but at least one; undefined
    * if it is not cached. May end earlier, with a chunk.
    */
-  read(fromTxId: TxId, throughTxId: TxId, maxBytes: number): RecordRun | undefined {
+  read(fromTxId: TxId, throughTxId: TxId, maxBytes: number): ConsecutiveRecords | undefined {
     const chunk = this.#chunks.findLast(({ firstTxIds }) => (firstTxIds[0] ?? 0) <= fromTxId);
     const start = chunk === undefined ? -1 : binarySearch(chunk.firstTxIds, fromTxId);
     if (chunk === undefined || start < 0) {

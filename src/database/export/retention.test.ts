@@ -8,7 +8,7 @@ import { patienceMs, until } from '../../../test/until.ts';
 import { consumersTableSql } from '../../admin/interface.ts';
 import { createNodeRuntime, nodeFileSystem } from '../../runtime/interface.ts';
 import { Database } from '../database.ts';
-import { DiskFloor } from '../disk-floor.ts';
+import { FreeSpaceGuard } from '../free-space-guard.ts';
 import { ManualTimers } from '../testing/manual-timers.ts';
 import type { ReplicaUser } from '../types.ts';
 import { ReplicaHolds } from './replica-holds.ts';
@@ -123,7 +123,7 @@ test('the log is kept for a replica that is away, across a restart, and no longe
   using folder = new TestFolder();
   {
     await using database = await open(folder);
-    database.source.hold({ replicaId: 'r1', replicaName: 'replica', durableTxId: 2 }, ada);
+    database.source.retainLogForReplica({ replicaId: 'r1', replicaName: 'replica', durableTxId: 2 }, ada);
   }
   await using database = await Database.open(folder.context('shop', { ...smallLog, logRetentionMaxBytes: 2 ** 40 }));
   await fill(database, 40);
@@ -151,7 +151,7 @@ test('a replica does not count as having the new transactions where the log was 
   await database.sink.initialize(primary.databaseId ?? new Uint8Array());
   const { bytes } = await primary.source.read(1, 2 ** 20);
   await database.sink.append(Uint8Array.from(bytes), 1, 1);
-  database.source.hold({ replicaId: 'r1', replicaName: 'replica', durableTxId: 3 }, ada);
+  database.source.retainLogForReplica({ replicaId: 'r1', replicaName: 'replica', durableTxId: 3 }, ada);
   await database.sink.truncateAfter(2, 1);
   assert.equal(database.gauges.knownReplicas()[0]?.durableTxId, 2);
 });
@@ -159,7 +159,7 @@ test('a replica does not count as having the new transactions where the log was 
 test('a replica beyond the cap loses its hold, which is shown', async () => {
   using folder = new TestFolder();
   await using database = await open(folder);
-  database.source.hold({ replicaId: 'r1', replicaName: 'replica', durableTxId: 1 }, ada);
+  database.source.retainLogForReplica({ replicaId: 'r1', replicaName: 'replica', durableTxId: 1 }, ada);
   await fill(database, 40);
   assert.ok((await dropped(database)) > 2);
   assert.equal(database.gauges.storage().holds[0]?.lost, true);
@@ -211,7 +211,7 @@ test('the id and the name of a replica belong to the user who followed with them
   const again = open();
   assert.throws(() => again.update({ ...berlin, replicaName: 'paris', durableTxId: 9 }, eve), refused);
   assert.throws(() => again.update({ ...berlin, replicaId: 'r2', durableTxId: 9 }, eve), refused);
-  assert.equal(again.neededFrom, 6);
+  assert.equal(again.neededFromTxId, 6);
   isInGroup = true;
   again.update({ ...berlin, replicaId: 'r2' }, eve);
   again.update({ ...berlin, durableTxId: 7 }, { ...eve, mayReplace: (owner: string) => owner === ada.name });
@@ -268,9 +268,9 @@ test('after a restart, nothing is deleted before the expected reader has said wh
   };
   const holds = new ReplicaHolds({ ...options, awaitsReader: true, onNeeded: () => {} });
   holds.resume();
-  assert.equal(holds.neededFrom, 0);
+  assert.equal(holds.neededFromTxId, 0);
   holds.keep('backup', 8);
-  assert.equal(holds.neededFrom, 8);
+  assert.equal(holds.neededFromTxId, 8);
   holds.close();
 });
 
@@ -293,7 +293,7 @@ test('while the log is short, it is saved once a minute that a replica has advan
     holds.update({ replicaId: 'r1', replicaName: 'berlin', durableTxId }, ada);
     nowMs += passedMs;
     assert.equal(timers.fire(5000), 1);
-    return [needed.at(-1), open().neededFrom];
+    return [needed.at(-1), open().neededFromTxId];
   };
   assert.deepEqual(neededAfter(5, 5_000), [6, 6]);
   assert.deepEqual(neededAfter(6, 5_000), [6, 6]);
@@ -304,7 +304,7 @@ test('while the log is short, it is saved once a minute that a replica has advan
   logBytes = 0;
   assert.deepEqual(neededAfter(10, 5_000), [10, 10]);
   holds.close();
-  assert.equal(open().neededFrom, 11);
+  assert.equal(open().neededFromTxId, 11);
 });
 
 test('a user with many replicas makes room for more of them with his own', () => {
@@ -325,7 +325,7 @@ test('writes are refused while too little is free, and accepted again by themsel
   let freeBytes = 10;
   let nowMs = 0;
   let asked = 0;
-  const floor = new DiskFloor({
+  const floor = new FreeSpaceGuard({
     files: {
       ...nodeFileSystem,
       freeBytesSync: () => {
@@ -337,11 +337,11 @@ test('writes are refused while too little is free, and accepted again by themsel
     directory: () => '/',
     minFreeBytes: 100,
   });
-  assert.throws(() => floor.check(), { code: 'DISK_FULL' });
+  assert.throws(() => floor.requireSpace(), { code: 'DISK_FULL' });
   freeBytes = 1000;
-  assert.throws(() => floor.check(), { code: 'DISK_FULL' });
+  assert.throws(() => floor.requireSpace(), { code: 'DISK_FULL' });
   nowMs += 1000;
-  floor.check();
+  floor.requireSpace();
   assert.equal(asked, 2);
 });
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { RecordRun } from '../types.ts';
+import type { ConsecutiveRecords } from '../types.ts';
 import { TailCache } from './replication-source.ts';
 
 /** A batch whose bytes tell its first transaction. */
-function batch(firstTxId: number, lastTxId: number, sizeBytes = 10): RecordRun {
+function batch(firstTxId: number, lastTxId: number, sizeBytes = 10): ConsecutiveRecords {
   return { bytes: new Uint8Array(sizeBytes).fill(firstTxId), firstTxId, lastTxId };
 }
 

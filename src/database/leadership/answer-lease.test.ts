@@ -18,7 +18,7 @@ function waitingAnswer() {
   const given: boolean[] = [];
   const setLease = (untilMs: number) => {
     lease.set(untilMs);
-    answers.changed();
+    answers.checkRenewal();
   };
   const advanceTo = (atMs: number) => {
     nowMs = atMs;
@@ -55,7 +55,7 @@ test('an answer fails at once when the lease is withdrawn', () => {
 
 test('the lease of a later term confirms no write of an earlier one', () => {
   const { answers, given, setLease } = waitingAnswer();
-  answers.termEnded();
+  answers.failWaitingAnswers();
   setLease(2_000);
   assert.deepEqual(given, [false]);
 });

@@ -24,25 +24,25 @@ export class AnswerLease {
   /** Calls `answer` when the lease is valid again, or when a renewal can no longer be expected. */
   afterRenewal(answer: (isRenewed: boolean) => void): void {
     this.#waitingAnswers.push(answer);
-    this.changed();
+    this.checkRenewal();
   }
 
   /** Releases the waiting answers if the lease is valid or the grace period is over. Call this whenever the end of the lease was set. */
-  changed(): void {
+  checkRenewal(): void {
     if (this.#waitingAnswers.length === 0) {
       return;
     }
-    const { graceLeftMs } = this.#lease;
-    if (graceLeftMs === 0) {
+    const { remainingGraceMs } = this.#lease;
+    if (remainingGraceMs === 0) {
       this.#answerAll({ isRenewed: this.#lease.isValid });
     } else {
       this.#graceTimer?.cancel();
-      this.#graceTimer = this.#timers.after(Math.ceil(graceLeftMs), () => this.changed());
+      this.#graceTimer = this.#timers.after(Math.ceil(remainingGraceMs), () => this.checkRenewal());
     }
   }
 
   /** Call this when the term ends: a lease of a later term says nothing about its writes. */
-  termEnded(): void {
+  failWaitingAnswers(): void {
     this.#answerAll({ isRenewed: false });
   }
 

@@ -20,7 +20,7 @@ export interface LeadershipOptions {
   readonly inbox: () => Pick<SnapshotInbox, 'discard'>;
   readonly databaseId: () => Uint8Array | undefined;
   /** Called before the writer changes its role. */
-  readonly onRole: () => void;
+  readonly beforeRoleChange: () => void;
   /** Called after the writer has changed its role or promised a term. */
   readonly onChanged: () => void;
 }
@@ -73,7 +73,7 @@ export class Leadership {
   }
 
   /** Call this after the database has been opened. */
-  opened(client: Pick<WriterClient, 'answerOnlyUnder'>): void {
+  attachWriter(client: Pick<WriterClient, 'answerOnlyUnder'>): void {
     client.answerOnlyUnder(this.#answerLease);
     this.#leadershipStartTxId = this.#options.positions.get('tip');
   }
@@ -231,7 +231,7 @@ export class Leadership {
    */
   setLease(untilMs: number | undefined): void {
     this.#lease.set(untilMs);
-    this.#answerLease.changed();
+    this.#answerLease.checkRenewal();
   }
 
   /** Whether reads here see everything that any primary has committed. */
@@ -258,9 +258,9 @@ export class Leadership {
   }
 
   async #setRole({ beginsTerm = false } = {}): Promise<void> {
-    const { client, files, positions, onRole, onChanged } = this.#options;
-    this.#answerLease.termEnded();
-    onRole();
+    const { client, files, positions, beforeRoleChange, onChanged } = this.#options;
+    this.#answerLease.failWaitingAnswers();
+    beforeRoleChange();
     // Unknown until the writer has reported the end of its log.
     this.#leadershipStartTxId = Number.POSITIVE_INFINITY;
     await client().call('setRole', { ...files.role, beginsTerm });

@@ -94,14 +94,14 @@ test('whoever feeds a replica on its writer learns of a promise before it is ans
       const end = sink.subscribe(() => {
         events.push(`told ${sink.promisedTerm()}`);
         end();
-        owner.ended(new QuorateError('STALE_TERM', 'over'));
+        owner.onEnd(new QuorateError('STALE_TERM', 'over'));
       });
       events.push('fed');
       return { close: () => {} };
     },
   };
   await using database = await openOnThisThread(folder.context('shop'), replicaSettings, runner);
-  database.feeds.open({}, { report: () => {}, ended: (error) => events.push(`ended ${error?.code}`) });
+  database.feeds.open({}, { report: () => {}, onEnd: (error) => events.push(`ended ${error?.code}`) });
   await database.leadership.promise(4, 'b').then(() => events.push('answered'));
   assert.deepEqual(events, ['fed', 'told 4', 'ended STALE_TERM', 'answered']);
 });

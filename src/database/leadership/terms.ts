@@ -16,7 +16,7 @@ const noPosition: LogPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
 
 /** Applies a promise on the writer's thread. @throws QuorateError STALE_TERM when the log has records of a later term */
 export function promiseTerm(positions: SharedPositions, log: TransactionLog | undefined, term: Term): WriterPosition {
-  const durable = log?.durable ?? noPosition;
+  const durable = log?.durablePosition ?? noPosition;
   if (durable.term > term) {
     throw staleTerm(term, durable.term);
   }
@@ -70,14 +70,14 @@ export class Lease {
   }
 
   /** Milliseconds that remain of the grace period after an expiry; 0 if the lease is valid, was withdrawn, or expired long ago. */
-  get graceLeftMs(): number {
+  get remainingGraceMs(): number {
     const untilMs = this.#positions.get('leaseUntilMs');
     const expiredForMs = this.#clock.monotonicMs() - untilMs;
     return untilMs <= withdrawnLeaseEnd || expiredForMs < 0 ? 0 : Math.max(0, renewalGraceMs - expiredForMs);
   }
 
   /** Call this before starting a request. @throws QuorateError LEASE_LOST */
-  check(): void {
+  requireValid(): void {
     if (!this.isValid) {
       throw leaseLost();
     }

@@ -5,31 +5,31 @@
  */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { decodeRecords, readRange } from '../../log/interface.ts';
+import { decodeRecords, readLogRange } from '../../log/interface.ts';
 import {
-  type AppliedRows,
   type ApplyContinuation,
+  type ApplyResult,
   continuesMerged,
-  endPart,
   HubChangeApplier,
   type HubReplica,
-  isRefusal,
+  isContentError,
   type MemberRecord,
   MergePositions,
   mergeRecords,
   noTransaction,
-  onHubClock,
   type PrimaryConnection,
   type RecordHistory,
   RecordMerger,
+  removeMultiPrimaryState,
   splitIntoMergeRuns,
-  transactionOf,
+  toHubClock,
+  toMergedTransaction,
 } from '../../sqlite/interface.ts';
 import type { AckRule } from '../primary/acks.ts';
 import type { PendingTransaction } from '../primary/pending-transaction.ts';
 import { maxCounter } from '../writer/hybrid-clock.ts';
-import { duringLongWork } from '../writer/writer-pulse.ts';
-import { type Call, steppedDown, type WriterServices } from '../writer/writer-role.ts';
+import { runExemptFromWatchdog } from '../writer/writer-lock.ts';
+import { type PendingCall, steppedDown, type WriterServices } from '../writer/writer-role.ts';
 import { ResolverFunctions } from './resolver-functions.ts';
 import type { HubLocation, MergeRequest } from './types.ts';
 
@@ -44,7 +44,7 @@ function* memberRecords({ records, seen = [], clockOffsetMs = 0 }: MergeRequest)
     while ((seenPositions[next]?.fromTxId ?? Number.POSITIVE_INFINITY) <= record.txId) {
       next += 1;
     }
-    yield { ...onHubClock(record, clockOffsetMs), seen: seenPositions[next - 1]?.position };
+    yield { ...toHubClock(record, clockOffsetMs), seen: seenPositions[next - 1]?.position };
   }
 }
 
@@ -86,16 +86,16 @@ export class MergeWork {
    * Merges records in order. After an error, no later one is merged: it would never be sent again.
    * @param options.combinesRecords whether one transaction of the hub can contain several records
    */
-  merge(request: MergeRequest, call: Call, { combinesRecords = true } = {}): void {
+  merge(request: MergeRequest, call: PendingCall, { combinesRecords = true } = {}): void {
     const { databaseId, scope } = request;
-    const { runtime, floor } = this.#options.services;
+    const { runtime, freeSpace } = this.#options.services;
     // This throws if the free disk space is below its minimum.
-    floor.check();
+    freeSpace.requireSpace();
     const runs =
       combinesRecords && scope === undefined
         ? splitIntoMergeRuns(memberRecords(request))
         : Array.from(memberRecords(request), (one) => [one]);
-    const last = transactionOf(runs.at(-1)?.at(-1) ?? noTransaction);
+    const last = toMergedTransaction(runs.at(-1)?.at(-1) ?? noTransaction);
     let unansweredRuns = runs.length;
     // Each member has its own lane in the writer's queue, so members and clients are served round-robin.
     const user = `member ${Buffer.from(databaseId).toString('hex')}`;
@@ -103,13 +103,13 @@ export class MergeWork {
     const fail = (error: QuorateError) => {
       if (failure === undefined) {
         failure = error;
-        const { starting } = this.#resolverFunctions;
-        this.#hasRefused ||= isRefusal(error);
-        const shouldRetry = starting !== undefined || (combinesRecords && isRefusal(error));
+        const { pendingStart } = this.#resolverFunctions;
+        this.#hasRefused ||= isContentError(error);
+        const shouldRetry = pendingStart !== undefined || (combinesRecords && isContentError(error));
         // Repeating the request is safe, because records that are already merged are skipped.
         void (shouldRetry
-          ? Promise.resolve(starting).then(() =>
-              this.#mergeAgain(request, call, { combinesRecords: combinesRecords && starting !== undefined }),
+          ? Promise.resolve(pendingStart).then(() =>
+              this.#mergeAgain(request, call, { combinesRecords: combinesRecords && pendingStart !== undefined }),
             )
           : call.fail(error));
       }
@@ -135,10 +135,10 @@ export class MergeWork {
           records: runRecords,
           scope,
           now,
-          next,
-          undoesBatch: !this.#hasRefused,
+          nextRecord: next,
+          mayRollBackBatch: !this.#hasRefused,
           // The records are written to both SQLite and the log. Without room for both, each failed attempt would fill the disk for a while.
-          checkRoom: () => floor.check(2 * request.records.length),
+          checkDiskSpace: () => freeSpace.requireSpace(2 * request.records.length),
         });
       };
       this.#enqueue({ run, user, foreignKeys: true, succeed, fail });
@@ -155,7 +155,7 @@ export class MergeWork {
     records: readonly MemberRecord[],
   ): void {
     this.#useConnection(connection);
-    this.#positions ??= new MergePositions(connection.merging.db);
+    this.#positions ??= new MergePositions(connection.mergeConnection.db);
     if (after !== undefined && !continuesMerged(this.#positions.ofMember(databaseId), after, records)) {
       throw new QuorateError('UNAVAILABLE', 'the hub has merged other transactions of this member meanwhile', {
         hint: 'The member will try again automatically.',
@@ -163,7 +163,7 @@ export class MergeWork {
     }
   }
 
-  #mergeAgain(request: MergeRequest, call: Call, options: { readonly combinesRecords: boolean }): void {
+  #mergeAgain(request: MergeRequest, call: PendingCall, options: { readonly combinesRecords: boolean }): void {
     try {
       if (this.#isClosed) {
         throw steppedDown();
@@ -178,33 +178,34 @@ export class MergeWork {
    * Applies the changes of the hub to this database.
    * @param rest what remains of a round that needs several transactions
    */
-  take(hub: HubLocation, call: Call, rest?: ApplyContinuation): void {
+  pullChanges(hub: HubLocation, call: PendingCall, rest?: ApplyContinuation): void {
     if (this.#hasLeftMultiPrimary) {
       return call.fail(steppedDown());
     }
-    const { positions, floor, runtime } = this.#options.services;
-    let report: AppliedRows | undefined;
+    const { positions, freeSpace, runtime } = this.#options.services;
+    let report: ApplyResult | undefined;
     const run: PendingTransaction['run'] = (connection, _next, { isFirst }) => {
-      floor.check();
+      freeSpace.requireSpace();
       connection.beginClient({ mayUndoBatch: isFirst });
-      const records: HubReplica['records'] = (...range) => readRange(runtime.files, hub.logDirectory, ...range);
+      const records: HubReplica['records'] = (...range) => readLogRange(runtime.files, hub.logDirectory, ...range);
       const applyChanges = () => {
         report = this.#applierOf(connection, hub).apply({ ...hub, records }, rest);
       };
       // A publication has no writing clients that would wait, so a large transaction is announced as long work instead of a stall.
-      hub.isPublished ? duringLongWork(positions, applyChanges) : applyChanges();
+      hub.isPublicationOrCollection ? runExemptFromWatchdog(positions, applyChanges) : applyChanges();
       return connection.endClient();
     };
     const succeed = () => {
-      const { rest, ...done } = report as AppliedRows;
-      if (rest !== undefined && !(hub.isPart && done.progress !== undefined)) {
-        return this.take(hub, call, rest);
+      const { continuation, ...done } = report as ApplyResult;
+      if (continuation !== undefined && !(hub.yieldsDuringCopy && done.progress !== undefined)) {
+        return this.pullChanges(hub, call, continuation);
       }
       call.succeed(done);
     };
     const fail = (error: QuorateError) => {
-      const isTooLarge = hub.isPublished && !hub.isSplit && error.code === 'TRANSACTION_TOO_LARGE';
-      void (isTooLarge ? this.take({ ...hub, isSplit: true }, call, rest) : call.fail(error));
+      const isTooLarge =
+        hub.isPublicationOrCollection && !hub.splitsTransactions && error.code === 'TRANSACTION_TOO_LARGE';
+      void (isTooLarge ? this.pullChanges({ ...hub, splitsTransactions: true }, call, rest) : call.fail(error));
     };
     try {
       this.#enqueue({ run, foreignKeys: false, succeed, fail });
@@ -215,12 +216,12 @@ export class MergeWork {
   }
 
   /** Removes the tables and positions of multi-primary replication, so that this becomes an ordinary database. */
-  end(call: Call): void {
+  endMultiPrimary(call: PendingCall): void {
     // Refuse later calls of `pullChanges`, which would create the removed tables again.
     this.#hasLeftMultiPrimary = true;
     const run = (connection: PrimaryConnection) => {
       connection.beginClient();
-      endPart(connection.merging);
+      removeMultiPrimaryState(connection.mergeConnection);
       return connection.endClient();
     };
     const succeed = () => call.succeed(undefined);
@@ -235,7 +236,7 @@ export class MergeWork {
    * On a member: stores whether the hub may have committed a forwarded transaction with this idempotency key. While it may, a local
    * transaction with the key has no effect.
    */
-  noteHubKey(key: string, { mayCommit }: { readonly mayCommit: boolean }, call: Call): void {
+  markForwardedKey(key: string, { mayCommit }: { readonly mayCommit: boolean }, call: PendingCall): void {
     const run: PendingTransaction['run'] = (connection, { timeMs }) => {
       connection.beginClient();
       // The time 0 marks the key as expired, so that it can be used again.
@@ -251,20 +252,24 @@ export class MergeWork {
 
   #mergerOf(connection: PrimaryConnection): RecordMerger {
     this.#useConnection(connection);
-    this.#merger ??= new RecordMerger(connection.merging, this.#options.history, this.#resolverFunctions.resolve);
+    this.#merger ??= new RecordMerger(
+      connection.mergeConnection,
+      this.#options.history,
+      this.#resolverFunctions.resolve,
+    );
     return this.#merger;
   }
 
-  #applierOf(connection: PrimaryConnection, { opening, source }: HubLocation): HubChangeApplier {
+  #applierOf(connection: PrimaryConnection, { openingId, source }: HubLocation): HubChangeApplier {
     this.#useConnection(connection);
     const name = source?.name ?? '';
     const cached = this.#appliers.get(name);
-    if (cached?.opening === opening) {
+    if (cached?.opening === openingId) {
       return cached.applier;
     }
     cached?.applier[Symbol.dispose]();
-    const applier = new HubChangeApplier(connection.merging, this.#options.history, this.#options.databaseId);
-    this.#appliers.set(name, { opening, applier });
+    const applier = new HubChangeApplier(connection.mergeConnection, this.#options.history, this.#options.databaseId);
+    this.#appliers.set(name, { opening: openingId, applier });
     return applier;
   }
 

@@ -25,7 +25,7 @@ import {
   resolversTableSql,
   type SqlValue,
 } from '../../sqlite/interface.ts';
-import { copyDatabase, Database, type DatabaseContext, type Position, type TakeOptions } from '../interface.ts';
+import { copyDatabase, Database, type DatabaseContext, type Position, type PullOptions } from '../interface.ts';
 
 /** A new member with the content of the hub's replica on its node. */
 async function join(context: DatabaseContext, hub: Database): Promise<Database> {
@@ -39,7 +39,7 @@ async function join(context: DatabaseContext, hub: Database): Promise<Database> 
 async function copyOf(database: Database, context: DatabaseContext): Promise<Database> {
   const replica = await Database.create(context, replicaSettings);
   // An earlier snapshot would be used again.
-  database.snapshots.discard();
+  database.snapshots.markAllOutdated();
   using lease = await database.snapshots.acquire('');
   await carrySnapshot(lease, replica);
   await replica.inbox.install(await lease.sha256());
@@ -49,7 +49,7 @@ async function copyOf(database: Database, context: DatabaseContext): Promise<Dat
 /** Sends everything new to the hub, lets its replica on the member's node follow, and takes its changes. */
 async function exchange(hub: Database, replica: Database, member: Database): Promise<number> {
   const databaseId = member.databaseId as Uint8Array;
-  let after: Position = await hub.merging.merged(databaseId);
+  let after: Position = await hub.merging.lastMergedOf(databaseId);
   for (;;) {
     const local = await member.merging.localRecords(after, 1024 * 1024);
     if (local === undefined) {
@@ -59,7 +59,7 @@ async function exchange(hub: Database, replica: Database, member: Database): Pro
     after = local.end;
   }
   await catchUp(hub, replica);
-  const { rows, pendingRows } = await member.merging.take(replica);
+  const { rows, pendingRows } = await member.merging.pullChanges(replica);
   assert.equal(pendingRows, 0);
   return rows;
 }
@@ -82,7 +82,7 @@ test('a member and its hub exchange their writes, and the hub logs what a confli
   const write = (database: Database, sql: string) => database.writer.transact([{ sql }]);
 
   assert.equal((await member.merging.localRecords({ txId: 0, term: 0 }, 1000))?.records.length, 0);
-  await member.merging.take(replica);
+  await member.merging.pullChanges(replica);
   assert.equal(await contentDigest(member), await contentDigest(hub));
   await assert.rejects(write(member, 'ALTER TABLE item ADD COLUMN stock'), hasCode('UNSUPPORTED_STATEMENT'));
   await write(member, "INSERT INTO item VALUES (3, 'Plate', 7)");
@@ -111,7 +111,7 @@ test('a member and its hub exchange their writes, and the hub logs what a confli
   assert.equal(await exchange(hub, replica, member), 0);
   // Nothing is pending, so the log need not be kept for the hub.
   const { applied } = member.positions();
-  assert.equal((await member.merging.take(replica)).merged.txId, applied);
+  assert.equal((await member.merging.pullChanges(replica)).merged.txId, applied);
 });
 
 test('a function that never decides a conflict does not stop the hub', async () => {
@@ -159,7 +159,7 @@ test('a member takes from a new replica of the hub with the path of a deleted on
     {
       await using replica = await Database.create(context, replicaSettings);
       await catchUp(hub, replica);
-      await member.merging.take(replica);
+      await member.merging.pullChanges(replica);
     }
     rmSync(context.directory, { recursive: true });
     assert.equal(await scalar(member, `SELECT v FROM t${v}`), v);
@@ -194,11 +194,11 @@ test('a replica of a member keeps the log that the hub lacks, and can take its p
   // A new copy does not have the log of the writes that the hub lacks.
   await using late = await copyOf(member, folder.context('late'));
   await late.updateSettings(primarySettings);
-  await assert.rejects(late.merging.take(hubHere), hasCode('DIVERGED'));
+  await assert.rejects(late.merging.pullChanges(hubHere), hasCode('DIVERGED'));
   // The hub merges a transaction that the replica never gets.
   await write(member);
   await exchange(hub, hubHere, member);
-  await late.merging.take(hubHere);
+  await late.merging.pullChanges(hubHere);
   assert.equal(await contentDigest(late), await contentDigest(hub));
   const count = async (database: Database) => Number(await scalar(database, 'SELECT count(*) FROM t'));
   const written = await count(member);
@@ -211,7 +211,7 @@ test('a replica of a member keeps the log that the hub lacks, and can take its p
   await exchange(hub, hubThere, replica);
   assert.deepEqual([await count(hub), await count(replica)], [written + 2, written + 2]);
   // The other copy of the hub is older now, and must not bring back its content.
-  assert.equal((await replica.merging.take(hubHere)).rows, 0);
+  assert.equal((await replica.merging.pullChanges(hubHere)).rows, 0);
   assert.equal(await count(replica), written + 2);
   await until('the merged transactions are dropped', async () => {
     await write(replica);
@@ -287,7 +287,7 @@ test('of two copies of a member that send at the same time, the hub merges one, 
   const second = merge(Buffer.concat(others));
   const again = merge(records);
   await assert.rejects(second, hasCode('UNAVAILABLE'));
-  assert.deepEqual([await first, await again, await hub.merging.merged(databaseId)], [last, last, last]);
+  assert.deepEqual([await first, await again, await hub.merging.lastMergedOf(databaseId)], [last, last, last]);
   assert.equal(await scalar(hub, 'SELECT count(*) FROM item'), 1);
 });
 
@@ -305,9 +305,9 @@ test('subscribers see each change of a publication in one step, unless it exceed
   await using publication = await Database.create(context, primarySettings);
   await publication.writer.transact(publicationStatements(publish("region = 'eu'")));
   await publication.leadership.reopen();
-  const take = async (wanted: number, options: TakeOptions = {}) => {
+  const take = async (wanted: number, options: PullOptions = {}) => {
     const before = publication.positions().tip;
-    await publication.merging.take(source, { ...options, isPublished: true });
+    await publication.merging.pullChanges(source, { ...options, isPublicationOrCollection: true });
     assert.equal(await scalar(publication, 'SELECT count(*) FROM item'), wanted);
     return publication.positions().tip - before;
   };

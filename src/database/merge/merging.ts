@@ -8,27 +8,27 @@ import path from 'node:path';
 import { databaseIdBytes, decodeRecords, type LogRecord } from '../../log/interface.ts';
 import type { Position } from '../../position/interface.ts';
 import {
-  appliedHubPosition,
-  appliedHubPositions,
   type BrokenRule,
   brokenRuleIn,
   hasLocalChanges,
-  lastMerged,
+  hubPositionsInRecord,
+  lastMergedTxId,
   type MergedTransaction,
   type MergePosition,
   type MultiPart,
-  mergedTransaction,
-  partOfFile,
+  readAppliedHubPosition,
+  readMergedTransaction,
+  readMultiPartOfFile,
   requireOwnTransaction,
   type SubscriberScope,
   subscriberScope,
-  transactionOf,
+  toMergedTransaction,
 } from '../../sqlite/interface.ts';
 import { logPath } from '../database-files.ts';
 import type { DatabaseFailure, ReplicationSource } from '../types.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
-import type { FollowedHub, LocalRecords, LoggedPull, MergeContext, Merging, TakeOptions, TakeReport } from './types.ts';
+import type { FollowedHub, LocalRecords, LoggedPull, MergeContext, Merging, PullOptions, PullReport } from './types.ts';
 
 /** The parts of a database that merging reads. */
 interface MergedDatabase {
@@ -86,7 +86,7 @@ export class DatabaseMerging implements Merging {
   part(): MultiPart | undefined {
     const { name, filePath, databaseId = new Uint8Array(), sharedPositions } = this.#database;
     const isOrdinary = new SharedPositions(sharedPositions).get('alone') === 1;
-    return isOrdinary ? undefined : partOfFile(filePath, { name, databaseId });
+    return isOrdinary ? undefined : readMultiPartOfFile(filePath, { name, databaseId });
   }
 
   get failure(): DatabaseFailure | undefined {
@@ -117,41 +117,47 @@ export class DatabaseMerging implements Merging {
     return this.#writerClient().call('merge', { ...context, databaseId, records });
   }
 
-  scope(records: Uint8Array): SubscriberScope {
+  subscriberScope(records: Uint8Array): SubscriberScope {
     const { filePath, name } = this.#database;
     const hashes = new Set(Array.from(decodeRecords(records), ({ schemaHash }) => schemaHash));
     return subscriberScope(filePath, name, hashes);
   }
 
   /** Reads what is committed: the writer may still wait for acknowledgements of a later position. */
-  async merged(databaseId: Uint8Array): Promise<MergedTransaction> {
-    return mergedTransaction(this.#database.filePath, databaseId);
+  async lastMergedOf(databaseId: Uint8Array): Promise<MergedTransaction> {
+    return readMergedTransaction(this.#database.filePath, databaseId);
   }
 
-  async taken(sourceId: Uint8Array): Promise<MergePosition> {
-    return appliedHubPosition(this.#database.filePath, sourceId);
+  async pulledPosition(sourceId: Uint8Array): Promise<MergePosition> {
+    return readAppliedHubPosition(this.#database.filePath, sourceId);
   }
 
-  async requireOwn(merged: MergedTransaction): Promise<void> {
+  async requireOwnTransaction(merged: MergedTransaction): Promise<void> {
     const { source } = this.#database;
     const { tip: txId, term } = source.positions();
     const isInLog = merged.txId > 0 && merged.txId <= txId;
     requireOwnTransaction(merged, { txId, term }, isInLog ? await source.positionOf(merged.txId) : undefined);
   }
 
-  take(hub: FollowedHub, options: TakeOptions = {}): Promise<TakeReport> {
+  pullChanges(hub: FollowedHub, options: PullOptions = {}): Promise<PullReport> {
     const databaseId = hub.databaseId ?? new Uint8Array(databaseIdBytes);
     const opening = this.#openingIds.get(hub) ?? ++this.#lastOpeningId;
     this.#openingIds.set(hub, opening);
     const logDirectory = logPath(path.dirname(hub.filePath));
-    return this.#writerClient().call('take', { databaseId, opening, file: hub.filePath, logDirectory, ...options });
+    return this.#writerClient().call('take', {
+      databaseId,
+      openingId: opening,
+      file: hub.filePath,
+      logDirectory,
+      ...options,
+    });
   }
 
-  end(): Promise<void> {
+  endMultiPrimary(): Promise<void> {
     return this.#writerClient().call('endMerging');
   }
 
-  noteHubKey(key: string, { mayCommit }: { readonly mayCommit: boolean }): Promise<void> {
+  markForwardedKey(key: string, { mayCommit }: { readonly mayCommit: boolean }): Promise<void> {
     return this.#writerClient().call('noteHubKey', key, mayCommit);
   }
 
@@ -161,7 +167,7 @@ export class DatabaseMerging implements Merging {
     // The position in shared memory can be ahead of the records that can be read from the log for replication.
     const lastTxId = Math.min(appliedTxId, source.exportableTxId());
     const firstTxId = source.firstTxId();
-    const fromTxId = Math.max(firstTxId, lastMerged(after, { firstTxId, lastTxId }, termStarts) + 1);
+    const fromTxId = Math.max(firstTxId, lastMergedTxId(after, { firstTxId, lastTxId }, termStarts) + 1);
     if (fromTxId > lastTxId) {
       return undefined;
     }
@@ -179,7 +185,7 @@ export class DatabaseMerging implements Merging {
           localRecords.push(bytes.subarray(offset, offset + sizeBytes));
           last = record;
         }
-        const positions = appliedHubPositions(operations);
+        const positions = hubPositionsInRecord(operations);
         pulls.push(...(positions === undefined ? [] : [{ txId, ...positions }]));
       }
       offset += sizeBytes;
@@ -187,9 +193,9 @@ export class DatabaseMerging implements Merging {
     return {
       records: Buffer.concat(localRecords),
       count: localRecords.length,
-      last: last && transactionOf(last),
+      last: last && toMergedTransaction(last),
       end,
-      taken: pulls,
+      pulls: pulls,
     };
   }
 }

@@ -36,7 +36,7 @@ test('a function in a file decides, and one that fails or never ends is left out
     const options = { runtime, directory: folder.path, onFailure: (failure?: QuorateError) => failures.push(failure) };
     using functions = new ResolverFunctions({ ...options, budgetMs });
     assert.throws(() => functions.resolve(file, conflict), /is starting/);
-    await functions.starting;
+    await functions.pendingStart;
     const row = functions.resolve(file, conflict);
     hint = failures[0]?.hint;
     return [row, failures[0]?.message];

@@ -7,7 +7,7 @@ import { pathToFileURL } from 'node:url';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Runtime, siblingModule, type Timers } from '../../runtime/interface.ts';
-import type { PlainRow, RowConflict, RowFunction } from '../../sqlite/interface.ts';
+import type { PlainRow, ResolverCallback, RowConflict } from '../../sqlite/interface.ts';
 
 /**
  * How long the writer waits for the decisions of one transaction, in milliseconds. The wait must be short, because a primary whose writer
@@ -38,7 +38,7 @@ export class ResolverFunctions implements Disposable {
   /** Time for decisions in the current transaction, in milliseconds. */
   #spentMs = 0;
   /** Resolves when a function has started, or has failed to. */
-  starting: Promise<void> | undefined;
+  pendingStart: Promise<void> | undefined;
 
   constructor(options: ResolverFunctionsOptions) {
     this.#options = options;
@@ -49,14 +49,14 @@ export class ResolverFunctions implements Disposable {
     this.#spentMs = 0;
   }
 
-  readonly resolve: RowFunction = (file, conflict) => {
+  readonly resolve: ResolverCallback = (file, conflict) => {
     const { budgetMs = defaultBudgetMs } = this.#options;
     const running = this.#running.get(file);
     if (running === undefined && this.#nowMs < (this.#pausedUntilMs.get(file) ?? 0)) {
       return undefined;
     }
     if (running === undefined) {
-      this.starting ??= this.#start(file);
+      this.pendingStart ??= this.#start(file);
       throw new QuorateError('UNAVAILABLE', `${file}, which decides conflicts, is starting`);
     }
     const sinceMs = this.#nowMs;
@@ -93,7 +93,7 @@ export class ResolverFunctions implements Disposable {
       this.#pausedUntilMs.set(file, this.#nowMs + cooldownMs);
       this.#reportFailure(asQuorateError(error));
     } finally {
-      this.starting = undefined;
+      this.pendingStart = undefined;
     }
   }
 
@@ -125,7 +125,7 @@ export class ResolverFunctions implements Disposable {
   }
 }
 
-export interface ResolverStart {
+export interface ResolverWorkerData {
   /** URL of the module that exports the function. */
   readonly url: string;
   readonly port: MessagePort;
@@ -150,7 +150,7 @@ export class ResolverFunction implements Disposable {
   readonly #port: MessagePort;
   readonly #answeredFlag: Int32Array;
 
-  private constructor(file: string, worker: Worker, { port, answered }: Omit<ResolverStart, 'url'>) {
+  private constructor(file: string, worker: Worker, { port, answered }: Omit<ResolverWorkerData, 'url'>) {
     this.#file = file;
     this.#worker = worker;
     this.#port = port;
@@ -161,7 +161,7 @@ export class ResolverFunction implements Disposable {
   static async start(file: string, timers: Timers): Promise<ResolverFunction> {
     const { port1: port, port2 } = new MessageChannel();
     const answered = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-    const workerData: ResolverStart = { url: pathToFileURL(file).href, port: port2, answered };
+    const workerData: ResolverWorkerData = { url: pathToFileURL(file).href, port: port2, answered };
     const worker = new Worker(threadEntry, {
       workerData,
       transferList: [port2],

@@ -4,9 +4,9 @@
  */
 import process from 'node:process';
 import { parentPort, workerData } from 'node:worker_threads';
-import type { ResolverAnswer, ResolverStart } from './resolver-functions.ts';
+import type { ResolverAnswer, ResolverWorkerData } from './resolver-functions.ts';
 
-const { url, port, answered } = workerData as ResolverStart;
+const { url, port, answered } = workerData as ResolverWorkerData;
 
 // Node.js warns about TypeScript outside a package.
 process.emitWarning = () => {};

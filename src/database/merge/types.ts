@@ -35,28 +35,28 @@ export interface Merging {
    */
   merge(databaseId: Uint8Array, records: Uint8Array, context?: MergeContext): Promise<MergedTransaction>;
   /** In a publication: what the hub must know to merge these records of a subscriber. */
-  scope(records: Uint8Array): SubscriberScope;
+  subscriberScope(records: Uint8Array): SubscriberScope;
   /** On the hub: the last merged transaction of a member; `txId` 0 before the first. */
-  merged(databaseId: Uint8Array): Promise<MergedTransaction>;
+  lastMergedOf(databaseId: Uint8Array): Promise<MergedTransaction>;
   /** On a member or in a publication: how far it has pulled the rows of another database. */
-  taken(sourceId: Uint8Array): Promise<MergePosition>;
+  pulledPosition(sourceId: Uint8Array): Promise<MergePosition>;
   /**
    * On a member: checks that what the hub has merged is a transaction of this copy.
    * @throws QuorateError DIVERGED if it is one of another copy
    */
-  requireOwn(merged: MergedTransaction): Promise<void>;
+  requireOwnTransaction(merged: MergedTransaction): Promise<void>;
   /** On a member: applies what the hub's replica on this node has committed. In a publication: the published part of its source. */
-  take(hub: FollowedHub, options?: TakeOptions): Promise<TakeReport>;
+  pullChanges(hub: FollowedHub, options?: PullOptions): Promise<PullReport>;
   /**
    * Removes everything that belongs to multi-primary replication from the content. Afterwards, `Leadership.reopen` makes this an ordinary
    * primary.
    */
-  end(): Promise<void>;
+  endMultiPrimary(): Promise<void>;
   /**
    * On a member: remembers that the hub may commit a transaction with this idempotency key, or that it certainly has not. While it may, a
    * local transaction with this key has no effect, and is answered with position 0.
    */
-  noteHubKey(key: string, options: { readonly mayCommit: boolean }): Promise<void>;
+  markForwardedKey(key: string, options: { readonly mayCommit: boolean }): Promise<void>;
   /** On a member: committed local transactions after a position of its log, for the hub; undefined if there are none. */
   localRecords(after: Position, maxBytes: number): Promise<LocalRecords | undefined>;
 }
@@ -90,31 +90,31 @@ export interface MergeRequest extends MergeContext {
   readonly records: Uint8Array;
 }
 
-export interface TakeOptions {
+export interface PullOptions {
   /** Changes what a publication contains. @throws QuorateError INVALID_ARGUMENT if that is impossible */
   readonly publication?: Publication;
   /** In a collection: the source whose rows are pulled. */
   readonly source?: CollectedSource | undefined;
   /** This database is a publication or collects several sources. Otherwise it pulls everything. */
-  readonly isPublished?: boolean;
+  readonly isPublicationOrCollection?: boolean;
   /** Compare all rows, and correct those that differ. */
-  readonly isVerified?: boolean;
+  readonly comparesAllRows?: boolean;
   /** The hub's replica has discarded transactions that may have been pulled, for example because the hub was put back from a copy. */
   readonly isRewound?: boolean;
   /** In a publication: return after a portion of a long copy, once its progress is stored. The next call continues. */
-  readonly isPart?: boolean;
+  readonly yieldsDuringCopy?: boolean;
 }
 
 /** Where the writer of a member finds the hub's replica. */
-export interface HubLocation extends TakeOptions {
+export interface HubLocation extends PullOptions {
   readonly databaseId: Uint8Array;
   /** Changes when the replica was opened again: its file may then be a new one with the same path. */
-  readonly opening: number;
+  readonly openingId: number;
   /** Its SQLite file. */
   readonly file: string;
   readonly logDirectory: string;
   /** Whether to apply the changes in several transactions, because one was too large. */
-  readonly isSplit?: boolean;
+  readonly splitsTransactions?: boolean;
 }
 
 /** A transaction of a member that has pulled rows, with the position of the hub that the member had before and after it. */
@@ -131,11 +131,11 @@ export interface LocalRecords {
   /** The last transaction that was read, whether it is among the records or not. */
   readonly end: Position;
   /** The records among those that were read which pulled rows of the hub. */
-  readonly taken: readonly LoggedPull[];
+  readonly pulls: readonly LoggedPull[];
 }
 
 /** The result of pulling the hub's rows. */
-export interface TakeReport {
+export interface PullReport {
   /** Transaction of the hub up to which this database has its content. */
   readonly hub: Position;
   /** Transaction of this database up to which the hub has all changes of clients. */

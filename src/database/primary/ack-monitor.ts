@@ -1,7 +1,7 @@
 import type { QuorateError } from '../../errors/interface.ts';
 import type { Clock, Logger } from '../../runtime/interface.ts';
 import type { AckLevel, AckSettings, AckStatus, ConnectedReplicas } from '../types.ts';
-import { type AckRule, type AckState, ackRuleOf, defaultAckSettings, reachedBy } from './acks.ts';
+import { type AckRule, type AckState, ackRuleOf, defaultAckSettings, txIdReachedBy } from './acks.ts';
 import { quorumUnreachable } from './write-errors.ts';
 
 /**
@@ -66,7 +66,7 @@ export class AckMonitor {
   }
 
   /** Updates which of the counted replicas are connected. */
-  connected(replicas: ConnectedReplicas): void {
+  setConnectedReplicas(replicas: ConnectedReplicas): void {
     this.#gate.update(replicas);
   }
 
@@ -88,9 +88,9 @@ export class AckMonitor {
   }
 
   /** Updates the positions of the replicas; `tipTxId` is the end of this log. */
-  update(state: AckState, tipTxId: number): void {
+  updateReplicaPositions(state: AckState, tipTxId: number): void {
     this.#state = state;
-    const reached = reachedBy(state.durable, this.#rule.durable);
+    const reached = txIdReachedBy(state.durable, this.#rule.durable);
     if (
       this.#status === 'degraded' &&
       reached >= this.#lastTimedOutTxId &&
@@ -101,22 +101,22 @@ export class AckMonitor {
   }
 
   /** Number of replicas that have the transaction on disk. */
-  holders(txId: number): number {
+  countDurableReplicas(txId: number): number {
     const count = this.#state.durable.filter((position) => position >= txId).length;
     return Math.max(count, Number(this.#options.directTxId() >= txId));
   }
 
   isDurable(txId: number, count: number): boolean {
-    const isReported = this.#status === 'degraded' || reachedBy(this.#state.durable, count) >= txId;
+    const isReported = this.#status === 'degraded' || txIdReachedBy(this.#state.durable, count) >= txId;
     return isReported || (count === 1 && this.#options.directTxId() >= txId);
   }
 
   isApplied(txId: number, count: number): boolean {
-    return this.#status === 'degraded' || reachedBy(this.#state.applied, count) >= txId;
+    return this.#status === 'degraded' || txIdReachedBy(this.#state.applied, count) >= txId;
   }
 
   /** Called when a transaction begins to wait. */
-  waiting(): void {
+  beginWait(): void {
     this.#waitingSinceMs ??= this.#options.clock.monotonicMs();
   }
 
@@ -124,7 +124,7 @@ export class AckMonitor {
    * Called periodically while a transaction waits: updates the status, and degrades when allowed and due. `tipTxId` is the end of
    * this log.
    */
-  tick(tipTxId: number): void {
+  checkWaitTime(tipTxId: number): void {
     if (this.#waitingSinceMs === undefined || this.#status === 'degraded') {
       return;
     }
@@ -135,7 +135,7 @@ export class AckMonitor {
   }
 
   /** Called when nothing waits any more. */
-  released(): void {
+  endWait(): void {
     this.#waitingSinceMs = undefined;
     if (this.#status === 'waiting') {
       this.#setStatus('reached');

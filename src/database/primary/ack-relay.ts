@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { AckSettings, AckStatus, Awaited, ConnectedReplicas } from '../types.ts';
+import type { AckSettings, AckStatus, AwaitedAcks, ConnectedReplicas } from '../types.ts';
 import type { AckUpdate } from '../writer/writer-messages.ts';
-import { type AckGoal, type AckState, type AckTarget, defaultAckSettings, noGoal, reachedBy } from './acks.ts';
+import { type AckGoal, type AckState, type AckTarget, defaultAckSettings, noAckGoal, txIdReachedBy } from './acks.ts';
 
 /** Acknowledgement status of a database. */
 export interface AckReport {
@@ -21,7 +21,7 @@ export class AckRelay {
   #connected: ConnectedReplicas | undefined;
   #state: AckState = { durable: [], applied: [] };
   #reportedState: AckState = this.#state;
-  #ackTarget: AckTarget = { durable: noGoal, applied: noGoal };
+  #ackTarget: AckTarget = { durable: noAckGoal, applied: noAckGoal };
   #status: AckStatus = 'reached';
   #degradations = 0;
 
@@ -31,7 +31,7 @@ export class AckRelay {
   }
 
   /** Updates which of the counted replicas are connected. */
-  connected(replicas: ConnectedReplicas): void {
+  setConnectedReplicas(replicas: ConnectedReplicas): void {
     if (!isDeepStrictEqual(replicas, this.#connected)) {
       this.#connected = replicas;
       this.#notifyWriter({ connected: replicas });
@@ -44,14 +44,14 @@ export class AckRelay {
   }
 
   /** Resets the state when the writer changes its role: all positions must be reported again. */
-  forget(): void {
+  reset(): void {
     this.#state = { durable: [], applied: [] };
     this.#reportedState = this.#state;
     this.#connected = undefined;
   }
 
   /** Sets the acknowledgements that the writer waits for. */
-  wanted(ackTarget: AckTarget): void {
+  setAckTarget(ackTarget: AckTarget): void {
     this.#ackTarget = ackTarget;
     this.#notifyWriterIfNeeded();
   }
@@ -66,14 +66,14 @@ export class AckRelay {
       this.#status === 'degraded' ||
       hasRegressed(this.#state.durable, this.#reportedState.durable)
     ) {
-      this.#ackTarget = { durable: isDurable ? noGoal : durable, applied: isApplied ? noGoal : applied };
+      this.#ackTarget = { durable: isDurable ? noAckGoal : durable, applied: isApplied ? noAckGoal : applied };
       this.#reportedState = this.#state;
       this.#notifyWriter(this.#state);
     }
   }
 
   /** What clients are waiting for, if anything. */
-  get awaited(): Awaited | undefined {
+  get awaitedAcks(): AwaitedAcks | undefined {
     const durable = this.#ackTarget.durable.count > 0;
     const applied = this.#ackTarget.applied.count > 0;
     return durable || applied ? { durable, applied } : undefined;
@@ -88,11 +88,11 @@ export class AckRelay {
    * Whether transactions currently wait for replicas under these settings: the level is not `async`, and the database has not degraded to
    * it.
    */
-  asksFor(settings: AckSettings = defaultAckSettings): boolean {
+  requiresAcks(settings: AckSettings = defaultAckSettings): boolean {
     return settings.level.kind !== 'async' && this.#status !== 'degraded';
   }
 
-  changed(status: AckStatus): void {
+  setStatus(status: AckStatus): void {
     this.#status = status;
     this.#degradations += status === 'degraded' ? 1 : 0;
   }
@@ -103,7 +103,7 @@ export class AckRelay {
 }
 
 function isReached({ count, txId }: AckGoal, positions: readonly number[]): boolean {
-  return count > 0 && reachedBy(positions, count) >= txId;
+  return count > 0 && txIdReachedBy(positions, count) >= txId;
 }
 
 /** Whether a position is lower than reported: a replica has a new disk, or other replicas count now. */

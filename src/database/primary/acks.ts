@@ -12,7 +12,7 @@ export interface AckRule {
 }
 
 /** The lower of the two requirements, separately for `durable` and `applied`. */
-export function lowerOf(one: AckRule, other: AckRule): AckRule {
+export function weakerAckRule(one: AckRule, other: AckRule): AckRule {
   return { durable: Math.min(one.durable, other.durable), applied: Math.min(one.applied, other.applied) };
 }
 
@@ -81,7 +81,7 @@ export interface AckTarget {
   readonly applied: AckGoal;
 }
 
-export const noGoal: AckGoal = { count: 0, txId: 0 };
+export const noAckGoal: AckGoal = { count: 0, txId: 0 };
 
 /** Positions of the replicas whose acknowledgements count, the highest first. */
 export interface AckState {
@@ -90,6 +90,6 @@ export interface AckState {
 }
 
 /** The transaction up to which at least `count` replicas have everything. */
-export function reachedBy(positions: readonly number[], count: number): number {
+export function txIdReachedBy(positions: readonly number[], count: number): number {
   return count === 0 ? Number.MAX_SAFE_INTEGER : (positions[count - 1] ?? 0);
 }

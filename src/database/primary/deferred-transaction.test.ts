@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import type { StatementResult } from '../../sqlite/interface.ts';
-import { LimitedSnapshot } from '../readers/snapshot-readers.ts';
+import { IdleLimitedSnapshot } from '../readers/snapshot-readers.ts';
 import { ManualTimers } from '../testing/manual-timers.ts';
 import { DeferredTransaction } from './deferred-transaction.ts';
 
@@ -33,7 +33,7 @@ function setUp() {
           pinned -= 1;
         },
       };
-      return new LimitedSnapshot(snapshot, idleTimeoutMs, timers);
+      return new IdleLimitedSnapshot(snapshot, idleTimeoutMs, timers);
     },
     begin: async () => ({
       position: { ...position },

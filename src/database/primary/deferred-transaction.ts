@@ -3,7 +3,7 @@ import { asQuorateError, assertInvariant, isQuorateError, QuorateError } from '.
 import type { Clock, Runtime, Timer } from '../../runtime/interface.ts';
 import {
   ConnectionSettings,
-  classify,
+  classifyStatement,
   leavesTransactionOpen,
   type PragmaCall,
   parseSavepoint,
@@ -139,7 +139,7 @@ export class DeferredTransaction implements ClientTransaction {
   }
 
   async #runDeferred(statement: Statement, options: TransactOptions): Promise<StatementResult> {
-    const kind = classify(statement.sql);
+    const kind = classifyStatement(statement.sql);
     if (kind === 'transaction-control') {
       return this.#runSavepoint(statement.sql);
     }
@@ -178,7 +178,7 @@ export class DeferredTransaction implements ClientTransaction {
       this.#settings.set(setting, { inTransaction: false });
       this.#pragmas.set(setting.name, { sql: `PRAGMA ${setting.name} = ${this.#settings.valueOf(setting.name)}` });
     }
-    const answer = this.#settings.answer(setting);
+    const answer = this.#settings.resultOfPragma(setting);
     return bigint ? answer : { ...answer, rows: answer.rows.map((row) => row.map(Number)) };
   }
 
@@ -282,7 +282,7 @@ export class DeferredTransaction implements ClientTransaction {
 /** The transaction pragma in a statement, if it is one. */
 function transactionPragmaOf(sql: string): PragmaCall | undefined {
   const [first, second] = readStatements(sql);
-  return second === undefined ? first?.setting : undefined;
+  return second === undefined ? first?.clientScopedPragma : undefined;
 }
 
 /** The error for a failed validation of reads. Clients know SQLite's code for it: https://www.sqlite.org/rescode.html#busy_snapshot */
@@ -339,7 +339,7 @@ class ReadHistory {
       throw error;
     });
     this.#readMs += this.#clock.monotonicMs() - startMs;
-    this.#statementBytes += bytesOf(statement);
+    this.#statementBytes += statementSizeBytes(statement);
     this.#canValidate &&=
       this.#reads.length < maxReads &&
       this.#readMs <= maxReadMs &&
@@ -373,7 +373,7 @@ function isSnapshotLost(error: unknown): boolean {
 }
 
 /** Approximate size of a statement with its values. */
-export function bytesOf({ sql, parameters = [] }: Statement): number {
+export function statementSizeBytes({ sql, parameters = [] }: Statement): number {
   const values = Array.isArray(parameters) ? parameters : Object.values(parameters);
   const bytes = (value: unknown) => (typeof value === 'string' || value instanceof Uint8Array ? value.length : 0);
   return values.reduce<number>((sum, value) => sum + bytes(value), sql.length);

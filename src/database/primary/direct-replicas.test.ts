@@ -10,12 +10,12 @@ import {
   decodeDirectRecords,
   encodeDirectAck,
   type FrameChannel,
-  maxContentBytes,
-  proofBytes,
+  maxFrameContentBytes,
   SocketFrames,
+  secretHalfBytes,
 } from '../export/direct-frames.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
-import { noGoal } from './acks.ts';
+import { noAckGoal } from './acks.ts';
 import { DirectReplicas, openDirectPort } from './direct-replicas.ts';
 
 const address = { host: '127.0.0.1', port: 0 };
@@ -40,7 +40,7 @@ class Upstream {
   }
 
   offer(): Promise<DirectInvitation> {
-    return this.replicas.offer({ address, positions: this.link.buffer });
+    return this.replicas.inviteReplica({ address, positions: this.link.buffer });
   }
 
   /** Logs a transaction, for which clients wait until `count` replicas have it. Returns whether it was sent. */
@@ -50,7 +50,7 @@ class Upstream {
     const fields = { txId, term: 1, timeMs: 1, timeCounter: 0, origin: 1n, schemaHash: 1n };
     encoder.add({ ...fields, operations: Buffer.from([txId]) });
     this.positions.set('tip', txId);
-    return this.replicas.send(encoder.bytes, { durable: { count, txId }, applied: noGoal }, []);
+    return this.replicas.send(encoder.bytes, { durable: { count, txId }, applied: noAckGoal }, []);
   }
 }
 
@@ -67,16 +67,16 @@ class Peer {
         this.hasEnded = true;
       },
     };
-    this.channel = new SocketFrames(connect({ ...address, port }), maxContentBytes, () => listener);
+    this.channel = new SocketFrames(connect({ ...address, port }), maxFrameContentBytes, () => listener);
     t.after(() => this.channel.end());
   }
 
   /** Connects as the replica that was invited. */
   static async replica(t: TestContext, { port, secret }: DirectInvitation): Promise<Peer> {
     const peer = new Peer(t, port);
-    peer.channel.send(secret.subarray(0, proofBytes));
+    peer.channel.send(secret.subarray(0, secretHalfBytes));
     await until('the upstream proves itself', () => peer.frames.length === 1);
-    assert.deepEqual(Buffer.from(peer.frames[0] ?? []), Buffer.from(secret.subarray(proofBytes)));
+    assert.deepEqual(Buffer.from(peer.frames[0] ?? []), Buffer.from(secret.subarray(secretHalfBytes)));
     return peer;
   }
 }
@@ -116,7 +116,7 @@ test('a replica cannot acknowledge more than it was sent', async (t) => {
 test('strangers get nothing, and do not keep the replica from connecting', async (t) => {
   const upstream = new Upstream(t);
   const invitation = await upstream.offer();
-  const strangers = [Buffer.alloc(proofBytes), Buffer.alloc(0), Buffer.alloc(100_000), encodeDirectAck(0)].map(
+  const strangers = [Buffer.alloc(secretHalfBytes), Buffer.alloc(0), Buffer.alloc(100_000), encodeDirectAck(0)].map(
     (frame) => {
       const stranger = new Peer(t, invitation.port);
       stranger.channel.send(frame);
@@ -154,7 +154,7 @@ test('an offer that was revoked cannot be used', async (t) => {
   const { port, secret } = await upstream.offer();
   upstream.link.end();
   const peer = new Peer(t, port);
-  peer.channel.send(secret.subarray(0, proofBytes));
+  peer.channel.send(secret.subarray(0, secretHalfBytes));
   await until('it is refused', () => peer.hasEnded);
 });
 

@@ -19,10 +19,10 @@ import {
   encodeDirectRecords,
   type FrameChannel,
   type FrameListener,
-  maxDirectBytes,
+  maxDirectRecordBytes,
   type OpenDirectPort,
-  proofBytes,
   SocketFrames,
+  secretHalfBytes,
 } from '../export/direct-frames.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { RecordTrace } from '../writer/write-trace.ts';
@@ -39,7 +39,7 @@ const keepAliveMs = 10_000;
 
 export const openDirectPort: OpenDirectPort = async ({ host, port, certificate }, accept) => {
   const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: keepAliveMs };
-  const connected = (socket: Socket) => void new SocketFrames(socket, proofBytes, accept);
+  const connected = (socket: Socket) => void new SocketFrames(socket, secretHalfBytes, accept);
   const server =
     certificate === undefined
       ? net.createServer(options, connected)
@@ -91,13 +91,13 @@ export class DirectReplicas {
   }
 
   /** Opens a port for a replica. @throws if that is impossible */
-  async offer({ address, positions }: DirectRequest): Promise<DirectInvitation> {
+  async inviteReplica({ address, positions }: DirectRequest): Promise<DirectInvitation> {
     const { openPort, runtime } = this.#options;
     this.#closeStaleLinks();
     if (openPort === undefined || this.#links.size >= maxLinks) {
       throw new QuorateError('OVERLOADED', 'this thread opens no port for another replica');
     }
-    const secret = runtime.random.bytes(2 * proofBytes);
+    const secret = runtime.random.bytes(2 * secretHalfBytes);
     const link = new DirectLink(new DirectPositions(positions), secret, this.#options, () => this.#links.delete(link));
     this.#links.add(link);
     try {
@@ -116,7 +116,7 @@ export class DirectReplicas {
    * @returns whether there is one, and its acknowledgement is enough
    */
   send(records: Uint8Array, { durable, applied }: AckTarget, traces: readonly RecordTrace[]): boolean {
-    if (this.#links.size === 0 || durable.count !== 1 || applied.count > 0 || records.length > maxDirectBytes) {
+    if (this.#links.size === 0 || durable.count !== 1 || applied.count > 0 || records.length > maxDirectRecordBytes) {
       return false;
     }
     this.#schedule.within(staleCheckIntervalMs, () => this.#closeStaleLinks(), 'tidy');
@@ -156,7 +156,7 @@ export class DirectReplicas {
   }
 
   /** Whether one of these replicas is expected to acknowledge a record soon. */
-  awaits(txId: number): boolean {
+  expectsAckFor(txId: number): boolean {
     return [...this.#links].some(({ positions }) => positions.isOpen && positions.get('sent') >= txId);
   }
 
@@ -220,8 +220,8 @@ class DirectLink {
 
   /** Accepts the connection whose first frame is the first half of the secret, and answers with the second half. */
   #authenticate(channel: FrameChannel, proof: Uint8Array): void {
-    const expected = this.#secret.subarray(0, proofBytes);
-    const isReplica = proof.length === proofBytes && timingSafeEqual(proof, expected);
+    const expected = this.#secret.subarray(0, secretHalfBytes);
+    const isReplica = proof.length === secretHalfBytes && timingSafeEqual(proof, expected);
     if (!isReplica || this.#channel !== undefined || !this.positions.open()) {
       channel.end();
       return;
@@ -229,7 +229,7 @@ class DirectLink {
     this.#unauthenticatedChannels.delete(channel);
     this.#channel = channel;
     this.#closePort();
-    channel.send(this.#secret.subarray(proofBytes));
+    channel.send(this.#secret.subarray(secretHalfBytes));
   }
 
   #closePort(): void {

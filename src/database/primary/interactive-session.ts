@@ -97,7 +97,7 @@ export class InteractiveSession {
       const keyed = this.#requireUnusedKey(reply.key);
       this.#checkDeferredForeignKeys();
       const captured = connection.endClient(keyed);
-      pipeline.checkReplicas(captured, reply.acks);
+      pipeline.requireConnectedReplicas(captured, reply.acks);
       pipeline.commitAlone(captured, reply);
       this.#finish(undefined);
     } catch (error) {
@@ -133,8 +133,8 @@ export class InteractiveSession {
       return undefined;
     }
     const { connection, pipeline } = this.#options;
-    const next = pipeline.recordAfter();
-    const earlier = connection.findKey(key, next.timeMs);
+    const next = pipeline.describeNextRecord();
+    const earlier = connection.findByIdempotencyKey(key, next.timeMs);
     if (earlier?.txId === 0) {
       const message = 'rolled back: the hub may have committed an earlier transaction with this idempotency key';
       throw new QuorateError('COMMIT_IN_DOUBT', message, { hint: 'Look for its changes before you use another key.' });

@@ -20,18 +20,18 @@ export class LockDeadline {
   }
 
   /** The time until the deadline, in whole milliseconds; infinite without a deadline. */
-  get leftMs(): number {
+  get remainingMs(): number {
     return Math.max(0, Math.ceil(this.#deadlineMs - this.#clock.monotonicMs()));
   }
 
   /** The options for the next attempt, with the remaining time as its lock timeout. */
-  limit<Options extends Pick<TransactOptions, 'lockTimeoutMs'>>(options: Options): Options {
-    return this.timeoutMs === undefined ? options : { ...options, lockTimeoutMs: this.leftMs };
+  withRemainingTimeout<Options extends Pick<TransactOptions, 'lockTimeoutMs'>>(options: Options): Options {
+    return this.timeoutMs === undefined ? options : { ...options, lockTimeoutMs: this.remainingMs };
   }
 
   /** The error for a write whose last attempt has failed: DATABASE_LOCKED if the failure was transient and the time is up. */
-  explain({ error, isTransient }: Pick<FailedAttempt, 'error' | 'isTransient'>): QuorateError {
+  finalError({ error, isTransient }: Pick<FailedAttempt, 'error' | 'isTransient'>): QuorateError {
     const { timeoutMs } = this;
-    return timeoutMs !== undefined && isTransient && this.leftMs === 0 ? lockTimedOut(timeoutMs, error) : error;
+    return timeoutMs !== undefined && isTransient && this.remainingMs === 0 ? lockTimedOut(timeoutMs, error) : error;
   }
 }

@@ -10,16 +10,16 @@ import {
   decodeResults,
   encodeResults,
   type KeyedTransaction,
-  loggedOutcome,
   type PrimaryConnection,
   type ProgramFunction,
   type ReplicaCapabilities,
+  readLoggedResults,
   refuseLoneSavepoint,
   type Statement,
   type StatementResult,
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
-import type { WritePart, WriteTrace } from '../writer/write-trace.ts';
+import type { TimedWriteStep, WriteTrace } from '../writer/write-trace.ts';
 import { type CompactResult, compactResult, expandResult } from '../writer/writer-messages.ts';
 import type { AckRule } from './acks.ts';
 
@@ -62,7 +62,7 @@ export interface PendingTransaction {
     txId: number,
     results: readonly CompactResult[],
     acks: number,
-    steps?: readonly WritePart[],
+    steps?: readonly TimedWriteStep[],
   ): void;
   fail(error: QuorateError): void;
 }
@@ -91,7 +91,7 @@ export function runTransaction(
   { clock, isFirst, earlierVersionReplicas }: RunOptions,
 ): TransactionRun {
   const { key } = pending;
-  const earlier = key === undefined ? undefined : connection.findKey(key, nextRecord.timeMs);
+  const earlier = key === undefined ? undefined : connection.findByIdempotencyKey(key, nextRecord.timeMs);
   if (earlier !== undefined) {
     return { repeats: earlier };
   }
@@ -120,8 +120,8 @@ export function runTransaction(
 }
 
 /** The results of an earlier transaction, from its record; none if they were not logged. */
-export function resultsOf(record: Pick<LogRecord, 'operations'> | undefined): readonly CompactResult[] {
-  const outcome = record && loggedOutcome(record.operations);
+export function loggedResultsOf(record: Pick<LogRecord, 'operations'> | undefined): readonly CompactResult[] {
+  const outcome = record && readLoggedResults(record.operations);
   return outcome === undefined ? [] : decodeResults(outcome).map(compactResult);
 }
 

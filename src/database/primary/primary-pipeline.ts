@@ -38,11 +38,11 @@ import { openAtLogEnd } from '../writer/recovery.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { RecordTrace, WriteStep, WriteTrace } from '../writer/write-trace.ts';
 import type { CompactResult } from '../writer/writer-messages.ts';
-import type { Call, WriterServices } from '../writer/writer-role.ts';
+import type { PendingCall, WriterServices } from '../writer/writer-role.ts';
 import type { AckMonitor } from './ack-monitor.ts';
-import { type AckRule, type AckTarget, lowerOf, noGoal } from './acks.ts';
-import { type PendingTransaction, resultsOf, runTransaction } from './pending-transaction.ts';
-import { inDoubt, leaseEnded, notAcknowledged, notApplied } from './write-errors.ts';
+import { type AckRule, type AckTarget, noAckGoal, weakerAckRule } from './acks.ts';
+import { loggedResultsOf, type PendingTransaction, runTransaction } from './pending-transaction.ts';
+import { inDoubt, leaseEnded, notAcknowledgedError, notAppliedError } from './write-errors.ts';
 
 /** How often a failed database tries to reopen, in milliseconds. */
 const reopenIntervalMs = 1000;
@@ -139,7 +139,7 @@ export class PrimaryPipeline {
   }
 
   /** @throws QuorateError QUORUM_UNAVAILABLE for changes that need more replicas than have been connected for a while */
-  checkReplicas({ operations }: CapturedTransaction, rule: AckRule): void {
+  requireConnectedReplicas({ operations }: CapturedTransaction, rule: AckRule): void {
     const refusal = operations.length === 0 ? undefined : this.#acks.refusal(rule);
     if (refusal !== undefined) {
       throw refusal;
@@ -156,18 +156,18 @@ export class PrimaryPipeline {
    * Writes a record that contains only a marker, at which copies are compared. If a verification waits for it, nothing else commits until
    * that is done.
    */
-  commitMarker(marker: Uint8Array, call: Call): void {
+  commitMarker(marker: Uint8Array, call: PendingCall): void {
     const { markers } = this.#services;
     const connection = this.#openConnection;
-    const captured = connection.marker(marker);
-    const awaited = markers.awaitedIn(captured.operations);
+    const captured = connection.markerRecord(marker);
+    const awaited = markers.findAwaitedMarker(captured.operations);
     connection.begin();
     this.commitAlone(captured, {
       // A marker is answered when it is committed, even if clients wait until replicas have applied their transactions.
       acks: { ...this.#acks.rule(undefined), applied: 0 },
       succeed: (_term, txId) => {
         if (awaited !== undefined) {
-          markers.reached(awaited, txId);
+          markers.pauseAt(awaited, txId);
         }
         call.succeed(txId);
       },
@@ -220,23 +220,23 @@ export class PrimaryPipeline {
   }
 
   /** The id, term and time of the record that would follow `txId`. */
-  recordAfter(txId = this.#log.tip.txId): Omit<KeyedTransaction, 'key'> {
+  describeNextRecord(txId = this.#log.tip.txId): Omit<KeyedTransaction, 'key'> {
     return { txId: txId + 1, term: this.#term, timeMs: Math.floor(this.#services.runtime.clock.nowMs()) };
   }
 
   #executeTransaction(pending: PendingTransaction, { isFirst }: { readonly isFirst: boolean }): ExecutedTransaction {
     const { trace } = pending;
-    trace?.done('queue');
+    trace?.endStep('queue');
     this.#services.positions.set('request', pending.request ?? 0);
     const connection = this.#openConnection;
     const { clock } = this.#services.runtime;
-    const earlierVersionReplicas = this.#services.earlierReplicas();
-    const run = runTransaction(connection, pending, this.recordAfter(this.#lastTxId()), {
+    const earlierVersionReplicas = this.#services.earlierVersionReplicas();
+    const run = runTransaction(connection, pending, this.describeNextRecord(this.#lastTxId()), {
       clock,
       isFirst,
       earlierVersionReplicas,
     });
-    trace?.done('execute');
+    trace?.endStep('execute');
     if ('repeats' in run) {
       const { txId, term } = run.repeats;
       return { pending, results: pending.keepsResults === true ? this.#loggedResults(txId) : [], txId, term };
@@ -253,7 +253,7 @@ export class PrimaryPipeline {
   /** The results that were logged with an earlier transaction; none if its record is gone. */
   #loggedResults(txId: number): readonly CompactResult[] {
     const [record] = txId < this.history.firstTxId ? [] : this.history.records(txId);
-    return resultsOf(record);
+    return loggedResultsOf(record);
   }
 
   /** Adds the record of a transaction, if it needs one, and returns the transaction id for the client. */
@@ -283,7 +283,7 @@ export class PrimaryPipeline {
   /** Ends a trace step for the whole batch. */
   #endTraceStep(step: WriteStep): void {
     for (const { trace } of this.#tracedTransactions) {
-      trace.done(step);
+      trace.endStep(step);
     }
   }
 
@@ -304,7 +304,7 @@ export class PrimaryPipeline {
     }
     const sinceMs = this.#services.runtime.clock.monotonicMs();
     this.#awaitingAcks = { executed, hasRecords, txId: this.#log.tip.txId, requiredAcks, sinceMs };
-    this.acknowledged();
+    this.commitAcknowledged();
   }
 
   #append(executed: readonly ExecutedTransaction[], requiredAcks: number): boolean {
@@ -326,7 +326,7 @@ export class PrimaryPipeline {
     const ackTarget =
       requiredAcks > 0 ? { durable: { count: requiredAcks, txId }, applied: this.#appliedGoal } : undefined;
     const traced = this.#tracedTransactions.map(({ txId: id, trace }): RecordTrace => [id, trace.traceparent]);
-    outbox.appended(this.#encoder.bytes, ackTarget, traced);
+    outbox.queueAppendedRecords(this.#encoder.bytes, ackTarget, traced);
     // Do not keep a large record in memory until the next write.
     this.#encoder.reset(log.tip);
     return true;
@@ -355,10 +355,10 @@ export class PrimaryPipeline {
   }
 
   /** Commits and answers whatever has enough acknowledgements now. Call this when they arrive or the settings change. */
-  acknowledged(): void {
+  commitAcknowledged(): void {
     if (this.#tailAwaitsAcks && this.#isTailCommitted) {
       this.#tailAwaitsAcks = false;
-      this.#acks.released();
+      this.#acks.endWait();
       this.#replayTail();
     }
     const batch = this.#awaitingAcks;
@@ -367,11 +367,11 @@ export class PrimaryPipeline {
         return this.#awaitRenewal(batch);
       }
       if (!this.#acks.isDurable(batch.txId, batch.requiredAcks)) {
-        return this.#acks.waiting();
+        return this.#acks.beginWait();
       }
       this.#assertCommittable(batch);
       this.#awaitingAcks = undefined;
-      this.#acks.released();
+      this.#acks.endWait();
       this.#recordAckWaitTime(batch);
       if (this.#commit(batch.executed)) {
         this.#answerCommitted(batch);
@@ -382,10 +382,10 @@ export class PrimaryPipeline {
 
   #assertCommittable({ txId, hasRecords }: CommitBatch): void {
     const { positions } = this.#services;
-    const { tip, durable } = this.#log;
+    const { tip, durablePosition } = this.#log;
     assertInvariant(positions.isWriterBusy, 'I2: a primary commits only under the writer lock');
     assertInvariant(txId === tip.txId, 'I4: the batch that commits is the end of the log');
-    assertInvariant(!hasRecords || durable.txId === txId, 'I1: a batch is durable before it commits');
+    assertInvariant(!hasRecords || durablePosition.txId === txId, 'I1: a batch is durable before it commits');
     assertInvariant(!hasRecords || tip.term === this.#term, 'I5: a primary logs only records of its own term');
     assertInvariant(positions.get('commit') <= txId, 'I1: the commit position of a primary never goes back');
   }
@@ -395,11 +395,11 @@ export class PrimaryPipeline {
    * COMMIT_IN_DOUBT when the grace period is over.
    */
   #awaitRenewal(batch: CommitBatch): void {
-    if (this.#lease.graceLeftMs === 0 && !this.#lease.isValid) {
+    if (this.#lease.remainingGraceMs === 0 && !this.#lease.isValid) {
       failAll(batch.executed, leaseEnded({ txId: batch.txId, term: this.#term }));
       this.#awaitingAcks = { ...batch, executed: [] };
     }
-    this.#acks.waiting();
+    this.#acks.beginWait();
   }
 
   #recordAckWaitTime({ requiredAcks, sinceMs }: CommitBatch): void {
@@ -434,7 +434,7 @@ export class PrimaryPipeline {
   /** Answers the clients of a committed batch, at once, or when enough replicas have applied it and an expired lease is renewed. */
   #answerCommitted({ executed, hasRecords }: CommitBatch): void {
     const sinceMs = this.#services.runtime.clock.monotonicMs();
-    const awaitsRenewal = hasRecords && this.#lease.graceLeftMs > 0;
+    const awaitsRenewal = hasRecords && this.#lease.remainingGraceMs > 0;
     for (const transaction of executed) {
       if (awaitsRenewal || transaction.pending.acks.applied > 0) {
         this.#awaitingApply.push({ transaction, sinceMs });
@@ -447,11 +447,14 @@ export class PrimaryPipeline {
   #answerApplied(): void {
     for (let [first] = this.#awaitingApply; first !== undefined; [first] = this.#awaitingApply) {
       const { transaction } = first;
-      if (!this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied) || this.#lease.graceLeftMs > 0) {
+      if (
+        !this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied) ||
+        this.#lease.remainingGraceMs > 0
+      ) {
         return;
       }
       this.#awaitingApply.shift();
-      transaction.pending.trace?.done('applied');
+      transaction.pending.trace?.endStep('applied');
       this.#answer(transaction, this.#services.runtime.clock.monotonicMs(), { hasRecords: true });
     }
   }
@@ -469,19 +472,19 @@ export class PrimaryPipeline {
     if (pending.sinceMs !== undefined) {
       this.#services.positions.timings.observeMs('write', pending.sinceMs, nowMs);
     }
-    const durableReplicaCount = this.#acks.holders(txId);
+    const durableReplicaCount = this.#acks.countDurableReplicas(txId);
     if (pending.trace === undefined) {
       pending.succeed(term, txId, results, durableReplicaCount);
     } else {
-      pending.succeed(term, txId, results, durableReplicaCount, pending.trace.parts);
+      pending.succeed(term, txId, results, durableReplicaCount, pending.trace.steps);
     }
   }
 
   /** Lowers the number of acknowledgements that waiting transactions need to this rule, after the settings have changed. */
-  relax(rule: AckRule): void {
+  lowerAckRequirements(rule: AckRule): void {
     const relaxed = (transaction: ExecutedTransaction): ExecutedTransaction => {
       const { pending } = transaction;
-      return { ...transaction, pending: { ...pending, acks: lowerOf(pending.acks, rule) } };
+      return { ...transaction, pending: { ...pending, acks: weakerAckRule(pending.acks, rule) } };
     };
     if (this.#awaitingAcks !== undefined) {
       const { executed, requiredAcks } = this.#awaitingAcks;
@@ -495,12 +498,12 @@ export class PrimaryPipeline {
   }
 
   /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A logged batch keeps waiting, and may still commit. */
-  expire(limitMs: number): void {
+  failOverdueClients(limitMs: number): void {
     const endMs = this.#services.runtime.clock.monotonicMs() - limitMs;
     if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
       failAll(
         this.#awaitingAcks.executed,
-        notAcknowledged({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs),
+        notAcknowledgedError({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs),
       );
       this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
     }
@@ -508,24 +511,24 @@ export class PrimaryPipeline {
     this.#awaitingApply = this.#awaitingApply.filter(({ sinceMs }) => sinceMs > endMs);
     for (const { transaction } of late) {
       const { pending, txId, term = this.#term } = transaction;
-      pending.fail(notApplied({ txId, term }, limitMs));
+      pending.fail(notAppliedError({ txId, term }, limitMs));
     }
   }
 
   /** What replicas must have before writes can continue. */
   get ackTarget(): AckTarget {
     if (this.#tailAwaitsAcks) {
-      return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noGoal };
+      return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noAckGoal };
     }
     const batch = this.#awaitingAcks;
-    const durable = batch === undefined ? noGoal : { count: batch.requiredAcks, txId: batch.txId };
+    const durable = batch === undefined ? noAckGoal : { count: batch.requiredAcks, txId: batch.txId };
     return { durable, applied: this.#appliedGoal };
   }
 
   /** What replicas must have applied for the first waiting client. */
   get #appliedGoal(): AckTarget['applied'] {
     const first = this.#awaitingApply[0]?.transaction;
-    return first === undefined ? noGoal : { count: first.pending.acks.applied, txId: first.txId };
+    return first === undefined ? noAckGoal : { count: first.pending.acks.applied, txId: first.txId };
   }
 
   get waitsForReplicas(): boolean {
@@ -552,7 +555,7 @@ export class PrimaryPipeline {
   }
 
   #open({ isTailCommitted }: { readonly isTailCommitted: boolean }): void {
-    const { start, positions, runtime, file, earlierReplicas: readers } = this.#services;
+    const { start, positions, runtime, file, earlierVersionReplicas: readers } = this.#services;
     const log = this.#log;
     const options = {
       ...start.limits,
@@ -566,13 +569,13 @@ export class PrimaryPipeline {
     if ('appliedTxId' in connection) {
       return this.#awaitTailAcks(connection);
     }
-    const { multi } = connection;
+    const { multiPrimaryRole } = connection;
     // `multi` is the role of the database in multi-primary replication, or as a publication or collection; `alone` means that it has none.
-    positions.set('alone', Number(multi === undefined));
-    positions.set('partialPrimary', Number(isPartial(multi)));
-    if (multi?.kind === 'member') {
+    positions.set('alone', Number(multiPrimaryRole === undefined));
+    positions.set('partialPrimary', Number(isPartial(multiPrimaryRole)));
+    if (multiPrimaryRole?.kind === 'member') {
       // A multi-primary member logs whole rows for the tables that have a conflict rule.
-      connection.logFullRows(tablesWithRules(connection.merging));
+      connection.logFullRows(tablesWithRules(connection.mergeConnection));
     }
     connection.disableAutoCheckpoints();
     this.#connection = connection;
@@ -596,7 +599,7 @@ export class PrimaryPipeline {
     // As a replica, it may have known that more was committed than it had applied.
     positions.set('commit', Math.max(appliedTxId, Math.min(positions.get('commit'), this.#log.tip.txId)));
     positions.publishOpened(appliedTxId, { termStarts: () => termStarts });
-    this.#acks.waiting();
+    this.#acks.beginWait();
   }
 
   /** Replays the end of the log, now that it is committed. No client waits for this, so an error is only reported in the status. */
@@ -678,7 +681,7 @@ export class PrimaryPipeline {
    * Like `ensureOpen`, and defines the SQL functions of a client. Call it between two batches, because removing the functions of another
    * client can need a new connection.
    */
-  ensureOpenWith(functions: readonly ProgramFunction[]): PrimaryConnection {
+  ensureOpenWithFunctions(functions: readonly ProgramFunction[]): PrimaryConnection {
     if (!this.ensureOpen().canUseFunctions(functions)) {
       this.#services.beforeClose();
       this.#reopen();
@@ -689,7 +692,7 @@ export class PrimaryPipeline {
   }
 
   /** Fails transactions that wait for acknowledgements with an unknown outcome, because the database is closing. */
-  abandon(cause: QuorateError): void {
+  failWaitingAsInDoubt(cause: QuorateError): void {
     const waiting = [
       ...(this.#awaitingAcks?.executed ?? []),
       ...this.#awaitingApply.map(({ transaction }) => transaction),

@@ -9,7 +9,6 @@ import { type LogPosition, RecordEncoder, type TransactionLog } from '../../log/
 import type { Timer, Timers } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
-  checkKey,
   enforcesForeignKeys,
   importDatabase,
   isCompaction,
@@ -20,6 +19,7 @@ import {
   type Statement,
   type StatementResult,
   termStartOperations,
+  validateIdempotencyKey,
 } from '../../sqlite/interface.ts';
 import { Lease, leaseLost } from '../leadership/terms.ts';
 import { MergeWork } from '../merge/merge-work.ts';
@@ -28,7 +28,7 @@ import { checkAgainstLog, compact } from '../writer/recovery.ts';
 import { WriteTrace } from '../writer/write-trace.ts';
 import {
   type AckUpdate,
-  type BegunValue,
+  type BeginReplyValue,
   type ClientRequest,
   compactResult,
   type ImportSpec,
@@ -36,14 +36,14 @@ import {
   type RoleSettings,
   type TransactionExtras,
 } from '../writer/writer-messages.ts';
-import { type Queued, WriterQueue } from '../writer/writer-queue.ts';
-import type { Call, WriterRole, WriterServices } from '../writer/writer-role.ts';
+import { type QueuedRequest, WriterQueue } from '../writer/writer-queue.ts';
+import type { PendingCall, WriterRole, WriterServices } from '../writer/writer-role.ts';
 import { AckMonitor } from './ack-monitor.ts';
-import { defaultAckSettings, noGoal } from './acks.ts';
+import { defaultAckSettings, noAckGoal } from './acks.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import { PrimaryPipeline } from './primary-pipeline.ts';
-import { closing, lockTimedOut, notBegun } from './write-errors.ts';
+import { databaseClosingError, lockTimedOut, writeNotStartedError } from './write-errors.ts';
 
 /** How often time limits are checked while something waits for replicas, in milliseconds. */
 const timeoutCheckIntervalMs = 50;
@@ -87,7 +87,7 @@ export class PrimaryRole implements WriterRole {
       logger: services.runtime.logger,
       settings: settings.acks,
       onStatus: (status) => services.outbox.emit(['ack-status', status]),
-      directTxId: () => services.direct.durableTxId,
+      directTxId: () => services.directReplicas.durableTxId,
     });
     this.#queue = new WriterQueue(this.#acks);
     this.#lease = new Lease(services.positions, services.runtime.clock);
@@ -123,27 +123,27 @@ export class PrimaryRole implements WriterRole {
   /** Updates the positions of the replicas that count, or which of them are connected. Writes may have waited for either. */
   acksChanged(update: AckUpdate): void {
     if ('connected' in update) {
-      this.#acks.connected(update.connected);
+      this.#acks.setConnectedReplicas(update.connected);
       this.#queue.unpark();
     } else {
-      this.#acks.update(update, this.#log.tip.txId);
+      this.#acks.updateReplicaPositions(update, this.#log.tip.txId);
     }
-    this.acknowledged();
+    this.commitAcknowledged();
   }
 
   /** Changes the settings. Waiting transactions need no more than these, whatever their clients asked for. */
   configureAcks(settings: AckSettings | undefined): void {
     if (!isDeepStrictEqual(settings ?? defaultAckSettings, this.#acks.settings)) {
       this.#acks.configure(settings);
-      this.#pipeline.relax(this.#acks.rule(undefined));
-      this.#queue.relax(this.#acks.rule(undefined));
+      this.#pipeline.lowerAckRequirements(this.#acks.rule(undefined));
+      this.#queue.lowerAckRequirements(this.#acks.rule(undefined));
     }
-    this.acknowledged();
+    this.commitAcknowledged();
   }
 
   /** Commits whatever has enough acknowledgements now, and schedules the next work. */
-  acknowledged(): void {
-    this.#pipeline.acknowledged();
+  commitAcknowledged(): void {
+    this.#pipeline.commitAcknowledged();
     this.#services.wake();
   }
 
@@ -153,9 +153,9 @@ export class PrimaryRole implements WriterRole {
     this.#timeoutTimer ??= this.#services.runtime.timers.after(timeoutCheckIntervalMs, () => {
       this.#timeoutTimer = undefined;
       if (this.#hasWaiters) {
-        this.#acks.tick(this.#log.tip.txId);
-        this.acknowledged();
-        this.#pipeline.expire(this.#acks.settings.timeoutMs);
+        this.#acks.checkWaitTime(this.#log.tip.txId);
+        this.commitAcknowledged();
+        this.#pipeline.failOverdueClients(this.#acks.settings.timeoutMs);
         this.#expireQueued(this.#acks.settings.timeoutMs);
         this.#startTimeoutChecks({ resend: true });
       }
@@ -164,7 +164,7 @@ export class PrimaryRole implements WriterRole {
 
   /** Whether anything waits for replicas or for the end of a pause, so that time limits must be checked. */
   get #hasWaiters(): boolean {
-    return this.#pipeline.waitsForReplicas || this.#pause.isPaused || this.#queue.lacksReplicas;
+    return this.#pipeline.waitsForReplicas || this.#pause.isPaused || this.#queue.hasParkedRequests;
   }
 
   /** Fails queued requests that have waited too long for replicas; they were not started. */
@@ -174,11 +174,14 @@ export class PrimaryRole implements WriterRole {
     }
     this.#queue.expireParked();
     const latestMs = this.#services.runtime.clock.monotonicMs() - limitMs;
-    this.#queue.failOlderThan(latestMs, notBegun(limitMs, this.#pipeline.waitsForReplicas ? 'too-few-acks' : 'paused'));
+    this.#queue.failOlderThan(
+      latestMs,
+      writeNotStartedError(limitMs, this.#pipeline.waitsForReplicas ? 'too-few-acks' : 'paused'),
+    );
     this.#services.wake();
   }
 
-  accept(request: ClientRequest, call: Call): void {
+  accept(request: ClientRequest, call: PendingCall): void {
     switch (request[0]) {
       case 'transact': {
         const [, id, statements, bigint, extras, user] = request;
@@ -199,7 +202,9 @@ export class PrimaryRole implements WriterRole {
       }
       case 'run': {
         const [, , transaction, statement, bigint] = request;
-        return call.succeed(compactResult(this.run(transaction, statement, { bigint, functions: call.functions })));
+        return call.succeed(
+          compactResult(this.runStatement(transaction, statement, { bigint, functions: call.functions })),
+        );
       }
       case 'describe': {
         const [, , transaction, sql] = request;
@@ -220,14 +225,18 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Queues a request with `enqueue`, and withdraws it if it is still in the queue after `limitMs`. */
-  #withLockTimeout(call: Call, limitMs: number | undefined, enqueue: (call: Call, deadlineMs?: number) => void): void {
+  #withLockTimeout(
+    call: PendingCall,
+    limitMs: number | undefined,
+    enqueue: (call: PendingCall, deadlineMs?: number) => void,
+  ): void {
     if (limitMs === undefined) {
       return enqueue(call);
     }
     const { clock, timers } = this.#services.runtime;
     const deadlineMs = clock.monotonicMs() + limitMs;
     let timer: Timer | undefined;
-    const timedCall: Call = {
+    const timedCall: PendingCall = {
       functions: call.functions,
       succeed: (value) => {
         timer?.cancel();
@@ -239,12 +248,12 @@ export class PrimaryRole implements WriterRole {
       },
     };
     enqueue(timedCall, deadlineMs);
-    timer = timers.after(limitMs, () => this.#queue.withdrawUntil(deadlineMs, lockTimedOut(limitMs)));
+    timer = timers.after(limitMs, () => this.#queue.failPastLockDeadline(deadlineMs, lockTimedOut(limitMs)));
   }
 
   /** Runs a statement of an interactive transaction. */
-  run(transaction: number, statement: Statement, { bigint, functions }: StatementOptions): StatementResult {
-    this.#lease.check();
+  runStatement(transaction: number, statement: Statement, { bigint, functions }: StatementOptions): StatementResult {
+    this.#lease.requireValid();
     return this.#sessionWithFunctions(transaction, functions).run(statement, { bigint });
   }
 
@@ -255,7 +264,7 @@ export class PrimaryRole implements WriterRole {
     return session;
   }
 
-  #enqueue(entry: Queued): void {
+  #enqueue(entry: QueuedRequest): void {
     this.#queue.push(entry);
     this.#services.wake();
   }
@@ -269,7 +278,7 @@ export class PrimaryRole implements WriterRole {
 
   /** Whether nothing can run until replicas acknowledge or a verification releases its marker. */
   get #isBlocked(): boolean {
-    return this.#pipeline.isBlocked || this.#services.markers.isHeld;
+    return this.#pipeline.isBlocked || this.#services.markers.isWriterPaused;
   }
 
   work(): boolean {
@@ -305,10 +314,10 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Runs the first request of the queue, and with a transaction those that can share its commit. */
-  #runNextRequest(first: Queued): void {
+  #runNextRequest(first: QueuedRequest): void {
     try {
-      this.#lease.check();
-      const connection = this.#pipeline.ensureOpenWith(functionsOf(first));
+      this.#lease.requireValid();
+      const connection = this.#pipeline.ensureOpenWithFunctions(functionsOf(first));
       switch (first.kind) {
         case 'transact': {
           const { foreignKeys } = first.pending;
@@ -362,7 +371,7 @@ export class PrimaryRole implements WriterRole {
     }
   }
 
-  #beginSession(connection: PrimaryConnection, { call, options }: Extract<Queued, { kind: 'begin' }>): void {
+  #beginSession(connection: PrimaryConnection, { call, options }: Extract<QueuedRequest, { kind: 'begin' }>): void {
     // Ids must not repeat after a change of the role or the thread: a late request for an ended transaction would run in a new one.
     this.#lastTransactionId = Math.max(this.#lastTransactionId + 1, this.#services.positions.logicalClock);
     const id = this.#lastTransactionId;
@@ -377,7 +386,7 @@ export class PrimaryRole implements WriterRole {
       onEnd: (reason) => this.#endSession(id, reason),
     });
     const { txId, term } = this.#log.tip;
-    const begun: BegunValue = [id, { txId, term }];
+    const begun: BeginReplyValue = [id, { txId, term }];
     call.succeed(begun);
   }
 
@@ -390,12 +399,12 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Queues a record that changes nothing. Answers when SQLite has committed it and nothing after it. */
-  writeMarker(marker: Uint8Array, call: Call): void {
+  writeMarker(marker: Uint8Array, call: PendingCall): void {
     this.#enqueue({ kind: 'marker', marker, call, sinceMs: this.#services.runtime.clock.monotonicMs() });
   }
 
   /** Queues the import of a SQLite file, which replicas receive like any write. Other writes wait meanwhile. */
-  importFrom(spec: ImportSpec, call: Call): void {
+  importFrom(spec: ImportSpec, call: PendingCall): void {
     this.#enqueue({ kind: 'import', spec, call, sinceMs: this.#services.runtime.clock.monotonicMs() });
   }
 
@@ -403,7 +412,7 @@ export class PrimaryRole implements WriterRole {
     const fail = (error: QuorateError) => running.fail(error);
     const reply = { acks: this.#acks.rule(undefined), succeed: () => {}, fail };
     const hasMore = running.importNextChunk((captured) => {
-      this.#services.floor.check();
+      this.#services.freeSpace.requireSpace();
       this.#pipeline.commitAlone(captured, reply);
     });
     if (!hasMore) {
@@ -415,7 +424,7 @@ export class PrimaryRole implements WriterRole {
    * Pauses new writes, and answers the call when all started ones are committed or logged, as `limits.until` says. An open interactive
    * transaction is rolled back if it does not finish within the time limit.
    */
-  pauseWrites(limits: PauseLimits, call: Call): void {
+  pauseWrites(limits: PauseLimits, call: PendingCall): void {
     if (this.#runningImport !== undefined) {
       throw new QuorateError('OVERLOADED', 'an import is running', { hint: 'Retry when it has finished.' });
     }
@@ -460,13 +469,13 @@ export class PrimaryRole implements WriterRole {
   }
 
   logNeeds(databaseId: Uint8Array): ReturnType<WriterRole['logNeeds']> {
-    return this.#pipeline.connection?.logNeeds(databaseId);
+    return this.#pipeline.connection?.readRetentionNeeds(databaseId);
   }
 
-  close(reason = closing()): void {
+  close(reason = databaseClosingError()): void {
     this.#timeoutTimer?.cancel();
     this.#session?.abort(reason);
-    this.#pipeline.abandon(reason);
+    this.#pipeline.failWaitingAsInDoubt(reason);
     this.#runningImport?.abort(reason);
     this.#runningImport = undefined;
     this.#queue.failAll(reason);
@@ -476,12 +485,12 @@ export class PrimaryRole implements WriterRole {
   }
 
   #createPending(
-    call: Call,
+    call: PendingCall,
     { statements, bigint, user }: ClientStatements,
     { acks, key, keepsResults = false, pragmas, trace: traceparent }: TransactionExtras = {},
   ): PendingTransaction & { readonly sinceMs: number; request: number; lockDeadlineMs: number | undefined } {
     if (key !== undefined) {
-      checkKey(key);
+      validateIdempotencyKey(key);
     }
     const succeed: PendingTransaction['succeed'] = (...answer) => call.succeed(answer);
     const { clock } = this.#services.runtime;
@@ -511,7 +520,7 @@ export class PrimaryRole implements WriterRole {
 }
 
 /** The SQL functions that a request may call. VACUUM gets none, because the indexes that it rebuilds must not depend on its client. */
-function functionsOf(entry: Queued): readonly ProgramFunction[] {
+function functionsOf(entry: QueuedRequest): readonly ProgramFunction[] {
   const client = 'pending' in entry ? entry.pending : entry.call;
   return entry.kind === 'compact' ? noFunctions : (client.functions ?? noFunctions);
 }
@@ -520,7 +529,7 @@ function functionsOf(entry: Queued): readonly ProgramFunction[] {
 class WritePause {
   readonly #timers: Timers;
   /** The caller that waits until all writes have finished. */
-  #call: Call | undefined;
+  #call: PendingCall | undefined;
   #awaitedState: PauseUntil = 'committed';
   #timer: Timer | undefined;
   #isPaused = false;
@@ -534,7 +543,7 @@ class WritePause {
   }
 
   /** @param onTimeout called when the writes do not finish in time, before the call is answered */
-  begin({ limitMs, until }: PauseLimits, call: Call, onTimeout: () => void): void {
+  begin({ limitMs, until }: PauseLimits, call: PendingCall, onTimeout: () => void): void {
     if (this.#isPaused) {
       throw new QuorateError('OVERLOADED', 'writes are already paused', { hint: 'Resume them first.' });
     }
@@ -571,10 +580,10 @@ const noChunkLimits = { chunkBytes: Number.POSITIVE_INFINITY, chunkSteps: Number
 /** Imports a SQLite file, in one transaction or chunk by chunk. */
 class ImportRun {
   readonly #chunks: ReturnType<typeof importDatabase>;
-  readonly #call: Call;
+  readonly #call: PendingCall;
   #hasFailed = false;
 
-  constructor(connection: PrimaryConnection, spec: ImportSpec, call: Call, onProgress: () => void) {
+  constructor(connection: PrimaryConnection, spec: ImportSpec, call: PendingCall, onProgress: () => void) {
     this.#chunks = importDatabase(connection, spec.sourcePath, { ...(spec.inParts ? {} : noChunkLimits), onProgress });
     this.#call = call;
   }
@@ -651,7 +660,10 @@ function startTerm(services: WriterServices, { log, term, acks }: TermStart): vo
   log.append(encoder.bytes, encoder.count, encoder.end);
   positions.set('term', term);
   positions.set('tip', txId);
-  outbox.appended(encoder.bytes, acks > 0 ? { durable: { count: acks, txId }, applied: noGoal } : undefined);
+  outbox.queueAppendedRecords(
+    encoder.bytes,
+    acks > 0 ? { durable: { count: acks, txId }, applied: noAckGoal } : undefined,
+  );
   log.sync();
   positions.set('durable', txId);
 }

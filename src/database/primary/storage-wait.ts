@@ -30,8 +30,8 @@ export class StorageWait {
    * Runs `open` for a role. If only the disk prevents it, retries until it succeeds.
    * @throws QuorateError any other error; also errors of the disk when the file cannot be read, or when a term is to start
    */
-  open(role: RoleSettings, open: () => void): void {
-    this.end();
+  openOrRetry(role: RoleSettings, open: () => void): void {
+    this.stopRetrying();
     this.#role = role;
     const startMs = this.#services.runtime.clock.monotonicMs();
     try {
@@ -52,7 +52,7 @@ export class StorageWait {
   #retry(role: RoleSettings, open: () => void): void {
     const { onFailure } = this.#services;
     try {
-      this.open(role, open);
+      this.openOrRetry(role, open);
       if (this.#failure === undefined) {
         onFailure(undefined);
       }
@@ -82,7 +82,7 @@ export class StorageWait {
   }
 
   /** The error for a client's write: the address of the primary, or why this database refuses writes. */
-  clientRefusal(): QuorateError {
+  clientWriteError(): QuorateError {
     const { name } = this.#services.start;
     if (this.#failure !== undefined && this.#role?.role === 'replica') {
       return readOnlyReplica(name, this.#role.primary);
@@ -92,14 +92,14 @@ export class StorageWait {
   }
 
   /** Refuses a request that needs the log, such as a vote in an election, while the database is not open. @throws QuorateError the cause */
-  check(): void {
+  throwIfNotOpen(): void {
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
   }
 
   /** Stops retrying: the database is closed, or is opened in another role. */
-  end(): void {
+  stopRetrying(): void {
     this.#retryTimer?.cancel();
     this.#retryTimer = undefined;
     this.#failure = undefined;

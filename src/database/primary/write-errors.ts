@@ -4,7 +4,7 @@ import type { Position } from '../../position/interface.ts';
 import type { DatabaseFailure } from '../types.ts';
 
 /** Too few replicas have a transaction that is in the log. */
-export function notAcknowledged({ txId, term }: Position, limitMs: number): QuorateError {
+export function notAcknowledgedError({ txId, term }: Position, limitMs: number): QuorateError {
   return new QuorateError('COMMIT_IN_DOUBT', `too few replicas acknowledged transaction ${txId} within ${limitMs} ms`, {
     hint: `It is in the log and commits when enough replicas are back. Check later: quorate outcome DATABASE ${txId} --term ${term}`,
     details: { txId, term, limitMs },
@@ -12,7 +12,7 @@ export function notAcknowledged({ txId, term }: Position, limitMs: number): Quor
 }
 
 /** Too few replicas have applied a committed transaction. */
-export function notApplied({ txId, term }: Position, limitMs: number): QuorateError {
+export function notAppliedError({ txId, term }: Position, limitMs: number): QuorateError {
   return new QuorateError(
     'COMMIT_IN_DOUBT',
     `transaction ${txId} is committed, but too few replicas applied it within ${limitMs} ms`,
@@ -60,7 +60,7 @@ export function quorumUnreachable({
 }
 
 /** A write has waited too long, because too few replicas acknowledge or writes are paused. */
-export function notBegun(limitMs: number, reason: 'too-few-acks' | 'paused'): QuorateError {
+export function writeNotStartedError(limitMs: number, reason: 'too-few-acks' | 'paused'): QuorateError {
   const lacksAcks = reason === 'too-few-acks';
   const why = lacksAcks ? 'too few replicas acknowledge' : 'writes are paused while the primary changes';
   return new QuorateError('QUORUM_UNAVAILABLE', `${why}; the write was not started within ${limitMs} ms`, {
@@ -85,7 +85,7 @@ export function lockTimedOut(limitMs: number, cause?: unknown): QuorateError {
 }
 
 /** A write was not started, because the database is closing. */
-export function closing(): QuorateError {
+export function databaseClosingError(): QuorateError {
   return new QuorateError('CANCELLED', 'the database is closing', {
     hint: 'Nothing was written. Retry when the database is open again.',
   });
@@ -127,6 +127,6 @@ export function positionTimeout({ name, position, appliedTxId, timeoutMs }: Posi
 }
 
 /** Converts an error for the status. @param atMs milliseconds since 1970 */
-export function failureOf({ code, message, hint = '' }: QuorateError, atMs: number): DatabaseFailure {
+export function toDatabaseFailure({ code, message, hint = '' }: QuorateError, atMs: number): DatabaseFailure {
   return { code, message, hint, atMs };
 }

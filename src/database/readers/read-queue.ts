@@ -4,7 +4,7 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
-import { bytesOf } from '../primary/deferred-transaction.ts';
+import { statementSizeBytes } from '../primary/deferred-transaction.ts';
 import type { QueryOutcome, ReadAnswer, ReaderQuery } from './reader-messages.ts';
 
 /** Maximum size of all waiting statements, in bytes. */
@@ -12,8 +12,8 @@ const maxQueuedBytes = 256 * 1024 * 1024;
 
 /** How many queries of a user are running, in total and on one file; Infinity when no more may start. */
 export interface ReadLoad {
-  ofUser(user: string): number;
-  ofFile(user: string, filePath: string): number;
+  runningForUser(user: string): number;
+  runningOnFile(user: string, filePath: string): number;
 }
 
 /** The waiting queries of one user. */
@@ -46,7 +46,7 @@ export class ReadQueue {
 
   /** @throws QuorateError OVERLOADED when the queue is full and no other user has more in it */
   push(request: ReadRequest): void {
-    request.sizeBytes ??= request.statements.reduce((sum, statement) => sum + bytesOf(statement), 0);
+    request.sizeBytes ??= request.statements.reduce((sum, statement) => sum + statementSizeBytes(statement), 0);
     while (this.#size >= this.#limit || (this.#size > 0 && this.#bytes + request.sizeBytes > maxQueuedBytes)) {
       this.#makeRoomFor(request);
     }
@@ -67,13 +67,13 @@ export class ReadQueue {
     if (user === undefined || lanes === undefined) {
       return undefined;
     }
-    const file = leastBusy(lanes.keys(), (each) => this.#load.ofFile(user, each));
+    const file = leastBusy(lanes.keys(), (each) => this.#load.runningOnFile(user, each));
     return file === undefined ? undefined : lanes.get(file)?.[0];
   }
 
   #nextUser(): string | undefined {
     const loadOf = (user: string) =>
-      this.next(user) === undefined ? Number.POSITIVE_INFINITY : this.#load.ofUser(user);
+      this.next(user) === undefined ? Number.POSITIVE_INFINITY : this.#load.runningForUser(user);
     return leastBusy(this.#users.keys(), loadOf);
   }
 
@@ -91,7 +91,7 @@ export class ReadQueue {
   }
 
   /** The next query of each user. */
-  *waiting(): Generator<ReadRequest> {
+  *nextOfEachUser(): Generator<ReadRequest> {
     for (const user of this.#users.keys()) {
       const next = this.next(user);
       if (next !== undefined) {
@@ -112,7 +112,7 @@ export class ReadQueue {
   }
 
   /** Redirects waiting queries from one file to another. */
-  replace(oldPath: string, newPath: string): void {
+  redirect(oldPath: string, newPath: string): void {
     for (const request of this.#drain()) {
       request.filePath = request.filePath === oldPath ? newPath : request.filePath;
       this.push(request);
@@ -194,7 +194,7 @@ function rotateOrRemove<Value>(map: Map<string, Value>, key: string, { isEmpty }
 }
 
 /** The seqlock of the writer of a file, as readers on other threads see it. */
-export interface WatchedWriter {
+export interface WriterSeqlock {
   /** Odd while the writer is busy. The file changes only then, so two reads under the same even version see the same content. */
   readonly seqlockVersion: number;
 }
@@ -220,7 +220,7 @@ export interface ReadOptions {
   /** User for fair scheduling. */
   readonly user?: string | undefined;
   /** The writer of the file, if it runs in this process. Its seqlock lets short reads reuse a known position. */
-  readonly writer?: WatchedWriter | undefined;
+  readonly writer?: WriterSeqlock | undefined;
 }
 
 /** One query in the pool; it is settled only once. */
@@ -231,11 +231,11 @@ export class ReadRequest {
   readonly options: ReadOptions;
   readonly answer: Promise<ReadAnswer>;
   /** Number of readers that ended while they ran this query. */
-  crashes = 0;
+  crashCount = 0;
   /** Size of its statements; set when it is queued. */
   sizeBytes: number | undefined;
   /** Running time in readers from which it was preempted, in milliseconds. */
-  spentMs = 0;
+  preemptedRunMs = 0;
   /** Set after the query was in a batch that took too long or whose process ended. */
   mustRunAlone = false;
   /** Called when the caller cancels. */

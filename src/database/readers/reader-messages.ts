@@ -91,13 +91,13 @@ export function queryTooLarge(maxBytes: number): QuorateError {
   );
 }
 
-export function readerEnded(reason: string): QuorateError {
+export function readerCrashedError(reason: string): QuorateError {
   return new QuorateError('INTERNAL', `the reader process crashed during the query: ${reason}`, {
     hint: 'The machine may be out of memory. Try the query with a LIMIT.',
   });
 }
 
-export function stopping(): QuorateError {
+export function nodeStoppingError(): QuorateError {
   return new QuorateError('CANCELLED', 'the node is stopping');
 }
 

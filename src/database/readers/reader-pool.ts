@@ -9,8 +9,8 @@ import {
 } from '../../runtime/interface.ts';
 import type { Statement, StatementDescription } from '../../sqlite/interface.ts';
 import { type ReadLoad, type ReadOptions, ReadQueue, ReadRequest } from './read-queue.ts';
-import { queryTimeout, type ReadAnswer, readerEnded, stopping } from './reader-messages.ts';
-import { type Outcome, ReaderProcess } from './reader-process.ts';
+import { nodeStoppingError, queryTimeout, type ReadAnswer, readerCrashedError } from './reader-messages.ts';
+import { type ReaderOutcome, ReaderProcess } from './reader-process.ts';
 import { ShortReads } from './short-reads.ts';
 import { type ReadSnapshot, type SnapshotLimits, SnapshotReaders } from './snapshot-readers.ts';
 
@@ -119,7 +119,7 @@ export class ReaderPool implements AsyncDisposable {
     const sinceMs = clock.monotonicMs();
     const short = await this.#shortReads.answer(filePath, statements, options, sinceMs);
     if (short !== undefined) {
-      this.#timings.observe((this.#shortReads.answeredMs - sinceMs) / 1_000);
+      this.#timings.observe((this.#shortReads.lastAnsweredAtMs - sinceMs) / 1_000);
       return short;
     }
     const answer = await this.#submit(new ReadRequest(filePath, statements, options));
@@ -129,7 +129,7 @@ export class ReaderPool implements AsyncDisposable {
 
   async #submit(request: ReadRequest): Promise<ReadAnswer> {
     if (this.#isClosed) {
-      throw stopping();
+      throw nodeStoppingError();
     }
     if (!request.isSettled) {
       this.#queue.push(request);
@@ -162,7 +162,7 @@ export class ReaderPool implements AsyncDisposable {
 
   /** Redirects waiting queries to the file that replaces this one, and closes all connections to the old file. */
   replace(oldPath: string, newPath: string): void {
-    this.#queue.replace(oldPath, newPath);
+    this.#queue.redirect(oldPath, newPath);
     this.#closeConnections(oldPath);
   }
 
@@ -181,7 +181,7 @@ export class ReaderPool implements AsyncDisposable {
   async withoutReaders<Result>(filePath: string, action: () => Promise<Result>): Promise<Result> {
     this.#counts.walResets += 1;
     this.#pausedFiles.add(filePath);
-    const resume = this.#snapshots.hold(filePath);
+    const resume = this.#snapshots.pauseFile(filePath);
     const timer = this.#options.runtime.timers.after(drainTimeoutMs, () => {
       this.#snapshots.stopQueries(filePath);
       for (const reader of this.#readers.readersOfFile(filePath)) {
@@ -205,9 +205,9 @@ export class ReaderPool implements AsyncDisposable {
       running: [...this.#readers].filter((reader) => reader.state === 'running').length,
       queued: this.#queue.size,
       queueLimit: this.#options.queueLimit,
-      pinned: this.#snapshots.pinned,
+      pinned: this.#snapshots.pinnedCount,
       mostPinnedByUser: this.#snapshots.mostPinnedByUser,
-      pinningProcesses: this.#snapshots.processes,
+      pinningProcesses: this.#snapshots.processCount,
       ...this.#counts,
       short: this.#shortReads.status,
       timings: this.#timings.read(),
@@ -219,7 +219,7 @@ export class ReaderPool implements AsyncDisposable {
     this.#isClosed = true;
     this.#shortReads[Symbol.dispose]();
     this.#starvationTimer?.cancel();
-    this.#queue.fail(stopping());
+    this.#queue.fail(nodeStoppingError());
     const readers = [...this.#readers];
     for (const reader of readers) {
       this.#kill(reader);
@@ -259,7 +259,7 @@ export class ReaderPool implements AsyncDisposable {
   }
 
   #preemptOne(): void {
-    for (const request of this.#queue.waiting()) {
+    for (const request of this.#queue.nextOfEachUser()) {
       if (!this.#hasExtraProcess && this.#readers.count(request.user) === 0) {
         this.#hasExtraProcess = true;
         return;
@@ -320,7 +320,9 @@ export class ReaderPool implements AsyncDisposable {
     reader.timer =
       onlyRequest === undefined
         ? timers.after(stallThresholdMs, () => this.#onStall(reader))
-        : timers.after(onlyRequest.options.timeoutMs - onlyRequest.spentMs, () => this.#onTimeout(reader, onlyRequest));
+        : timers.after(onlyRequest.options.timeoutMs - onlyRequest.preemptedRunMs, () =>
+            this.#onTimeout(reader, onlyRequest),
+          );
     if (onlyRequest !== undefined) {
       onlyRequest.onCancel = () => this.#onCancel(reader);
     }
@@ -332,11 +334,11 @@ export class ReaderPool implements AsyncDisposable {
     });
   }
 
-  #settle(reader: Reader, outcome: Outcome): void {
+  #settle(reader: Reader, outcome: ReaderOutcome): void {
     const { requests, isPreempted } = reader;
     const { outcomes, wasQuick } = outcome.kind === 'done' ? outcome : { outcomes: [], wasQuick: false };
     this.#quickQueries.record(requests, wasQuick);
-    this.#shortReads.record(wasQuick ? requests : [], outcomes);
+    this.#shortReads.recordQuickRuns(wasQuick ? requests : [], outcomes);
     // In a batch it is unknown which query caused the end, and some may not have run.
     const cause = outcome.kind === 'ended' && requests.length === 1 && !isPreempted ? outcome : undefined;
     if (outcome.kind === 'ended' && outcome.tooLarge !== undefined) {
@@ -355,15 +357,15 @@ export class ReaderPool implements AsyncDisposable {
   }
 
   /** @param cause set if this request ended the process */
-  #retry(request: ReadRequest, cause: Extract<Outcome, { kind: 'ended' }> | undefined): void {
-    request.crashes += cause === undefined ? 0 : 1;
+  #retry(request: ReadRequest, cause: Extract<ReaderOutcome, { kind: 'ended' }> | undefined): void {
+    request.crashCount += cause === undefined ? 0 : 1;
     if (cause?.tooLarge !== undefined) {
       this.#counts.tooLarge += 1;
       request.fail(cause.tooLarge);
       return;
     }
-    if (request.crashes > maxRetries || this.#isClosed) {
-      request.fail(this.#isClosed ? stopping() : readerEnded(cause?.reason ?? ''));
+    if (request.crashCount > maxRetries || this.#isClosed) {
+      request.fail(this.#isClosed ? nodeStoppingError() : readerCrashedError(cause?.reason ?? ''));
       return;
     }
     try {
@@ -411,7 +413,7 @@ export class ReaderPool implements AsyncDisposable {
     this.#counts.preemptions += 1;
     reader.isPreempted = true;
     for (const request of reader.requests) {
-      request.spentMs += this.#options.runtime.clock.monotonicMs() - reader.sinceMs;
+      request.preemptedRunMs += this.#options.runtime.clock.monotonicMs() - reader.sinceMs;
     }
     this.#kill(reader);
   }
@@ -513,11 +515,11 @@ class ReaderSet extends Set<Reader> {
    */
   load(maxProcesses: number, pausedFiles: ReadonlySet<string>): ReadLoad {
     return {
-      ofUser: (user) => {
+      runningForUser: (user) => {
         const count = this.count(user);
         return count < maxProcesses ? count : Number.POSITIVE_INFINITY;
       },
-      ofFile: (user, file) => (pausedFiles.has(file) ? Number.POSITIVE_INFINITY : this.count(user, file)),
+      runningOnFile: (user, file) => (pausedFiles.has(file) ? Number.POSITIVE_INFINITY : this.count(user, file)),
     };
   }
 

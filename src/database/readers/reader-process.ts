@@ -18,7 +18,7 @@ const defaultMaxBytes = 1024 * mebibyte;
 const tooLargeSignals: ReadonlySet<string> = new Set([tooLargeSignal, 'SIGABRT']);
 
 /** Outcome of a request to a reader process. */
-export type Outcome =
+export type ReaderOutcome =
   | Extract<ReaderReply, { readonly kind: 'done' }>
   /** The process ended; `tooLarge` is set if the query needed too much memory. */
   | { readonly kind: 'ended'; readonly reason: string; readonly tooLarge: QuorateError | undefined };
@@ -43,7 +43,7 @@ export class ReaderProcess {
   readonly #exited: Promise<void>;
   readonly #options: ReaderProcessOptions;
   readonly #maxBytes: number;
-  #onOutcome: ((outcome: Outcome) => void) | undefined;
+  #onOutcome: ((outcome: ReaderOutcome) => void) | undefined;
   #hasExited = false;
 
   private constructor(child: ChildProcess, options: ReaderProcessOptions, maxBytes: number) {
@@ -86,7 +86,7 @@ export class ReaderProcess {
   }
 
   /** Runs a request; the process must be idle. */
-  run(task: ReaderTask, settle: (outcome: Outcome) => void): void {
+  run(task: ReaderTask, settle: (outcome: ReaderOutcome) => void): void {
     this.#onOutcome = settle;
     this.#send(task);
   }
@@ -125,7 +125,7 @@ export class ReaderProcess {
     this.#options.onIdle();
   }
 
-  #finish(outcome: Outcome): void {
+  #finish(outcome: ReaderOutcome): void {
     const settle = this.#onOutcome;
     this.#onOutcome = undefined;
     settle?.(outcome);

@@ -277,7 +277,7 @@ test('reads that take long pause, and many reads let the event loop continue', a
   const ask = async () => (await reads.answer(file, [byId], options)) !== undefined;
   const note = async () => {
     const answer = await pool.query(file, [byId], options);
-    reads.record([new ReadRequest(file, [byId], options)], [{ kind: 'answer', answer }]);
+    reads.recordQuickRuns([new ReadRequest(file, [byId], options)], [{ kind: 'answer', answer }]);
   };
   await note();
   assert.equal(await ask(), false, 'the first read finds out the schema');
@@ -315,7 +315,7 @@ test('a lookup does not wait for a lock on this thread', async (t) => {
   const worker = new Worker(holder, { eval: true, workerData: { file, state } });
   t.after(() => worker.terminate());
   using short = new ShortReads(runtime, new Set());
-  short.record(
+  short.recordQuickRuns(
     [{ filePath: file, statements: [byId], options } as unknown as ReadRequest],
     [{ kind: 'answer', answer }],
   );

@@ -1,7 +1,7 @@
 import type { Position } from '../../position/interface.ts';
 import { BoundedCache, isFastPathOn, type Runtime, type Timer, type Timers } from '../../runtime/interface.ts';
 import { ReadConnection, rowBytes, type Statement, type StatementResult } from '../../sqlite/interface.ts';
-import type { ReadOptions, ReadRequest, WatchedWriter } from './read-queue.ts';
+import type { ReadOptions, ReadRequest, WriterSeqlock } from './read-queue.ts';
 import type { QueryOutcome, ReadAnswer } from './reader-messages.ts';
 
 /** Maximum number of open files; the least recently used one is closed first. */
@@ -30,7 +30,7 @@ export class ShortReads implements Disposable {
   #tickMs = 0;
   #answeredCount = 0;
   /** When the last short read ended, by the monotonic clock in milliseconds. */
-  answeredMs = 0;
+  lastAnsweredAtMs = 0;
   readonly #isEnabled = isFastPathOn('node-lookups');
   #isClosed = false;
 
@@ -45,7 +45,7 @@ export class ShortReads implements Disposable {
   }
 
   /** Records that a reader process has run these requests quickly, which makes their statements candidates for short reads. */
-  record(requests: readonly ReadRequest[], outcomes: readonly QueryOutcome[]): void {
+  recordQuickRuns(requests: readonly ReadRequest[], outcomes: readonly QueryOutcome[]): void {
     for (const [index, { filePath, statements, options }] of requests.entries()) {
       const outcome = outcomes[index];
       const [first] = statements;
@@ -88,7 +88,7 @@ export class ShortReads implements Disposable {
     this.#markRecentlyUsed(filePath, file);
     const answer = file.answer(statements, options, startMs);
     const endMs = clock.monotonicMs();
-    this.answeredMs = endMs;
+    this.lastAnsweredAtMs = endMs;
     file.chargeTime(endMs - startMs, endMs);
     this.#chargeTickTime(endMs - startMs);
     if (answer !== undefined) {
@@ -166,7 +166,7 @@ type StatementVerdict = Position | boolean;
 
 /** The position of the content, which stays valid while the writer's seqlock has this version. */
 interface CachedPosition {
-  readonly writer: WatchedWriter;
+  readonly writer: WriterSeqlock;
   readonly version: number;
   readonly position: Position;
 }

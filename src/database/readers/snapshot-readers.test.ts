@@ -71,7 +71,7 @@ test('the snapshots of one user leave room for others', async (t) => {
   const own = [await pin({ user: 'greedy' }), await pin({ user: 'greedy' })];
   await assert.rejects(pin({ user: 'greedy' }), { code: 'OVERLOADED', message: /per user/ });
   await pin({ user: 'modest' });
-  assert.deepEqual([readers.pinned, readers.mostPinnedByUser], [3, 2]);
+  assert.deepEqual([readers.pinnedCount, readers.mostPinnedByUser], [3, 2]);
   await assert.rejects(pin({ user: 'modest' }), { code: 'OVERLOADED', message: /limit of 3 read transactions/ });
   own[0]?.release();
   await pin({ user: 'greedy' });

@@ -4,7 +4,7 @@ import { BoundedQueue, type Runtime, Schedule, type Timer, type Timers } from '.
 import type { Statement, StatementDescription, StatementResult } from '../../sqlite/interface.ts';
 import { transactionTimeout } from '../primary/write-errors.ts';
 import { queryTimeout, type ReadAnswer, type ReaderQuery, type ReaderTask, snapshotLost } from './reader-messages.ts';
-import { type Outcome, ReaderProcess } from './reader-process.ts';
+import { type ReaderOutcome, ReaderProcess } from './reader-process.ts';
 
 const defaultMaxPinned = 256;
 
@@ -57,12 +57,12 @@ export class SnapshotReaders implements AsyncDisposable {
     this.#options = options;
   }
 
-  get pinned(): number {
+  get pinnedCount(): number {
     return this.#pinnedCount;
   }
 
   /** Processes that have snapshots, or had some recently. */
-  get processes(): number {
+  get processCount(): number {
     return this.#readers.size;
   }
 
@@ -89,7 +89,7 @@ export class SnapshotReaders implements AsyncDisposable {
           this.#unpin(reader, snapshot, user);
         },
       };
-      return new LimitedSnapshot(read, limits.idleTimeoutMs, this.#options.runtime.timers);
+      return new IdleLimitedSnapshot(read, limits.idleTimeoutMs, this.#options.runtime.timers);
     } catch (error) {
       this.#adjustPinnedCount(user, -1);
       throw error;
@@ -207,7 +207,7 @@ export class SnapshotReaders implements AsyncDisposable {
   }
 
   /** Releases the snapshots of a file, and pins no new one until the returned function is called. */
-  hold(filePath: string): () => void {
+  pauseFile(filePath: string): () => void {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#pausedFiles.set(filePath, promise);
     this.release(filePath);
@@ -394,7 +394,7 @@ class SnapshotReader {
     this.process.run(job.task, (outcome) => this.#settle(job, outcome));
   }
 
-  #settle(job: Job, outcome: Outcome): void {
+  #settle(job: Job, outcome: ReaderOutcome): void {
     this.#running = undefined;
     this.#isStalled = false;
     this.#cancelTimers();
@@ -462,7 +462,7 @@ export interface ReadSnapshot {
 }
 
 /** A snapshot that is released when its transaction is idle for too long, because SQLite's WAL grows while it is pinned. */
-export class LimitedSnapshot implements ReadSnapshot {
+export class IdleLimitedSnapshot implements ReadSnapshot {
   readonly position: ReadSnapshot['position'];
   readonly #snapshot: ReadSnapshot;
   readonly #idleTimeoutMs: number;

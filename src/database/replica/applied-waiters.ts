@@ -63,7 +63,7 @@ export class AppliedWaiters {
   }
 
   /** Call this when the applied position has moved. */
-  moved(): void {
+  recheckAll(): void {
     for (const check of this.#waiters) {
       check();
     }
@@ -77,7 +77,7 @@ export type TransactionOutcome = 'committed' | 'waiting' | 'absent';
  * Looks up a transaction whose client did not get an answer. `term` is 0 when it is unknown.
  * @param presence whether reads see it; applied records may no longer be in the log
  */
-export async function outcomeOf(
+export async function lookUpTransactionOutcome(
   source: ReplicationSource,
   presence: Presence,
   { term, txId }: Position,

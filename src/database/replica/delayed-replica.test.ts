@@ -193,7 +193,12 @@ test('a change of the delay is in force at once, and none shows what is committe
 
 test('a replica with a schedule shows nothing that it receives until it is refreshed, and then everything at once', async () => {
   using folder = new TestFolder();
-  using replica = await received(folder, newTime(), { role: 'replica', term: 0, primary: '', isHeld: true });
+  using replica = await received(folder, newTime(), {
+    role: 'replica',
+    term: 0,
+    primary: '',
+    appliesOnlyOnRefresh: true,
+  });
   assert.deepEqual([replica.positions.get('commit'), replica.positions.get('applied')], [4, 0]);
   const shown = replica.call('showAll');
   await settle();
@@ -204,7 +209,7 @@ test('a replica with a schedule shows nothing that it receives until it is refre
 test('a refresh stops at the marker of a verification until the state there is pinned', async () => {
   using folder = new TestFolder();
   const marker = Buffer.alloc(16, 7);
-  const role: RoleSettings = { role: 'replica', term: 0, primary: '', isHeld: true };
+  const role: RoleSettings = { role: 'replica', term: 0, primary: '', appliesOnlyOnRefresh: true };
   using replica = await received(folder, newTime(), role, marker);
   replica.call('awaitMarker', marker.toString('hex'));
   const shown = replica.call('showAll');

@@ -5,12 +5,12 @@
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { Term } from '../../log/interface.ts';
 import { Listeners } from '../listeners.ts';
-import type { Awaited, DatabaseFailure, DatabasePositions, LogEnds, ReplicationSink } from '../types.ts';
+import type { AwaitedAcks, DatabaseFailure, DatabasePositions, LogEnds, ReplicationSink } from '../types.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { RecordTrace } from '../writer/write-trace.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
 import type { WriterCalls } from '../writer/writer-messages.ts';
-import type { Call } from '../writer/writer-role.ts';
+import type { PendingCall } from '../writer/writer-role.ts';
 
 /**
  * Runs inbound streams of a replica on the writer's own thread: records go straight into the log and are acknowledged there,
@@ -25,7 +25,7 @@ export interface FeedRunner {
 export interface FeedOwner {
   report(event: unknown): void;
   /** Called once, with the error if there was one. */
-  ended(error: QuorateError | undefined): void;
+  onEnd(error: QuorateError | undefined): void;
 }
 
 export interface RunningFeed {
@@ -57,7 +57,7 @@ export class Feeds {
       this.#eventHandlersByFeed.delete(feed);
       if (isOpen) {
         isOpen = false;
-        owner.ended(error);
+        owner.onEnd(error);
       }
     };
     client.call('openFeed', { feed, start }).then(
@@ -74,7 +74,7 @@ export class Feeds {
   }
 
   /** Passes an event from the writer's thread to the owner of its feed. */
-  reported({ feed, event }: { readonly feed: number; readonly event: unknown }): void {
+  dispatchEvent({ feed, event }: { readonly feed: number; readonly event: unknown }): void {
     this.#eventHandlersByFeed.get(feed)?.(event);
   }
 }
@@ -93,13 +93,13 @@ export class WriterFeeds {
   }
 
   /** Opens a stream; the call is answered when it has ended. */
-  open({ feed, start }: Parameters<WriterCalls['openFeed']>[0], call: Call): void {
+  open({ feed, start }: Parameters<WriterCalls['openFeed']>[0], call: PendingCall): void {
     if (this.#runner === undefined) {
       throw new QuorateError('NOT_IMPLEMENTED', 'this writer does not support inbound streams');
     }
     const running = this.#runner.open(start, this.#sink, {
       report: (event) => this.#onEvent(feed, event),
-      ended: (error) => {
+      onEnd: (error) => {
         this.#runningFeeds.delete(feed);
         if (error === undefined) {
           call.succeed(undefined);
@@ -123,15 +123,15 @@ export class WriterFeeds {
   }
 
   /** Notifies the streams that positions moved or the database failed. */
-  moved(): void {
+  notifyProgress(): void {
     if (this.#runningFeeds.size > 0) {
-      this.#sink.moved();
+      this.#sink.notifyProgress();
     }
   }
 
   setFailure(failure: DatabaseFailure | undefined): void {
     this.#sink.setFailure(failure);
-    this.moved();
+    this.notifyProgress();
   }
 }
 
@@ -154,12 +154,12 @@ export class LazyFeeds implements FeedRunner {
           feed = runner.open(start, sink, owner);
         }
       })
-      .catch((error: unknown) => owner.ended(asQuorateError(error)));
+      .catch((error: unknown) => owner.onEnd(asQuorateError(error)));
     return {
       close: () => {
         isClosed = true;
         if (feed === undefined) {
-          owner.ended(undefined);
+          owner.onEnd(undefined);
         } else {
           feed.close();
         }
@@ -181,7 +181,7 @@ interface DatabaseSinkOptions {
   readonly positions: SharedPositions;
   readonly databaseId: () => Uint8Array | undefined;
   /** Whether the writer was fenced and continues on another thread. This sink must then acknowledge nothing to its upstream. */
-  readonly hasMoved?: () => boolean;
+  readonly isWriterFenced?: () => boolean;
 }
 
 /** Passes the records of a replica to its writer. */
@@ -208,7 +208,7 @@ export class DatabaseSink implements ReplicationSink {
   }
 
   /** The positions that the replica reports to its upstream: its last durable record, its last committed one, and samples between. */
-  ends(): Promise<LogEnds> {
+  logEnds(): Promise<LogEnds> {
     return this.#options.client().call('ends');
   }
 
@@ -218,8 +218,8 @@ export class DatabaseSink implements ReplicationSink {
 
   /** The highest term that this replica has voted for. A fenced writer reports the maximum, so that its stream refuses every upstream. */
   promisedTerm(): Term {
-    const { positions, hasMoved } = this.#options;
-    return hasMoved?.() ? Number.MAX_SAFE_INTEGER : positions.get('promised');
+    const { positions, isWriterFenced } = this.#options;
+    return isWriterFenced?.() ? Number.MAX_SAFE_INTEGER : positions.get('promised');
   }
 
   truncateAfter(txId: number, term: Term): Promise<void> {
@@ -231,7 +231,7 @@ export class DatabaseSink implements ReplicationSink {
     records: Uint8Array,
     commitTxId: number,
     term: Term,
-    awaited?: Awaited,
+    awaited?: AwaitedAcks,
     traces?: readonly RecordTrace[],
   ): Promise<void> {
     // A view of a larger buffer is copied before the transfer, with the `slice` of Uint8Array: that of Buffer would not copy.
@@ -250,7 +250,7 @@ export class DatabaseSink implements ReplicationSink {
   }
 
   /** Applies all committed records in one SQLite transaction; for a replica that is refreshed on a schedule. */
-  showAll(): Promise<void> {
+  applyAllCommitted(): Promise<void> {
     return this.#options.client().call('showAll');
   }
 
@@ -266,7 +266,7 @@ export class DatabaseSink implements ReplicationSink {
     this.#failure = failure;
   }
 
-  moved(): void {
+  notifyProgress(): void {
     this.#listeners.notify();
   }
 }

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { catchUp, hasCode, primarySettings, replicaSettings, TestFolder } from '../../../test/test-database.ts';
 import { Database } from '../database.ts';
 
-const back = { commonTxId: 5, mayGoBack: true };
+const back = { commonTxId: 5, mayRewind: true };
 const insert = (v: string) => [{ sql: 'INSERT INTO t (v) VALUES (?)', parameters: [v] }];
 
 /** Carries a snapshot from one database to another and installs it. */
@@ -123,7 +123,7 @@ test('where the logs do not reach back to a transaction in common all that there
   const { primary, former } = await parted(folder, ["INSERT INTO t (v) VALUES ('mine')"]);
   await using one = primary;
   await using two = former;
-  const { snapshot, transactions, file } = await two.rejoin({ commonTxId: undefined, mayGoBack: true });
+  const { snapshot, transactions, file } = await two.rejoin({ commonTxId: undefined, mayRewind: true });
   assert.deepEqual([snapshot, transactions], [true, 6]);
   const [head, ...lines] = readFileSync(file, 'utf8')
     .trimEnd()
@@ -221,7 +221,7 @@ test('a crash after SQLite went back and before the log was cut leaves a replica
   cpSync(saved, log, { recursive: true });
   await using again = await Database.open(folder.context('former'));
   assert.deepEqual([again.positions().applied, again.positions().tip], [5, 6]);
-  assert.equal((await again.sink.ends()).committed.txId, 5);
+  assert.equal((await again.sink.logEnds()).committed.txId, 5);
   await again.sink.truncateAfter(5, 2);
   await catchUp(one, again);
   assert.deepEqual(await again.digest(), await one.digest());

@@ -8,9 +8,9 @@ import { genesisHash, type LogPosition, type LogRecord, type TransactionLog } fr
 import { type Clock, type FileHandle, type FileSystem, isoTime } from '../../runtime/interface.ts';
 import {
   newerSqliteHint,
+  type OverwrittenRow,
   type RecordDescriber,
   type ReplicaConnection,
-  type ToleratedRow,
 } from '../../sqlite/interface.ts';
 import type { LogEnds, RejoinReport, RejoinRequest, RepairPhase, RepairReport, RepairRequest } from '../types.ts';
 
@@ -80,14 +80,14 @@ const undoChunkRecords = 256;
  * @throws QuorateError DISK_FULL, IO_ERROR …: nothing has changed
  */
 export function rejoin(
-  context: RecordSaving,
-  { commonTxId, mayGoBack }: RejoinRequest,
+  context: RecordSaveContext,
+  { commonTxId, mayRewind }: RejoinRequest,
   makeDurable: () => void,
 ): RejoinReport {
   const { connection, log } = context;
   const forkPoint = commonTxId === undefined ? undefined : log.positionOf(commonTxId);
   const saved = saveRecords(context, forkPoint);
-  const isRewound = mayGoBack && forkPoint !== undefined && undoRecords(connection, log, forkPoint);
+  const isRewound = mayRewind && forkPoint !== undefined && undoRecords(connection, log, forkPoint);
   if (isRewound) {
     makeDurable();
     log.truncateAfter(forkPoint.txId);
@@ -150,7 +150,7 @@ interface ToleranceOptions {
  * can be compared. Each row that differs from the primary's is recorded in the format of a repair. The repair succeeds only with
  * a comparison that finds no difference, because later records rely on correct rows.
  */
-export class Tolerance {
+export class MismatchTolerance {
   readonly #options: ToleranceOptions;
   #expiresAtMs: number | undefined;
   #toleratedRowsFile: JsonLinesFile | undefined;
@@ -159,7 +159,7 @@ export class Tolerance {
     this.#options = options;
   }
 
-  get isOn(): boolean {
+  get isActive(): boolean {
     return this.#expiresAtMs !== undefined;
   }
 
@@ -170,14 +170,14 @@ export class Tolerance {
   }
 
   /** @throws QuorateError DIVERGED when the repair has stopped reporting: tolerated rows may still be wrong */
-  check(): void {
+  endIfExpired(): void {
     if (this.#expiresAtMs !== undefined && this.#options.clock.monotonicMs() >= this.#expiresAtMs) {
       this.end('given-up');
     }
   }
 
   /** Records a row; `sync` makes the entry durable. */
-  record(txId: number, { table, key, before, after }: ToleratedRow): void {
+  recordToleratedRow(txId: number, { table, key, before, after }: OverwrittenRow): void {
     const { files, directory, clock } = this.#options;
     this.#toleratedRowsFile ??= JsonLinesFile.open(files, directory, `repaired-${txId}.jsonl`);
     this.#toleratedRowsFile.add({ time: isoTime(clock.nowMs()), txId, table, key, before, after });
@@ -208,7 +208,7 @@ export class Tolerance {
 }
 
 /** What is needed to save the records of a replica's log to a readable file. */
-export interface RecordSaving {
+export interface RecordSaveContext {
   readonly connection: ReplicaConnection;
   readonly log: TransactionLog;
   readonly files: FileSystem;
@@ -228,7 +228,7 @@ export interface SavedRecords {
  * describes the file.
  * @throws QuorateError DISK_FULL, IO_ERROR
  */
-export function saveRecords(context: RecordSaving, forkPoint: LogPosition | undefined): SavedRecords {
+export function saveRecords(context: RecordSaveContext, forkPoint: LogPosition | undefined): SavedRecords {
   const { connection, log, files, clock, name, directory } = context;
   const first = forkPoint === undefined ? log.firstTxId : forkPoint.txId + 1;
   const last = log.tip.txId;
@@ -246,7 +246,7 @@ export function saveRecords(context: RecordSaving, forkPoint: LogPosition | unde
     applied: connection.readPosition().txId,
   });
   const [previousRecord] = first > log.firstTxId ? log.records(first - 1) : [];
-  using describer = connection.describer(previousRecord?.schemaHash);
+  using describer = connection.createRecordDescriber(previousRecord?.schemaHash);
   for (const record of log.records(first)) {
     saveRecord(lines, describer, record);
   }
@@ -276,7 +276,7 @@ function hex(bytes: Uint8Array): string {
 const bufferBytes = 256 * 1024;
 
 /** The folder for saved data that an administrator may need; created if it is missing. */
-export function savedFolder(files: FileSystem, databaseDirectory: string): string {
+export function ensureSavedFolder(files: FileSystem, databaseDirectory: string): string {
   const folder = path.join(databaseDirectory, 'saved');
   if (!files.existsSync(folder)) {
     files.makeDirectorySync(folder);
@@ -303,7 +303,7 @@ class JsonLinesFile implements Disposable {
 
   /** Opens `saved/NAME` in the folder of a database, at its end if it exists. @throws QuorateError IO_ERROR, DISK_FULL */
   static open(files: FileSystem, databaseDirectory: string, name: string): JsonLinesFile {
-    const filePath = path.join(savedFolder(files, databaseDirectory), name);
+    const filePath = path.join(ensureSavedFolder(files, databaseDirectory), name);
     const mode = files.existsSync(filePath) ? 'readwrite' : 'create';
     return new JsonLinesFile(files, filePath, files.openSync(filePath, mode));
   }
@@ -355,7 +355,7 @@ export function logEnds(log: TransactionLog, commitTxId: number): LogEnds {
       hint: 'The data file or the log was replaced or restored without the other. Restore both, or copy the database from another node.',
     });
   }
-  return { durable: log.durable, committed, between: positionsBetween(log, commitTxId) };
+  return { durable: log.durablePosition, committed, between: positionsBetween(log, commitTxId) };
 }
 
 function genesisOf(log: TransactionLog): LogPosition {
@@ -363,7 +363,7 @@ function genesisOf(log: TransactionLog): LogPosition {
 }
 
 function positionsBetween(log: TransactionLog, commitTxId: number): LogPosition[] {
-  const end = log.durable.txId;
+  const end = log.durablePosition.txId;
   const firstIndividualTxId = Math.max(commitTxId + 1, end - individuallyReportedRecords, log.firstTxId);
   const positions: LogPosition[] = [];
   for (const { txId, term, hash } of firstIndividualTxId < end ? log.records(firstIndividualTxId) : []) {

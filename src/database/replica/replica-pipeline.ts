@@ -8,21 +8,21 @@ import {
 import { decodeRecords, type LogRecord, type TransactionLog, verifyBatch } from '../../log/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
 import type { ReplicaConnection } from '../../sqlite/interface.ts';
-import type { Awaited } from '../types.ts';
+import type { AwaitedAcks } from '../types.ts';
 import { applyRecords } from '../writer/recovery.ts';
 import type { ReplicaTraces, TracedArrival } from '../writer/write-trace.ts';
 import type { WriterServices } from '../writer/writer-role.ts';
-import type { RepairOutcome, Tolerance } from './repair.ts';
+import type { MismatchTolerance, RepairOutcome } from './repair.ts';
 
 interface ReplicaPipelineOptions extends WriterServices {
   readonly connection: ReplicaConnection;
   readonly log: TransactionLog;
   /** Active during a repair of this replica: rows that differ from the primary's are then recorded instead of stopping it. */
-  readonly tolerance: Tolerance;
+  readonly tolerance: MismatchTolerance;
   /** Minimum age of a record before it is applied, in milliseconds, by its own time and this clock. */
   readonly delayMs: number;
   /** Whether records are applied only by `applyAllCommitted`, because the replica is refreshed on a schedule. */
-  readonly isHeld: boolean;
+  readonly appliesOnlyOnRefresh: boolean;
   readonly traces: ReplicaTraces;
   /** Called after the primary was compacted. */
   readonly onCompacted: () => void;
@@ -32,7 +32,7 @@ interface ReplicaPipelineOptions extends WriterServices {
 interface Arrival {
   readonly records: Uint8Array;
   /** What clients of the upstream are waiting for. */
-  readonly awaited: Awaited | undefined;
+  readonly awaited: AwaitedAcks | undefined;
   /** Term of the upstream. */
   readonly term: number;
   readonly traced: TracedArrival | undefined;
@@ -82,7 +82,7 @@ export class ReplicaPipeline {
   }
 
   /** Whether records have arrived that are not logged. */
-  get hasArrivals(): boolean {
+  get hasUnloggedRecords(): boolean {
     return this.#arrivals.length > 0;
   }
 
@@ -92,8 +92,14 @@ export class ReplicaPipeline {
   }
 
   #mayApply(): boolean {
-    const { markers, isHeld } = this.#options;
-    return this.#hasUnapplied && !isHeld && !markers.isHeld && !this.#isDelayed() && this.deferralMs === 0;
+    const { markers, appliesOnlyOnRefresh } = this.#options;
+    return (
+      this.#hasUnapplied &&
+      !appliesOnlyOnRefresh &&
+      !markers.isWriterPaused &&
+      !this.#isDelayed() &&
+      this.deferralMs === 0
+    );
   }
 
   get #hasUnapplied(): boolean {
@@ -137,7 +143,7 @@ export class ReplicaPipeline {
   /** The commit position never exceeds the end of this log. */
   #advanceCommit(): void {
     const { log, positions } = this.#options;
-    const commit = Math.min(this.#upstreamCommit.txId, log.durable.txId);
+    const commit = Math.min(this.#upstreamCommit.txId, log.durablePosition.txId);
     if (commit > positions.get('commit')) {
       positions.set('commit', commit);
     }
@@ -148,11 +154,11 @@ export class ReplicaPipeline {
    * durable, applying is postponed briefly: the processors are needed to deliver acknowledgements, and applying many transactions at once
    * is much cheaper. Acknowledgements are sent at the end of this round of work.
    */
-  step(): void {
+  logAndApply(): void {
     const isAckAwaited = this.#logArrivals();
     this.#advanceCommit();
     if (this.#failure === undefined) {
-      this.#runAndRecordFailure(() => this.#options.tolerance.check());
+      this.#runAndRecordFailure(() => this.#options.tolerance.endIfExpired());
       if (!isAckAwaited && this.#mayApply()) {
         this.#applyNextBatch();
       }
@@ -166,7 +172,7 @@ export class ReplicaPipeline {
    * @returns whether everything was applied
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, DISK_FULL …; nothing was applied then
    */
-  showAll(): boolean {
+  applyAllCommitted(): boolean {
     const { connection, log, positions, markers, tolerance, traces, onCompacted } = this.#options;
     this.#logArrivals();
     this.#advanceCommit();
@@ -176,7 +182,11 @@ export class ReplicaPipeline {
     const stop: { marker?: string | undefined } = {};
     this.#runAndRecordFailure(() => {
       try {
-        const last = applyRecords(connection, this.#committedUpToMarker(stop), tolerance.isOn ? tolerance : undefined);
+        const last = applyRecords(
+          connection,
+          this.#committedUpToMarker(stop),
+          tolerance.isActive ? tolerance : undefined,
+        );
         if (last !== undefined) {
           positions.publishApplied(last, connection);
           positions.set('appliedBytes', log.recordBytesAt(last.txId));
@@ -190,7 +200,7 @@ export class ReplicaPipeline {
       onCompacted();
     }
     if (stop.marker !== undefined) {
-      markers.reached(stop.marker, positions.get('applied'));
+      markers.pauseAt(stop.marker, positions.get('applied'));
     }
     return !this.#hasUnapplied;
   }
@@ -257,7 +267,7 @@ export class ReplicaPipeline {
       return false;
     }
     const { log } = this.#options;
-    assertInvariant(log.durable.txId === log.tip.txId, 'I3: records are durable before they are acknowledged');
+    assertInvariant(log.durablePosition.txId === log.tip.txId, 'I3: records are durable before they are acknowledged');
     for (const arrival of arrivals) {
       arrival.done();
     }
@@ -297,9 +307,9 @@ export class ReplicaPipeline {
     this.#unapplied.add(records, batch.firstTxId);
     const traced = arrivals.flatMap((arrival) => arrival.traced ?? []);
     for (const arrival of traced) {
-      traces.logged(arrival);
+      traces.recordLogged(arrival);
     }
-    outbox.appended(
+    outbox.queueAppendedRecords(
       records,
       undefined,
       traced.flatMap((arrival) => arrival.traces),
@@ -315,11 +325,11 @@ export class ReplicaPipeline {
       const { slice, marker } = this.#cutAtMarker(this.#recordsPastDelay(this.#unapplied.peek(commit, start.limits)));
       this.#assertApplicable(slice);
       const sinceMs = clock.monotonicMs();
-      const last = applyRecords(connection, slice, tolerance.isOn ? tolerance : undefined);
+      const last = applyRecords(connection, slice, tolerance.isActive ? tolerance : undefined);
       this.#unapplied.remove(slice);
       if (last !== undefined) {
         positions.timings.observeMs('apply', sinceMs, clock.monotonicMs());
-        traces.applied(slice, sinceMs);
+        traces.recordApplied(slice, sinceMs);
         positions.publishApplied(last, connection);
       }
       positions.set(
@@ -327,7 +337,7 @@ export class ReplicaPipeline {
         slice.reduce((sum, { sizeBytes }) => sum + sizeBytes, positions.get('appliedBytes')),
       );
       if (marker !== undefined) {
-        markers.reached(marker, positions.get('applied'));
+        markers.pauseAt(marker, positions.get('applied'));
       }
       if (connection.consumeCompactionRequest()) {
         this.#options.onCompacted();
@@ -351,7 +361,7 @@ export class ReplicaPipeline {
   /** The records up to the first marker that a verification waits for. */
   #cutAtMarker(records: readonly LogRecord[]): { slice: readonly LogRecord[]; marker?: string } {
     for (const [i, { operations }] of records.entries()) {
-      const marker = this.#options.markers.awaitedIn(operations);
+      const marker = this.#options.markers.findAwaitedMarker(operations);
       if (marker !== undefined) {
         return { slice: records.slice(0, i + 1), marker };
       }

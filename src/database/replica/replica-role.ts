@@ -2,7 +2,7 @@ import path from 'node:path';
 import { asQuorateError, assertInvariant, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileSystem, Schedule } from '../../runtime/interface.ts';
-import { type LogNeeds, ReplicaConnection } from '../../sqlite/interface.ts';
+import { type LogRetentionNeeds, ReplicaConnection } from '../../sqlite/interface.ts';
 import { staleTerm } from '../leadership/terms.ts';
 import type {
   LogEnds,
@@ -13,18 +13,26 @@ import type {
   RepairReport,
   RepairRequest,
 } from '../types.ts';
-import { checkAgainstLog, compact, syncContent } from '../writer/recovery.ts';
+import { checkAgainstLog, compact, rewriteAndSyncWal } from '../writer/recovery.ts';
 import { ReplicaTraces } from '../writer/write-trace.ts';
+import { runExemptFromWatchdog } from '../writer/writer-lock.ts';
 import type { AppendRequest, ClientRequest, RoleSettings } from '../writer/writer-messages.ts';
-import { duringLongWork } from '../writer/writer-pulse.ts';
 import {
-  type Call,
+  type PendingCall,
   readOnlyReplica,
   steppedDown,
   type WriterRole,
   type WriterServices,
 } from '../writer/writer-role.ts';
-import { logEnds, type RecordSaving, rejoin, repair, type SavedRecords, saveRecords, Tolerance } from './repair.ts';
+import {
+  logEnds,
+  MismatchTolerance,
+  type RecordSaveContext,
+  rejoin,
+  repair,
+  type SavedRecords,
+  saveRecords,
+} from './repair.ts';
 import { ReplicaPipeline } from './replica-pipeline.ts';
 
 /** How long applying pauses after a temporary error (a full disk, a lock), in milliseconds. */
@@ -49,24 +57,24 @@ export class ReplicaRole implements WriterRole {
   readonly #commitPositionFile: CommitPositionFile;
   readonly #schedule: Schedule;
   #isFailing = false;
-  readonly #tolerance: Tolerance;
+  readonly #tolerance: MismatchTolerance;
   readonly #traces: ReplicaTraces;
   /** The call of a scheduled refresh (`showAll`) that has not finished. */
-  #refreshCall: Call | undefined;
+  #refreshCall: PendingCall | undefined;
 
   constructor(services: WriterServices, log: TransactionLog | undefined, settings: RoleSettings) {
     this.#services = services;
     this.#schedule = new Schedule(services.runtime.timers);
     this.#primaryAddress = settings.primary;
     this.#delayMs = settings.delayMs ?? 0;
-    this.#appliesOnlyOnRefresh = settings.isHeld === true;
+    this.#appliesOnlyOnRefresh = settings.appliesOnlyOnRefresh === true;
     this.#commitPositionFile = new CommitPositionFile(
       services.runtime.files,
       services.runtime.clock,
       path.dirname(services.file()),
     );
     const { files, clock } = services.runtime;
-    this.#tolerance = new Tolerance({ files, clock, directory: this.#databaseDirectory });
+    this.#tolerance = new MismatchTolerance({ files, clock, directory: this.#databaseDirectory });
     this.#traces = new ReplicaTraces(
       services.start.name,
       clock,
@@ -77,7 +85,7 @@ export class ReplicaRole implements WriterRole {
     try {
       this.#connection.disableAutoCheckpoints();
       if (log !== undefined) {
-        this.useLog(log, { isCommitted: settings.hasCommittedAll === true });
+        this.useLog(log, { isCommitted: settings.isWholeLogCommitted === true });
       }
     } catch (error) {
       this.#connection.close();
@@ -108,7 +116,7 @@ export class ReplicaRole implements WriterRole {
       connection: this.#connection,
       log,
       delayMs: this.#delayMs,
-      isHeld: this.#appliesOnlyOnRefresh,
+      appliesOnlyOnRefresh: this.#appliesOnlyOnRefresh,
       tolerance: this.#tolerance,
       traces: this.#traces,
       onCompacted: () => this.#compact(),
@@ -134,15 +142,15 @@ export class ReplicaRole implements WriterRole {
     return this.#pipeline;
   }
 
-  accept([kind]: ClientRequest, call: Call): void {
+  accept([kind]: ClientRequest, call: PendingCall): void {
     // Any other request belongs to a transaction that began while this database was primary.
     const startsTransaction = kind === 'transact' || kind === 'begin';
     call.fail(startsTransaction ? readOnlyReplica(this.#services.start.name, this.#primaryAddress) : steppedDown());
   }
 
-  append({ records, commitTxId, term, awaited, traces }: AppendRequest, call: Call): void {
+  append({ records, commitTxId, term, awaited, traces }: AppendRequest, call: PendingCall): void {
     this.#refuseStaleTerm(term);
-    const traced = this.#traces.arrived(traces);
+    const traced = this.#traces.stampArrival(traces);
     this.#requirePipeline().append(
       { records, awaited, term, traced, done: () => call.succeed(undefined), fail: (error) => call.fail(error) },
       commitTxId,
@@ -196,7 +204,7 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** Refreshes a replica with a schedule: applies all records that were committed since its last refresh. */
-  showAll(call: Call): void {
+  showAll(call: PendingCall): void {
     this.#refreshCall = call;
     this.#continueRefresh(this.#requirePipeline());
   }
@@ -204,12 +212,12 @@ export class ReplicaRole implements WriterRole {
   #continueRefresh(pipeline: ReplicaPipeline): void {
     const { positions, markers } = this.#services;
     const call = this.#refreshCall;
-    if (call === undefined || markers.isHeld) {
+    if (call === undefined || markers.isWriterPaused) {
       return;
     }
     try {
-      duringLongWork(positions, () => {
-        if (pipeline.showAll()) {
+      runExemptFromWatchdog(positions, () => {
+        if (pipeline.applyAllCommitted()) {
           this.#refreshCall = undefined;
           call.succeed(undefined);
         }
@@ -243,10 +251,10 @@ export class ReplicaRole implements WriterRole {
 
   #syncContent(): void {
     const { runtime, file } = this.#services;
-    syncContent(runtime.files, file());
+    rewriteAndSyncWal(runtime.files, file());
   }
 
-  #recordSaveContext(): RecordSaving {
+  #recordSaveContext(): RecordSaveContext {
     const { runtime, start } = this.#services;
     const { files, clock } = runtime;
     if (this.#log === undefined) {
@@ -307,7 +315,7 @@ export class ReplicaRole implements WriterRole {
     }
     this.#continueRefresh(pipeline);
     try {
-      pipeline.step();
+      pipeline.logAndApply();
       this.#saveCommitThrottled();
       if (pipeline.failure === undefined) {
         this.#clearReportedFailure();
@@ -377,8 +385,8 @@ export class ReplicaRole implements WriterRole {
   /** Whether everything that was begun is finished, so that another thread could continue as the writer from the files. */
   get mayMove(): boolean {
     const isStreamingNormally =
-      this.#delayMs === 0 && !this.#appliesOnlyOnRefresh && !this.#tolerance.isOn && !this.#isFailing;
-    return isStreamingNormally && this.#refreshCall === undefined && this.#pipeline?.hasArrivals !== true;
+      this.#delayMs === 0 && !this.#appliesOnlyOnRefresh && !this.#tolerance.isActive && !this.#isFailing;
+    return isStreamingNormally && this.#refreshCall === undefined && this.#pipeline?.hasUnloggedRecords !== true;
   }
 
   get idleConnection(): ReplicaConnection {
@@ -386,8 +394,8 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** Which old records of the log the content still needs, for example for consumers of change streams. */
-  logNeeds(databaseId: Uint8Array): LogNeeds {
-    return this.#connection.logNeeds(databaseId);
+  logNeeds(databaseId: Uint8Array): LogRetentionNeeds {
+    return this.#connection.readRetentionNeeds(databaseId);
   }
 
   close(reason = new QuorateError('CANCELLED', 'the database is closing')): void {

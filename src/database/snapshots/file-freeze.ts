@@ -1,14 +1,14 @@
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { FrozenFile } from '../../sqlite/interface.ts';
 import type { WalCheckpoints } from '../writer/wal-checkpoints.ts';
-import type { Call, WriterServices } from '../writer/writer-role.ts';
+import type { PendingCall, WriterServices } from '../writer/writer-role.ts';
 
 /** How long to try to freeze the file, and how often, in milliseconds. */
 const freezeTimeoutMs = 1000;
 const retryDelayMs = 10;
 
 interface FreezeRequest {
-  readonly call: Call;
+  readonly call: PendingCall;
   readonly deadlineMs: number;
   /** Set between two attempts: each may cost a useless checkpoint. */
   isBackingOff: boolean;
@@ -36,7 +36,7 @@ export class FileFreeze {
   }
 
   /** Answers with the position of the file when it is frozen, or with null if that takes too long. */
-  freeze(call: Call): void {
+  freeze(call: PendingCall): void {
     if (this.#frozenFile !== undefined || this.#pendingRequest !== undefined) {
       throw new QuorateError('OVERLOADED', 'the file of this database is already frozen');
     }
@@ -46,7 +46,7 @@ export class FileFreeze {
   }
 
   /** Tries to freeze the file if that was requested. Call this between commits. */
-  step(): void {
+  attemptPendingFreeze(): void {
     const request = this.#pendingRequest;
     if (request === undefined || request.isBackingOff) {
       return;
@@ -76,7 +76,7 @@ export class FileFreeze {
   }
 
   #tryFreeze(): boolean {
-    if (this.#checkpoints.run() === undefined) {
+    if (this.#checkpoints.checkpoint() === undefined) {
       return false;
     }
     this.#frozenFile = FrozenFile.open(this.#services.file());

@@ -10,8 +10,8 @@ import type { FileHandle, FileSystem } from '../../runtime/interface.ts';
 import type { AppliedPosition } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
 import { buildContent, type DatabaseFiles } from '../database-files.ts';
-import { requireFreeBytes } from '../disk-floor.ts';
 import { type FileWork, type Hasher, threadedFileWork } from '../file-work.ts';
+import { requireFreeBytes } from '../free-space-guard.ts';
 import { staleTerm } from '../leadership/terms.ts';
 import type { SavedRecords } from '../replica/repair.ts';
 import type { ReplicationSink } from '../types.ts';
@@ -47,7 +47,7 @@ const stateSchema = v.object({
  * A snapshot that is being received: `state.json` identifies it, and the file size shows the progress. Nothing is fsynced on the
  * way, because the hash of the whole file reveals data lost in a power failure.
  */
-export class FileInbox implements SnapshotInbox {
+export class FileSnapshotInbox implements SnapshotInbox {
   readonly #files: FileSystem;
   readonly #fileWork: FileWork;
   /** Folder for received data. */
@@ -86,7 +86,7 @@ export class FileInbox implements SnapshotInbox {
     return this.#target.isRequired;
   }
 
-  received(): { snapshotId: string; bytes: number } {
+  resumePoint(): { snapshotId: string; bytes: number } {
     return { snapshotId: this.#header?.snapshotId ?? '', bytes: this.#sizeBytes };
   }
 
@@ -334,7 +334,7 @@ export class SnapshotInstaller implements SnapshotTarget {
         hint: 'Check the upstream of this replica. To follow this one, export the data you need, then delete the replica and create it again.',
       });
     }
-    const { committed, durable } = await sink.ends();
+    const { committed, durable } = await sink.logEnds();
     // `replaceThrough` is set while the replica accepts only a snapshot, which may lack the transactions up to that one.
     const { replaceThrough } = this.#options.files;
     const isReplicaOlder = committed.txId < position.txId;
@@ -376,7 +376,7 @@ export class SnapshotInstaller implements SnapshotTarget {
    */
   async #saveRecordsSnapshotMayLack({ position, containsLog }: SnapshotHeader): Promise<void> {
     const { context, files, sink, saveRecords } = this.#options;
-    const { durable } = await sink.ends();
+    const { durable } = await sink.logEnds();
     const { group, term } = files.settings;
     const isOwnTerm = group === undefined && durable.term === term;
     const isContained = (durable.term === position.term && !isOwnTerm) || containsLog === true;

@@ -3,8 +3,8 @@ import type { DatabaseLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { type FileHandle, type Runtime, type Timer, tryMeasuring } from '../../runtime/interface.ts';
 import type { AppliedPosition } from '../../sqlite/interface.ts';
-import { requireFreeBytes } from '../disk-floor.ts';
 import { type FileWork, type Hasher, threadedFileWork } from '../file-work.ts';
+import { requireFreeBytes } from '../free-space-guard.ts';
 import type { ReplicationSource } from '../types.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
 import type { SnapshotHeader, SnapshotLease, SnapshotSource } from './types.ts';
@@ -78,7 +78,7 @@ export class SnapshotStore implements SnapshotSource {
   }
 
   /** Whether a snapshot is being read, or an interrupted copy of a large file may continue. Others are only kept to save work. */
-  get isNeeded(): boolean {
+  get isInUse(): boolean {
     return this.isFreezing || [...this.#entries.values()].some(({ leaseCount }) => leaseCount > 0);
   }
 
@@ -118,7 +118,7 @@ export class SnapshotStore implements SnapshotSource {
   }
 
   /** Marks the existing snapshots as outdated, so that no replica gets them. Call this after the content was replaced, too. */
-  discard(): void {
+  markAllOutdated(): void {
     for (const entry of this.#entries.values()) {
       entry.isOutdated = true;
     }

@@ -54,7 +54,7 @@ test('what was received is still there when the database is opened again, and th
     await carrySnapshot(lease, replica, 0, 50_000);
   }
   await using again = await Database.open(folder.context('replica'));
-  assert.deepEqual(again.inbox.received(), { snapshotId: lease.header.snapshotId, bytes: 50_000 });
+  assert.deepEqual(again.inbox.resumePoint(), { snapshotId: lease.header.snapshotId, bytes: 50_000 });
   await carrySnapshot(lease, again, 50_000);
   await again.inbox.install(await lease.sha256());
   assert.equal(await contentDigest(again), await contentDigest(primary));
@@ -72,7 +72,7 @@ test('a snapshot that was changed on the way is not installed, and the next copy
   rest.writeUInt8(rest.readUInt8(5000) ^ 1, 5000);
   await replica.inbox.write(100_000, rest);
   await assert.rejects(replica.inbox.install(await lease.sha256()), { code: 'PROTOCOL_ERROR' });
-  assert.deepEqual(replica.inbox.received(), { snapshotId: '', bytes: 0 });
+  assert.deepEqual(replica.inbox.resumePoint(), { snapshotId: '', bytes: 0 });
   assert.equal(replica.positions().applied, 0);
 });
 
@@ -199,7 +199,7 @@ test('after a failed fsync, a snapshot is received from its beginning again, bec
   await using replica = await Database.create({ ...context, runtime }, replicaSettings);
   await carrySnapshot(lease, replica);
   await assert.rejects(replica.inbox.install(await lease.sha256()), { code: 'IO_ERROR' });
-  assert.deepEqual(replica.inbox.received(), { snapshotId: '', bytes: 0 });
+  assert.deepEqual(replica.inbox.resumePoint(), { snapshotId: '', bytes: 0 });
   await carrySnapshot(lease, replica);
   await replica.inbox.install(await lease.sha256());
   assert.equal(await contentDigest(replica), await contentDigest(primary));

@@ -36,7 +36,7 @@ export interface SnapshotInbox {
   /** Whether the replica accepts only a snapshot, even if it could follow the log. */
   readonly isRequired: boolean;
   /** Progress of an earlier attempt; an empty id and 0 if there was none. */
-  received(): { readonly snapshotId: string; readonly bytes: number };
+  resumePoint(): { readonly snapshotId: string; readonly bytes: number };
   /**
    * Starts a copy, or continues the same snapshot at `offset`. `promisedTerm` is the term that the replica had voted for when it
    * asked the sender; a vote for a later one ends the copy with STALE_TERM, up to the moment of installation.

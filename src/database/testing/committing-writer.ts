@@ -5,7 +5,7 @@
 import { workerData } from 'node:worker_threads';
 import { PrimaryConnection } from '../../sqlite/interface.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
-import { WriterLock } from '../writer/writer-pulse.ts';
+import { WriterLock } from '../writer/writer-lock.ts';
 
 /** The `workerData` of this thread. */
 export interface CommittingWriter {

@@ -80,16 +80,16 @@ export class DifferenceReports {
     this.#stored = this.#file.read() ?? { received: [], receivedAsPrimary: false, isKnownUpstream: false };
   }
 
-  get own(): OwnReport | undefined {
+  get ownReport(): OwnReport | undefined {
     return this.#stored.own;
   }
 
-  get received(): readonly ReceivedReport[] {
+  get receivedReports(): readonly ReceivedReport[] {
     return this.#stored.received;
   }
 
   get isEmpty(): boolean {
-    return this.own === undefined && this.received.length === 0;
+    return this.ownReport === undefined && this.receivedReports.length === 0;
   }
 
   /** Whether the upstream may have reports of this copy, so that it must be told when they have ended. */
@@ -110,29 +110,29 @@ export class DifferenceReports {
   }
 
   /** Records that this copy differs. The time stays that of the first finding. */
-  setOwn(message: string): void {
-    const atMs = this.own?.atMs ?? Math.floor(this.#options.runtime.clock.nowMs());
+  setOwnReport(message: string): void {
+    const atMs = this.ownReport?.atMs ?? Math.floor(this.#options.runtime.clock.nowMs());
     this.#updateAndSave({ own: { message: message.slice(0, maxTextLength), atMs } });
   }
 
   /** Records that the backup may lack what a repair on this primary has declared to be right. */
   beginRepair(): void {
-    this.setOwn(unfinishedRepairMessage);
+    this.setOwnReport(unfinishedRepairMessage);
   }
 
   /**
    * Whether `beginRepair` is the last finding. A comparison with the upstream does not end it, because it says nothing about the backup.
    */
   get hasUnfinishedRepair(): boolean {
-    return this.own?.message === unfinishedRepairMessage;
+    return this.ownReport?.message === unfinishedRepairMessage;
   }
 
-  clearOwn(): void {
+  clearOwnReport(): void {
     this.#updateAndSave({ own: undefined });
   }
 
   /** Replaces the reports that have come from a replica. */
-  receive(id: string, user: string, reports: readonly DifferenceReport[]): void {
+  replaceReportsFrom(id: string, user: string, reports: readonly DifferenceReport[]): void {
     const replicaId = id.slice(0, maxTextLength);
     const added = reports.slice(0, maxReportsPerReplica).map(({ nodeName, message, atMs }) => ({
       nodeName: nodeName.slice(0, maxTextLength),
@@ -141,19 +141,21 @@ export class DifferenceReports {
       replicaId,
       user,
     }));
-    const fromOtherReplicas = this.received.filter((report) => report.replicaId !== replicaId);
+    const fromOtherReplicas = this.receivedReports.filter((report) => report.replicaId !== replicaId);
     // No user can crowd out the reports that this node makes for a repair.
     const all = user === '' ? [...added, ...fromOtherReplicas] : [...fromOtherReplicas, ...added];
     const received = all.slice(0, maxReports).sort((a, b) => a.replicaId.localeCompare(b.replicaId));
-    if (received.length > 0 || this.received.length > 0) {
+    if (received.length > 0 || this.receivedReports.length > 0) {
       this.#updateAndSave({ received, receivedAsPrimary: this.#options.isPrimary() });
     }
   }
 
   /** Forgets the reports that have come from the replica with this id, or are about the node with this name. False if there are none. */
   forget(replica: string): boolean {
-    const received = this.received.filter(({ replicaId, nodeName }) => replicaId !== replica && nodeName !== replica);
-    const hadReports = received.length < this.received.length;
+    const received = this.receivedReports.filter(
+      ({ replicaId, nodeName }) => replicaId !== replica && nodeName !== replica,
+    );
+    const hadReports = received.length < this.receivedReports.length;
     this.#updateAndSave({ received });
     return hadReports;
   }
@@ -162,10 +164,10 @@ export class DifferenceReports {
    * Call this when a former primary follows another node. Its replicas now report to that one, and would never end their reports here. They
    * differed from this copy, which may have the only copy of some rows, so it counts as different until it is compared or repaired.
    */
-  dropReportsToPrimary(): void {
+  dropReportsReceivedAsPrimary(): void {
     if (this.#stored.receivedAsPrimary) {
-      if (this.received.length > 0 && this.own === undefined) {
-        this.setOwn('differed from its replicas while it was the primary');
+      if (this.receivedReports.length > 0 && this.ownReport === undefined) {
+        this.setOwnReport('differed from its replicas while it was the primary');
       }
       this.#updateAndSave({ received: [], receivedAsPrimary: false });
     }

@@ -40,35 +40,35 @@ function watch() {
 
 test('the writer stands still only at markers that somebody waits for, until it is released', () => {
   const { timers, events, markers } = watch();
-  assert.equal(markers.awaitedIn(operations), undefined);
-  markers.await(marker);
-  assert.equal(markers.awaitedIn(Uint8Array.of(2, 1, 65)), undefined);
-  assert.equal(markers.awaitedIn(operations), marker);
-  markers.reached(marker, 7);
-  assert.ok(markers.isHeld);
+  assert.equal(markers.findAwaitedMarker(operations), undefined);
+  markers.watchFor(marker);
+  assert.equal(markers.findAwaitedMarker(Uint8Array.of(2, 1, 65)), undefined);
+  assert.equal(markers.findAwaitedMarker(operations), marker);
+  markers.pauseAt(marker, 7);
+  assert.ok(markers.isWriterPaused);
   markers.release('cd'.repeat(16));
-  assert.ok(markers.isHeld, 'another marker releases nothing');
+  assert.ok(markers.isWriterPaused, 'another marker releases nothing');
   markers.release(marker);
-  assert.ok(!markers.isHeld);
+  assert.ok(!markers.isWriterPaused);
   assert.deepEqual(events, [`${marker} at 7`, 'released']);
   assert.equal(timers.waiting.size, 0);
-  assert.equal(markers.awaitedIn(operations), undefined, 'a marker is awaited once');
+  assert.equal(markers.findAwaitedMarker(operations), undefined, 'a marker is awaited once');
 });
 
 test('when nobody releases the writer it goes on by itself', () => {
   const { timers, events, markers } = watch();
-  markers.await(marker);
-  markers.reached(marker, 7);
+  markers.watchFor(marker);
+  markers.pauseAt(marker, 7);
   timers.run();
-  assert.ok(!markers.isHeld);
+  assert.ok(!markers.isWriterPaused);
   assert.equal(events.at(-1), 'released');
 });
 
 test('markers that nobody ever writes do not pile up', () => {
   const { markers } = watch();
-  markers.await(marker);
+  markers.watchFor(marker);
   for (let i = 0; i < 32; i++) {
-    markers.await(i.toString(16).padStart(32, '0'));
+    markers.watchFor(i.toString(16).padStart(32, '0'));
   }
-  assert.equal(markers.awaitedIn(operations), undefined);
+  assert.equal(markers.findAwaitedMarker(operations), undefined);
 });

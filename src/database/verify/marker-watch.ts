@@ -31,7 +31,7 @@ export class MarkerWatch {
   }
 
   /** Whether the writer is stopped: nothing may commit or be applied. */
-  get isHeld(): boolean {
+  get isWriterPaused(): boolean {
     return this.#pausedAtMarker !== undefined;
   }
 
@@ -41,19 +41,19 @@ export class MarkerWatch {
   }
 
   /** Makes the writer pause when it reaches this marker. */
-  await(marker: string): void {
+  watchFor(marker: string): void {
     this.#awaitedMarkers.set(marker, true);
   }
 
   /** The marker in these operations, if a verification waits for it. */
-  awaitedIn(operations: Uint8Array): string | undefined {
+  findAwaitedMarker(operations: Uint8Array): string | undefined {
     const id = this.#awaitedMarkers.size === 0 ? undefined : markerOf(operations);
     const marker = id === undefined ? undefined : Buffer.from(id).toString('hex');
     return marker !== undefined && this.#awaitedMarkers.has(marker) ? marker : undefined;
   }
 
   /** Call this when SQLite is exactly at the marker. */
-  reached(marker: string, txId: number): void {
+  pauseAt(marker: string, txId: number): void {
     if (this.#awaitedMarkers.delete(marker)) {
       this.#pausedAtMarker = marker;
       this.#timer = this.#options.timers.after(maxPauseMs, () => this.release(marker));

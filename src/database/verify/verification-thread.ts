@@ -36,13 +36,17 @@ function handleRequest(message: VerificationRequest): unknown {
       snapshot = undefined;
       return undefined;
     case 'digest':
-      return requirePinnedSnapshot().digest();
+      return requirePinnedSnapshot().continueDigest();
     case 'overview':
       return requirePinnedSnapshot().overview();
     case 'ranges':
-      return requirePinnedSnapshot().ranges(message.request.table, message.request.after, message.request.limits);
+      return requirePinnedSnapshot().splitIntoRanges(
+        message.request.table,
+        message.request.after,
+        message.request.limits,
+      );
     case 'measure':
-      return requirePinnedSnapshot().measure(message.request.table, message.request.ranges);
+      return requirePinnedSnapshot().digestRanges(message.request.table, message.request.ranges);
     case 'rows':
       return requirePinnedSnapshot().rows(message.request.table, message.request.range, message.request.limits);
   }

@@ -42,19 +42,19 @@ test('two nodes pin exactly the same transaction while writes go on', async () =
   await catchUp(primary, replica);
   const stop = load(primary);
   await Promise.all([primary.verifications.prepare(marker), replica.verifications.prepare(marker)]);
-  const markerTxId = await primary.verifications.write(marker);
+  const markerTxId = await primary.verifications.writeMarker(marker);
   await stop();
   await catchUp(primary, replica);
   const overviews = await Promise.all([
-    primary.verifications.ask(marker, 'overview', {}),
-    replica.verifications.ask(marker, 'overview', {}),
+    primary.verifications.querySnapshot(marker, 'overview', {}),
+    replica.verifications.querySnapshot(marker, 'overview', {}),
   ]);
   assert.equal(overviews[0].txId, markerTxId);
   assert.deepEqual(overviews[1], overviews[0]);
   assert.ok(replica.positions().applied > markerTxId, 'the replica went on behind the marker');
   const [one, two] = await Promise.all([
-    primary.verifications.ask(marker, 'ranges', { table: 't', after: nothing, limits }),
-    replica.verifications.ask(marker, 'ranges', { table: 't', after: nothing, limits }),
+    primary.verifications.querySnapshot(marker, 'ranges', { table: 't', after: nothing, limits }),
+    replica.verifications.querySnapshot(marker, 'ranges', { table: 't', after: nothing, limits }),
   ]);
   assert.ok(one.length >= 5);
   assert.deepEqual(two, one);
@@ -72,10 +72,10 @@ test('a row that was edited by hand makes its range differ', async () => {
   edit.close();
   await using replica = await Database.open(folder.context('two'));
   await Promise.all([primary.verifications.prepare(marker), replica.verifications.prepare(marker)]);
-  await primary.verifications.write(marker);
+  await primary.verifications.writeMarker(marker);
   await catchUp(primary, replica);
-  const ranges = await primary.verifications.ask(marker, 'ranges', { table: 't', after: nothing, limits });
-  const theirs = await replica.verifications.ask(marker, 'measure', { table: 't', ranges });
+  const ranges = await primary.verifications.querySnapshot(marker, 'ranges', { table: 't', after: nothing, limits });
+  const theirs = await replica.verifications.querySnapshot(marker, 'measure', { table: 't', ranges });
   const same = ranges.map(({ digest }, i) => Buffer.compare(digest, theirs[i]!.digest) === 0);
   assert.deepEqual(same, [true, true, false, true, true]);
 });
@@ -87,18 +87,18 @@ test('a verification that was ended frees the writer and its place, and there is
   await Promise.all(markers.map((id) => primary.verifications.prepare(id)));
   await assert.rejects(primary.verifications.prepare(marker), hasCode('OVERLOADED'));
   await Promise.all(markers.map((id) => primary.verifications.end(id)));
-  await primary.verifications.write(markers[0]!);
+  await primary.verifications.writeMarker(markers[0]!);
   await primary.verifications.prepare(marker);
-  await primary.verifications.write(marker);
+  await primary.verifications.writeMarker(marker);
   await primary.writer.transact([{ sql: "INSERT INTO t (v) VALUES ('after')" }]);
-  assert.equal((await primary.verifications.ask(marker, 'overview', {})).txId, 4);
-  await assert.rejects(primary.verifications.ask(markers[1]!, 'overview', {}), hasCode('INVALID_ARGUMENT'));
+  assert.equal((await primary.verifications.querySnapshot(marker, 'overview', {})).txId, 4);
+  await assert.rejects(primary.verifications.querySnapshot(markers[1]!, 'overview', {}), hasCode('INVALID_ARGUMENT'));
 });
 
 test('only a primary writes markers', async () => {
   using folder = new TestFolder();
   await using replica = await Database.create(folder.context('two'), replicaSettings);
-  await assert.rejects(replica.verifications.write(marker), hasCode('WRONG_ROLE'));
+  await assert.rejects(replica.verifications.writeMarker(marker), hasCode('WRONG_ROLE'));
 });
 
 test('the digest of a pinned snapshot is that of the whole database, also if it is computed in several steps', async () => {
@@ -144,7 +144,7 @@ test('a marker that arrives while the database is closing is ignored', async () 
     client: closed,
   });
   // A rejection that nobody handles would end the server, and fails this test.
-  verifications.reached({ marker, txId: 7 });
+  verifications.onMarkerReached({ marker, txId: 7 });
   await new Promise(setImmediate);
 });
 

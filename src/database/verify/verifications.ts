@@ -147,7 +147,7 @@ export class Verifications implements AsyncDisposable {
   }
 
   /** Called when the writer has stopped at a marker: pins the snapshot, then lets the writer continue. */
-  reached({ marker, txId }: { readonly marker: string; readonly txId: number }): void {
+  onMarkerReached({ marker, txId }: { readonly marker: string; readonly txId: number }): void {
     const verification = this.#runningByMarker.get(marker);
     const pin = verification === undefined ? Promise.resolve() : this.#pin(verification, txId);
     const release = () => this.#releaseWriter(marker);
@@ -189,7 +189,7 @@ export class Verifications implements AsyncDisposable {
   }
 
   /** Reads the snapshot pinned at a marker, after waiting for it. @throws QuorateError INVALID_ARGUMENT, WAIT_TIMEOUT … */
-  ask<K extends SnapshotCall>(
+  querySnapshot<K extends SnapshotCall>(
     marker: string,
     call: K,
     request: SnapshotCalls[K]['request'],
@@ -261,7 +261,7 @@ export class Verifications implements AsyncDisposable {
   }
 
   /** Fails the wait for markers when the database has stopped. */
-  checkFailure(): void {
+  rejectWaitsIfFailed(): void {
     try {
       this.#throwIfDatabaseFailed();
     } catch (error) {
@@ -272,7 +272,7 @@ export class Verifications implements AsyncDisposable {
   }
 
   /** Writes the marker to the log of a primary; returns its transaction. @throws QuorateError WRONG_ROLE … */
-  write(marker: string): Promise<number> {
+  writeMarker(marker: string): Promise<number> {
     const bytes = Uint8Array.from(Buffer.from(marker, 'hex'));
     return this.#options.client().call('writeMarker', bytes);
   }

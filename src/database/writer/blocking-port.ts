@@ -13,7 +13,7 @@ export interface BlockingChannel {
   /** Returns the next message. Blocks this thread until there is one, for at most `limitMs`; it may also return earlier. */
   receive(limitMs: number): unknown;
   /** Runs a statement of an open transaction without messages, if the writer is on this thread; otherwise returns undefined. */
-  runHere?(transaction: number, statement: Statement): StatementResult | SerializedError | undefined;
+  runOnThisThread?(transaction: number, statement: Statement): StatementResult | SerializedError | undefined;
   close(): void;
 }
 
@@ -35,7 +35,7 @@ export class BlockingPort implements BlockingChannel {
   }
 
   receive(limitMs: number): unknown {
-    const postCount = this.#signals.posted;
+    const postCount = this.#signals.postCount;
     this.#onWait();
     const queued = receiveMessageOnPort(this.#port);
     if (queued !== undefined) {

@@ -5,10 +5,10 @@ import type { BeginOptions, Position, TransactOptions } from '../types.ts';
 import type { BlockingChannel } from './blocking-port.ts';
 import type { SharedPositions } from './shared-positions.ts';
 import {
-  type BegunValue,
+  type BeginReplyValue,
   type CompactResult,
   expandResult,
-  type TransactValue,
+  type TransactReplyValue,
   type WriterReply,
   type WriterRequest,
 } from './writer-messages.ts';
@@ -52,7 +52,7 @@ export class BlockingWriter {
 
   /** Runs a statement in its own transaction. @throws QuorateError DATABASE_LOCKED; COMMIT_IN_DOUBT without an answer */
   transact(statement: Statement, extras: Pick<TransactOptions, 'pragmas' | 'lockTimeoutMs'>): StatementResult {
-    const [, , results] = this.#request<TransactValue>(
+    const [, , results] = this.#request<TransactReplyValue>(
       (id) => ['transact', id, [statement], integersAsBigint, extras],
       inDoubtError,
     );
@@ -61,12 +61,12 @@ export class BlockingWriter {
 
   /** Begins a transaction, which has the writer to itself. @throws QuorateError DATABASE_LOCKED if others keep it for too long */
   begin(options: Omit<BeginOptions, 'user'>): { readonly transaction: number; readonly position: Position } {
-    const [transaction, position] = this.#request<BegunValue>((id) => ['begin', id, options], lockedError);
+    const [transaction, position] = this.#request<BeginReplyValue>((id) => ['begin', id, options], lockedError);
     return { transaction, position };
   }
 
   run(transaction: number, statement: Statement): StatementResult {
-    const result = this.#options.port.runHere?.(transaction, statement);
+    const result = this.#options.port.runOnThisThread?.(transaction, statement);
     if (result !== undefined && 'code' in result) {
       throw QuorateError.deserialize(result);
     }
@@ -155,7 +155,7 @@ export class BlockingWriter {
   #findReply(id: number, replies: readonly WriterReply[]): WriterReply | undefined {
     for (const [repliedId, error, value] of replies) {
       if (this.#abandonedBeginIds.delete(repliedId) && error === null) {
-        const [transaction] = value as BegunValue;
+        const [transaction] = value as BeginReplyValue;
         this.#rollBackWithoutAnswer(transaction);
       }
     }

@@ -5,7 +5,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { SerializedError } from '../../errors/interface.ts';
 import type { LogEntry } from '../forwarding-logger.ts';
-import type { LatestStart, WriterRequest, WriterStart, WriterToHost } from './writer-messages.ts';
+import type { SuccessorStart, WriterRequest, WriterStart, WriterToHost } from './writer-messages.ts';
 
 /** Start parameters of a data thread: its port to the node, and the memory of its `ThreadSignals`. */
 export interface DataThreadStart {
@@ -30,7 +30,7 @@ export type ToDataThread =
 export interface FromWriter extends WriterToHost {
   readonly log?: LogEntry;
   /** What a successor on another thread would start with; sent only when it has changed. */
-  readonly latestStart?: LatestStart;
+  readonly latestStart?: SuccessorStart;
   readonly opened?: true;
   /** Why the writer has ended, or cannot open the database; its files are closed. */
   readonly crashed?: SerializedError;

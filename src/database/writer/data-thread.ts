@@ -10,7 +10,7 @@ import { WriterHost } from './writer-host.ts';
 const host = new WriterHost(workerData as DataThreadStart);
 
 process.on('uncaughtException', (error) => {
-  if (!host.endStreaming(error)) {
+  if (!host.endSocketOwner(error)) {
     throw error;
   }
 });

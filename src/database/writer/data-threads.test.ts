@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { primarySettings, scalar, TestFolder } from '../../../test/test-database.ts';
 import { until } from '../../../test/until.ts';
 import { defaultDatabaseLimits } from '../../config/interface.ts';
-import { attachWriter, Database, type DatabaseContext, notifier } from '../interface.ts';
+import { attachWriter, createPostNotifier, Database, type DatabaseContext } from '../interface.ts';
 import { DataThreads } from './data-threads.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { portChannel } from './writer-messages.ts';
@@ -98,7 +98,7 @@ test('other databases go on during a long statement, and each of their writes ha
   assert.equal(await scalar(await databases.open('b'), 'SELECT count(*) FROM t'), 2 * rounds);
 });
 
-const ignored = { report: () => {}, ended: () => {} };
+const ignored = { report: () => {}, onEnd: () => {} };
 
 test('the end of a thread ends only databases that are in use, and the one that was at work opens again on a thread of its own', async () => {
   await using databases = new Databases(Number.POSITIVE_INFINITY);
@@ -165,7 +165,7 @@ test('clients that write without a pause keep no other database waiting, and rep
   assert.ok(signals);
   const application = attachWriter({
     name: 'shop',
-    port: portChannel(port, notifier(signals)),
+    port: portChannel(port, createPostNotifier(signals)),
     limits: defaultDatabaseLimits,
   });
   let written = 0;

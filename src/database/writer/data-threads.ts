@@ -35,9 +35,9 @@ import type { DataThreadStart, FromDataThread, FromWriter, ToDataThread } from '
 import { SharedPositions } from './shared-positions.ts';
 import { ThreadSignals } from './thread-signals.ts';
 import { WriterClient } from './writer-client.ts';
+import { fenceWriter, WriterWatchdog } from './writer-lock.ts';
 import { SharedLogTail } from './writer-log.ts';
 import type { WriterEvent, WriterRequest, WriterStart } from './writer-messages.ts';
-import { fenceWriter, WriterWatchdog } from './writer-pulse.ts';
 
 /** How often busy threads are checked, in milliseconds. */
 const watchdogIntervalMs = 25;
@@ -118,8 +118,8 @@ export class DataThreads implements AsyncDisposable {
     return {
       client: writer.client,
       blockedMs: () => writer.blockedMs,
-      prepareClients: () => this.#pinToThread(writer),
-      lend: (program, limitMs) => this.#lend(writer, program, limitMs),
+      pinToThread: () => this.#pinToThread(writer),
+      lendToProgram: (program, limitMs) => this.#lend(writer, program, limitMs),
       stop: async () => {
         await writer.close();
         await this.#endUnusedThreads();
@@ -276,7 +276,7 @@ export class DataThreads implements AsyncDisposable {
     let isBusy = false;
     for (const writer of writers) {
       const isPolling = writer.pollProgram();
-      isBusy ||= isPolling || writer.client.isWaiting;
+      isBusy ||= isPolling || writer.client.hasUnansweredRequests;
       if (writer.unansweredMs > this.#stallThresholdMs) {
         writer.move(() => this.#chooseThread());
       }
@@ -367,13 +367,15 @@ class PlacedWriter {
   hasWork(blockedMs: number): boolean {
     const { client } = this;
     const silentMs = this.#options.clock.monotonicMs() - this.#advancedAtMs;
-    return !this.#isOpen || client.isWaiting || (client.hasFeed && silentMs < recentActivityFactor * blockedMs);
+    return (
+      !this.#isOpen || client.hasUnansweredRequests || (client.hasFeed && silentMs < recentActivityFactor * blockedMs)
+    );
   }
 
   /** How long another database of the same thread has kept this writer from answering, in milliseconds. */
   get blockedMs(): number {
     const busyMs = this.#thread?.busyMs ?? 0;
-    return busyMs > 0 && !this.isBusy && this.client.isWaiting ? busyMs : 0;
+    return busyMs > 0 && !this.isBusy && this.client.hasUnansweredRequests ? busyMs : 0;
   }
 
   get isBusy(): boolean {
@@ -416,7 +418,7 @@ class PlacedWriter {
 
   /** How long requests have waited without a message from the writer, in milliseconds; 0 while it is busy itself. */
   get unansweredMs(): number {
-    const isAwaited = this.client.isWaiting && !this.isBusy;
+    const isAwaited = this.client.hasUnansweredRequests && !this.isBusy;
     return isAwaited && this.#firstRequestAtMs !== undefined
       ? this.#options.clock.monotonicMs() - this.#firstRequestAtMs
       : 0;
@@ -444,7 +446,7 @@ class PlacedWriter {
     }
     void from.discard(this.#writerId);
     this.#start = { ...this.#start, lockSequence };
-    this.#assignTo(chooseThread(), this.client.unfinished);
+    this.#assignTo(chooseThread(), this.client.requestsToResend);
     return true;
   }
 
@@ -610,7 +612,7 @@ class DataThread {
 
   /** The writer of this thread that holds its lock, if any. */
   get busyWriter(): PlacedWriter | undefined {
-    const writer = this.#writers.get(this.#signals.working);
+    const writer = this.#writers.get(this.#signals.activeWriterId);
     return writer?.isBusy ? writer : undefined;
   }
 

@@ -24,7 +24,7 @@ test('another thread gets what is unanswered and what stays valid, but no positi
   client.send('commitTo', { txId: 9, term: 1 });
   const ends = client.call('ends');
   await Promise.resolve();
-  assert.deepEqual(client.unfinished, [
+  assert.deepEqual(client.requestsToResend, [
     ['call', 0, 'hold', 5],
     ['call', 0, 'acksChanged', { connected: { count: 1, missing: [] } }],
     ['call', 1, 'ends'],

@@ -1,4 +1,4 @@
-import { firstUndatedCounter, isUnsetTime, type TransactionLog } from '../../log/interface.ts';
+import { firstUndatedCounter, isFromUnsetClock, type TransactionLog } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 
 export interface HybridTime {
@@ -49,7 +49,7 @@ export class HybridClock {
 
   next(): HybridTime {
     const wallMs = Math.floor(this.#clock.nowMs());
-    if (isUnsetTime(wallMs, this.#timeMs)) {
+    if (isFromUnsetClock(wallMs, this.#timeMs)) {
       this.#advanceUndated();
     } else if (wallMs > this.#timeMs || this.#timeMs - wallMs > maxAheadMs) {
       this.#timeMs = wallMs;

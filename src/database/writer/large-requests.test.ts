@@ -14,10 +14,10 @@ test('the writer has few large requests at once, and users take turns', () => {
   }
   add('bob', 'b1', 100 * mebibyte);
   assert.deepEqual(sent, ['a1', 'a2']);
-  requests.answered(14 * mebibyte);
+  requests.releaseBytes(14 * mebibyte);
   assert.deepEqual(sent, ['a1', 'a2'], 'it is the turn of a request that is larger than the limit, so it runs alone');
-  requests.answered(14 * mebibyte);
+  requests.releaseBytes(14 * mebibyte);
   assert.deepEqual(sent, ['a1', 'a2', 'b1']);
-  requests.answered(100 * mebibyte);
+  requests.releaseBytes(100 * mebibyte);
   assert.deepEqual(sent, ['a1', 'a2', 'b1', 'a3', 'a4']);
 });

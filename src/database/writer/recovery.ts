@@ -14,10 +14,10 @@ import {
   type PrimaryOptions,
   ReplicaConnection,
 } from '../../sqlite/interface.ts';
-import { requireFreeBytes } from '../disk-floor.ts';
-import { type RepairOptions, repair, type Tolerance } from '../replica/repair.ts';
+import { requireFreeBytes } from '../free-space-guard.ts';
+import { type MismatchTolerance, type RepairOptions, repair } from '../replica/repair.ts';
 import type { RepairReport } from '../types.ts';
-import { duringLongWork } from './writer-pulse.ts';
+import { runExemptFromWatchdog } from './writer-lock.ts';
 import type { WriterServices } from './writer-role.ts';
 
 type ApplyLimits = Pick<DatabaseLimits, 'maxApplyRecords' | 'maxApplyBytes'>;
@@ -48,7 +48,7 @@ export function checkAgainstLog(applied: AppliedPosition, log: TransactionLog): 
 export function applyRecords(
   connection: ReplicaConnection,
   records: Iterable<LogRecord>,
-  tolerance?: Tolerance,
+  tolerance?: MismatchTolerance,
 ): LogPosition | undefined {
   let last: LogRecord | undefined;
   try {
@@ -61,7 +61,7 @@ export function applyRecords(
       connection.apply(
         record.operations,
         record.schemaHash,
-        tolerance && ((row) => tolerance.record(record.txId, row)),
+        tolerance && ((row) => tolerance.recordToleratedRow(record.txId, row)),
       );
       last = record;
     }
@@ -160,7 +160,7 @@ export function repairFile(file: string, options: Omit<RepairOptions, 'connectio
   using connection = ReplicaConnection.open(file);
   const report = repair({ ...options, connection });
   // Recovery could not bring these rows back from the log.
-  syncContent(options.files, file);
+  rewriteAndSyncWal(options.files, file);
   return report;
 }
 
@@ -172,7 +172,7 @@ const rewriteChunkBytes = 1024 * 1024;
  * these commits have changed, and after a failed fsync. With `synchronous=NORMAL`, a power failure may otherwise undo the latest commits.
  * @throws QuorateError IO_ERROR, DISK_FULL
  */
-export function syncContent(files: FileSystem, sqliteFile: string): void {
+export function rewriteAndSyncWal(files: FileSystem, sqliteFile: string): void {
   const wal = `${sqliteFile}-wal`;
   if (!files.existsSync(wal)) {
     return;
@@ -216,5 +216,5 @@ export function compact(
   { runtime, start, file, positions }: CompactionServices,
 ): void {
   requireFreeBytes(runtime.files, path.dirname(file()), 2 * connection.contentBytes, start.limits.minFreeBytes);
-  duringLongWork(positions, () => connection.compact());
+  runExemptFromWatchdog(positions, () => connection.compact());
 }

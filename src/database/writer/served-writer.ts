@@ -2,10 +2,10 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { leavesTransactionOpen } from '../../sqlite/interface.ts';
 import type { InteractiveTransaction, Position, Writer } from '../types.ts';
 import {
-  type BegunValue,
+  type BeginReplyValue,
   type ClientRequest,
   compactResult,
-  type TransactValue,
+  type TransactReplyValue,
   type WriterPort,
   type WriterReply,
   type WriterRequest,
@@ -51,7 +51,7 @@ export class ServedWriter {
       case 'transact': {
         const [, , statements, bigint, { trace: _, ...extras } = {}, user] = request;
         const { results, position, acks } = await this.#getWriter().transact(statements, { ...extras, bigint, user });
-        return [position.term, position.txId, results.map(compactResult), acks] satisfies TransactValue;
+        return [position.term, position.txId, results.map(compactResult), acks] satisfies TransactReplyValue;
       }
       case 'begin':
         return await this.#begin(request);
@@ -67,7 +67,7 @@ export class ServedWriter {
         const [, , transaction, extras] = request;
         const { term, txId } = await this.#commit(transaction, extras?.key);
         const acks = 0;
-        return [term, txId, [], acks] satisfies TransactValue;
+        return [term, txId, [], acks] satisfies TransactReplyValue;
       }
       case 'rollback':
         return await this.#removeTransaction(request[2]).rollback();
@@ -76,7 +76,10 @@ export class ServedWriter {
     }
   }
 
-  async #begin([, , options, user]: Extract<ClientRequest, readonly ['begin', ...unknown[]]>): Promise<BegunValue> {
+  async #begin([, , options, user]: Extract<
+    ClientRequest,
+    readonly ['begin', ...unknown[]]
+  >): Promise<BeginReplyValue> {
     const transaction = await this.#getWriter().begin({ ...options, user });
     if (this.#isClosed) {
       await transaction.rollback();

@@ -19,7 +19,7 @@ test('who waits for a post is woken by it, and does not wait for one that has co
   const exited = new Promise((resolve) => worker.once('exit', resolve));
   const beganMs = performance.now();
   signals.waitForPost(0, longMs);
-  assert.equal(signals.posted, 1);
+  assert.equal(signals.postCount, 1);
   signals.waitForPost(0, longMs);
   assertInTime(performance.now() - beganMs < longMs, 'the wait has not ended early');
   signals.waitForPost(1, 1);

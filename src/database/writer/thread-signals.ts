@@ -20,16 +20,16 @@ export class ThreadSignals {
   }
 
   /** For a data thread, the number of the writer that has last acquired its lock. */
-  get working(): number {
+  get activeWriterId(): number {
     return Atomics.load(this.#activeWriterId, 0);
   }
 
-  set working(id: number) {
+  set activeWriterId(id: number) {
     Atomics.store(this.#activeWriterId, 0, id);
   }
 
   /** Number of messages that the node has posted to the thread. */
-  get posted(): number {
+  get postCount(): number {
     return Atomics.load(this.#postCount, 0);
   }
 
@@ -53,7 +53,7 @@ export interface WriterChannel {
 }
 
 /** Returns a function that notifies the thread with this memory of a message. */
-export function notifier(signals: SharedArrayBuffer): () => void {
+export function createPostNotifier(signals: SharedArrayBuffer): () => void {
   const thread = new ThreadSignals(signals);
   return () => thread.notifyPosted();
 }

@@ -81,7 +81,7 @@ test('a checkpoint that fails again and again on a full disk is logged once, unt
   );
   const commit = (count: number) => {
     positions.set('applied', positions.get('applied') + count);
-    checkpoints.step();
+    checkpoints.checkpointIfDue();
   };
   // The WAL is fsynced first after a failure, which this test does not need.
   const clean = () => positions.set('walIsTorn', 0);

@@ -4,8 +4,8 @@
  */
 import type { FileSystem } from '../../runtime/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
-import type { GaugedParts } from '../database-gauges.ts';
-import { syncContent } from './recovery.ts';
+import type { DatabaseComponents } from '../database-gauges.ts';
+import { rewriteAndSyncWal } from './recovery.ts';
 import type { WriterRole, WriterServices } from './writer-role.ts';
 
 /** Asking SQLite for the length of the WAL costs a tenth of a small write, so it is asked after so many transactions or bytes of records. */
@@ -50,7 +50,7 @@ export class WalCheckpoints {
   }
 
   /** Checkpoints the WAL if it is long. Call this between commits; clients wait meanwhile. */
-  step(): void {
+  checkpointIfDue(): void {
     const { positions } = this.#services;
     const logEnd = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };
     const isDue = Math.abs(logEnd.txId - this.#logEndAtLastCheck.txId) >= transactionsBetweenLengthChecks;
@@ -69,7 +69,7 @@ export class WalCheckpoints {
   }
 
   /** Repairs a torn WAL. Call this before the connection is closed, because SQLite may then checkpoint by itself. */
-  end(): void {
+  checkpointIfTorn(): void {
     this.#checkpointIf(() => this.isWalTorn);
   }
 
@@ -77,7 +77,7 @@ export class WalCheckpoints {
     const { runtime, start } = this.#services;
     try {
       if (isNeeded()) {
-        this.run();
+        this.checkpoint();
       }
       this.#isFailing = false;
     } catch (error) {
@@ -94,7 +94,7 @@ export class WalCheckpoints {
    * Checkpoints and fsyncs the database file. Returns the last transaction in it; undefined if that is impossible now.
    * @throws QuorateError IO_ERROR, DISK_FULL
    */
-  run(): number | undefined {
+  checkpoint(): number | undefined {
     const { runtime, file, positions } = this.#services;
     const connection = this.#isSuspended ? undefined : this.#role()?.idleConnection;
     if (connection === undefined) {
@@ -105,7 +105,7 @@ export class WalCheckpoints {
     positions.set('walIsTorn', 0);
     try {
       if (isWalTorn) {
-        syncContent(runtime.files, file());
+        rewriteAndSyncWal(runtime.files, file());
       }
       return connection.checkpoint('passive').complete ? positions.get('applied') : undefined;
     } catch (error) {
@@ -139,13 +139,13 @@ const normalWalBytes = 32 * 1024 * 1024;
  */
 export class WalLimit {
   readonly #context: DatabaseContext;
-  readonly #components: GaugedParts;
+  readonly #components: DatabaseComponents;
   readonly #flush: WalFlush;
   #logEndAtLastCheck = { txId: 0, bytes: 0 };
   #nextSizeCheckAtMs = 0;
   #lastWalBytes = Number.POSITIVE_INFINITY;
 
-  constructor(context: DatabaseContext, components: GaugedParts) {
+  constructor(context: DatabaseContext, components: DatabaseComponents) {
     this.#context = context;
     this.#components = components;
     // After a crash, it is unknown whether an fsync has failed.
@@ -158,7 +158,7 @@ export class WalLimit {
    * @param options.byProgram whether the commit was made on the thread of an embedding application. That thread waits for each fsync of
    * the log, so background flushes would slow it down
    */
-  check({ byProgram = false }: { readonly byProgram?: boolean | undefined } = {}): void {
+  checkAfterCommit({ byProgram = false }: { readonly byProgram?: boolean | undefined } = {}): void {
     const { clock } = this.#context.runtime;
     const { positions, files } = this.#components;
     const logEnd = { txId: positions.get('applied'), bytes: positions.get('tipBytes') };

@@ -10,7 +10,7 @@ import type { MeasuredSpan, Span, SpanStart } from '../../tracing/interface.ts';
 export type RecordTrace = readonly [txId: TxId, traceparent: string];
 
 /** A step of the writer for a traced transaction, with its times in milliseconds since 1970. */
-export type WritePart = readonly [name: WriteStep, startMs: number, endMs: number];
+export type TimedWriteStep = readonly [name: WriteStep, startMs: number, endMs: number];
 
 /** Steps of a transaction, in order; unneeded ones are omitted. */
 export type WriteStep =
@@ -33,7 +33,7 @@ const maxSteps = 32;
 /** Records the steps of one traced transaction in the writer. */
 export class WriteTrace {
   readonly traceparent: string;
-  readonly parts: WritePart[] = [];
+  readonly steps: TimedWriteStep[] = [];
   readonly #clock: Clock;
   /** Offset from the monotonic clock to the wall clock. */
   readonly #offsetMs: number;
@@ -47,10 +47,10 @@ export class WriteTrace {
   }
 
   /** Ends a step; it started when the previous one ended. */
-  done(step: WriteStep): void {
+  endStep(step: WriteStep): void {
     const nowMs = this.#clock.monotonicMs();
-    if (this.parts.length < maxSteps) {
-      this.parts.push([step, this.#offsetMs + this.#stepStartMs, this.#offsetMs + nowMs]);
+    if (this.steps.length < maxSteps) {
+      this.steps.push([step, this.#offsetMs + this.#stepStartMs, this.#offsetMs + nowMs]);
     }
     this.#stepStartMs = nowMs;
   }
@@ -70,7 +70,7 @@ interface WriteAnswer {
   readonly txId: number;
   readonly term: number;
   readonly acks: number;
-  readonly parts: readonly WritePart[];
+  readonly parts: readonly TimedWriteStep[];
 }
 
 /** Adds the writer's answer to the span. */
@@ -91,7 +91,7 @@ export class RecentTraces {
   #unreportedCount = 0;
 
   /** Number of traces left out of messages that had no room for them. */
-  get unreported(): number {
+  get unreportedCount(): number {
     return this.#unreportedCount;
   }
 
@@ -103,7 +103,7 @@ export class RecentTraces {
   }
 
   /** The traces of a range of records, at most `limit`. */
-  between(firstTxId: TxId, lastTxId: TxId, limit: number): RecordTrace[] {
+  tracesInRange(firstTxId: TxId, lastTxId: TxId, limit: number): RecordTrace[] {
     const found: RecordTrace[] = [];
     if (firstTxId > this.#newestTxId) {
       return found;
@@ -155,12 +155,12 @@ export class ReplicaTraces {
   }
 
   /** Adds the time of arrival to the traces of received records; undefined if no record is traced. */
-  arrived(traces: readonly RecordTrace[] | undefined): TracedArrival | undefined {
+  stampArrival(traces: readonly RecordTrace[] | undefined): TracedArrival | undefined {
     return traces && { traces, atMs: this.#clock.nowMs() };
   }
 
   /** Call this when received records are durable. */
-  logged({ traces, atMs }: TracedArrival): void {
+  recordLogged({ traces, atMs }: TracedArrival): void {
     for (const trace of traces) {
       this.#emitSpan('replica log', trace, atMs);
       if (this.#awaitingApply.size < maxAwaitingApply) {
@@ -172,7 +172,7 @@ export class ReplicaTraces {
   }
 
   /** Call this when records are applied; `sinceMs` is when applying started, by the monotonic clock. */
-  applied(records: readonly LogRecord[], sinceMs: number): void {
+  recordApplied(records: readonly LogRecord[], sinceMs: number): void {
     if (this.#awaitingApply.size === 0) {
       return;
     }

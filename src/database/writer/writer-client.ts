@@ -17,11 +17,11 @@ import type {
 import { describeWrite, traceOf, writeSpan } from './write-trace.ts';
 import {
   type AppendRequest,
-  type BegunValue,
+  type BeginReplyValue,
   type CompactResult,
   expandResult,
   noReply,
-  type TransactValue,
+  type TransactReplyValue,
   type WriterCall,
   type WriterCalls,
   type WriterPort,
@@ -153,7 +153,7 @@ export class WriterClient implements Writer {
   }
 
   /** Whether any request waits for its answer, apart from those that keep a feed open. */
-  get isWaiting(): boolean {
+  get hasUnansweredRequests(): boolean {
     return [...this.#unanswered.values()].some(({ request }) => !opensFeed(request));
   }
 
@@ -186,7 +186,7 @@ export class WriterClient implements Writer {
     const trace = traceOf(span);
     const hasNoExtras = (level ?? key ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
     const extras = hasNoExtras ? undefined : { acks: level, key, keepsResults, pragmas, lockTimeoutMs, trace };
-    const [term, txId, results, acks, parts = []] = await this.#request<TransactValue>(
+    const [term, txId, results, acks, parts = []] = await this.#request<TransactReplyValue>(
       (id) =>
         extras === undefined && user === undefined
           ? ['transact', id, statements, bigint]
@@ -201,7 +201,7 @@ export class WriterClient implements Writer {
 
   async begin({ user, ...options }: BeginOptions = {}): Promise<InteractiveTransaction> {
     const begin = (id: number) => ['begin', id, options, user] as const;
-    const [transaction, position] = await this.#request<BegunValue>(begin, { user });
+    const [transaction, position] = await this.#request<BeginReplyValue>(begin, { user });
     return {
       position,
       run: (statement, runOptions = {}) => this.#run(transaction, statement, { ...runOptions, user }),
@@ -225,7 +225,7 @@ export class WriterClient implements Writer {
 
   async #commit(transaction: number, key: string | undefined, span: Span | undefined): Promise<Position> {
     const trace = traceOf(span);
-    const [term, txId, , acks, parts = []] = await this.#request<TransactValue>((id) =>
+    const [term, txId, , acks, parts = []] = await this.#request<TransactReplyValue>((id) =>
       trace === undefined && key === undefined
         ? ['commit', id, transaction]
         : ['commit', id, transaction, { key, trace }],
@@ -257,7 +257,7 @@ export class WriterClient implements Writer {
    * The requests to resend after the writer was fenced and has moved: the sticky ones, and all that were sent but not answered. None of
    * those was begun.
    */
-  get unfinished(): readonly WriterRequest[] {
+  get requestsToResend(): readonly WriterRequest[] {
     const outgoing = new Set(this.#outgoing);
     const unanswered = [...this.#unanswered.values()].filter(({ isSent, request }) => isSent && !outgoing.has(request));
     return [...this.#stickyRequests.values(), ...unanswered.map(({ request }) => request)];
@@ -338,10 +338,10 @@ export class WriterClient implements Writer {
       this.#unanswered.delete(id);
       this.#userShares.remove(waiting.user, waiting.sizeBytes);
       if (waiting.isLarge) {
-        this.#largeRequests.answered(waiting.sizeBytes);
+        this.#largeRequests.releaseBytes(waiting.sizeBytes);
       }
       if (error === null && mayCommit(waiting.request) && this.#lease?.isValid === false) {
-        const value = result as TransactValue;
+        const value = result as TransactReplyValue;
         const [term, txId] = value;
         this.#lease.afterRenewal((isRenewed) =>
           isRenewed ? waiting.resolve(value as never) : waiting.reject(leaseEnded({ txId, term })),
@@ -469,7 +469,7 @@ export class LargeRequests {
   }
 
   /** Call this when a sent request is answered. */
-  answered(sizeBytes: number): void {
+  releaseBytes(sizeBytes: number): void {
     this.#sentBytes -= sizeBytes;
     this.#sendMore();
   }

@@ -12,16 +12,16 @@ import {
   DirectPositions,
   encodeDirectAck,
   type OpenDirectPort,
-  proofBytes,
+  secretHalfBytes,
 } from '../export/direct-frames.ts';
 import { defaultAckSettings } from '../primary/acks.ts';
 import type { AckSettings, Role } from '../types.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { WriterCore } from './writer-core.ts';
 import {
-  type BegunValue,
+  type BeginReplyValue,
   noReply,
-  type TransactValue,
+  type TransactReplyValue,
   type WriterEvent,
   type WriterPort,
   type WriterReply,
@@ -191,7 +191,7 @@ test('what a replica has acknowledged directly is forgotten when the role or the
     const [, , invitation] = writer.replies.find(([id]) => id === 1) ?? [];
     const { secret } = invitation as DirectInvitation;
     const replica = writer.connect?.({ send: () => {}, end: () => {} });
-    replica?.onFrame(secret.subarray(0, proofBytes));
+    replica?.onFrame(secret.subarray(0, secretHalfBytes));
     writer.write(2, createTable);
     assert.ok(!writer.isAnswered(2));
     replica?.onFrame(encodeDirectAck(1));
@@ -240,7 +240,7 @@ test('users take turns when many transactions wait, and those of one user keep t
   }
   writer.send(['transact', 30, [{ sql: 'INSERT INTO item VALUES (30)' }], false, undefined, 'modest']);
   writer.work();
-  const txIds = new Map(writer.replies.map(([id, , value]) => [id, (value as TransactValue)[1]]));
+  const txIds = new Map(writer.replies.map(([id, , value]) => [id, (value as TransactReplyValue)[1]]));
   assert.deepEqual([txIds.get(11), txIds.get(30), txIds.get(12), txIds.get(20)], [2, 3, 4, 12]);
 });
 
@@ -268,8 +268,8 @@ test('a program on the thread of the writer cannot fill the disk in a transactio
   writer.send(['begin', 2, {}]);
   writer.work();
   const [, , begun] = writer.replies.at(-1) as WriterReply;
-  const [transaction] = begun as BegunValue;
-  const insert = () => writer.core.runHere(transaction, { sql: 'INSERT INTO item VALUES (NULL)' }, []);
+  const [transaction] = begun as BeginReplyValue;
+  const insert = () => writer.core.runOnThisThread(transaction, { sql: 'INSERT INTO item VALUES (NULL)' }, []);
   assert.equal(insert()?.changes, 1);
   writer.files.freeBytesSync = () => 0;
   writer.nowMs += 1_000;

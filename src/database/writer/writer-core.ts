@@ -2,15 +2,15 @@ import path from 'node:path';
 import { asQuorateError, type QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
-import { keepWal, type ProgramFunction, type Statement, type StatementResult } from '../../sqlite/interface.ts';
+import { holdWalOpen, type ProgramFunction, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 import { sqlitePath } from '../database-files.ts';
-import { DiskFloor } from '../disk-floor.ts';
 import { LogRetention, retentionIntervalMs } from '../export/log-retention.ts';
+import { FreeSpaceGuard } from '../free-space-guard.ts';
 import { promiseTerm, type WriterPosition } from '../leadership/terms.ts';
 import { DirectReplicas } from '../primary/direct-replicas.ts';
 import { PrimaryRole } from '../primary/primary-role.ts';
 import { StorageWait } from '../primary/storage-wait.ts';
-import { failureOf } from '../primary/write-errors.ts';
+import { toDatabaseFailure } from '../primary/write-errors.ts';
 import { DatabaseSink, type FeedRunner, type SinkClient, WriterFeeds } from '../replica/feed.ts';
 import { ReplicaRole } from '../replica/replica-role.ts';
 import { FileFreeze } from '../snapshots/file-freeze.ts';
@@ -21,6 +21,7 @@ import { repairFile } from './recovery.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
+import { WriterLock } from './writer-lock.ts';
 import { createLog, Handover, openLog, publishLogState, requireSameDatabase } from './writer-log.ts';
 import {
   type AppendRequest,
@@ -38,8 +39,7 @@ import {
   type WriterStart,
 } from './writer-messages.ts';
 import { WriterOutbox } from './writer-outbox.ts';
-import { WriterLock } from './writer-pulse.ts';
-import { type Call, steppedDown, type WriterServices, wrongRole } from './writer-role.ts';
+import { type PendingCall, steppedDown, type WriterServices, wrongRole } from './writer-role.ts';
 
 /** How much of the next log segment is prepared in one round of work, in bytes: small enough not to delay a commit. */
 const segmentPreallocationBytes = 1024 * 1024;
@@ -54,7 +54,7 @@ const keepWalMs = 2_000;
 type CallHandlers = {
   readonly [K in WriterCall]: (
     ...parameters: Parameters<WriterCalls[K]>
-  ) => ReturnType<WriterCalls[K]> extends Promise<unknown> ? (call: Call) => void : ReturnType<WriterCalls[K]>;
+  ) => ReturnType<WriterCalls[K]> extends Promise<unknown> ? (call: PendingCall) => void : ReturnType<WriterCalls[K]>;
 };
 
 /**
@@ -81,7 +81,7 @@ export class WriterCore {
   /** The ports on which requests arrive: from the node, and from other threads that write to this database. */
   readonly #ports = new Set<WriterPort>();
   /** Requests of the inbound streams on this thread that wait for the end of the present event. */
-  #feedRequests: (readonly [WriterRequest, Call])[] = [];
+  #feedRequests: (readonly [WriterRequest, PendingCall])[] = [];
   readonly #feeds: WriterFeeds;
   /** The last transaction for whose acknowledgements this thread has blocked. */
   #blockedForTxId: number | undefined;
@@ -90,7 +90,7 @@ export class WriterCore {
   readonly #backgroundTimers: Schedule;
   readonly #handover: Handover;
   readonly #retention: LogRetention;
-  readonly #freeSpace: DiskFloor;
+  readonly #freeSpace: FreeSpaceGuard;
   readonly #fileFreeze: FileFreeze;
   readonly #checkpoints: WalCheckpoints;
   readonly #storageWait: StorageWait;
@@ -105,17 +105,17 @@ export class WriterCore {
     setContent: ({ directory, content, role }) => this.#setContent(directory, content, role),
     initialize: (databaseId) => this.#initialize(databaseId),
     stream: (isOn) => {
-      this.#outbox.streaming = isOn;
+      this.#outbox.nodeWantsRecords = isOn;
     },
     bytesAt: (txId) => this.#log?.recordBytesAt(txId) ?? 0,
     promise: (term) => this.#promiseTerm(term),
     // Keeps the log that known replicas still need.
-    hold: (neededFrom, earlierVersionReplicas) => this.#retention.hold(neededFrom, earlierVersionReplicas),
-    awaitMarker: (marker) => this.#services.markers.await(marker),
+    hold: (neededFrom, earlierVersionReplicas) => this.#retention.setReplicaNeeds(neededFrom, earlierVersionReplicas),
+    awaitMarker: (marker) => this.#services.markers.watchFor(marker),
     releaseMarker: (marker) => this.#services.markers.release(marker),
     freeze: () => (call) => this.#fileFreeze.freeze(call),
     thaw: () => this.#fileFreeze.thaw(),
-    checkpoint: () => this.#checkpoints.run(),
+    checkpoint: () => this.#checkpoints.checkpoint(),
     resumeCheckpoints: () => this.#checkpoints.resume(),
     openFeed: (request) => (call) => this.#feeds.open(request, call),
     closeFeed: (feed) => this.#feeds.close(feed),
@@ -132,7 +132,7 @@ export class WriterCore {
     writeMarker: (marker) => (call) => this.#requireRole(PrimaryRole).writeMarker(marker, call),
     offerDirect: (request) => (call) => {
       this.#requireRole(PrimaryRole);
-      this.#directReplicas.offer(request).then(
+      this.#directReplicas.inviteReplica(request).then(
         (invitation) => call.succeed(invitation),
         (error: unknown) => call.fail(asQuorateError(error)),
       );
@@ -142,10 +142,10 @@ export class WriterCore {
     resumeWrites: () => this.#requireRole(PrimaryRole).resumeWrites(),
     // Multi-primary replication: a hub merges the transactions of its members, and a member applies (`take`) the hub's rows.
     merge: (request) => (call) => this.#requireRole(PrimaryRole).merging.merge(request, call),
-    take: (hub) => (call) => this.#requireRole(PrimaryRole).merging.take(hub, call),
-    endMerging: () => (call) => this.#requireRole(PrimaryRole).merging.end(call),
+    take: (hub) => (call) => this.#requireRole(PrimaryRole).merging.pullChanges(hub, call),
+    endMerging: () => (call) => this.#requireRole(PrimaryRole).merging.endMultiPrimary(call),
     noteHubKey: (key, mayCommit) => (call) =>
-      this.#requireRole(PrimaryRole).merging.noteHubKey(key, { mayCommit }, call),
+      this.#requireRole(PrimaryRole).merging.markForwardedKey(key, { mayCommit }, call),
 
     append: (request) => (call) => this.#append(request, call),
     commitTo: (position) => this.#requireRole(ReplicaRole).commitTo(position),
@@ -163,7 +163,10 @@ export class WriterCore {
   readonly #feedClient: SinkClient = {
     call: (name, ...parameters) =>
       new Promise((succeed, fail) => {
-        this.#enqueueFeedRequest(['call', noReply, name, ...parameters], { succeed: succeed as Call['succeed'], fail });
+        this.#enqueueFeedRequest(['call', noReply, name, ...parameters], {
+          succeed: succeed as PendingCall['succeed'],
+          fail,
+        });
       }),
     send: (name, ...parameters) => {
       this.#enqueueFeedRequest(['call', noReply, name, ...parameters], { succeed: () => {}, fail: () => {} });
@@ -195,7 +198,7 @@ export class WriterCore {
       streamLimitBytes: limits.tailCacheBytes,
       sendDirectly: (...records) => this.#directReplicas.send(...records),
     });
-    this.#freeSpace = new DiskFloor({
+    this.#freeSpace = new FreeSpaceGuard({
       files,
       clock,
       directory: () => this.#handover.directory,
@@ -208,14 +211,14 @@ export class WriterCore {
       logger,
       limits,
       neededFrom: start.neededFrom,
-      isDiskShort: () => this.#freeSpace.isNear,
+      isDiskShort: () => this.#freeSpace.isNearMinimum,
       onConsumers: (consumers) => this.#emit(['consumers', consumers]),
     });
     const sink = new DatabaseSink({
       client: () => this.#feedClient,
       positions,
       databaseId: () => this.#log?.databaseId,
-      hasMoved: () => this.#lock.hasMoved,
+      isWriterFenced: () => this.#lock.isFenced,
     });
     this.#feeds = new WriterFeeds(sink, feedRunner, (feed, event) => this.#emit(['feed', { feed, event }]));
     this.#services = {
@@ -230,11 +233,11 @@ export class WriterCore {
         onReleased: () => this.#requestWork(),
       }),
       outbox: this.#outbox,
-      direct: this.#directReplicas,
-      floor: this.#freeSpace,
-      earlierReplicas: () => this.#retention.earlierReplicas,
+      directReplicas: this.#directReplicas,
+      freeSpace: this.#freeSpace,
+      earlierVersionReplicas: () => this.#retention.earlierVersionReplicas,
       wake: () => this.#requestWork(),
-      beforeClose: () => this.#checkpoints.end(),
+      beforeClose: () => this.#checkpoints.checkpointIfTorn(),
       onDurable: () => this.#flushOrDefer(),
       onFailure: (failure) => this.#reportFailure(failure),
       onResolverFailure: (failure) => this.#emit(['resolver-failure', this.#toFailure(failure)]),
@@ -266,8 +269,8 @@ export class WriterCore {
   }
 
   /** Whether this writer is neither closed nor fenced. */
-  get isHere(): boolean {
-    return !this.#isStopped && !this.#lock.hasMoved;
+  get isActive(): boolean {
+    return !this.#isStopped && !this.#lock.isFenced;
   }
 
   /** Whether this is a primary that has nothing to do until a client sends something. */
@@ -290,15 +293,15 @@ export class WriterCore {
   }
 
   /** Runs a statement of an open transaction for the program on this thread. Returns undefined if the writer has moved. */
-  runHere(
+  runOnThisThread(
     transaction: number,
     statement: Statement,
     functions: readonly ProgramFunction[],
   ): StatementResult | undefined {
     let result: StatementResult | undefined;
     this.#lock.run(() => {
-      this.#freeSpace.check();
-      result = this.#requireRole(PrimaryRole).run(transaction, statement, { bigint: true, functions });
+      this.#freeSpace.requireSpace();
+      result = this.#requireRole(PrimaryRole).runStatement(transaction, statement, { bigint: true, functions });
     });
     return result;
   }
@@ -306,12 +309,12 @@ export class WriterCore {
   /** Publishes what a successor needs, before the lock is released. Returns whether the writer may move to another thread. */
   #prepareHandover(): boolean {
     const isIdle = this.#services.markers.isIdle && this.#fileFreeze.isIdle && this.#outbox.isEmpty;
-    return !this.#isStopped && isIdle && this.#role?.mayMove === true && this.#handover.offer(this.#log);
+    return !this.#isStopped && isIdle && this.#role?.mayMove === true && this.#handover.publishState(this.#log);
   }
 
   #openContent(role: RoleSettings): void {
     this.#handover.role = role;
-    this.#storageWait.open(role, () => {
+    this.#storageWait.openOrRetry(role, () => {
       const log = this.#log ?? openLog(this.#services, this.#handover.directory);
       if (log !== undefined) {
         this.#useLog(log);
@@ -339,7 +342,7 @@ export class WriterCore {
     const log = this.#log;
     const role = this.#role;
     if (log !== undefined && role !== undefined) {
-      this.#retention.step(log, role, () => this.#checkpoints.run());
+      this.#retention.runIfDue(log, role, () => this.#checkpoints.checkpoint());
       publishLogState(this.#services.positions, log);
       if (this.#retention.hasOutdatedConsumers(log)) {
         this.#backgroundTimers.within(retentionIntervalMs, () => this.#requestWork(), 'consumers');
@@ -358,7 +361,7 @@ export class WriterCore {
   }
 
   #switchRole(settings: RoleSettings): void {
-    this.#checkpoints.end();
+    this.#checkpoints.checkpointIfTorn();
     this.#directReplicas.close();
     this.#keepWal();
     this.#role?.close(steppedDown());
@@ -380,10 +383,10 @@ export class WriterCore {
     if (
       this.#role !== undefined &&
       this.#log !== undefined &&
-      !this.#freeSpace.isNear &&
+      !this.#freeSpace.isNearMinimum &&
       !this.#checkpoints.isWalTorn
     ) {
-      this.#keptWal ??= keepWal(this.#services.file());
+      this.#keptWal ??= holdWalOpen(this.#services.file());
       this.#backgroundTimers.after(keepWalMs, () => this.#releaseWal(), 'wal');
     }
   }
@@ -397,7 +400,7 @@ export class WriterCore {
   #repairPrimary(request: RepairRequest): RepairReport {
     const { runtime, start, file } = this.#services;
     const role = this.#requireRole(PrimaryRole);
-    this.#checkpoints.end();
+    this.#checkpoints.checkpointIfTorn();
     this.#directReplicas.close();
     this.#releaseWal();
     role.close(steppedDown());
@@ -445,7 +448,7 @@ export class WriterCore {
   }
 
   /** Queues a request of an inbound stream on this thread. Requests from one event are handled together, like those in one message. */
-  #enqueueFeedRequest(request: WriterRequest, call: Call): void {
+  #enqueueFeedRequest(request: WriterRequest, call: PendingCall): void {
     this.#feedRequests.push([request, call]);
     if (this.#feedRequests.length === 1) {
       queueMicrotask(() => {
@@ -462,7 +465,7 @@ export class WriterCore {
   }
 
   /** Dispatches a request. An error that its handler throws becomes the answer, unless it is fatal. */
-  #handle(request: WriterRequest, call: Call): void {
+  #handle(request: WriterRequest, call: PendingCall): void {
     try {
       if (request[0] !== 'call') {
         this.#acceptClientRequest(request, call);
@@ -499,18 +502,18 @@ export class WriterCore {
     }
   }
 
-  #acceptClientRequest(request: ClientRequest, call: Call): void {
+  #acceptClientRequest(request: ClientRequest, call: PendingCall): void {
     if (this.#role === undefined) {
-      throw this.#storageWait.clientRefusal();
+      throw this.#storageWait.clientWriteError();
     }
     if (startsWrite(request)) {
-      this.#freeSpace.check();
+      this.#freeSpace.requireSpace();
     }
     this.#role.accept(request, call);
   }
 
-  #append(request: AppendRequest, call: Call): void {
-    this.#freeSpace.check();
+  #append(request: AppendRequest, call: PendingCall): void {
+    this.#freeSpace.requireSpace();
     this.#requireRole(ReplicaRole).append(request, call);
     if (request.awaited?.durable) {
       this.#isUrgent = true;
@@ -522,7 +525,7 @@ export class WriterCore {
   #requireRole<T extends PrimaryRole | ReplicaRole>(kind: abstract new (...parameters: never[]) => T): T {
     const role = this.#role;
     if (!(role instanceof kind)) {
-      this.#storageWait.check();
+      this.#storageWait.throwIfNotOpen();
       throw wrongRole(this.#services.start.name, (kind as unknown) === PrimaryRole ? 'primary' : 'replica');
     }
     return role;
@@ -533,17 +536,17 @@ export class WriterCore {
    * acknowledged any more. @throws QuorateError STALE_TERM when the log has records of a later term
    */
   #promiseTerm(term: number): WriterPosition {
-    this.#storageWait.check();
+    this.#storageWait.throwIfNotOpen();
     const position = promiseTerm(this.#services.positions, this.#log, term);
     if (this.#role instanceof ReplicaRole) {
       this.#role.promised();
     }
-    this.#feeds.moved();
+    this.#feeds.notifyProgress();
     return position;
   }
 
   #initialize(databaseId: Uint8Array): void {
-    this.#storageWait.check();
+    this.#storageWait.throwIfNotOpen();
     if (this.#log === undefined) {
       this.#requireRole(ReplicaRole).useLog(this.#createLog(databaseId));
     } else {
@@ -551,8 +554,8 @@ export class WriterCore {
     }
   }
 
-  #close(call: Call): void {
-    this.#checkpoints.end();
+  #close(call: PendingCall): void {
+    this.#checkpoints.checkpointIfTorn();
     this.#closeFiles({ isFenced: false });
     call.succeed(undefined);
     this.#outbox.close();
@@ -578,7 +581,7 @@ export class WriterCore {
   #closeFiles({ isFenced }: { readonly isFenced: boolean }): void {
     this.#isStopped = true;
     this.#backgroundTimers[Symbol.dispose]();
-    this.#storageWait.end();
+    this.#storageWait.stopRetrying();
     this.#feeds.closeAll();
     this.#directReplicas.close();
     this.#releaseWal();
@@ -602,10 +605,10 @@ export class WriterCore {
       return;
     }
     this.#isWorking = true;
-    this.#checkpoints.step();
+    this.#checkpoints.checkpointIfDue();
     const hasMoreWork = this.#role?.work() ?? false;
     this.#outbox.flushClientReplies();
-    this.#fileFreeze.step();
+    this.#fileFreeze.attemptPendingFreeze();
     this.#isWorking = false;
     this.#enforceRetention();
     this.#flushOrDefer();
@@ -614,11 +617,11 @@ export class WriterCore {
     }
     try {
       // Refused writes must not use up the space that is left.
-      this.#freeSpace.isReached || this.#log?.prepareNextSegment(segmentPreallocationBytes);
+      this.#freeSpace.isBelowMinimum || this.#log?.prepareNextSegment(segmentPreallocationBytes);
     } catch {
       // The next write reports an error of the log; until then this thread must continue to answer.
     }
-    this.#checkpoints.step();
+    this.#checkpoints.checkpointIfDue();
     this.#blockForAcks();
   }
 
@@ -628,7 +631,7 @@ export class WriterCore {
    */
   #blockForAcks(): void {
     const txId = this.#outbox.awaitingAcksTxId;
-    if (txId === undefined || txId === this.#blockedForTxId || this.#directReplicas.awaits(txId)) {
+    if (txId === undefined || txId === this.#blockedForTxId || this.#directReplicas.expectsAckFor(txId)) {
       return;
     }
     this.#blockedForTxId = txId;
@@ -646,7 +649,7 @@ export class WriterCore {
     if (role instanceof PrimaryRole && this.#outbox.awaitingAcksTxId !== undefined) {
       this.#runOrEndWriter(() => {
         this.#isWorking = true;
-        role.acknowledged();
+        role.commitAcknowledged();
         this.#isWorking = false;
         this.#flushOrDefer();
       });
@@ -655,7 +658,7 @@ export class WriterCore {
 
   /** Notifies inbound streams of new positions, and lets the outbox send or defer its messages. */
   #flushOrDefer(): void {
-    this.#feeds.moved();
+    this.#feeds.notifyProgress();
     this.#outbox.flushOrDefer();
   }
 
@@ -666,7 +669,7 @@ export class WriterCore {
   }
 
   #toFailure(failure: QuorateError | undefined): DatabaseFailure | undefined {
-    return failure && failureOf(failure, this.#services.runtime.clock.nowMs());
+    return failure && toDatabaseFailure(failure, this.#services.runtime.clock.nowMs());
   }
 
   #reportFailure(error: QuorateError | undefined): void {

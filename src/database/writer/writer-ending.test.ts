@@ -19,7 +19,7 @@ test('a writer that ends by itself leaves its clients in doubt, and what it had 
     // Nobody follows, so it waits.
     const waiting = database.writer.transact(insert, { acks: { kind: 'sync', acks: 1 } });
     const inDoubt = assert.rejects(waiting, hasCode('COMMIT_IN_DOUBT'));
-    database.feeds.open(undefined, { report: () => {}, ended: () => {} });
+    database.feeds.open(undefined, { report: () => {}, onEnd: () => {} });
     await inDoubt;
     const [endedDatabase, reason] = await ended.promise;
     assert.equal(endedDatabase, database);

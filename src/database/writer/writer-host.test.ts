@@ -11,7 +11,7 @@ import type { FromDataThread, FromWriter, ToDataThread } from './data-thread-mes
 import { SharedPositions } from './shared-positions.ts';
 import { ThreadSignals } from './thread-signals.ts';
 import { WriterHost } from './writer-host.ts';
-import type { BegunValue, WriterReply, WriterRequest } from './writer-messages.ts';
+import type { BeginReplyValue, WriterReply, WriterRequest } from './writer-messages.ts';
 
 const createTable = [{ sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY)' }];
 
@@ -96,7 +96,7 @@ test('a failed assertion in the commit of a client on another port ends only its
   writers.post([1, 'requests', [['call', 1, 'attach', attached]]], [attached]);
   client.postMessage([['begin', 1, undefined]]);
   const [replies] = (await once(client, 'message')) as [WriterReply[]];
-  const [transaction] = (replies[0] as WriterReply)[2] as BegunValue;
+  const [transaction] = (replies[0] as WriterReply)[2] as BeginReplyValue;
   skipNextSync(t);
   client.postMessage([
     ['run', 2, transaction, createTable[0], false],
@@ -119,7 +119,10 @@ test('an unexpected error after a batch was logged ends the writer, so that its 
 test('a write of a program is in doubt, and is not sent again, when its writer ends after logging it', (t) => {
   using writers = new Writers({ isOfProgram: true });
   writers.open(1);
-  const channel = writers.host.connect({ claim: () => assert.fail('the write was sent again'), functions: () => [] });
+  const channel = writers.host.connect({
+    claimWriter: () => assert.fail('the write was sent again'),
+    functions: () => [],
+  });
   skipNextSync(t);
   channel.post([['transact', 1, createTable, true]]);
   assert.throws(() => channel.receive(0), hasCode('COMMIT_IN_DOUBT'));

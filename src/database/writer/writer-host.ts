@@ -30,9 +30,9 @@ const { clock } = createNodeRuntime();
 const runsBeforeBlocking = 16;
 
 /** A client on the thread of its writer. */
-export interface OwnClient {
+export interface SameThreadClient {
   /** Moves the writer to this thread. @throws QuorateError when that fails */
-  readonly claim: () => void;
+  readonly claimWriter: () => void;
   /** The functions that its statements may call now. */
   readonly functions: () => readonly ProgramFunction[];
 }
@@ -70,13 +70,13 @@ export class WriterHost {
   }
 
   /** On the thread of a program: its writer, unless that has ended or moved to another thread. */
-  get present(): HostedWriter | undefined {
+  get activeWriter(): HostedWriter | undefined {
     const writer = this.#lastActiveWriter;
-    return writer?.isHere === true ? writer : undefined;
+    return writer?.isActive === true ? writer : undefined;
   }
 
   /** Connects a client on the same thread. */
-  connect(client: OwnClient): BlockingChannel {
+  connect(client: SameThreadClient): BlockingChannel {
     return new SameThreadChannel(this, client);
   }
 
@@ -89,7 +89,7 @@ export class WriterHost {
   }
 
   /** Ends the writer whose replication socket has caused an uncaught error. Returns false if the error came from elsewhere. */
-  endStreaming(error: unknown): boolean {
+  endSocketOwner(error: unknown): boolean {
     const id = this.#socketOwner.getStore();
     this.#writers.get(id ?? 0)?.end(error);
     return id !== undefined;
@@ -130,7 +130,7 @@ export class WriterHost {
       receive: (limitMs) => this.#receive(id, limitMs),
       runAsSocketOwner: (work) => this.#socketOwner.run(id, work),
       onLock: () => {
-        this.#signals.working = id;
+        this.#signals.activeWriterId = id;
       },
       signals: this.#signals.buffer,
       awaitRequests: () => this.#awaitRequests(id),
@@ -156,9 +156,9 @@ export class WriterHost {
     const endMs = clock.monotonicMs() + maxBlockedMs;
     let remainingMs = maxBlockedMs;
     while (this.#hasSingleActiveWriter && writer?.core?.isAwaitingRequests === true && remainingMs > 0) {
-      const postCount = this.#signals.posted;
+      const postCount = this.#signals.postCount;
       if (writer.pollRequests() || this.#receive(id, 0)) {
-        writer.continue();
+        writer.runScheduledWork();
       } else if (this.#hasSingleActiveWriter && !this.#signals.waitForPost(postCount, remainingMs)) {
         // The clients of this writer do not send one request after another.
         this.#consecutiveRuns = 0;
@@ -188,14 +188,14 @@ export class WriterHost {
 /** The client of a writer on its own thread. The writer works while `post` and `receive` are called. */
 class SameThreadChannel implements BlockingChannel {
   readonly #host: WriterHost;
-  readonly #client: OwnClient;
+  readonly #client: SameThreadClient;
   #writer: HostedWriter | undefined;
   #requests: unknown;
   #listener: (requests: unknown) => void = () => {};
   #onClose = () => {};
   readonly #replies: unknown[] = [];
 
-  constructor(host: WriterHost, client: OwnClient) {
+  constructor(host: WriterHost, client: SameThreadClient) {
     this.#host = host;
     this.#client = client;
   }
@@ -211,17 +211,17 @@ class SameThreadChannel implements BlockingChannel {
         details: { sqliteErrorNumber: 5 },
       });
     }
-    if (this.#writer === undefined || this.#host.present !== this.#writer) {
+    if (this.#writer === undefined || this.#host.activeWriter !== this.#writer) {
       this.#connect();
     }
     this.#writer?.run(() => this.#listener(this.#requests));
   }
 
   #connect(): void {
-    if (this.#host.present === undefined) {
-      this.#client.claim();
+    if (this.#host.activeWriter === undefined) {
+      this.#client.claimWriter();
     }
-    this.#writer = this.#host.present;
+    this.#writer = this.#host.activeWriter;
     this.#writer?.core?.listen({
       functions: this.#client.functions,
       post: (replies) => this.#replies.push(replies),
@@ -235,10 +235,12 @@ class SameThreadChannel implements BlockingChannel {
     });
   }
 
-  runHere(transaction: number, statement: Statement): StatementResult | SerializedError | undefined {
+  runOnThisThread(transaction: number, statement: Statement): StatementResult | SerializedError | undefined {
     const core = this.#writer?.core;
     try {
-      return core?.isBusy === false ? core.runHere(transaction, statement, this.#client.functions()) : undefined;
+      return core?.isBusy === false
+        ? core.runOnThisThread(transaction, statement, this.#client.functions())
+        : undefined;
     } catch (error) {
       // In the published package, the program has another copy of the error class.
       return asQuorateError(error).serialize();
@@ -247,11 +249,11 @@ class SameThreadChannel implements BlockingChannel {
 
   receive(limitMs: number): unknown {
     const writer = this.#writer;
-    if (this.#replies.length === 0 && writer?.continue() !== true) {
+    if (this.#replies.length === 0 && writer?.runScheduledWork() !== true) {
       this.#host.receiveMessages(limitMs);
-      writer?.runTimers();
+      writer?.runDueTimers();
     }
-    if (this.#replies.length === 0 && writer?.isHere !== true) {
+    if (this.#replies.length === 0 && writer?.isActive !== true) {
       if (writer?.failure !== undefined && (this.#requests as readonly WriterRequest[]).some(mayCommit)) {
         // The writer may have logged the request before it ended, so sending it again could write twice.
         throw inDoubt(writer.failure);
@@ -302,7 +304,7 @@ export class HostedWriter {
       this.#scheduledWork = work;
       this.#immediate ??= setImmediate(() => {
         this.#immediate = undefined;
-        this.continue();
+        this.runScheduledWork();
         if (!this.#context.isOfProgram) {
           this.#context.awaitRequests();
         }
@@ -319,8 +321,8 @@ export class HostedWriter {
   }
 
   /** Whether this writer is open, and no other thread has taken over the database. */
-  get isHere(): boolean {
-    return this.#core?.isHere === true;
+  get isActive(): boolean {
+    return this.#core?.isActive === true;
   }
 
   /** The error that has ended this writer, if any. */
@@ -333,7 +335,7 @@ export class HostedWriter {
   }
 
   /** Runs the scheduled work now instead of in the event loop. Returns whether there was any. */
-  continue(): boolean {
+  runScheduledWork(): boolean {
     const work = this.#scheduledWork;
     this.#scheduledWork = undefined;
     if (work !== undefined) {
@@ -374,7 +376,7 @@ export class HostedWriter {
   }
 
   /** Runs the timers that are due, because the event loop cannot. */
-  runTimers(): void {
+  runDueTimers(): void {
     const nowMs = clock.monotonicMs();
     for (const { atMs, run } of [...this.#pendingTimers]) {
       if (atMs <= nowMs) {

@@ -7,7 +7,7 @@ import { type LogTail, TransactionLog } from '../../log/interface.ts';
 import { logPath } from '../database-files.ts';
 import type { AckSettings } from '../types.ts';
 import type { SharedPositions } from './shared-positions.ts';
-import type { LatestStart, RoleSettings, WriterPort, WriterStart } from './writer-messages.ts';
+import type { RoleSettings, SuccessorStart, WriterPort, WriterStart } from './writer-messages.ts';
 import type { WriterServices } from './writer-role.ts';
 
 type LogServices = Pick<WriterServices, 'runtime' | 'start' | 'positions' | 'hybridClock'>;
@@ -117,8 +117,8 @@ export class SharedLogTail {
 export class Handover {
   readonly #nodePort: WriterPort;
   readonly #tail: SharedLogTail | undefined;
-  #latestStart: LatestStart;
-  #sentStart: LatestStart | undefined;
+  #latestStart: SuccessorStart;
+  #sentStart: SuccessorStart | undefined;
 
   constructor(start: WriterStart, host: WriterPort) {
     this.#nodePort = host;
@@ -135,7 +135,7 @@ export class Handover {
   }
 
   set role(role: RoleSettings) {
-    this.#latestStart = { ...this.#latestStart, role: { ...role, beginsTerm: false, hasCommittedAll: false } };
+    this.#latestStart = { ...this.#latestStart, role: { ...role, beginsTerm: false, isWholeLogCommitted: false } };
   }
 
   set acks(acks: AckSettings | undefined) {
@@ -143,8 +143,8 @@ export class Handover {
   }
 
   /** Publishes the state for a successor; call this before the writer lock is released. Returns false if the log would need recovery. */
-  offer(log: TransactionLog | undefined): boolean {
-    if (this.#tail === undefined || log?.isWhole === false) {
+  publishState(log: TransactionLog | undefined): boolean {
+    if (this.#tail === undefined || log?.isResumable === false) {
       return false;
     }
     const segments = log?.segmentFiles;

@@ -21,14 +21,14 @@ import type {
 import type { MeasuredSpan } from '../../tracing/interface.ts';
 import type { DirectInvitation, DirectRequest, OpenDirectPort } from '../export/direct-frames.ts';
 import type { WriterPosition } from '../leadership/terms.ts';
-import type { HubLocation, MergeRequest, TakeReport } from '../merge/types.ts';
+import type { HubLocation, MergeRequest, PullReport } from '../merge/types.ts';
 import type { AckState, AckTarget } from '../primary/acks.ts';
 import type { SavedRecords } from '../replica/repair.ts';
 import type {
   AckLevel,
   AckSettings,
   AckStatus,
-  Awaited,
+  AwaitedAcks,
   BeginOptions,
   ConnectedReplicas,
   ConsumerHold,
@@ -43,7 +43,7 @@ import type {
   RepairRequest,
   Role,
 } from '../types.ts';
-import type { RecordTrace, WritePart } from './write-trace.ts';
+import type { RecordTrace, TimedWriteStep } from './write-trace.ts';
 
 /** Options that only some transactions use. */
 export interface TransactionExtras {
@@ -128,7 +128,7 @@ export interface WriterCalls {
   /** On the hub of a multi-primary database: merges the transactions of a member, a copy that accepts writes of its own. */
   merge(request: MergeRequest): Promise<MergedTransaction>;
   /** On a multi-primary member: applies the hub's changes to this database. */
-  take(hub: HubLocation): Promise<TakeReport>;
+  take(hub: HubLocation): Promise<PullReport>;
   /** Removes everything that belongs to multi-primary replication from the content. */
   endMerging(): Promise<void>;
   /** On a multi-primary member: records whether the hub may commit a transaction with this idempotency key, or certainly has not. */
@@ -165,7 +165,7 @@ export interface AppendRequest {
   /** The term of the upstream. */
   readonly term: number;
   /** Which acknowledgements clients of the upstream are waiting for. */
-  readonly awaited?: Awaited | undefined;
+  readonly awaited?: AwaitedAcks | undefined;
   /** The traced transactions among the records. */
   readonly traces?: readonly RecordTrace[] | undefined;
 }
@@ -198,11 +198,11 @@ export interface RoleSettings {
   /** Delay before a replica applies records, in milliseconds. */
   readonly delayMs?: number | undefined;
   /** Whether a replica applies records only on the call `showAll`, because it is refreshed on a schedule. */
-  readonly isHeld?: boolean | undefined;
+  readonly appliesOnlyOnRefresh?: boolean | undefined;
   /** Whether a new primary must start its term. */
   readonly beginsTerm?: boolean | undefined;
   /** Whether it last ran as a primary that waited for no replicas, so that its whole log is committed. */
-  readonly hasCommittedAll?: boolean | undefined;
+  readonly isWholeLogCommitted?: boolean | undefined;
 }
 
 /** Result of a statement, with its columns and rows only if it returns any. Some are stored in the log, without their times. */
@@ -223,15 +223,15 @@ export type WriterReply =
   | readonly [id: number, error: SerializedError];
 
 /** The value of a reply to `begin`. */
-export type BegunValue = readonly [transaction: number, position: Position];
+export type BeginReplyValue = readonly [transaction: number, position: Position];
 
 /** The value of a reply to `transact`. `acks` counts the replicas that have the transaction; `steps` is present only if it is traced. */
-export type TransactValue = readonly [
+export type TransactReplyValue = readonly [
   term: number,
   txId: number,
   results: readonly CompactResult[],
   acks: number,
-  steps?: readonly WritePart[],
+  steps?: readonly TimedWriteStep[],
 ];
 
 /** Events from the writer to the node: a name and one value, or several in the tuples for each write. */
@@ -289,7 +289,7 @@ export interface WriterStart {
 }
 
 /** The start parameters that change while a writer is open. */
-export type LatestStart = Pick<WriterStart, 'directory' | 'role' | 'segments'>;
+export type SuccessorStart = Pick<WriterStart, 'directory' | 'role' | 'segments'>;
 
 /** One end of a channel to or from a writer: a MessagePort, or a simulated one. */
 export interface WriterPort {

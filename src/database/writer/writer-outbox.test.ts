@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Timers } from '../../runtime/interface.ts';
 import { SharedPositions } from './shared-positions.ts';
 import type { WriterEvent, WriterToHost } from './writer-messages.ts';
-import { coalescedTransactions, WriterOutbox } from './writer-outbox.ts';
+import { maxCoalescedTransactions, WriterOutbox } from './writer-outbox.ts';
 
 /** The outbox of a database with connected replicas, whose timers fire when they are told to. */
 class TestOutbox {
@@ -23,7 +23,7 @@ class TestOutbox {
     const timers: Timers = { after, sleep: () => Promise.resolve() };
     this.outbox = new WriterOutbox({ host, positions: this.positions, timers, streamLimitBytes });
     this.outbox.isPrimary = isPrimary;
-    this.outbox.streaming = true;
+    this.outbox.nodeWantsRecords = true;
   }
 
   /** Commits a transaction whose record consists of one byte, its number, repeated. */
@@ -31,7 +31,7 @@ class TestOutbox {
     const txId = this.positions.get('tip') + 1;
     const ackTarget = { durable: { count: acks, txId }, applied: { count: 0, txId: 0 } };
     this.positions.set('tip', txId);
-    this.outbox.appended(new Uint8Array(sizeBytes).fill(txId), acks > 0 ? ackTarget : undefined);
+    this.outbox.queueAppendedRecords(new Uint8Array(sizeBytes).fill(txId), acks > 0 ? ackTarget : undefined);
     this.positions.set('commit', txId);
     this.outbox.flushOrDefer();
   }
@@ -99,7 +99,7 @@ test('records are collected only so long and so many', () => {
     test.passTime();
   }
   assert.deepEqual(test.sent, ['01', '0203040506']);
-  for (let count = 1; count < coalescedTransactions; count += 1) {
+  for (let count = 1; count < maxCoalescedTransactions; count += 1) {
     test.commit();
   }
   assert.equal(test.sent.length, 2);
@@ -109,14 +109,14 @@ test('records are collected only so long and so many', () => {
 
 test('while a program computes, the node looks for its writes, and gets a message only after it has stopped looking', () => {
   const test = new TestOutbox(true, 1024, true);
-  for (let count = 0; count < 10 * coalescedTransactions; count += 1) {
+  for (let count = 0; count < 10 * maxCoalescedTransactions; count += 1) {
     test.commit();
   }
   assert.deepEqual(test.sent, ['01']);
   test.positions.set('watched', 0);
   test.commit();
   test.commit();
-  const txId = 10 * coalescedTransactions + 1;
+  const txId = 10 * maxCoalescedTransactions + 1;
   assert.deepEqual(test.messages.slice(1), [[['moved', txId, txId]]]);
   test.commit(1, 1);
   assert.equal(test.sent.length, 3);

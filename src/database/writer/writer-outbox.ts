@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Timer, Timers } from '../../runtime/interface.ts';
-import { type AckTarget, noGoal } from '../primary/acks.ts';
+import { type AckTarget, noAckGoal } from '../primary/acks.ts';
 import type { DirectReplicas } from '../primary/direct-replicas.ts';
 import type { SharedPositions } from './shared-positions.ts';
 import type { RecordTrace } from './write-trace.ts';
@@ -20,7 +20,7 @@ const quietIntervalMs = 2;
 const maxQuietIntervals = 5;
 
 /** Coalesced records are sent early when they reach this number of transactions, or this size in bytes. */
-export const coalescedTransactions = 16;
+export const maxCoalescedTransactions = 16;
 const maxCoalescedBytes = 64 * 1024;
 
 export interface WriterOutboxOptions {
@@ -52,7 +52,7 @@ export class WriterOutbox {
   #traces: RecordTrace[] = [];
   #ackTarget: AckTarget | undefined;
   /** Whether the node wants appended records. */
-  streaming = false;
+  nodeWantsRecords = false;
   isPrimary = false;
 
   constructor(options: WriterOutboxOptions) {
@@ -81,9 +81,9 @@ export class WriterOutbox {
    * process on the way, and for the replica's acknowledgement. Only when clients wait for acknowledgements (`ackTarget`) are they sent at
    * once, so that the replicas' fsync runs in parallel to this one. If a replica gets them directly, the node's thread is told later.
    */
-  appended(records: Uint8Array, ackTarget?: AckTarget, traces: readonly RecordTrace[] = []): void {
+  queueAppendedRecords(records: Uint8Array, ackTarget?: AckTarget, traces: readonly RecordTrace[] = []): void {
     const { positions, streamLimitBytes, sendDirectly } = this.#options;
-    if (!this.streaming || (this.#isPolledByNode && ackTarget === undefined && traces.length === 0)) {
+    if (!this.nodeWantsRecords || (this.#isPolledByNode && ackTarget === undefined && traces.length === 0)) {
       return;
     }
     const isSentDirectly = ackTarget !== undefined && sendDirectly?.(records, ackTarget, traces) === true;
@@ -126,7 +126,7 @@ export class WriterOutbox {
 
   /** The transaction that waits until replicas have it on disk, if any. */
   get awaitingAcksTxId(): number | undefined {
-    const { count, txId } = this.#ackTarget?.durable ?? noGoal;
+    const { count, txId } = this.#ackTarget?.durable ?? noAckGoal;
     return count > 0 && this.#options.positions.get('commit') < txId ? txId : undefined;
   }
 
@@ -141,7 +141,7 @@ export class WriterOutbox {
 
   /** Tells the node that the writer no longer waits for the acknowledgements that its previous role asked for. */
   expectNoAcks(): void {
-    this.requestAcks({ durable: noGoal, applied: noGoal });
+    this.requestAcks({ durable: noAckGoal, applied: noAckGoal });
     this.emit(['ack-status', 'reached']);
   }
 
@@ -181,7 +181,7 @@ export class WriterOutbox {
     if (isFirst || this.#isBufferFull || (this.#isPolledByNode && this.#options.positions.get('watched') === 0)) {
       this.#flushUpdates();
     } else if (!this.#arePositionsSent(this.#currentPositions())) {
-      this.#flushAfter(this.isPrimary && !this.streaming ? idleBatchingWindowMs : batchingWindowMs);
+      this.#flushAfter(this.isPrimary && !this.nodeWantsRecords ? idleBatchingWindowMs : batchingWindowMs);
     }
   }
 
@@ -197,7 +197,7 @@ export class WriterOutbox {
   /** Whether the buffered records must be sent now. A replica never buffers them, because its upstream has already coalesced them. */
   get #isBufferFull(): boolean {
     const transactions = this.#options.positions.get('tip') - (this.#sentPositions[0] ?? 0);
-    const isFull = transactions >= coalescedTransactions || this.#bufferedBytes >= maxCoalescedBytes;
+    const isFull = transactions >= maxCoalescedTransactions || this.#bufferedBytes >= maxCoalescedBytes;
     return this.#bufferedRecords.length > 0 && (isFull || !this.isPrimary);
   }
 
@@ -205,7 +205,7 @@ export class WriterOutbox {
   #flushUpdates(): void {
     this.#options.positions.set('watched', 1);
     this.flush();
-    if (this.isPrimary && this.streaming) {
+    if (this.isPrimary && this.nodeWantsRecords) {
       this.#flushAfter(quietIntervalMs, maxQuietIntervals);
     }
   }

@@ -1,13 +1,13 @@
 import type { QuorateError } from '../../errors/interface.ts';
 import type { AckMonitor } from '../primary/ack-monitor.ts';
-import { type AckRule, lowerOf } from '../primary/acks.ts';
+import { type AckRule, weakerAckRule } from '../primary/acks.ts';
 import type { PendingTransaction } from '../primary/pending-transaction.ts';
 import type { BeginOptions } from '../types.ts';
 import type { ImportSpec } from './writer-messages.ts';
-import type { Call } from './writer-role.ts';
+import type { PendingCall } from './writer-role.ts';
 
 /** A request that waits for the writer of a primary. The client side limits their number and size. */
-export type Queued = {
+export type QueuedRequest = {
   /** Time of arrival, by the monotonic clock. */
   readonly sinceMs: number;
 } & (
@@ -16,15 +16,15 @@ export type Queued = {
   | { readonly kind: 'compact'; readonly pending: PendingTransaction }
   | {
       readonly kind: 'begin';
-      readonly call: Call;
+      readonly call: PendingCall;
       readonly options: BeginOptions | undefined;
       readonly user: string;
       /** If the transaction has not begun by this time of the monotonic clock, it is withdrawn. */
       readonly lockDeadlineMs: number | undefined;
     }
   /** An empty record that marks the position at which copies are compared. */
-  | { readonly kind: 'marker'; readonly call: Call; readonly marker: Uint8Array }
-  | { readonly kind: 'import'; readonly call: Call; readonly spec: ImportSpec }
+  | { readonly kind: 'marker'; readonly call: PendingCall; readonly marker: Uint8Array }
+  | { readonly kind: 'import'; readonly call: PendingCall; readonly spec: ImportSpec }
 );
 
 /** The lane, or queue of one user, for requests without a user. */
@@ -36,16 +36,16 @@ const anonymousLane = '';
  */
 export class WriterQueue {
   readonly #acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>;
-  readonly #lanes = new UserLanes<Queued>();
+  readonly #lanes = new UserLanes<QueuedRequest>();
   /** Requests that wait for replicas to connect, in order of arrival. */
-  #parked: Queued[] = [];
+  #parked: QueuedRequest[] = [];
 
   constructor(acks: Pick<AckMonitor, 'rule' | 'lacksReplicas' | 'refusal'>) {
     this.#acks = acks;
   }
 
   /** Whether any request is parked, because it needs more replicas than are connected. */
-  get lacksReplicas(): boolean {
+  get hasParkedRequests(): boolean {
     this.#parkBlocked();
     return this.#parked.length > 0;
   }
@@ -70,12 +70,12 @@ export class WriterQueue {
     }
   }
 
-  #ackRuleOf(entry: Queued): AckRule {
+  #ackRuleOf(entry: QueuedRequest): AckRule {
     return 'pending' in entry ? entry.pending.acks : this.#acks.rule(undefined);
   }
 
   /** @throws QuorateError QUORUM_UNAVAILABLE when it needs more replicas than have been connected for a while */
-  push(entry: Queued): void {
+  push(entry: QueuedRequest): void {
     const refusal = this.#acks.refusal(this.#ackRuleOf(entry));
     if (refusal !== undefined) {
       throw refusal;
@@ -84,7 +84,7 @@ export class WriterQueue {
   }
 
   /** The next request that may start. */
-  get first(): Queued | undefined {
+  get first(): QueuedRequest | undefined {
     this.#parkBlocked();
     return this.#lanes.first;
   }
@@ -117,10 +117,10 @@ export class WriterQueue {
   }
 
   /** Lowers the number of acknowledgements that waiting transactions need to this rule. */
-  relax(rule: AckRule): void {
+  lowerAckRequirements(rule: AckRule): void {
     this.unpark();
-    const relaxed = (pending: PendingTransaction) => ({ ...pending, acks: lowerOf(pending.acks, rule) });
-    this.#lanes.revise((entry) => ('pending' in entry ? { ...entry, pending: relaxed(entry.pending) } : entry));
+    const relaxed = (pending: PendingTransaction) => ({ ...pending, acks: weakerAckRule(pending.acks, rule) });
+    this.#lanes.updateEntries((entry) => ('pending' in entry ? { ...entry, pending: relaxed(entry.pending) } : entry));
   }
 
   /** Fails all requests that have waited too long for replicas to connect. */
@@ -138,12 +138,12 @@ export class WriterQueue {
   }
 
   /** Fails the requests whose lock timeout ends at `deadlineMs` or earlier. */
-  withdrawUntil(deadlineMs: number, error: QuorateError): void {
+  failPastLockDeadline(deadlineMs: number, error: QuorateError): void {
     this.#failWhere((entry) => (lockDeadlineOf(entry) <= deadlineMs ? error : undefined));
   }
 
-  #failWhere(errorOf: (entry: Queued) => QuorateError | undefined): void {
-    const keep = (entry: Queued) => {
+  #failWhere(errorOf: (entry: QueuedRequest) => QuorateError | undefined): void {
+    const keep = (entry: QueuedRequest) => {
       const error = errorOf(entry);
       if (error === undefined) {
         return entry;
@@ -151,12 +151,12 @@ export class WriterQueue {
       ('pending' in entry ? entry.pending : entry.call).fail(error);
       return undefined;
     };
-    this.#lanes.revise(keep);
+    this.#lanes.updateEntries(keep);
     this.#parked = this.#parked.map(keep).filter((entry) => entry !== undefined);
   }
 }
 
-function userOf(entry: Queued): string {
+function userOf(entry: QueuedRequest): string {
   return 'pending' in entry
     ? (entry.pending.user ?? anonymousLane)
     : entry.kind === 'begin'
@@ -164,7 +164,7 @@ function userOf(entry: Queued): string {
       : anonymousLane;
 }
 
-function lockDeadlineOf(entry: Queued): number {
+function lockDeadlineOf(entry: QueuedRequest): number {
   const request = 'pending' in entry ? entry.pending : entry.kind === 'begin' ? entry : undefined;
   return request?.lockDeadlineMs ?? Number.POSITIVE_INFINITY;
 }
@@ -206,7 +206,7 @@ class Lane<Entry> {
     this.#entries.unshift(entry);
   }
 
-  revise(update: (entry: Entry) => Entry | undefined): void {
+  updateEntries(update: (entry: Entry) => Entry | undefined): void {
     this.#compact();
     this.#entries = this.#entries.map(update).filter((entry) => entry !== undefined);
   }
@@ -282,9 +282,9 @@ export class UserLanes<Entry> {
   }
 
   /** Replaces each entry, or removes it if `update` returns undefined. */
-  revise(update: (entry: Entry) => Entry | undefined): void {
+  updateEntries(update: (entry: Entry) => Entry | undefined): void {
     for (const [user, lane] of this.#lanes) {
-      lane.revise(update);
+      lane.updateEntries(update);
       if (lane.isEmpty) {
         this.#lanes.delete(user);
       }

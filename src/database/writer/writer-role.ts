@@ -4,8 +4,13 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import type { LogNeeds, ProgramFunction, ReplicaCapabilities, WritingConnection } from '../../sqlite/interface.ts';
-import type { DiskFloor } from '../disk-floor.ts';
+import type {
+  LogRetentionNeeds,
+  ProgramFunction,
+  ReplicaCapabilities,
+  WritingConnection,
+} from '../../sqlite/interface.ts';
+import type { FreeSpaceGuard } from '../free-space-guard.ts';
 import type { DirectReplicas } from '../primary/direct-replicas.ts';
 import type { Role } from '../types.ts';
 import type { MarkerWatch } from '../verify/marker-watch.ts';
@@ -25,15 +30,15 @@ export interface WriterServices {
   /** Stops the writer at a marker, an empty record at which copies are compared. */
   readonly markers: MarkerWatch;
   /** The known replicas that run an earlier version. */
-  readonly earlierReplicas: () => readonly ReplicaCapabilities[];
+  readonly earlierVersionReplicas: () => readonly ReplicaCapabilities[];
   /** Makes the core call the role's `work` soon. */
   readonly wake: () => void;
   /** Call this before an idle connection is closed, because SQLite may then checkpoint a WAL that must be repaired first. */
   readonly beforeClose: () => void;
   readonly outbox: WriterOutbox;
   /** Replicas with a socket to the writer's own thread. */
-  readonly direct: Pick<DirectReplicas, 'durableTxId'>;
-  readonly floor: DiskFloor;
+  readonly directReplicas: Pick<DirectReplicas, 'durableTxId'>;
+  readonly freeSpace: FreeSpaceGuard;
   /** Called when records are durable and a client of the upstream waits for that. */
   readonly onDurable: () => void;
   readonly onFailure: (failure: QuorateError | undefined) => void;
@@ -42,7 +47,7 @@ export interface WriterServices {
 }
 
 /** Answers one request. */
-export interface Call {
+export interface PendingCall {
   /** Functions of the client. Only a client on the writer's thread can have any. */
   readonly functions?: readonly ProgramFunction[] | undefined;
   succeed(value: unknown): void;
@@ -52,13 +57,13 @@ export interface Call {
 /** The behaviour of a database as primary or as replica. */
 export interface WriterRole {
   /** Handles a client's request, and answers it now or later. */
-  accept(request: ClientRequest, call: Call): void;
+  accept(request: ClientRequest, call: PendingCall): void;
   /** Does a limited part of the waiting work; returns whether there is more. */
   work(): boolean;
   /** The connection to the SQLite file; undefined while a transaction is open in it, and after a failure. */
   readonly idleConnection: WritingConnection | undefined;
   /** Which records the log must keep because the content refers to them; undefined while that is unknown. */
-  logNeeds(databaseId: Uint8Array): LogNeeds | undefined;
+  logNeeds(databaseId: Uint8Array): LogRetentionNeeds | undefined;
   /** Whether everything that was begun is finished, so that another thread could continue from the files. */
   readonly mayMove: boolean;
   /** Fails waiting requests with `reason` and closes SQLite; the log stays open. */

@@ -1,5 +1,10 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { type ConnectionSettings, isLasting, isOn, type PragmaCall } from '../../sqlite/interface.ts';
+import {
+  type ConnectionSettings,
+  isClientScopedPragma,
+  isPragmaValueOn,
+  type PragmaCall,
+} from '../../sqlite/interface.ts';
 
 /** The pragmas that belong to one connection of the program. Its reads and writes run on SQLite connections that know none of them. */
 export class ConnectionPragmas {
@@ -17,7 +22,7 @@ export class ConnectionPragmas {
   }
 
   static includes(pragma: PragmaCall): boolean {
-    return isLasting(pragma) || pragma.name === 'query_only' || pragma.name === 'busy_timeout';
+    return isClientScopedPragma(pragma) || pragma.name === 'query_only' || pragma.name === 'busy_timeout';
   }
 
   /** @throws QuorateError READ_ONLY_QUERY */
@@ -36,7 +41,7 @@ export class ConnectionPragmas {
       return;
     }
     if (name === 'query_only') {
-      this.#isQueryOnly = isOn(argument);
+      this.#isQueryOnly = isPragmaValueOn(argument);
     } else if (name === 'busy_timeout') {
       this.timeoutMs = millisecondsOf(argument);
     } else {

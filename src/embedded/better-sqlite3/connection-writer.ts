@@ -7,9 +7,9 @@ import {
 } from '../../database/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import {
+  functionOnlyInQueriesError,
   hasSameSignature,
   noFunctions,
-  onlyInQueries,
   type ProgramFunction,
   type Statement,
   type StatementResult,
@@ -150,5 +150,5 @@ function begin(
 }
 
 function writerIsElsewhere(name: string): Error {
-  return onlyInQueries(name, 'the writer runs in another thread or process, or on another machine');
+  return functionOnlyInQueriesError(name, 'the writer runs in another thread or process, or on another machine');
 }

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { nodeFileSystem as files } from '../../runtime/interface.ts';
-import { type ParameterList, placeDatabaseFile, removeDatabaseFile, type SqlValue } from '../../sqlite/interface.ts';
+import { moveDatabaseFile, type ParameterList, removeDatabaseFile, type SqlValue } from '../../sqlite/interface.ts';
 import type { Changes, EngineStatement } from './engine.ts';
 import { SqliteError } from './sqlite-error.ts';
 
@@ -22,7 +22,7 @@ export class PendingCopy implements Disposable {
   /** Replaces the target. @throws SqliteError as `requireReplaceable` does */
   place(): void {
     requireReplaceable(this.#target);
-    placeDatabaseFile(this.path, this.#target);
+    moveDatabaseFile(this.path, this.#target);
   }
 
   [Symbol.dispose](): void {

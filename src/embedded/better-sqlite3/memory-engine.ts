@@ -33,7 +33,7 @@ export class MemoryEngine implements Engine {
   }
 
   define(defined: ProgramFunction): void {
-    this.#connection.define([defined]);
+    this.#connection.registerFunctions([defined]);
     this.#hasFunctions = true;
   }
 
@@ -65,10 +65,10 @@ class MemoryStatement extends LocalStatement implements EngineStatement {
   readonly #totalChanges: LocalStatement;
 
   constructor(prepared: PreparedStatement, sql: string, { totalChanges, hasFunctions }: MemoryParts) {
-    const { isReadOnly, setting } = readStatement(sql);
+    const { isReadOnly, clientScopedPragma } = readStatement(sql);
     super(prepared, () => isReadOnly && !hasFunctions());
     this.isReader = this.describe().length > 0;
-    this.isReadOnly = isReadOnly || setting !== undefined;
+    this.isReadOnly = isReadOnly || clientScopedPragma !== undefined;
     this.#totalChanges = totalChanges;
   }
 

@@ -32,7 +32,7 @@ export class OwnWriter {
   }
 
   get isHere(): boolean {
-    return this.#host?.present !== undefined;
+    return this.#host?.activeWriter !== undefined;
   }
 
   /** Brings the writer here if it is free at once, which makes writes faster. Returns whether it is here. */
@@ -67,7 +67,7 @@ export class OwnWriter {
         throw lockTimedOut(timeoutMs());
       }
     };
-    return this.#started.connect({ claim, functions });
+    return this.#started.connect({ claimWriter: claim, functions });
   }
 
   get #started(): Host {

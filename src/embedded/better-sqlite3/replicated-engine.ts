@@ -2,7 +2,7 @@ import type { Position } from '../../database/interface.ts';
 import { assertInvariant } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
-  isLasting,
+  isClientScopedPragma,
   leavesTransactionOpen,
   type PragmaCall,
   type ProgramFunction,
@@ -99,7 +99,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     const writer = new ConnectionWriter({
       ...writing,
       timeoutMs: () => this.pragmas.timeoutMs,
-      functionsOf: (sql) => file.connection.functionsOf(sql),
+      functionsOf: (sql) => file.connection.functionsCalledBy(sql),
     });
     for (const defined of this.#defined) {
       writer.define(defined);
@@ -176,7 +176,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
 
   setPragma(pragma: PragmaCall, sql: string): void {
     this.pragmas.set(pragma, this);
-    if (this.isWriting && isLasting(pragma)) {
+    if (this.isWriting && isClientScopedPragma(pragma)) {
       this.#write({ sql });
     }
   }

@@ -89,7 +89,7 @@ export class ReplicatedStatement implements EngineStatement {
         // The primary may have tables that have not reached this replica yet.
         return owner.describe(sql).length > 0;
       }
-      if (!owner.preparer.lacksTrigger(error)) {
+      if (!owner.preparer.isCausedBySuspendedTrigger(error)) {
         throw error;
       }
       return tokenize(sql).some(({ text }) => text === 'RETURNING');

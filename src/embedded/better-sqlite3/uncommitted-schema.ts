@@ -26,7 +26,7 @@ export class UncommittedSchema implements Disposable {
   }
 
   describe(sql: string, functions: readonly ProgramFunction[]): readonly ResultColumn[] {
-    this.#connection.define(functions);
+    this.#connection.registerFunctions(functions);
     return this.#connection.prepare(sql).statement.columns();
   }
 

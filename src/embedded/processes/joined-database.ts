@@ -1,7 +1,7 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import {
   attachWriter,
-  notifier,
+  createPostNotifier,
   portChannel,
   ServedWriter,
   SharedPositions,
@@ -64,7 +64,7 @@ export class JoinedDatabase {
       return { writer: present, hasEnded: () => session.hasEnded };
     };
     const writer = new SurvivingWriter(() => find, this.#runtime);
-    ServedWriter.serve(portChannel(port1, signals && notifier(signals)), () => writer);
+    ServedWriter.serve(portChannel(port1, signals && createPostNotifier(signals)), () => writer);
     port1.on('close', () => void this.#close());
     return port2;
   }

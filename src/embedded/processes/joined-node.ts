@@ -1,5 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { type RoleEvent, sharePath } from '../../node/interface.ts';
+import { processSocketFolder, type RoleEvent } from '../../node/interface.ts';
 import {
   connectProcess,
   innerLinks,
@@ -101,7 +101,8 @@ export class JoinedNode {
     const { clock, timers } = runtime;
     let untilMs = clock.monotonicMs() + maxSilenceMs;
     for (;;) {
-      const link = (await connectProcess(sharePath(directory))) ?? (await this.#open(clock.monotonicMs() > untilMs));
+      const link =
+        (await connectProcess(processSocketFolder(directory))) ?? (await this.#open(clock.monotonicMs() > untilMs));
       if (link !== undefined) {
         if (isNetworkFolder(directory)) {
           link.close();

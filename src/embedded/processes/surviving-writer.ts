@@ -12,7 +12,7 @@ import {
 } from '../../database/interface.ts';
 import { asQuorateError, decideRetry, type Idempotency, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
-import { ownedKey, type Statement, type StatementResult } from '../../sqlite/interface.ts';
+import { keyWithOwner, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 
 /** The writer of a database in the process, or on the server, that is its primary now. */
 export interface PresentWriter {
@@ -97,19 +97,25 @@ export class SurvivingWriter implements Writer {
       let present: PresentWriter | undefined;
       try {
         present = await this.#beforeDeadline(find(continues), deadline);
-        return await attempt(present, deadline.limit(options));
+        return await attempt(present, deadline.withRemainingTimeout(options));
       } catch (thrown) {
         const isTransient = present?.hasEnded(thrown) === true;
-        const failed = { idempotency, error: asQuorateError(thrown), isTransient, hasTime: deadline.leftMs > 0, doubt };
+        const failed = {
+          idempotency,
+          error: asQuorateError(thrown),
+          isTransient,
+          hasTime: deadline.remainingMs > 0,
+          doubt,
+        };
         const decision = decideRetry(failed);
         doubt = decision.doubt;
         switch (decision.action) {
           case 'fail':
-            throw deadline.explain(failed);
+            throw deadline.finalError(failed);
           case 'in-doubt':
             throw doubt;
           case 'claim-key':
-            if (await claimKey(present, deadline.limit(options), decision.doubt)) {
+            if (await claimKey(present, deadline.withRemainingTimeout(options), decision.doubt)) {
               throw failed.error;
             }
         }
@@ -118,9 +124,10 @@ export class SurvivingWriter implements Writer {
   }
 
   /** A write that waits for a primary has not begun, so it is withdrawn like one that waits for the lock. */
-  #beforeDeadline(found: Promise<PresentWriter>, { leftMs, timeoutMs }: LockDeadline): Promise<PresentWriter> {
-    const late = () => lockTimedOut(timeoutMs ?? leftMs, new QuorateError('UNAVAILABLE', 'its primary is changing'));
-    return Number.isFinite(leftMs) ? inTime(this.#runtime.timers, leftMs, found, late) : found;
+  #beforeDeadline(found: Promise<PresentWriter>, { remainingMs, timeoutMs }: LockDeadline): Promise<PresentWriter> {
+    const late = () =>
+      lockTimedOut(timeoutMs ?? remainingMs, new QuorateError('UNAVAILABLE', 'its primary is changing'));
+    return Number.isFinite(remainingMs) ? inTime(this.#runtime.timers, remainingMs, found, late) : found;
   }
 
   /** The position of the transaction with this key, if it was committed. */
@@ -290,7 +297,7 @@ class SurvivingTransaction {
 }
 
 function newKey(): string {
-  return ownedKey(randomUUID(), application) as string;
+  return keyWithOwner(randomUUID(), application) as string;
 }
 
 /** The time that a statement took is no part of its result. */

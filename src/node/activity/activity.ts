@@ -36,26 +36,26 @@ export class Activity {
   }
 
   /** Registers running SQL. Call `recordAnswer` or `recordFailure` when it ends. */
-  begin(
+  beginStatement(
     source: SqlSource,
     statements: readonly Statement[],
     { writes = false, transaction, stop }: Partial<Pick<RunningSql, 'writes' | 'transaction' | 'stop'>>,
   ): RunningSql {
-    const sinceMs = this.#runtime.clock.monotonicMs();
-    const running = { id: this.#nextId(), source, statements, sinceMs, writes, transaction, stop };
+    const startedAtMs = this.#runtime.clock.monotonicMs();
+    const running = { id: this.#nextId(), source, statements, startedAtMs, writes, transaction, stop };
     this.#statements.add(running);
     return running;
   }
 
-  answered(running: RunningSql, results: readonly StatementResult[]): void {
+  recordAnswer(running: RunningSql, results: readonly StatementResult[]): void {
     this.#statements.delete(running);
-    this.statistics.answered(running, results);
+    this.statistics.recordAnswered(running, results);
   }
 
-  failed(running: RunningSql, error: unknown): void {
+  recordFailure(running: RunningSql, error: unknown): void {
     this.#statements.delete(running);
     if (isQuorateError(error) && interruptionCodes.has(error.code)) {
-      this.statistics.stopped(running);
+      this.statistics.recordInterrupted(running);
     }
   }
 
@@ -65,7 +65,7 @@ export class Activity {
   }
 
   /** Registers an open transaction. Call its `unregister` when it ends. */
-  open(source: SqlSource): TrackedTransaction {
+  trackTransaction(source: SqlSource): TrackedTransaction {
     const transaction = new TrackedTransaction({
       id: this.#nextId(),
       source,

@@ -6,13 +6,13 @@ import type { StopRead } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
-import type { ConnectionEnds } from '../connections.ts';
+import type { ConnectionAddresses } from '../connections.ts';
 
 /** Where SQL comes from; `name` is the database. */
 export interface SqlSource {
   readonly name: string;
   readonly identity: Pick<Identity, 'user' | 'isNode'>;
-  readonly client: ConnectionEnds;
+  readonly client: ConnectionAddresses;
 }
 
 /** The transaction of a running statement. */
@@ -31,7 +31,7 @@ export interface RunningSql {
   readonly source: SqlSource;
   readonly statements: readonly Statement[];
   /** When it began, by the monotonic clock, in milliseconds. */
-  readonly sinceMs: number;
+  readonly startedAtMs: number;
   /** Whether it is a transaction by itself that needs the write lock. */
   readonly writes: boolean;
   readonly transaction: SurroundingTransaction | undefined;
@@ -43,15 +43,15 @@ export interface RunningSql {
  * The outcome of a request to end a statement, transaction or connection. `later`: a writing statement must finish before its transaction
  * is rolled back. `gone`: it had already ended, or is committing.
  */
-export type Ending = 'ended' | 'later' | 'gone';
+export type EndOutcome = 'ended' | 'later' | 'gone';
 
 /** Returns the function that interrupts a statement; undefined if it cannot be interrupted. */
-export function stopOf({ transaction, stop }: RunningSql): StopRead | undefined {
+export function stopFunctionOf({ transaction, stop }: RunningSql): StopRead | undefined {
   return transaction === undefined ? stop : transaction.stopRead;
 }
 
 /** Reason for the client whose statement was stopped. */
-export function stoppedOnRequest(): QuorateError {
+export function stoppedOnRequestError(): QuorateError {
   return new QuorateError('QUERY_STOPPED', 'the query was stopped on request', {
     hint: 'An administrator can do this, and the user who has sent it.',
   });

@@ -20,7 +20,7 @@ function statistics() {
       changes: rows,
       elapsedMs,
     };
-    counted.answered({ source, statements: [{ sql }], sinceMs }, [result]);
+    counted.recordAnswered({ source, statements: [{ sql }], startedAtMs: sinceMs }, [result]);
   };
   return { counted, run };
 }

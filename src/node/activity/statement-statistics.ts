@@ -85,7 +85,7 @@ interface NormalizedStatement {
   lastUsedEntry: Entry | undefined;
 }
 
-type AnsweredSql = Pick<RunningSql, 'source' | 'statements' | 'sinceMs'>;
+type AnsweredSql = Pick<RunningSql, 'source' | 'statements' | 'startedAtMs'>;
 
 /**
  * Counts which statements of a node take the most time, as `pg_stat_statements` does in PostgreSQL. Statements are normalized: those that
@@ -112,16 +112,21 @@ export class StatementStatistics {
   }
 
   /** Counts answered statements with the time for which they waited. */
-  answered({ source, statements, sinceMs }: AnsweredSql, results: readonly StatementResult[]): void {
-    let waitedMs = this.#clock.monotonicMs() - sinceMs;
+  recordAnswered({ source, statements, startedAtMs }: AnsweredSql, results: readonly StatementResult[]): void {
+    let waitedMs = this.#clock.monotonicMs() - startedAtMs;
     for (const { elapsedMs = 0 } of results) {
       waitedMs -= elapsedMs;
     }
-    this.add(source, statements, results, Math.max(0, waitedMs));
+    this.recordResults(source, statements, results, Math.max(0, waitedMs));
   }
 
   /** Counts answered statements. Those that another node ran have no time, and are counted there. */
-  add(source: SqlSource, statements: readonly Statement[], results: readonly StatementResult[], waitedMs = 0): void {
+  recordResults(
+    source: SqlSource,
+    statements: readonly Statement[],
+    results: readonly StatementResult[],
+    waitedMs = 0,
+  ): void {
     for (let i = 0; i < results.length; i += 1) {
       const { elapsedMs, rows, changes } = results[i] as StatementResult;
       const statement = statements[i];
@@ -132,9 +137,9 @@ export class StatementStatistics {
   }
 
   /** Counts an interrupted statement with the time for which it ran. */
-  stopped({ source, statements: [statement], sinceMs }: AnsweredSql): void {
+  recordInterrupted({ source, statements: [statement], startedAtMs }: AnsweredSql): void {
     if (statement !== undefined) {
-      this.#entryOf(source, statement.sql).add(this.#clock.monotonicMs() - sinceMs, 0, 0);
+      this.#entryOf(source, statement.sql).add(this.#clock.monotonicMs() - startedAtMs, 0, 0);
     }
   }
 

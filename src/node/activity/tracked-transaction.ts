@@ -9,7 +9,7 @@ import {
   sqlWithoutValues,
 } from '../../sqlite/interface.ts';
 import { addressText } from '../connections.ts';
-import { type Ending, type RunningSql, type SqlSource, stoppedOnRequest } from './running-sql.ts';
+import { type EndOutcome, type RunningSql, type SqlSource, stoppedOnRequestError } from './running-sql.ts';
 
 export type TransactionLimits = Pick<DatabaseLimits, 'transactionIdleTimeoutMs' | 'transactionTotalTimeoutMs'>;
 
@@ -17,9 +17,13 @@ interface TrackedOptions {
   readonly id: number;
   readonly source: SqlSource;
   readonly activity: {
-    begin(source: SqlSource, statements: readonly Statement[], options: Pick<RunningSql, 'transaction'>): RunningSql;
-    answered(running: RunningSql, results: readonly StatementResult[]): void;
-    failed(running: RunningSql, error: unknown): void;
+    beginStatement(
+      source: SqlSource,
+      statements: readonly Statement[],
+      options: Pick<RunningSql, 'transaction'>,
+    ): RunningSql;
+    recordAnswer(running: RunningSql, results: readonly StatementResult[]): void;
+    recordFailure(running: RunningSql, error: unknown): void;
   };
   readonly clock: Clock;
   readonly limits: TransactionLimits;
@@ -34,21 +38,21 @@ export class TrackedTransaction {
   readonly #options: TrackedOptions;
   /** The client's address. It is copied at the start, because a closed socket no longer has one. */
   readonly address: string;
-  readonly sinceMs: number;
+  readonly startedAtMs: number;
   /** Whether it has the write lock, or waits for it. */
   lock: 'none' | 'awaited' | 'held' = 'none';
   /** Number of statements so far. */
-  count = 0;
+  statementCount = 0;
   /** The text of the last statement. */
-  sql = '';
+  lastSql = '';
   /** The pinned snapshot that the transaction reads before its first write. */
   snapshot: ReadSnapshot | undefined;
   /** Gives up waiting for the write lock. */
-  abandon: ((reason: QuorateError) => void) | undefined;
+  abandonLockWait: ((reason: QuorateError) => void) | undefined;
   /** Rolls the transaction back after the running statement. Whoever runs the transaction sets this function. */
   rollBack = () => {};
   /** Whether a statement ran on this node under the write lock, instead of being forwarded to the primary. */
-  hasWrittenHere = false;
+  hasWrittenOnThisNode = false;
   #runningStatement: RunningSql | undefined;
   #lockedAtMs = 0;
   #lastAnswerAtMs: number;
@@ -58,8 +62,8 @@ export class TrackedTransaction {
   constructor(options: TrackedOptions) {
     this.#options = options;
     this.address = addressText(options.source.client);
-    this.sinceMs = options.clock.monotonicMs();
-    this.#lastAnswerAtMs = this.sinceMs;
+    this.startedAtMs = options.clock.monotonicMs();
+    this.#lastAnswerAtMs = this.startedAtMs;
   }
 
   get id(): number {
@@ -83,7 +87,7 @@ export class TrackedTransaction {
     if (this.#endReason !== undefined && this.#runningStatement === undefined) {
       return true;
     }
-    const sinceMs = this.lock === 'held' ? this.#lockedAtMs : this.sinceMs;
+    const sinceMs = this.lock === 'held' ? this.#lockedAtMs : this.startedAtMs;
     return (
       clock.monotonicMs() - sinceMs > limits.transactionTotalTimeoutMs ||
       (this.lock === 'held' && this.idleMs > limits.transactionIdleTimeoutMs)
@@ -92,7 +96,7 @@ export class TrackedTransaction {
 
   /** Stops the running statement. Undefined if it cannot be interrupted. */
   get stopRead(): StopRead | undefined {
-    return this.lock === 'none' ? this.snapshot && ((reason) => this.snapshot?.stop?.(reason)) : this.abandon;
+    return this.lock === 'none' ? this.snapshot && ((reason) => this.snapshot?.stop?.(reason)) : this.abandonLockWait;
   }
 
   /** @throws QuorateError TRANSACTION_CLOSED after `rollBackOnRequest` */
@@ -104,17 +108,17 @@ export class TrackedTransaction {
 
   async run(statement: Statement, action: () => Promise<StatementResult>): Promise<StatementResult> {
     const { activity, source, clock } = this.#options;
-    this.count += 1;
-    this.sql = statement.sql.length < longSqlLength ? statement.sql : sqlWithoutValues(statement.sql);
-    const running = activity.begin(source, [statement], { transaction: this });
+    this.statementCount += 1;
+    this.lastSql = statement.sql.length < longSqlLength ? statement.sql : sqlWithoutValues(statement.sql);
+    const running = activity.beginStatement(source, [statement], { transaction: this });
     this.#runningStatement = running;
     try {
       const result = await action();
-      activity.answered(running, [result]);
-      this.hasWrittenHere ||= this.lock === 'held' && result.elapsedMs !== undefined;
+      activity.recordAnswer(running, [result]);
+      this.hasWrittenOnThisNode ||= this.lock === 'held' && result.elapsedMs !== undefined;
       return result;
     } catch (error) {
-      activity.failed(running, error);
+      activity.recordFailure(running, error);
       if (errorCodes[asQuorateError(error).code].transaction === 'ends') {
         this.lock = 'none';
       }
@@ -138,7 +142,7 @@ export class TrackedTransaction {
       this.lock = 'none';
       throw this.#endReason ?? error;
     } finally {
-      this.abandon = undefined;
+      this.abandonLockWait = undefined;
     }
   }
 
@@ -155,7 +159,7 @@ export class TrackedTransaction {
   }
 
   /** Rolls the transaction back. Its client gets TRANSACTION_CLOSED at its next request. */
-  end(): Ending {
+  rollBackOnRequest(): EndOutcome {
     if (this.#isCommitting || this.#endReason !== undefined) {
       return 'gone';
     }
@@ -164,15 +168,15 @@ export class TrackedTransaction {
     });
     const endsAtOnce = this.#runningStatement === undefined || this.stopRead !== undefined;
     if (this.lock === 'awaited') {
-      this.abandon?.(this.#endReason);
+      this.abandonLockWait?.(this.#endReason);
     } else if (this.#runningStatement !== undefined) {
-      this.stopRead?.(stoppedOnRequest());
+      this.stopRead?.(stoppedOnRequestError());
     }
     this.rollBack();
     return endsAtOnce ? 'ended' : 'later';
   }
 
-  close(): void {
+  unregister(): void {
     this.#options.onClose();
   }
 }

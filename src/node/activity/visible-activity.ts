@@ -13,7 +13,13 @@ import { sqlWithoutValues } from '../../sqlite/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import { addressText, type Connection, type Connections } from '../connections.ts';
 import type { Node } from '../node.ts';
-import { type Ending, type RunningSql, type SqlSource, stopOf, stoppedOnRequest } from './running-sql.ts';
+import {
+  type EndOutcome,
+  type RunningSql,
+  type SqlSource,
+  stopFunctionOf,
+  stoppedOnRequestError,
+} from './running-sql.ts';
 import type { TrackedTransaction } from './tracked-transaction.ts';
 
 /** Maximum number of entries in each list of an answer. */
@@ -56,7 +62,7 @@ export class VisibleActivity {
     const commonFields = (work: StatementOrTransaction) => ({
       id: work.id,
       database: work.source.name,
-      durationMs: Math.round(nowMs - work.sinceMs),
+      durationMs: Math.round(nowMs - work.startedAtMs),
       waitsFor: blockerOf(work)?.id ?? 0,
       forwarded: work.source.identity.isNode,
     });
@@ -77,7 +83,7 @@ export class VisibleActivity {
   }
 
   /** Statements that took the most time. */
-  statements({ database, limit, withoutDashboard }: StatementsRequest): StatementsResponse {
+  costliestStatements({ database, limit, withoutDashboard }: StatementsRequest): StatementsResponse {
     const { statistics } = this.#node.activity;
     const listed = statistics
       .list()
@@ -95,7 +101,7 @@ export class VisibleActivity {
     const holders = new Map<string, StatementOrTransaction>();
     for (const running of statements) {
       const { name } = running.source;
-      if (running.writes && this.#node.databases.find(name)?.opened?.writingStatements === running.statements) {
+      if (running.writes && this.#node.databases.find(name)?.openDatabase?.writingStatements === running.statements) {
         holders.set(name, running);
       }
     }
@@ -126,7 +132,7 @@ export class VisibleActivity {
       sql: isVisible ? textOf(statements) : '',
       kind: writes || (transaction !== undefined && transaction.lock !== 'none') ? 'write' : 'read',
       transaction: transaction?.id ?? 0,
-      stoppable: isVisible && stopOf(running) !== undefined,
+      stoppable: isVisible && stopFunctionOf(running) !== undefined,
     };
   }
 
@@ -137,16 +143,16 @@ export class VisibleActivity {
     return {
       user: isVisible ? one.source.identity.user : '',
       address: isVisible ? one.address : '',
-      sql: isVisible ? sqlWithoutValues(one.sql) : '',
+      sql: isVisible ? sqlWithoutValues(one.lastSql) : '',
       idleMs: Math.round(one.idleMs),
-      statements: one.count,
+      statements: one.statementCount,
       state: { none: 'read', awaited: 'waiting', held: 'write' }[one.lock],
     };
   }
 
-  *#visibleConnections({ open }: Connections): Generator<Connection> {
+  *#visibleConnections({ openConnections }: Connections): Generator<Connection> {
     const { isSysadmin, isUnscoped, user } = this.#identity;
-    for (const connection of open) {
+    for (const connection of openConnections) {
       if (isSysadmin || (isUnscoped && connection.user === user)) {
         yield connection;
       }
@@ -154,30 +160,30 @@ export class VisibleActivity {
   }
 
   /** @throws QuorateError INVALID_ARGUMENT if it writes; PERMISSION_DENIED */
-  stop(id: number): Ending {
+  stopStatement(id: number): EndOutcome {
     const running = this.#node.activity.statements.find((one) => one.id === id);
     if (running === undefined) {
       return 'gone';
     }
     this.#requireMayEnd(running.source);
-    const stop = stopOf(running);
+    const stop = stopFunctionOf(running);
     if (stop === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `statement ${id} writes, and cannot be interrupted`, {
         hint: 'If it waits, end the transaction for which it waits. If it runs, it ends by itself.',
       });
     }
-    stop(stoppedOnRequest());
+    stop(stoppedOnRequestError());
     return 'ended';
   }
 
   /** @throws QuorateError PERMISSION_DENIED */
-  endTransaction(id: number): Ending {
+  endTransaction(id: number): EndOutcome {
     const transaction = this.#node.activity.transactions.find((one) => one.id === id);
     if (transaction === undefined) {
       return 'gone';
     }
     this.#requireMayEnd(transaction.source);
-    return transaction.end();
+    return transaction.rollBackOnRequest();
   }
 
   #requireMayEnd(source: SqlSource): void {
@@ -190,14 +196,14 @@ export class VisibleActivity {
    * Closes a connection and rolls back the transactions that it began. Those would otherwise stay open, because HTTP clients may use
    * another connection for each request.
    */
-  disconnect(id: number, connections: Connections): Ending {
+  disconnect(id: number, connections: Connections): EndOutcome {
     const connection = [...this.#visibleConnections(connections)].find((one) => one.id === id);
     if (connection === undefined) {
       return 'gone';
     }
     for (const transaction of this.#node.activity.transactions) {
       if (transaction.address === connection.address) {
-        transaction.end();
+        transaction.rollBackOnRequest();
       }
     }
     connection.socket.destroy();
@@ -231,6 +237,6 @@ function roundToMicroseconds(durationMs: number): number {
   return Math.round(durationMs * 1_000) / 1_000;
 }
 
-function connectionOf({ id, user, address, protocol, sinceMs }: Connection, nowMs: number): ClientConnection {
-  return { id, user, address, protocol, durationMs: Math.round(nowMs - sinceMs) };
+function connectionOf({ id, user, address, protocol, openedAtMs }: Connection, nowMs: number): ClientConnection {
+  return { id, user, address, protocol, durationMs: Math.round(nowMs - openedAtMs) };
 }

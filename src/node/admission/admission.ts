@@ -18,7 +18,7 @@ import { removeNode } from './node-removal.ts';
 const boundedText = v.pipe(v.string(), v.minLength(1), v.maxLength(4_096));
 
 /** What a node sends to join. */
-export const admissionRequest = v.object({
+export const admissionRequestSchema = v.object({
   token: boundedText,
   name: boundedText,
   /** Address at which other nodes reach it. */
@@ -32,10 +32,10 @@ export const admissionRequest = v.object({
   nodeId: v.optional(boundedText),
 });
 
-export type AdmissionRequest = v.InferOutput<typeof admissionRequest>;
+export type AdmissionRequest = v.InferOutput<typeof admissionRequestSchema>;
 
 /** The answer to an admitted node: the secrets and settings that all nodes of the cluster share. */
-export const welcomeSchema = v.object({
+export const admissionResponseSchema = v.object({
   clusterSecret: boundedText,
   /** Certificates of the authority, and its key unless the nodes have certificates from elsewhere. PEM. */
   authority: v.string(),
@@ -44,7 +44,7 @@ export const welcomeSchema = v.object({
   etcd: v.object({ initialCluster: v.string(), endpoints: v.array(v.string()) }),
 });
 
-export type Welcome = v.InferOutput<typeof welcomeSchema>;
+export type AdmissionResponse = v.InferOutput<typeof admissionResponseSchema>;
 
 /** Maximum number of concurrent join requests. They need no login, so without a limit anyone could overload the coordinator. */
 const maxConcurrentJoins = 8;
@@ -74,7 +74,7 @@ export class Admission {
   /** @param ttlMs see `JoinTokens.create` @throws QuorateError OVERLOADED, COORDINATOR_UNAVAILABLE, TLS_FAILED */
   async createToken(ttlMs: number): Promise<string> {
     const authority = authorityFingerprint(this.#readTlsFile('tlsCa'));
-    return joinTokenText({ authority, secret: await this.#tokens.create(ttlMs) });
+    return joinTokenText({ caFingerprint: authority, secret: await this.#tokens.create(ttlMs) });
   }
 
   revokeTokens(): Promise<number> {
@@ -90,10 +90,10 @@ export class Admission {
     etcdVersion,
     isCertified,
     nodeId,
-  }: AdmissionRequest): Promise<Welcome> {
+  }: AdmissionRequest): Promise<AdmissionResponse> {
     const { secret } = parseJoinToken(token);
     if (!isCertified && this.#options.options.tls.tlsCaKey === undefined) {
-      throw certificateMissing();
+      throw certificateMissingError();
     }
     if (this.#runningJoins >= maxConcurrentJoins) {
       throw new QuorateError('OVERLOADED', `${maxConcurrentJoins} other nodes are joining`, {
@@ -125,7 +125,7 @@ export class Admission {
     }
   }
 
-  async #addToEtcd(member: Parameters<ManagedEtcd['addMember']>[0]): Promise<Welcome> {
+  async #addToEtcd(member: Parameters<ManagedEtcd['addMember']>[0]): Promise<AdmissionResponse> {
     const { etcd, options } = this.#options;
     const authority = this.#readTlsFile('tlsCa').toString();
     const authorityKey = options.tls.tlsCaKey === undefined ? undefined : this.#readTlsFile('tlsCaKey').toString();
@@ -143,7 +143,7 @@ export class Admission {
    * Removes a node that does not run from all groups, and from etcd.
    * @throws QuorateError as `removeNode` does
    */
-  async remove(
+  async removeLostNode(
     name: string,
     { force = false }: { readonly force?: boolean | undefined } = {},
   ): Promise<RemoveNodeResponse> {
@@ -155,7 +155,7 @@ export class Admission {
     return await removal;
   }
 
-  async members(): Promise<EtcdMember[]> {
+  async etcdMembers(): Promise<EtcdMember[]> {
     const members = await this.#options.etcd.members();
     return members.map(({ id: _, databaseBytes = 0, problem = '', ...member }) => ({
       ...member,
@@ -166,7 +166,7 @@ export class Admission {
 }
 
 /** The error for a node that needs a certificate which nobody in the cluster can make. */
-export function certificateMissing(): QuorateError {
+export function certificateMissingError(): QuorateError {
   return new QuorateError('TLS_FAILED', 'the nodes of this cluster have certificates from elsewhere', {
     hint: 'Get one for this node, too, and add: --tls-cert FILE --tls-key FILE --tls-ca FILE',
   });

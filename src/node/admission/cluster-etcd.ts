@@ -8,11 +8,11 @@ import {
   continueAlone,
   type EtcdProgram,
   type GroupConfig,
+  type GroupRecoveryReport,
   GroupStore,
   ManagedEtcd,
   type ManagedEtcdOptions,
   openCoordinator,
-  type Recovery,
 } from '../../cluster/interface.ts';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -21,7 +21,7 @@ import type { Groups } from '../group/groups.ts';
 import { readRememberedGroups } from '../group/remembered-groups.ts';
 import { NodeDirectory, type NodeIdentity } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
-import { localGroups } from './local-groups.ts';
+import { rebuildGroupConfigs } from './local-groups.ts';
 import { etcdFolder } from './node-folder.ts';
 
 interface ClusterNode {
@@ -51,7 +51,7 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
   const systemGroupAtStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
   const cluster = () => clusterOf(groups()?.rememberedCluster() ?? systemGroupAtStart);
   const localEtcdOptions = etcdOptions(options, identity.nodeName);
-  return await ManagedEtcd.open({ ...localEtcdOptions, mayServe, cluster, signal, program }, runtime);
+  return await ManagedEtcd.open({ ...localEtcdOptions, belongsToCluster: mayServe, cluster, signal, program }, runtime);
 }
 
 /** Identifies a cluster by the group of `systemdb`, of which every node is a member. */
@@ -81,7 +81,7 @@ export async function recoverCluster(
   options: NodeOptions,
   runtime: Runtime,
   services: RecoveryServices = { openCoordinator },
-): Promise<Recovery & { readonly unusableEtcd: string | undefined }> {
+): Promise<GroupRecoveryReport & { readonly unusableEtcd: string | undefined }> {
   const { cluster, directory, name } = options;
   if (cluster?.coordinator !== 'managed' || name === undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `${directory} is not the folder of a node that runs etcd`, {
@@ -89,10 +89,10 @@ export async function recoverCluster(
     });
   }
   using folder = NodeDirectory.open(directory, runtime);
-  const { nodeId } = folder.identity(name);
+  const { nodeId } = folder.loadIdentity(name);
   const localEtcdOptions = { ...etcdOptions(options, name), program: services.program };
   const remembered = readRememberedGroups(directory, runtime);
-  const groups = localGroups({
+  const groups = rebuildGroupConfigs({
     databasesPath: folder.databasesPath,
     remembered,
     self: { nodeId, name, host: localEtcdOptions.host },

@@ -10,7 +10,12 @@ import * as v from 'valibot';
 import { isQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
 import { authorityFingerprint } from '../../tls/interface.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
-import { type AdmissionRequest, certificateMissing, type Welcome, welcomeSchema } from './admission.ts';
+import {
+  type AdmissionRequest,
+  type AdmissionResponse,
+  admissionResponseSchema,
+  certificateMissingError,
+} from './admission.ts';
 import { parseJoinToken } from './join-tokens.ts';
 
 /** Milliseconds to connect to a node. */
@@ -33,7 +38,7 @@ export interface FoundCluster {
  * @throws QuorateError INVALID_ARGUMENT, TLS_FAILED, UNAVAILABLE
  */
 export async function findCluster(address: NodeAddress, token: string, authority?: string): Promise<FoundCluster> {
-  const expectedFingerprint = parseJoinToken(token).authority;
+  const expectedFingerprint = parseJoinToken(token).caFingerprint;
   // The certificate is checked below, and again in the connection that sends the token.
   const socket = tls.connect({ ...address, rejectUnauthorized: false, timeout: connectTimeoutMs });
   socket.once('timeout', () => socket.destroy(new Error('no answer')));
@@ -43,7 +48,7 @@ export async function findCluster(address: NodeAddress, token: string, authority
     const certificate = socket.getPeerCertificate(true);
     const issuer: tls.DetailedPeerCertificate | undefined = certificate.issuerCertificate;
     if (authority === undefined && issuer === undefined) {
-      throw certificateMissing();
+      throw certificateMissingError();
     }
     const authorityPem = authority ?? new X509Certificate(issuer?.raw ?? '').toString();
     if (!authorityFingerprint(Buffer.from(authorityPem)).equals(expectedFingerprint)) {
@@ -72,14 +77,14 @@ export async function requestAdmission(
   address: NodeAddress,
   authority: string,
   request: AdmissionRequest,
-): Promise<Welcome> {
+): Promise<AdmissionResponse> {
   const { status, body } = await postJoinRequest(address, authority, JSON.stringify(request));
   try {
     const answer: unknown = JSON.parse(body);
     if (status !== 200) {
       throw QuorateError.deserialize((answer as { error: SerializedError }).error);
     }
-    return v.parse(welcomeSchema, answer);
+    return v.parse(admissionResponseSchema, answer);
   } catch (cause) {
     if (isQuorateError(cause)) {
       throw cause;

@@ -10,7 +10,7 @@ import type { Runtime } from '../../runtime/interface.ts';
 /** What an administrator gives to a node that joins. */
 export interface JoinToken {
   /** SHA-256 of the certificate of the cluster's authority. */
-  readonly authority: Buffer;
+  readonly caFingerprint: Buffer;
   readonly secret: Buffer;
 }
 
@@ -24,8 +24,8 @@ const keyPrefix = 'join-tokens/';
 
 const newTokenHint = 'Create another one: quorate cluster token';
 
-export function joinTokenText({ authority, secret }: JoinToken): string {
-  return Buffer.concat([authority, secret]).toString('base64url');
+export function joinTokenText({ caFingerprint, secret }: JoinToken): string {
+  return Buffer.concat([caFingerprint, secret]).toString('base64url');
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
@@ -36,7 +36,7 @@ export function parseJoinToken(text: string): JoinToken {
       hint: 'Copy it completely. To create one: quorate cluster token',
     });
   }
-  return { authority: bytes.subarray(0, fingerprintBytes), secret: bytes.subarray(fingerprintBytes) };
+  return { caFingerprint: bytes.subarray(0, fingerprintBytes), secret: bytes.subarray(fingerprintBytes) };
 }
 
 interface StoredToken {

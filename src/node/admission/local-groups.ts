@@ -10,7 +10,7 @@ import { asQuorateError } from '../../errors/interface.ts';
 import { TransactionLog } from '../../log/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import { defaultRules, hexId } from '../group/group-changes.ts';
+import { defaultRules, hexDatabaseId } from '../group/group-changes.ts';
 
 interface StoppedNode {
   readonly databasesPath: string;
@@ -35,7 +35,7 @@ const placeholderMember = { nodeId: 'unknown', name: 'unknown', host: '' };
  * A configuration for each group that the node remembers or has a copy of. Terms continue above those of the copy, because a new coordinator
  * begins with low revisions. A database that is too new to be remembered gets the rules of `systemdb`, like any new database.
  */
-export function localGroups({ databasesPath, remembered, self, runtime }: StoppedNode): readonly GroupConfig[] {
+export function rebuildGroupConfigs({ databasesPath, remembered, self, runtime }: StoppedNode): readonly GroupConfig[] {
   // The node is a learner wherever no copy is found below.
   const asLearner = (member: GroupMember) => (member.nodeId === self.nodeId ? { ...member, learner: true } : member);
   const configs = new Map(
@@ -84,7 +84,7 @@ function readLocalCopy(directory: string, { files, logger }: Runtime): LocalCopy
       return undefined;
     }
     const { log } = TransactionLog.open(files, logPath(contentPath(directory, content)));
-    const copy = { databaseId: hexId(log), term: Math.max(log.tip.term, promise?.term ?? 0) };
+    const copy = { databaseId: hexDatabaseId(log), term: Math.max(log.tip.term, promise?.term ?? 0) };
     log.close();
     return copy;
   } catch (error) {

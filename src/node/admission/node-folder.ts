@@ -3,7 +3,7 @@
  */
 import os from 'node:os';
 import path from 'node:path';
-import { type EtcdInvitation, installedEtcd, requireEtcd, storeBegin } from '../../cluster/interface.ts';
+import { type EtcdInvitation, installedEtcdVersion, requireEtcd, storeEtcdBootstrap } from '../../cluster/interface.ts';
 import { type ConfigEntries, folderConfigName, nodeOptions } from '../../config/interface.ts';
 import { readSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -33,7 +33,7 @@ export interface NewNode extends ConfigEntries {
    * Options of the external coordinator (the store of the failover groups) that the node has had until now. The first node moves its groups
    * to the new etcd.
    */
-  readonly former?: ConfigEntries | undefined;
+  readonly formerCoordinator?: ConfigEntries | undefined;
   readonly runtime: Runtime;
 }
 
@@ -46,11 +46,11 @@ export async function prepareFirstNode(node: NewNode): Promise<void> {
   folder.requireUnprepared();
   using lockedDirectory = NodeDirectory.open(node.directory, node.runtime);
   await requireEtcd();
-  if (node.former === undefined) {
+  if (node.formerCoordinator === undefined) {
     folder.requireNoCluster();
   } else if (folder.isInGroup) {
-    const { nodeId } = lockedDirectory.identity(folder.name);
-    await claimFormerCoordinator(node.directory, node.former, { nodeId, runtime: node.runtime });
+    const { nodeId } = lockedDirectory.loadIdentity(folder.name);
+    await claimFormerCoordinator(node.directory, node.formerCoordinator, { nodeId, runtime: node.runtime });
   }
   const host = folder.advertisedAddress ?? ownAddress();
   if (!folder.hasExternalCertificates) {
@@ -80,9 +80,9 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
   if (!folder.isInGroup) {
     folder.requireEmpty();
   }
-  const nodeId = folder.isInGroup ? lockedDirectory.identity(folder.name).nodeId : undefined;
+  const nodeId = folder.isInGroup ? lockedDirectory.loadIdentity(folder.name).nodeId : undefined;
   // Check for etcd first, so that a missing program does not use up the token.
-  const etcdVersion = await installedEtcd();
+  const etcdVersion = await installedEtcdVersion();
   const configuredAuthority = folder.hasExternalCertificates ? folder.readOptionFile('tls-ca') : undefined;
   const cluster = await findCluster(address, token, configuredAuthority);
   const host = folder.advertisedAddress ?? cluster.ownAddress;
@@ -110,8 +110,8 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
  */
 export function requireClusterOf(directory: string, token: string, { files }: Pick<Runtime, 'files'>): void {
   const file = path.join(directory, 'cluster', 'ca.crt');
-  const { authority } = parseJoinToken(token);
-  if (files.existsSync(file) && !authorityFingerprint(Buffer.from(files.readFileSync(file))).equals(authority)) {
+  const { caFingerprint } = parseJoinToken(token);
+  if (files.existsSync(file) && !authorityFingerprint(Buffer.from(files.readFileSync(file))).equals(caFingerprint)) {
     throw new QuorateError('WRONG_DATABASE', `${directory} belongs to another cluster than the token`, {
       hint: 'Use an empty folder to join the cluster of the token, or pass no token to continue with this folder.',
     });
@@ -235,7 +235,7 @@ class NodeFolder {
       files.makeDirectorySync(this.#filePath(''));
       files.writeFileAtomicSync(this.#filePath(name), Buffer.from(`${secret}\n`), 0o600);
     }
-    storeBegin(etcdFolder(this.#root), etcd, this.#node.runtime);
+    storeEtcdBootstrap(etcdFolder(this.#root), etcd, this.#node.runtime);
     const config = {
       dir: this.#root,
       'node-name': this.name,

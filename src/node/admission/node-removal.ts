@@ -60,7 +60,7 @@ export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> 
 async function nodeStates({ name, groups }: Removal, groupsOfNode: readonly Group[]): Promise<NodeStates> {
   const group = groupsOfNode.find(({ database }) => database === systemDatabaseName) ?? groupsOfNode.at(-1);
   // The group is passed as not idle, because a health check skips idle groups.
-  const [examined] = await groups.commands.health.examine(group ? [{ ...group, idle: false }] : []);
+  const [examined] = await groups.commands.health.addHealth(group ? [{ ...group, idle: false }] : []);
   const nodes = new Map(examined?.health?.members.map(({ nodeId, reachable }) => [nodeId, { reachable }]));
   if (examined?.members.some((member) => member.name === name && nodes.get(member.nodeId)?.reachable)) {
     throw new QuorateError('MEMBER_EXISTS', `${name} is still running`, { hint: 'Stop it first.' });

@@ -164,7 +164,7 @@ test('after an entry could not be written no other action runs until the log can
     lines(directory).map((entry) => entry.action),
     ['one', 'audit.resume', 'four'],
   );
-  assert.equal(log.failures, 2);
+  assert.equal(log.failedEntries, 2);
 });
 
 test('nobody can push out the entries of others: each user has a limit, and a repeated wrong password is one entry', async () => {

@@ -105,7 +105,7 @@ export class AuditLog implements Disposable {
   }
 
   /** Failed entries since the start. */
-  get failures(): number {
+  get failedEntries(): number {
     return this.#failedEntries;
   }
 

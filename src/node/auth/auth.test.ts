@@ -184,7 +184,7 @@ test('a user who names another one keeps their own limits, and uses the idempote
   const { runtime, keyPath } = fixture(t);
   const { auth, login, update } = await authenticator(runtime, keyPath);
   const authorization = `Bearer ${await login()}`;
-  assert.equal(auth.authenticate(authorization, 'ada').keyOwner, 'ada');
+  assert.equal(auth.authenticate(authorization, 'ada').idempotencyKeyOwner, 'ada');
   update({ isSysadmin: false });
   const owners = new Map([
     ['ada', 'admin/ada'],
@@ -194,7 +194,7 @@ test('a user who names another one keeps their own limits, and uses the idempote
   ]);
   for (const [name, keyOwner] of owners) {
     const identity = auth.authenticate(authorization, name);
-    assert.deepEqual([identity.user, identity.keyOwner, identity.isNode], ['admin', keyOwner, false]);
+    assert.deepEqual([identity.user, identity.idempotencyKeyOwner, identity.isNode], ['admin', keyOwner, false]);
   }
 });
 
@@ -232,7 +232,7 @@ test('a node accepts the tokens of another one whose public key it has, until th
   const primary = await authenticator(runtime, keyPath);
   const replica = await authenticator(runtime, `${keyPath}2`);
   const token = await primary.login();
-  const [key] = primary.keys.valid;
+  const [key] = primary.keys.validKeys;
   assert.ok(key);
   const published = { publicKey: publicKeyOf(key), nodeId: 'there', validUntilMs: time.nowMs + 10_000 };
   replica.stored.keys.set(key.id, published);
@@ -246,10 +246,10 @@ test('after a rotation new tokens have a new key, and old ones are valid for the
   const { keys, tokens, admin, whose } = await authenticator(runtime, keyPath);
   const make = () => tokens.issue(admin, dayMs).token;
   const old = make();
-  const before = keys.signing.id;
+  const before = keys.signingKey.id;
   keys.rotate(10_000);
   const next = make();
-  assert.notEqual(keys.signing.id, before);
+  assert.notEqual(keys.signingKey.id, before);
   assert.deepEqual([whose(old).user, whose(next).user], ['admin', 'admin']);
   time.nowMs += 10_000;
   assert.throws(() => whose(old), code('UNAUTHENTICATED'));
@@ -266,7 +266,7 @@ test('a node keeps a bounded number of keys', async (t) => {
   }
   assert.throws(() => keys.rotate(dayMs), code('OVERLOADED'));
   keys.rotate(0);
-  assert.equal(keys.valid.length, 1);
+  assert.equal(keys.validKeys.length, 1);
 });
 
 test('a token ends when it is revoked, with all of its user, and when the user is not active or gone', async (t) => {

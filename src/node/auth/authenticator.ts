@@ -12,7 +12,7 @@ export interface Identity {
   /** The name of the user whose resource limits apply. */
   readonly user: string;
   /** Owner of the idempotency keys in the request; undefined if a node of an earlier version did not name it. */
-  readonly keyOwner: string | undefined;
+  readonly idempotencyKeyOwner: string | undefined;
   /** Whether a node of the same cluster sent the request. */
   readonly isNode: boolean;
   /** Id of the token. */

@@ -61,7 +61,7 @@ export class LoginCodes {
   }
 }
 
-export function refuseCode(): never {
+export function throwInvalidLoginCode(): never {
   throw new QuorateError('UNAUTHENTICATED', 'this login link has been used or has expired', {
     hint: 'Get a new one with: quorate dashboard',
   });

@@ -7,7 +7,7 @@ function fixture() {
   const limiter = new LoginLimiter({ nowMs: () => time.nowMs, monotonicMs: () => time.nowMs });
   const isRefused = (user: string, address: string) => {
     try {
-      limiter.check(user, address);
+      limiter.requireBelowLimits(user, address);
       return false;
     } catch {
       return true;
@@ -18,10 +18,10 @@ function fixture() {
 
 test('guessing one password from many addresses is slowed down, except where the user has logged in before', () => {
   const { time, limiter, isRefused } = fixture();
-  limiter.succeeded('ada', '10.0.0.1');
+  limiter.recordSuccess('ada', '10.0.0.1');
   for (let index = 0; index < 60; index += 1) {
     assert.equal(isRefused('ada', `10.1.0.${index}`), false);
-    limiter.failed('ada', `10.1.0.${index}`, `guess ${index}`);
+    limiter.recordFailure('ada', `10.1.0.${index}`, `guess ${index}`);
   }
   assert.equal(isRefused('ada', '10.2.0.1'), true);
   assert.equal(isRefused('grace', '10.2.0.1'), false);
@@ -33,7 +33,7 @@ test('guessing one password from many addresses is slowed down, except where the
 test('the same wrong password, tried again and again, is one guess', () => {
   const { limiter, isRefused } = fixture();
   for (let index = 0; index < 100; index += 1) {
-    limiter.failed('ada', '10.0.0.1', 'outdated');
+    limiter.recordFailure('ada', '10.0.0.1', 'outdated');
   }
   assert.equal(isRefused('ada', '10.0.0.1'), false);
   assert.equal(limiter.hasFailed('ada', '10.0.0.1', 'outdated'), true);
@@ -43,7 +43,7 @@ test('the same wrong password, tried again and again, is one guess', () => {
 test('many names at one address are slowed down together, and the addresses of one IPv6 network count as one', () => {
   const { limiter, isRefused } = fixture();
   for (let index = 0; index < 30; index += 1) {
-    limiter.failed(`user${index}`, `[2001:db8:1:2::${index.toString(16)}]`, `guess ${index}`);
+    limiter.recordFailure(`user${index}`, `[2001:db8:1:2::${index.toString(16)}]`, `guess ${index}`);
   }
   assert.equal(isRefused('ada', '[2001:db8:1:2:ffff::1]'), true);
   assert.equal(isRefused('ada', '[2001:db8:1:3::1]'), false);
@@ -53,11 +53,11 @@ test('many names at one address are slowed down together, and the addresses of o
 test('an attacker who invents names and addresses cannot fill the memory: the oldest failures are forgotten', () => {
   const { limiter, isRefused } = fixture();
   for (let index = 0; index < 5; index += 1) {
-    limiter.failed('ada', '10.0.0.1', `guess ${index}`);
+    limiter.recordFailure('ada', '10.0.0.1', `guess ${index}`);
   }
   assert.equal(isRefused('ada', '10.0.0.1'), true);
   for (let index = 0; index < 10_000; index += 1) {
-    limiter.failed(`user${index}`, `10.1.${index >> 8}.${index & 255}`, 'guess');
+    limiter.recordFailure(`user${index}`, `10.1.${index >> 8}.${index & 255}`, 'guess');
   }
   assert.equal(isRefused('ada', '10.0.0.1'), false);
 });
@@ -65,7 +65,7 @@ test('an attacker who invents names and addresses cannot fill the memory: the ol
 test('of a user name no more is kept than the longest that a user can have', () => {
   const { limiter, isRefused } = fixture();
   for (let index = 0; index < 5; index += 1) {
-    limiter.failed(`${'x'.repeat(100)}${index}`, '10.0.0.1', `guess ${index}`);
+    limiter.recordFailure(`${'x'.repeat(100)}${index}`, '10.0.0.1', `guess ${index}`);
   }
   assert.equal(isRefused('x'.repeat(200), '10.0.0.1'), true);
 });

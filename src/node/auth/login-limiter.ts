@@ -44,7 +44,7 @@ export class LoginLimiter {
   }
 
   /** @throws QuorateError OVERLOADED, with `details.retryAfterMs`, after too many failures */
-  check(user: string, address: string): void {
+  requireBelowLimits(user: string, address: string): void {
     for (const [key, limit] of this.#limitsOf(user, address)) {
       const failures = this.#failuresInWindow(key);
       if (failures !== undefined && failures.guesses.size >= limit) {
@@ -58,7 +58,7 @@ export class LoginLimiter {
   }
 
   /** @param guess identifies the user, the password, and the hash it was compared with */
-  failed(user: string, address: string, guess: string): void {
+  recordFailure(user: string, address: string, guess: string): void {
     for (const [key] of this.#limitsOf(user, address)) {
       const failures = this.#failuresInWindow(key) ?? { guesses: new Set(), sinceMs: this.#clock.monotonicMs() };
       failures.guesses.add(guess);
@@ -71,7 +71,7 @@ export class LoginLimiter {
     return this.#failuresInWindow(keysOf(user, address).userAndNetworkKey)?.guesses.has(guess) === true;
   }
 
-  succeeded(user: string, address: string): void {
+  recordSuccess(user: string, address: string): void {
     const { userAndNetworkKey, networkKey } = keysOf(user, address);
     this.#failures.delete(userAndNetworkKey);
     this.#failures.delete(networkKey);

@@ -5,7 +5,7 @@ import type { Authenticator, Identity, Login, RequestOrigin } from './authentica
 import { LoginLimiter, networkOf } from './login-limiter.ts';
 import { decoyHash, maxPasswordLength, type PasswordCache, verifyPassword } from './passwords.ts';
 import { TokenIdentity, type TokenRegistry } from './token-registry.ts';
-import { type ClusterUsers, clusterUserName, type StoredUser, usersMissing } from './user-directory.ts';
+import { type ClusterUsers, clusterUserName, type StoredUser, usersMissingError } from './user-directory.ts';
 
 /** Maximum number of logins in the slow hash at once; each takes 32 MiB and about 60 ms of a core. */
 export const maxConcurrentLogins = 24;
@@ -76,7 +76,7 @@ export class PasswordAuthenticator implements Authenticator {
     const { tokens } = this.#options;
     const claims = tokens.verify(token, () => this.#requireCaughtUp(), origin);
     try {
-      tokens.holder(claims);
+      tokens.requireUser(claims);
     } catch (error) {
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
         this.#requireCaughtUp(error);
@@ -105,19 +105,19 @@ export class PasswordAuthenticator implements Authenticator {
     const guess = this.#guessDigest(user, password, storedUser);
     const isRepeated = limiter.hasFailed(user, address, guess);
     if (!isRepeated) {
-      limiter.check(user, address);
+      limiter.requireBelowLimits(user, address);
     }
     const stored = isRepeated
       ? undefined
       : await this.#runSharedCheck(guess, address, () => this.#verifyPassword(user, password, storedUser));
     if (stored === undefined) {
-      limiter.failed(user, address, guess);
+      limiter.recordFailure(user, address, guess);
       const refusal = new QuorateError('UNAUTHENTICATED', 'wrong user name or password', {
         details: isRepeated ? { repeated: true } : undefined,
       });
       throw isCatchingUp ? stillLoadingUsersError(refusal) : refusal;
     }
-    limiter.succeeded(user, address);
+    limiter.recordSuccess(user, address);
     return stored;
   }
 
@@ -125,7 +125,10 @@ export class PasswordAuthenticator implements Authenticator {
   #findUser(user: string): StoredUser | undefined {
     const { users } = this.#options.users.current();
     if (user !== clusterUserName && [...users.keys()].every((name) => name === clusterUserName)) {
-      throw usersMissing('this server has no users yet', 'It is starting for the first time. Try again in a moment.');
+      throw usersMissingError(
+        'this server has no users yet',
+        'It is starting for the first time. Try again in a moment.',
+      );
     }
     return users.get(user);
   }
@@ -172,7 +175,7 @@ export class PasswordAuthenticator implements Authenticator {
     stored: StoredUser | undefined,
   ): Promise<StoredUser | undefined> {
     if (user === clusterUserName) {
-      return this.#options.users.match(password);
+      return this.#options.users.userForSecret(password);
     }
     if (stored?.isActive !== true) {
       await verifyPassword(password, stored?.passwordHash ?? this.#decoyHash);
@@ -183,7 +186,7 @@ export class PasswordAuthenticator implements Authenticator {
 }
 
 function stillLoadingUsersError(cause: QuorateError | undefined): QuorateError {
-  return usersMissing(
+  return usersMissingError(
     'this server has just started and is still loading users and keys',
     'Try again in a moment. If it persists, check the status of systemdb: its primary may be unreachable.',
     cause,

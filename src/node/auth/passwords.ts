@@ -76,7 +76,7 @@ export async function verifyPassword(password: string, stored: string): Promise<
  * Remembers the administrator password that was last set in the options, as a hash. Restarting with the same options therefore
  * does not restore an old password, while changed options still set a new one.
  */
-export class AppliedPassword {
+export class AppliedAdminPassword {
   readonly #path: string;
   readonly #files: FileSystem;
 
@@ -86,17 +86,17 @@ export class AppliedPassword {
   }
 
   /** Whether a password was ever remembered. False in a data folder of an earlier version. */
-  get isKnown(): boolean {
+  get isRemembered(): boolean {
     return this.#files.existsSync(this.#path);
   }
 
   async matches(password: string): Promise<boolean> {
-    return this.isKnown && (await verifyPassword(password, this.#read()));
+    return this.isRemembered && (await verifyPassword(password, this.#read()));
   }
 
   /** @param passwordHash empty for none @throws QuorateError IO_ERROR, DISK_FULL */
   remember(passwordHash: string): void {
-    if (!this.isKnown || this.#read() !== passwordHash) {
+    if (!this.isRemembered || this.#read() !== passwordHash) {
       this.#files.writeFileAtomicSync(this.#path, Buffer.from(passwordHash), 0o600);
     }
   }

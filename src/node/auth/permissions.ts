@@ -30,7 +30,7 @@ export interface Grant {
 }
 
 /** Whether one of the grants includes the permission. For the database `*`, only a grant on `*` counts. */
-export function allows(grants: readonly Grant[], database: string, permission: Permission): boolean {
+export function grantsAllow(grants: readonly Grant[], database: string, permission: Permission): boolean {
   return grants.some((grant) => coversDatabase(grant, database) && includesPermission(grant.permission, permission));
 }
 

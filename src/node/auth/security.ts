@@ -5,12 +5,12 @@ import type { RelayedUser, TokenUse } from '../../proto/interface.ts';
 import { type Runtime, Schedule, type Timer, type Timers } from '../../runtime/interface.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
-import { retryOnDisk } from '../storage-retry.ts';
+import { retryIfDiskRefusesWrites } from '../storage-retry.ts';
 import { AuditLog } from './audit-log.ts';
 import type { Authenticator, Identity, Login } from './authenticator.ts';
-import { LoginCodes, refuseCode } from './login-codes.ts';
+import { LoginCodes, throwInvalidLoginCode } from './login-codes.ts';
 import { PasswordAuthenticator } from './password-authenticator.ts';
-import { AppliedPassword, PasswordCache } from './passwords.ts';
+import { AppliedAdminPassword, PasswordCache } from './passwords.ts';
 import type { Grant } from './permissions.ts';
 import { TokenKeys } from './token-keys.ts';
 import { TokenIdentity, TokenRegistry } from './token-registry.ts';
@@ -57,7 +57,7 @@ export class Security implements Disposable {
   readonly authenticator: Authenticator & Pick<PasswordAuthenticator, 'checkPassword' | 'usage'>;
   readonly users: UserAdministration;
   readonly audit: AuditLog;
-  readonly streams: StreamWatch;
+  readonly permissionWatch: StreamWatch;
   readonly limits: SecurityLimits;
   readonly loginCodes: LoginCodes;
   readonly #options: SecurityOptions;
@@ -73,7 +73,7 @@ export class Security implements Disposable {
     this.#keys = keys;
     this.audit = audit;
     this.#userDirectory = new UserDirectory(options.systemDatabase);
-    this.streams = new StreamWatch(runtime.timers);
+    this.permissionWatch = new StreamWatch(runtime.timers);
     this.loginCodes = new LoginCodes(runtime);
     const users = new ClusterUsers(this.#userDirectory, options.clusterSecret);
     this.#tokens = new TokenRegistry({
@@ -119,7 +119,9 @@ export class Security implements Disposable {
     } catch (error) {
       const { runtime } = this.#options;
       this.#startRetry =
-        this.counts().users === 0 ? undefined : retryOnDisk(error, runtime, () => this.start(adminPassword));
+        this.counts().users === 0
+          ? undefined
+          : retryIfDiskRefusesWrites(error, runtime, () => this.start(adminPassword));
       if (this.#startRetry === undefined) {
         throw error;
       }
@@ -137,7 +139,7 @@ export class Security implements Disposable {
       return undefined;
     }
     const { adminPasswordPath, runtime } = this.#options;
-    const applied = new AppliedPassword(adminPasswordPath, runtime.files);
+    const applied = new AppliedAdminPassword(adminPasswordPath, runtime.files);
     if (database.settings.role !== 'primary') {
       const isNew = await this.users.rememberAdminPassword(adminPassword, applied);
       if (adminPassword !== undefined && isNew) {
@@ -195,7 +197,7 @@ export class Security implements Disposable {
       request: { code: true },
       isVital: true,
     } as const;
-    return this.audit.run(action, () => found?.login ?? refuseCode());
+    return this.audit.run(action, () => found?.login ?? throwInvalidLoginCode());
   }
 
   /**
@@ -234,7 +236,7 @@ export class Security implements Disposable {
   }
 
   /** Tokens that were issued or used here since the start, for their users and for super-admins. */
-  tokens({ user, isSysadmin, isUnscoped }: Identity): TokenUse[] {
+  listTokens({ user, isSysadmin, isUnscoped }: Identity): TokenUse[] {
     return this.#tokens
       .list()
       .filter(({ claims }) => isSysadmin || (isUnscoped && claims.user === user))
@@ -269,10 +271,10 @@ export class Security implements Disposable {
    * The identity for a request that another node has relayed, with the user's permissions on this node.
    * @throws QuorateError PERMISSION_DENIED if it is not the same user
    */
-  relayed({ name: user, tokenId: id, tokenGeneration: generation }: RelayedUser): Identity {
+  identityOfRelayedUser({ name: user, tokenId: id, tokenGeneration: generation }: RelayedUser): Identity {
     const claims = { user, generation, id, issuer: '', issuedAtMs: 0, expiresAtMs: 0, scope: undefined };
     try {
-      this.#tokens.holder(claims);
+      this.#tokens.requireUser(claims);
     } catch (cause) {
       const { nodeName } = this.#options.node;
       throw new QuorateError('PERMISSION_DENIED', `${nodeName} has users of its own, and does not know this ${user}`, {
@@ -297,7 +299,7 @@ export class Security implements Disposable {
   async revokeToken(id: string, caller: { readonly isSysadmin: boolean }): Promise<void> {
     const { runtime } = this.#options;
     await this.users.revokeToken(id, runtime.clock.nowMs() + this.limits.maxTokenTtlMs, caller);
-    this.streams.checkAll();
+    this.permissionWatch.checkAll();
   }
 
   /**
@@ -307,7 +309,7 @@ export class Security implements Disposable {
   async rotateKeys({ revokeOld }: { readonly revokeOld: boolean }): Promise<string> {
     this.#keys.rotate(revokeOld ? 0 : this.limits.maxTokenTtlMs);
     await this.publishKeys(revokeOld ? 'remove' : 'keep');
-    return this.#keys.signing.id;
+    return this.#keys.signingKey.id;
   }
 
   /**
@@ -321,10 +323,10 @@ export class Security implements Disposable {
     }
     const published = this.#userDirectory.current().keys;
     await this.users.upgradeTables();
-    const { valid } = this.#keys;
-    const isPublished = valid.every(({ id, validUntilMs }) => published.get(id)?.validUntilMs === validUntilMs);
+    const { validKeys } = this.#keys;
+    const isPublished = validKeys.every(({ id, validUntilMs }) => published.get(id)?.validUntilMs === validUntilMs);
     if (!isPublished || otherNodesKeys === 'remove') {
-      await this.users.publishKeys(this.#options.node.nodeId, valid, otherNodesKeys);
+      await this.users.publishKeys(this.#options.node.nodeId, validKeys, otherNodesKeys);
     }
   }
 
@@ -349,7 +351,7 @@ export class Security implements Disposable {
 
   [Symbol.dispose](): void {
     this.#startRetry?.cancel();
-    this.streams[Symbol.dispose]();
+    this.permissionWatch[Symbol.dispose]();
     this.audit[Symbol.dispose]();
   }
 }

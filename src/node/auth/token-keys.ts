@@ -82,12 +82,12 @@ export class TokenKeys {
   }
 
   /** The current signing key. */
-  get signing(): SigningKey {
+  get signingKey(): SigningKey {
     return { id: (this.#keys.at(-1) as PublishedKey).id, privateKey: this.#privateKey };
   }
 
   /** Keys whose tokens are still accepted. */
-  get valid(): readonly PublishedKey[] {
+  get validKeys(): readonly PublishedKey[] {
     const nowMs = this.#runtime.clock.nowMs();
     return this.#keys.filter(({ validUntilMs }) => validUntilMs === null || validUntilMs > nowMs);
   }
@@ -106,7 +106,7 @@ export class TokenKeys {
    */
   rotate(graceMs: number): void {
     const nowMs = this.#runtime.clock.nowMs();
-    const retired = this.valid
+    const retired = this.validKeys
       .map((key) => ({ ...key, validUntilMs: Math.min(key.validUntilMs ?? Infinity, nowMs + graceMs) }))
       .filter(({ validUntilMs }) => validUntilMs > nowMs);
     if (retired.length >= maxKeys) {
@@ -254,7 +254,7 @@ export function readToken(
       // The keys are not loaded yet, so the token may be valid.
       throw cause;
     }
-    throw invalidToken('the token was not issued by this server, or its key is no longer valid', cause);
+    throw invalidTokenError('the token was not issued by this server, or its key is no longer valid', cause);
   }
 }
 
@@ -272,7 +272,7 @@ function claimsOf({ iss, sub, gen, jti, iat, exp, scope, name }: v.InferOutput<t
 }
 
 /** Error for an invalid or expired token. */
-export function invalidToken(message: string, cause?: unknown): QuorateError {
+export function invalidTokenError(message: string, cause?: unknown): QuorateError {
   return new QuorateError('UNAUTHENTICATED', message, {
     cause,
     hint: 'Log in again (quorate login USER), or request a new token.',

@@ -6,10 +6,10 @@ import { type KeyObject, randomUUID } from 'node:crypto';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { BoundedCache, type Clock } from '../../runtime/interface.ts';
 import type { Identity, Login, RequestOrigin } from './authenticator.ts';
-import { allows, everyDatabase, type Grant, type Permission } from './permissions.ts';
-import { invalidToken, readToken, signToken, type TokenClaims, type TokenKeys } from './token-keys.ts';
+import { everyDatabase, type Grant, grantsAllow, type Permission } from './permissions.ts';
+import { invalidTokenError, readToken, signToken, type TokenClaims, type TokenKeys } from './token-keys.ts';
 import { isUserName } from './user-administration.ts';
-import { clusterUserName, mayUser, type StoredUser, type UserSource } from './user-directory.ts';
+import { clusterUserName, type StoredUser, type UserSource, userHasPermission } from './user-directory.ts';
 
 /**
  * An identity based on a token. A request can name the user whose write it forwards. A node of the same cluster is trusted with that, and a
@@ -18,10 +18,10 @@ import { clusterUserName, mayUser, type StoredUser, type UserSource } from './us
  */
 export class TokenIdentity implements Identity {
   readonly #claims: TokenClaims;
-  readonly #tokens: Pick<TokenRegistry, 'holder'>;
+  readonly #tokens: Pick<TokenRegistry, 'requireUser'>;
   readonly #forwardedUser: string | undefined;
 
-  constructor(claims: TokenClaims, tokens: Pick<TokenRegistry, 'holder'>, forwardedUser = '') {
+  constructor(claims: TokenClaims, tokens: Pick<TokenRegistry, 'requireUser'>, forwardedUser = '') {
     this.#claims = claims;
     this.#tokens = tokens;
     this.#forwardedUser = isUserName(forwardedUser) ? forwardedUser : undefined;
@@ -31,7 +31,7 @@ export class TokenIdentity implements Identity {
     return (this.isNode ? this.#forwardedUser : undefined) ?? this.#claims.user;
   }
 
-  get keyOwner(): string | undefined {
+  get idempotencyKeyOwner(): string | undefined {
     const { user } = this.#claims;
     const forwardedUser = this.#forwardedUser;
     if (this.isNode) {
@@ -64,8 +64,8 @@ export class TokenIdentity implements Identity {
   }
 
   require(database: string, permission: Permission): void {
-    const holder = this.#tokens.holder(this.#claims);
-    if (this.#isInScope(database, permission) && mayUser(holder, database, permission)) {
+    const holder = this.#tokens.requireUser(this.#claims);
+    if (this.#isInScope(database, permission) && userHasPermission(holder, database, permission)) {
       return;
     }
     const where = database === everyDatabase ? 'every database' : `database ${database}`;
@@ -73,14 +73,14 @@ export class TokenIdentity implements Identity {
   }
 
   requireSysadmin(): void {
-    if (!this.#tokens.holder(this.#claims).isSysadmin || !this.isUnscoped) {
+    if (!this.#tokens.requireUser(this.#claims).isSysadmin || !this.isUnscoped) {
       throw this.#deniedError('sysadmin permission on this server', 'sysadmin');
     }
   }
 
   #isInScope(database: string, permission: Permission): boolean {
     const { scope } = this.#claims;
-    return scope === undefined || allows(scope, database, permission);
+    return scope === undefined || grantsAllow(scope, database, permission);
   }
 
   #deniedError(missingPermission: string, grant: string): QuorateError {
@@ -159,8 +159,8 @@ export class TokenRegistry {
       scope,
       name,
     };
-    const token = signToken(claims, keys.signing);
-    this.#verifiedTokens.set(token, { claims, keyId: keys.signing.id, usedAtMs: 0 });
+    const token = signToken(claims, keys.signingKey);
+    this.#verifiedTokens.set(token, { claims, keyId: keys.signingKey.id, usedAtMs: 0 });
     return { token, id: claims.id, expiresAtMs: claims.expiresAtMs };
   }
 
@@ -168,7 +168,7 @@ export class TokenRegistry {
   list(): readonly Readonly<VerifiedToken>[] {
     const isValid = ({ claims }: VerifiedToken) => {
       try {
-        this.holder(claims);
+        this.requireUser(claims);
         return claims.user !== clusterUserName && !this.#hasExpired(claims);
       } catch {
         return false;
@@ -186,7 +186,7 @@ export class TokenRegistry {
     const cached = this.#verifySignature(token, onUnknownKey);
     const { claims } = cached;
     if (this.#hasExpired(claims)) {
-      throw invalidToken('the token has expired');
+      throw invalidTokenError('the token has expired');
     }
     cached.usedAtMs = this.#options.clock.nowMs();
     if (origin !== undefined) {
@@ -207,14 +207,14 @@ export class TokenRegistry {
    * Returns the user of a token unless the token was revoked. Does not check its expiry.
    * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE
    */
-  holder({ user: name, generation, id }: TokenClaims): StoredUser {
+  requireUser({ user: name, generation, id }: TokenClaims): StoredUser {
     const { users, revokedTokens } = this.#options.users.current();
     const user = users.get(name);
     if (user === undefined || !user.isActive) {
-      throw invalidToken(user === undefined ? `user ${name} no longer exists` : `user ${name} is disabled`);
+      throw invalidTokenError(user === undefined ? `user ${name} no longer exists` : `user ${name} is disabled`);
     }
     if (user.tokenGeneration !== generation || revokedTokens.has(id)) {
-      throw invalidToken('the token was revoked');
+      throw invalidTokenError('the token was revoked');
     }
     return user;
   }

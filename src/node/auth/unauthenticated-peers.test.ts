@@ -40,7 +40,7 @@ test('one address with many connections makes room for others, and those that ha
   assert.ok(stranger[0]?.isOpen);
   const others = Array.from({ length: limit / 2 }, (_, i) => connect(`192.0.2.${i + 2}`));
   assert.equal(countOpen(others), others.length);
-  assert.deepEqual([countOpen(stranger), peers.size, peers.closed], [limit / 2, limit, limit * 1.5]);
+  assert.deepEqual([countOpen(stranger), peers.size, peers.closedCount], [limit / 2, limit, limit * 1.5]);
 });
 
 test('behind one address, connections that wait for long make room for new ones', () => {
@@ -56,8 +56,8 @@ test('a connection ends when its time is over, unless its peer has shown a valid
   const silent = connect('192.0.2.1');
   const known = connect('192.0.2.1');
   // The same connection as seen through a layer of TLS.
-  peers.accept(known.ends);
-  peers.accept(known.ends);
+  peers.markAuthenticated(known.ends);
+  peers.markAuthenticated(known.ends);
   for (const fire of timers) {
     fire();
   }

@@ -1,13 +1,13 @@
 import type { Socket } from 'node:net';
 import type { Runtime, Timer } from '../../runtime/interface.ts';
-import { type ConnectionEnds, connectionKey } from '../connections.ts';
+import { type ConnectionAddresses, connectionKey } from '../connections.ts';
 import { networkOf } from './login-limiter.ts';
 
 /** Maximum number of unauthenticated connections to all ports of a node. */
 export const maxUnauthenticatedPeers = 1_000;
 
 /** Milliseconds in which an unauthenticated peer must complete its request. */
-export const unauthenticatedTimeMs = 10_000;
+export const unauthenticatedTimeoutMs = 10_000;
 
 /** Milliseconds for which a new connection is not closed in favour of newer ones from the same address. */
 const gracePeriodMs = 2_000;
@@ -29,7 +29,7 @@ export class UnauthenticatedPeers {
   readonly #limit: number;
   /** By connection, oldest first. */
   readonly #peers = new Map<string, Peer>();
-  readonly #authenticated = new WeakSet<ConnectionEnds>();
+  readonly #authenticated = new WeakSet<ConnectionAddresses>();
   #closedCount = 0;
 
   constructor(runtime: Runtime, limit: number) {
@@ -42,7 +42,7 @@ export class UnauthenticatedPeers {
   }
 
   /** Connections closed since the start because of the limit or a timeout. */
-  get closed(): number {
+  get closedCount(): number {
     return this.#closedCount;
   }
 
@@ -63,7 +63,7 @@ export class UnauthenticatedPeers {
   }
 
   /** Marks a connection as authenticated, so that it no longer counts. */
-  accept(connection: ConnectionEnds): void {
+  markAuthenticated(connection: ConnectionAddresses): void {
     if (!this.#authenticated.has(connection)) {
       this.#authenticated.add(connection);
       this.#forget(this.#peers.get(connectionKey(connection)));

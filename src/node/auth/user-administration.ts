@@ -6,10 +6,10 @@ import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { latestVersion, missingSteps, type Runtime, type StoredFormat } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
-import { type AppliedPassword, hashPassword, maxPasswordLength, type PasswordCache } from './passwords.ts';
+import { type AppliedAdminPassword, hashPassword, maxPasswordLength, type PasswordCache } from './passwords.ts';
 import type { Grant, Permission } from './permissions.ts';
 import type { PublishedKey } from './token-keys.ts';
-import { clusterUserName, mayUser, type StoredUser, type UserSource } from './user-directory.ts';
+import { clusterUserName, type StoredUser, type UserSource, userHasPermission } from './user-directory.ts';
 
 /** Times are milliseconds since 1970. */
 const createTables: readonly Statement[] = [
@@ -50,7 +50,7 @@ export const systemTables: StoredFormat<readonly Statement[]> = { name: 'systemd
  * For users that are restored from a backup: tokens that were revoked since must not become valid again, and the keys are those of
  * other nodes. Everyone must log in again.
  */
-export const forgetTokens: readonly Statement[] = [
+export const invalidateAllTokensStatements: readonly Statement[] = [
   'DELETE FROM token_keys',
   'DELETE FROM revoked_tokens',
   'UPDATE users SET token_generation = lower(hex(randomblob(12)))',
@@ -147,7 +147,7 @@ export class UserAdministration {
   /** Whether a user still exists and has a permission. The nodes of a cluster have all. */
   may(name: string, database: string, permission: Permission): boolean {
     const user = this.#options.users.current().users.get(name);
-    return name === clusterUserName || (user?.isActive === true && mayUser(user, database, permission));
+    return name === clusterUserName || (user?.isActive === true && userHasPermission(user, database, permission));
   }
 
   /** @throws QuorateError USER_NOT_FOUND */
@@ -278,7 +278,7 @@ export class UserAdministration {
    * Creates the tables and the administrator on the first start of a primary. On later starts, sets the administrator password
    * if the options have changed. Returns the password if it was generated.
    */
-  async ensureAdmin(password: string | undefined, appliedPassword: AppliedPassword): Promise<string | undefined> {
+  async ensureAdmin(password: string | undefined, appliedPassword: AppliedAdminPassword): Promise<string | undefined> {
     await this.upgradeTables();
     const { users, runtime } = this.#options;
     if (users.current().users.size === 0) {
@@ -325,8 +325,8 @@ export class UserAdministration {
    * Remembers the password of the options without setting it, so that only a different one takes effect at the next start of a
    * primary.
    */
-  async rememberAdminPassword(password: string | undefined, appliedPassword: AppliedPassword): Promise<boolean> {
-    const isNew = password === undefined ? !appliedPassword.isKnown : !(await appliedPassword.matches(password));
+  async rememberAdminPassword(password: string | undefined, appliedPassword: AppliedAdminPassword): Promise<boolean> {
+    const isNew = password === undefined ? !appliedPassword.isRemembered : !(await appliedPassword.matches(password));
     if (isNew) {
       const { random } = this.#options.runtime;
       appliedPassword.remember(
@@ -337,13 +337,13 @@ export class UserAdministration {
   }
 
   /** Sets the password if the options have changed since the last start. Otherwise the stored password may be newer. */
-  async #applyAdminPassword(password: string, appliedPassword: AppliedPassword): Promise<void> {
+  async #applyAdminPassword(password: string, appliedPassword: AppliedAdminPassword): Promise<void> {
     const { users, runtime } = this.#options;
     const admin = users.current().users.get(adminUser);
     if (admin !== undefined && (await this.#options.passwords.verify(password, admin.passwordHash))) {
       return appliedPassword.remember(admin.passwordHash);
     }
-    if (admin !== undefined && appliedPassword.isKnown && !(await appliedPassword.matches(password))) {
+    if (admin !== undefined && appliedPassword.isRemembered && !(await appliedPassword.matches(password))) {
       await this.setPassword(adminUser, password);
       runtime.logger.info({ user: adminUser }, 'changed the administrator password');
       return appliedPassword.remember(this.require(adminUser).passwordHash);

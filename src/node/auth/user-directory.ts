@@ -7,7 +7,7 @@ import type { Row } from '../../api/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { ReadConnection } from '../../sqlite/interface.ts';
-import { allows, type Grant, isPermission, type Permission } from './permissions.ts';
+import { type Grant, grantsAllow, isPermission, type Permission } from './permissions.ts';
 import { publicKeyOf } from './token-keys.ts';
 
 /** User name with which the nodes of a cluster call each other; not allowed for other users. */
@@ -63,7 +63,7 @@ export class ClusterUsers implements UserSource {
   }
 
   /** Returns the internal user if the secret is right. */
-  match(secret: string): StoredUser | undefined {
+  userForSecret(secret: string): StoredUser | undefined {
     const isCorrect = this.#secretDigest !== undefined && timingSafeEqual(this.#secretDigest, digest(secret));
     return isCorrect ? this.#clusterUser : undefined;
   }
@@ -88,8 +88,12 @@ export interface StoredUser {
 }
 
 /** Permissions of a user without the restrictions of a token. */
-export function mayUser({ isSysadmin, grants }: StoredUser, database: string, permission: Permission): boolean {
-  return isSysadmin || allows(grants, database, permission);
+export function userHasPermission(
+  { isSysadmin, grants }: StoredUser,
+  database: string,
+  permission: Permission,
+): boolean {
+  return isSysadmin || grantsAllow(grants, database, permission);
 }
 
 export interface StoredKey {
@@ -135,7 +139,7 @@ export class UserDirectory implements UserSource {
     if (database === undefined) {
       if (this.#list === undefined) {
         const hint = 'Try again in a moment. If it persists, check the server log.';
-        throw usersMissing('systemdb is not open, perhaps because this server is starting', hint);
+        throw usersMissingError('systemdb is not open, perhaps because this server is starting', hint);
       }
       return this.#list;
     }
@@ -159,7 +163,7 @@ export class UserDirectory implements UserSource {
 const retryAfterMs = 100;
 
 /** The error while a node may lack users, with `details.retryAfterMs`. */
-export function usersMissing(message: string, hint: string, cause?: QuorateError): QuorateError {
+export function usersMissingError(message: string, hint: string, cause?: QuorateError): QuorateError {
   return new QuorateError('UNAVAILABLE', message, { cause, hint, details: { retryAfterMs } });
 }
 
@@ -168,7 +172,7 @@ function readUsers(filePath: string): UserList {
   return connection.snapshot(() => {
     if (connection.get("SELECT 1 FROM sqlite_schema WHERE name = 'revoked_tokens'") === undefined) {
       const hint = 'Its systemdb is a replica without data so far. Check its upstream and the log of this server.';
-      throw usersMissing('this server has not loaded its users yet', hint);
+      throw usersMissingError('this server has not loaded its users yet', hint);
     }
     const grants = Map.groupBy(connection.all('SELECT * FROM permissions'), ({ user }) => String(user));
     const users = connection

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { primarySettings, TestFolder } from '../../../test/test-database.ts';
 import { Database } from '../../database/interface.ts';
-import { forgetTokens, systemTables } from './user-administration.ts';
+import { invalidateAllTokensStatements, systemTables } from './user-administration.ts';
 import { UserDirectory } from './user-directory.ts';
 
 test('users that are restored from a backup keep their passwords, but no token of that time is valid', async () => {
@@ -14,7 +14,7 @@ test('users that are restored from a backup keep their passwords, but no token o
     { sql: "INSERT INTO revoked_tokens VALUES ('token', 1)" },
     { sql: "INSERT INTO token_keys VALUES ('key', 'AAAA', 'node', 1, NULL)" },
   ]);
-  await database.writer.transact(forgetTokens);
+  await database.writer.transact(invalidateAllTokensStatements);
   const { users, keys, revokedTokens } = new UserDirectory(() => database).current();
   const generations = [...users.values()].map(({ tokenGeneration }) => tokenGeneration);
   assert.deepEqual(

@@ -10,7 +10,7 @@ import { isoTime } from '../../runtime/interface.ts';
 const maxListedBackups = 3;
 
 /** The warning for a restore that goes on with the chosen backup. */
-export function doubtWarning(database: string, { chosen, unrelated }: BackupDoubt): string {
+export function ambiguousBackupWarning(database: string, { chosen, unrelated }: BackupDoubt): string {
   const problem = `this backup of ${database} (${spanText(chosen)}) does not continue another one with that name`;
   return `${problem}. To get the other database: quorate restore ${database} ${databaseIdOptionsText(unrelated)}`;
 }

@@ -5,7 +5,7 @@ import { answerInTime, holdsInTime, type Runtime } from '../../runtime/interface
 import type { DatabaseSpecification } from '../databases/specification.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
 import type { DatabaseBackup } from './database-backup.ts';
-import { UploadReports } from './upload-reports.ts';
+import { UploadReporter } from './upload-reports.ts';
 
 /** How long a member may take to confirm that it has reloaded a backup, in milliseconds. */
 const reloadTimeoutMs = 2_000;
@@ -23,7 +23,7 @@ interface BackupPeersOptions {
 
 interface FailoverGroups {
   awaitPrimary(database: string): Promise<void>;
-  readonly commands: { others(database: string): readonly { readonly upstream: Upstream }[] };
+  readonly commands: { otherDataMembers(database: string): readonly { readonly upstream: Upstream }[] };
 }
 
 /** The part of a `ManagedDatabase` that is needed here. */
@@ -38,12 +38,12 @@ interface LocalDatabase {
 /** Calls to the other members of a failover group (the copies of a database that elect a primary) about the backups of that database. */
 export class BackupPeers {
   readonly #options: BackupPeersOptions;
-  readonly uploadReports: UploadReports;
+  readonly uploadReports: UploadReporter;
 
   constructor(options: BackupPeersOptions) {
     const { runtime, nodeId, upstreams } = options;
     this.#options = options;
-    this.uploadReports = new UploadReports({ runtime, nodeId, connect: (upstream) => upstreams.connectTo(upstream) });
+    this.uploadReports = new UploadReporter({ runtime, nodeId, connect: (upstream) => upstreams.connectTo(upstream) });
   }
 
   /**
@@ -71,10 +71,10 @@ export class BackupPeers {
    * Asks the other members to read the backups of a database again. Never fails: a member that is away, or of an earlier version, reads
    * them when it next opens the database or writes a manifest.
    */
-  async reloadOthers(database: string): Promise<void> {
+  async reloadOnOtherMembers(database: string): Promise<void> {
     const { groups, runtime } = this.#options;
     const timeout = new AbortController();
-    const calls = (groups()?.commands.others(database) ?? []).map(({ upstream }) =>
+    const calls = (groups()?.commands.otherDataMembers(database) ?? []).map(({ upstream }) =>
       this.#reload(upstream, database, timeout.signal),
     );
     await answerInTime(runtime.timers, reloadTimeoutMs, 'reloading', Promise.allSettled(calls)).catch(() =>

@@ -51,10 +51,10 @@ class Pair implements AsyncDisposable {
     const upstreams: SnapshotTransport = { openSnapshot: (_upstream, request) => pair.#export(request) };
     const clock = { ...runtime.clock, nowMs: () => Date.now(), monotonicMs: () => pair.nowMs };
     const logger = { ...nullLogger, warn: ({ reason }: { reason?: string }) => pair.warnings.push(reason ?? '') };
-    const targets = { open: async () => pair.backup.store };
+    const targetStores = { open: async () => pair.backup.store };
     const backups = {
       runtime: { ...createNodeRuntime(logger), clock },
-      targets,
+      targetStores,
       seal: {},
       seedingSlots: new Budget(1),
     };

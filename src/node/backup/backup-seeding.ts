@@ -2,7 +2,7 @@ import { BackupReader, type StoredSnapshot } from '../../backup/interface.ts';
 import type { Upstream } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { ExportSnapshotRequest, ExportSnapshotResponse, Position } from '../../proto/interface.ts';
-import { maxBackups, type SnapshotTransport, snapshotFormat } from '../../replication/interface.ts';
+import { maxBackupSnapshots, type SnapshotTransport, snapshotFormat } from '../../replication/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 /** How long a backup may be unavailable before the snapshot is copied from the upstream instead, in milliseconds. */
@@ -73,15 +73,15 @@ export class BackupSeeding implements SnapshotTransport {
     { snapshotId }: ExportSnapshotRequest,
     signal: AbortSignal,
   ): Promise<readonly FoundSnapshot[]> {
-    const { targets, seal, seedingSlots } = this.#backups;
+    const { targetStores, seal, seedingSlots } = this.#backups;
     try {
       using _slot = await seedingSlots.take(1, signal);
-      const store = await targets.open(this.#target);
+      const store = await targetStores.open(this.#target);
       const backup = await BackupReader.open(store, database, { ...seal, signal });
       return backup.content.snapshots
         .map((snapshot) => ({ backup, snapshot, snapshotId: Buffer.from(snapshot.sha256).toString('hex', 0, 8) }))
         .filter((found) => snapshotId === '' || found.snapshotId === snapshotId)
-        .slice(-maxBackups)
+        .slice(-maxBackupSnapshots)
         .reverse();
     } catch (error) {
       this.#fallBackOrThrow(database, error, signal);

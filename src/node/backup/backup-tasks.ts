@@ -52,7 +52,7 @@ export class BackupTasks implements AsyncDisposable {
   }
 
   /** Repeats work in the background until it succeeds. Does nothing while a task of this kind is running for this target. */
-  start(key: TaskKey, work: Work<unknown>): void {
+  startWithRetries(key: TaskKey, work: Work<unknown>): void {
     if (!this.#tasks.values().some(({ kind, target }) => kind === key.kind && target === key.target)) {
       const task = { ...key, abortController: new AbortController() };
       this.#tasks.add(task);

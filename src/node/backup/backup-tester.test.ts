@@ -23,18 +23,18 @@ test('a backup with a missing part fails its test, and passes the next one becau
   const runtime = createNodeRuntime();
   const place = path.join(folder.path, 'backups');
   await using node = new NodeBackups(runtime, { backupTo: pathToFileURL(place).href });
-  const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
+  const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isCreationPending: () => false });
   await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
   backup.update(database);
-  await until('the backup has begun', () => backup.uploads.size === 1);
-  const opened = { opened: database, require: () => database, use: (request: () => unknown) => request() };
+  await until('the backup has begun', () => backup.uploadersByTarget.size === 1);
+  const opened = { openDatabase: database, require: () => database, use: (request: () => unknown) => request() };
   const managed = { name: 'shop', backup, ...opened } as unknown as ManagedDatabase;
   await using tester = new BackupTester({
     runtime,
     seal: {},
     limits: defaultDatabaseLimits,
     schedule: undefined,
-    recordPath: '',
+    lastRunPath: '',
     nodeId: 'one',
     peers: { forward: async () => undefined },
     databases: { list: () => [managed], get: () => managed },
@@ -42,7 +42,7 @@ test('a backup with a missing part fails its test, and passes the next one becau
   });
   const run = () => tester.test('shop', () => {}, new AbortController().signal);
   const failure = () => backup.status()[0]?.lastTest?.failure?.code;
-  for (const uploader of backup.uploads.values()) {
+  for (const uploader of backup.uploadersByTarget.values()) {
     await uploader.flush(60_000);
   }
   const { snapshotAtMs } = backup.status()[0] ?? assert.fail();
@@ -63,7 +63,7 @@ test('the result of a test does not count for a database that has replaced the t
   await using current = await Database.create(folder.context('current'), primarySettings);
   const target = pathToFileURL(path.join(folder.path, 'backups')).href;
   await using node = new NodeBackups(createNodeRuntime(), { backupTo: target });
-  const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
+  const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isCreationPending: () => false });
   await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
   backup.update(current);
   const outcome = {

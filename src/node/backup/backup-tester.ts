@@ -10,7 +10,7 @@ import type { LogicalDigest } from '../../sqlite/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { SerialQueue } from '../serial-queue.ts';
 import type { BackupPeers } from './backup-peers.ts';
-import { type RestoredState, restoreForTest, type TestRestore } from './test-restore.ts';
+import { type RestoredState, restoreForTest, type TestRestoreRequest } from './test-restore.ts';
 import type { TestVerdict } from './test-results.ts';
 
 /** Errors of a restore for which a new snapshot is the remedy. */
@@ -27,7 +27,7 @@ export interface BackupTesterOptions {
   /** When all backups are tested, see `parseSchedule`; never if absent. */
   readonly schedule: string | undefined;
   /** File with the time of the last scheduled run, in milliseconds since 1970. */
-  readonly recordPath: string;
+  readonly lastRunPath: string;
   /** Returns a new path for temporary files. */
   readonly newWorkPath: () => string;
 }
@@ -52,7 +52,7 @@ export class BackupTester implements AsyncDisposable {
     this.#timer = new Schedule(options.runtime.timers);
     this.#lastRunFile = new OptionalFile({
       runtime: options.runtime,
-      path: options.recordPath,
+      path: options.lastRunPath,
       subject: 'when all backups were tested',
       parse: (value) => v.parse(v.number(), value),
     });
@@ -63,8 +63,8 @@ export class BackupTester implements AsyncDisposable {
     const { clock, random } = this.#options.runtime;
     if (this.#testTimes !== undefined) {
       const nowMs = clock.nowMs();
-      const dueMs = this.#testTimes.next(this.#lastRunFile.read() ?? this.#saveLastRunTime(nowMs), random);
-      this.#scheduleRunAt(dueMs < nowMs ? this.#testTimes.makeUp(nowMs, random) : dueMs);
+      const dueMs = this.#testTimes.nextAtMs(this.#lastRunFile.read() ?? this.#saveLastRunTime(nowMs), random);
+      this.#scheduleRunAt(dueMs < nowMs ? this.#testTimes.catchUpAtMs(nowMs, random) : dueMs);
     }
   }
 
@@ -82,17 +82,17 @@ export class BackupTester implements AsyncDisposable {
       }
     }
     if (this.#testTimes !== undefined && !this.#timer.hasEnded) {
-      this.#scheduleRunAt(this.#testTimes.next(this.#saveLastRunTime(startMs), runtime.random));
+      this.#scheduleRunAt(this.#testTimes.nextAtMs(this.#saveLastRunTime(startMs), runtime.random));
     }
   }
 
   /** All members of a failover group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
     // After a restart, only the saved status of an idle database shows whether this member was its uploader.
-    const hasUploaded = managed.idle?.backups.some(({ state }) => state !== 'standby') === true;
+    const hasUploaded = managed.idleSummary?.backups.some(({ state }) => state !== 'standby') === true;
     await managed.use(async () => {
-      await managed.backup.opened();
-      if (hasUploaded || managed.backup.uploads.size > 0) {
+      await managed.backup.awaitUploadersStarted();
+      if (hasUploaded || managed.backup.uploadersByTarget.size > 0) {
         await this.test(managed.name, () => {}, this.#timer.signal);
       }
     });
@@ -117,7 +117,7 @@ export class BackupTester implements AsyncDisposable {
     const failures: unknown[] = [];
     await managed.use(async () => {
       const testedOnPrimary = await this.#testOnPrimary(managed, onTested, signal);
-      await managed.backup.opened();
+      await managed.backup.awaitUploadersStarted();
       const targets = testableTargets(managed).filter((target) => !testedOnPrimary.includes(target));
       if (targets.length + testedOnPrimary.length === 0) {
         throw noBackupError(database);
@@ -209,7 +209,7 @@ export class BackupTester implements AsyncDisposable {
 
   async #restore(
     { name, databaseId = new Uint8Array() }: Database,
-    backup: Pick<TestRestore, 'target' | 'txId'>,
+    backup: Pick<TestRestoreRequest, 'target' | 'txId'>,
     signal: AbortSignal,
   ): Promise<RestoredState> {
     const { runtime, seal, limits, newWorkPath } = this.#options;
@@ -233,11 +233,11 @@ export class BackupTester implements AsyncDisposable {
 }
 
 /** The targets that this node can test: all on a primary, otherwise those that it uploads. An empty database has no backup. */
-function testableTargets({ opened, backup }: ManagedDatabase): readonly string[] {
-  if (opened === undefined || opened.positions().commit === 0) {
+function testableTargets({ openDatabase, backup }: ManagedDatabase): readonly string[] {
+  if (openDatabase === undefined || openDatabase.positions().commit === 0) {
     return [];
   }
-  return opened.settings.role === 'primary' ? backup.targets : [...backup.uploads.keys()];
+  return openDatabase.settings.role === 'primary' ? backup.targets : [...backup.uploadersByTarget.keys()];
 }
 
 function verdictOf(database: string, live: LogicalDigest, restored: RestoredState | QuorateError): TestVerdict {

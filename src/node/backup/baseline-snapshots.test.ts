@@ -18,7 +18,7 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
   await database.writer.transact([{ sql: 'CREATE TABLE t (v TEXT)' }]);
   const target = pathToFileURL(path.join(folder.path, 'backups')).href;
   await using node = new NodeBackups(createNodeRuntime(), { backupTo: target });
-  const store = await node.targets.open(target);
+  const store = await node.targetStores.open(target);
   // Its manifest is as earlier versions write it.
   for (const [key, object] of (await WrittenBackup.of(database)).store.objects) {
     await store.create(key, object);
@@ -26,18 +26,18 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
   const snapshots = async () =>
     (await BackupReader.open(store, 'shop')).content.snapshots.map(({ position }) => position.txId);
   const specification = () => new DatabaseSpecification({ name: 'shop', settings: primarySettings });
-  const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isNew: () => false });
+  const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isCreationPending: () => false });
   await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
 
   {
     using _otherDatabase = await node.baselineSlots.take(1);
     backup.update(database);
     await until('it waits', () => node.baselineSlots.waiting === 1 && backup.status()[0]?.state === 'current');
-    assert.equal(backup.needsDatabase, true);
+    assert.equal(backup.needsOpenDatabase, true);
     await backup.close({ flushes: true });
     assert.deepEqual([node.baselineSlots.waiting, database.positions().commit, await snapshots()], [0, 1, [1]]);
   }
   backup.update(database);
-  await until('the database may become idle', async () => (await snapshots()).length > 1 && !backup.needsDatabase);
+  await until('the database may become idle', async () => (await snapshots()).length > 1 && !backup.needsOpenDatabase);
   assert.deepEqual(await snapshots(), [1, 2]);
 });

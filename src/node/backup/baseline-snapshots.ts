@@ -21,7 +21,7 @@ const fileSchema = v.object({
 interface BaselineSnapshotsOptions {
   readonly node: NodeBackups;
   readonly database: Database;
-  readonly access: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
+  readonly accessBackup: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
   /** Makes the uploader read the backup again and upload at once, on whichever member of the failover group it runs. */
   readonly reloadUploaders: () => Promise<void>;
 }
@@ -51,7 +51,7 @@ export class BaselineSnapshots {
   }
 
   /** Whether the database should not become idle now. */
-  get needsDatabase(): boolean {
+  get needsOpenDatabase(): boolean {
     return this.#keepOpenCount > 0;
   }
 
@@ -80,7 +80,7 @@ export class BaselineSnapshots {
       return false;
     }
     using _keepOpen = this.#keepDatabaseOpen();
-    const state = await baselineState(await this.#options.access(target, signal));
+    const state = await baselineState(await this.#options.accessBackup(target, signal));
     if (state === 'present') {
       this.#recordBaseline(target);
     }
@@ -101,11 +101,11 @@ export class BaselineSnapshots {
 
   /** Adds a snapshot now, and returns its last transaction. @throws QuorateError as `addBaseline` does */
   async add(target: string, signal: AbortSignal): Promise<number> {
-    const { node, database, access, reloadUploaders } = this.#options;
+    const { node, database, accessBackup, reloadUploaders } = this.#options;
     using _keepOpen = this.#keepDatabaseOpen();
     using _lock = await this.#lock.take(1, signal);
     const txId = await addBaseline({
-      ...(await access(target, signal)),
+      ...(await accessBackup(target, signal)),
       prepare: () => this.#chooseSnapshotTxId(signal),
     });
     this.#recordBaseline(target);
@@ -125,10 +125,10 @@ export class BaselineSnapshots {
     let txId = database.positions().applied;
     if (database.settings.role === 'primary') {
       const marker = Buffer.from(node.runtime.random.bytes(16)).toString('hex');
-      txId = await unlessAborted(database.verifications.write(marker), signal);
+      txId = await unlessAborted(database.verifications.writeMarker(marker), signal);
     } else {
       // A repair changes the content of a replica but not its position, so an existing snapshot at this position may be stale.
-      database.snapshots.discard();
+      database.snapshots.markAllOutdated();
     }
     await reloadUploaders();
     return txId;

@@ -5,13 +5,13 @@
 import path from 'node:path';
 import { logPath } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { LogReader, readRange } from '../../log/interface.ts';
+import { LogReader, readLogRange } from '../../log/interface.ts';
 import type { CompareRowsResponse } from '../../proto/interface.ts';
 import { createNodeRuntime, type FileSystem, lowerThreadPriority } from '../../runtime/interface.ts';
 import { hasStreamedChanges, RowComparison, rowKinds, rowWrites, triggerPause } from '../../sqlite/interface.ts';
-import { shownJson } from '../recovery/row-page.ts';
+import { truncatedRowJson } from '../recovery/row-page.ts';
 import { serveWork } from '../work-process.ts';
-import type { ComparedFiles, PastChoice } from './compare-rows.ts';
+import type { ComparedFiles, PastStateOptions } from './compare-rows.ts';
 
 type Message = NonNullable<CompareRowsResponse['message']>;
 
@@ -33,12 +33,21 @@ async function* compare({ live, copy, request, past }: ComparedFiles): AsyncGene
   if (past !== undefined) {
     markChangedRows(comparison, files, live, past);
   }
-  comparison.choose({ tables, columns, kinds, where: where || undefined, checksWhere: past !== undefined });
+  comparison.chooseRows({
+    tables,
+    columns,
+    kinds,
+    where: where || undefined,
+    requiresRowOnlyCondition: past !== undefined,
+  });
   for (const value of comparison.differences()) {
     yield { $case: 'table', value };
   }
   for (const row of comparison.rows(request.maxRows, past?.skipRows)) {
-    yield { $case: 'rowJson', value: past === undefined ? JSON.stringify(row) : shownJson(row, ['live', 'copy']) };
+    yield {
+      $case: 'rowJson',
+      value: past === undefined ? JSON.stringify(row) : truncatedRowJson(row, ['live', 'copy']),
+    };
   }
   if (request.writes) {
     yield { $case: 'triggers', value: triggerPause(comparison) };
@@ -75,7 +84,7 @@ async function traceRowsSinceCopy(
     return false;
   }
   const recordsSinceCommonTxId = (side: 'live' | 'copy') =>
-    positions[side].txId === commonTxId ? [] : readRange(files, logs[side], commonTxId + 1, positions[side]);
+    positions[side].txId === commonTxId ? [] : readLogRange(files, logs[side], commonTxId + 1, positions[side]);
   try {
     for (const { operations } of recordsSinceCommonTxId('copy')) {
       if (hasStreamedChanges(operations)) {
@@ -83,7 +92,7 @@ async function traceRowsSinceCopy(
       }
     }
     for (const { operations } of recordsSinceCommonTxId('live')) {
-      if (!comparison.follow(operations)) {
+      if (!comparison.traceRowIdentities(operations)) {
         return false;
       }
     }
@@ -105,10 +114,10 @@ function markChangedRows(
   comparison: RowComparison,
   files: FileSystem,
   live: string,
-  { undoneTxId, unchangedSince = Infinity }: PastChoice,
+  { undoneTxId, unchangedSinceTxId = Infinity }: PastStateOptions,
 ): void {
   const position = comparison.tables.history().live;
-  const firstTxId = undoneTxId ?? unchangedSince + 1;
+  const firstTxId = undoneTxId ?? unchangedSinceTxId + 1;
   const untraceableError = (cause?: unknown) =>
     new QuorateError(
       'INVALID_ARGUMENT',
@@ -121,9 +130,12 @@ function markChangedRows(
   try {
     for (const record of firstTxId > position.txId
       ? []
-      : readRange(files, logPath(path.dirname(live)), firstTxId, position)) {
+      : readLogRange(files, logPath(path.dirname(live)), firstTxId, position)) {
       const isUndone = record.txId === undoneTxId;
-      if ((isUndone || record.txId > unchangedSince) && !comparison.note(record, isUndone ? 'undone' : 'later')) {
+      if (
+        (isUndone || record.txId > unchangedSinceTxId) &&
+        !comparison.trackConflicts(record, isUndone ? 'undone' : 'later')
+      ) {
         throw untraceableError();
       }
     }
@@ -136,7 +148,7 @@ function markChangedRows(
 async function txIdIfInLog(
   files: FileSystem,
   directory: string,
-  { txId, hash }: NonNullable<PastChoice['end']>,
+  { txId, hash }: NonNullable<PastStateOptions['end']>,
 ): Promise<number | undefined> {
   using log = LogReader.open(files, directory);
   const found = await log.positionOf(txId);

@@ -7,7 +7,7 @@ import type { CompareRowsRequest, CompareRowsResponse } from '../../proto/interf
 import { type Runtime, siblingModule } from '../../runtime/interface.ts';
 import type { PresentNames } from '../../sqlite/interface.ts';
 import type { Node } from '../node.ts';
-import { workResults } from '../work-process.ts';
+import { runInWorkProcess } from '../work-process.ts';
 
 /** A request to the process that compares two SQLite files. */
 export interface ComparedFiles {
@@ -16,17 +16,17 @@ export interface ComparedFiles {
   readonly copy: string;
   readonly request: Omit<CompareRowsRequest, 'database' | 'copy'>;
   /** Set if the copy is a temporary earlier state (`PastCopy`) instead of a restored database. */
-  readonly past?: PastChoice | undefined;
+  readonly past?: PastStateOptions | undefined;
 }
 
 /** Describes an earlier state, and restricts which of its rows may be copied back. */
-export interface PastChoice {
+export interface PastStateOptions {
   /** The last transaction in the copy. Set only if the copy has no log from which to find its last common transaction with the database. */
   readonly end: { readonly txId: number; readonly hash: Uint8Array } | undefined;
   /** Restricts the comparison to the rows that this transaction has changed; undefined for all rows. */
   readonly undoneTxId: number | undefined;
   /** Rows that a later transaction has changed are conflicts; undefined if there can be none. */
-  readonly unchangedSince: number | undefined;
+  readonly unchangedSinceTxId: number | undefined;
   /** Number of differing rows to skip, for paging. */
   readonly skipRows: number;
   /** The present names of the tables of the earlier state. */
@@ -69,7 +69,7 @@ export async function compareFiles(
   const timeout = new AbortController();
   const timer = timers.after(timeoutMs, () => timeout.abort());
   try {
-    for await (const message of workResults<CompareRowsResponse>(
+    for await (const message of runInWorkProcess<CompareRowsResponse>(
       childProcessModule,
       files,
       AbortSignal.any([signal, timeout.signal]),

@@ -6,7 +6,7 @@ import {
   BackupUploader,
   StandbyBackup,
 } from '../../backup/interface.ts';
-import { type Database, type DatabaseFailure, failureOf } from '../../database/interface.ts';
+import { type Database, type DatabaseFailure, toDatabaseFailure } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { AddedSnapshot } from '../../proto/interface.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
@@ -15,7 +15,7 @@ import { BaselineSnapshots } from './baseline-snapshots.ts';
 import type { NodeBackups } from './node-backups.ts';
 import { type TestOutcome, TestResults } from './test-results.ts';
 import { UploadDuty } from './upload-duty.ts';
-import type { UploadReports } from './upload-reports.ts';
+import type { UploadReporter } from './upload-reports.ts';
 
 export interface TestedBackupStatus extends BackupStatus {
   /** Known to the primary and to the node that uploads. Undefined if the backup was never tested, or was repaired since. */
@@ -31,13 +31,13 @@ interface DatabaseBackupOptions {
    * Whether the creation of the database may still be undone. It is not backed up until then, because a later restore would mistake that
    * backup for the latest one.
    */
-  readonly isNew: () => boolean;
+  readonly isCreationPending: () => boolean;
   /** Whether the upstream runs a version that checks that each transaction is logged completely, so that its log has every change. */
   readonly isUpstreamAudited?: () => boolean;
   /** Used only if the database has a group and a backup. */
-  readonly reports?: () => UploadReports;
+  readonly uploadReporter?: () => UploadReporter;
   /** Calls `reload` on the other members of its group that can be reached. */
-  readonly reloadOthers?: () => Promise<void>;
+  readonly reloadOnOtherMembers?: () => Promise<void>;
 }
 
 /** What exists while the database is open, whichever member uploads. */
@@ -68,9 +68,9 @@ export class DatabaseBackup {
   #stoppedBackups: Promise<unknown> = Promise.resolve();
   #openState: OpenState | undefined;
   /** Decides whether this member of a group is the one that uploads. */
-  readonly duty: UploadDuty;
+  readonly uploadDuty: UploadDuty;
   /** The node's `UploadReporter` while `uploadDuty` is registered with them. */
-  #reporter: UploadReports | undefined;
+  #reporter: UploadReporter | undefined;
 
   constructor(options: DatabaseBackupOptions) {
     this.#options = options;
@@ -81,10 +81,10 @@ export class DatabaseBackup {
       savedTxId: () => this.#savedTxId,
       isStreaming: options.isStreaming,
       isFailing: () => this.#isFailing,
-      differs: () => this.#openState?.database.differences.own !== undefined,
+      differs: () => this.#openState?.database.differences.ownReport !== undefined,
       onChange: () => this.#openState && this.update(this.#openState.database),
     };
-    this.duty = new UploadDuty(copy, options.node.runtime.clock);
+    this.uploadDuty = new UploadDuty(copy, options.node.runtime.clock);
   }
 
   get name(): string {
@@ -99,12 +99,12 @@ export class DatabaseBackup {
     const { isInGroup } = this.#options.specification();
     const targets = this.targets;
     if (isInGroup) {
-      this.duty.open(database.settings.role);
+      this.uploadDuty.open(database.settings.role);
     } else {
-      this.duty.close();
+      this.uploadDuty.close();
     }
-    this.#registerWithReporter(isInGroup && targets.length > 0 ? this.#options.reports?.() : undefined);
-    const uploads = !isInGroup || this.duty.isUploading;
+    this.#registerWithReporter(isInGroup && targets.length > 0 ? this.#options.uploadReporter?.() : undefined);
+    const uploads = !isInGroup || this.uploadDuty.isUploading;
     for (const [target, backup] of this.#backupsByTarget) {
       if (!targets.includes(target) || backup.isUploading !== uploads) {
         this.#stopBackup(target);
@@ -121,26 +121,26 @@ export class DatabaseBackup {
     this.#updateTasks(targets);
   }
 
-  #registerWithReporter(reports: UploadReports | undefined): void {
+  #registerWithReporter(reports: UploadReporter | undefined): void {
     if (reports !== this.#reporter) {
-      this.#reporter?.delete(this.duty);
+      this.#reporter?.delete(this.uploadDuty);
       this.#reporter = reports;
-      reports?.add(this.duty);
+      reports?.add(this.uploadDuty);
     }
   }
 
   #createOpenState(database: Database): OpenState {
-    const { node, reloadOthers = async () => {} } = this.#options;
+    const { node, reloadOnOtherMembers = async () => {} } = this.#options;
     const { runtime } = node;
     const access = (target: string, signal: AbortSignal) => this.#accessBackup(database, target, signal);
     const reloadUploaders = async () => {
-      await Promise.all([this.#reloadUploaders(), reloadOthers()]);
+      await Promise.all([this.#reloadUploaders(), reloadOnOtherMembers()]);
     };
     return {
       database,
       tasks: new BackupTasks(runtime, database.name),
-      tests: new TestResults({ runtime, database, access, onStored: reloadOthers }),
-      baselines: new BaselineSnapshots({ node, database, access, reloadUploaders }),
+      tests: new TestResults({ runtime, database, accessBackup: access, onStored: reloadOnOtherMembers }),
+      baselines: new BaselineSnapshots({ node, database, accessBackup: access, reloadUploaders }),
     };
   }
 
@@ -154,7 +154,7 @@ export class DatabaseBackup {
 
   async #accessBackup(database: Database, target: string, signal: AbortSignal): Promise<BackupAccess> {
     const { node } = this.#options;
-    return { ...node.uploaderOptions(database, await node.targets.open(target)), signal };
+    return { ...node.uploaderOptions(database, await node.targetStores.open(target)), signal };
   }
 
   #updateTasks(targets: readonly string[]): void {
@@ -164,7 +164,9 @@ export class DatabaseBackup {
     for (const target of targets) {
       this.#readTestResult(target);
       if (isPrimary) {
-        tasks.start({ kind: 'baseline snapshot', target }, (signal) => baselines.addIfMissing(target, signal));
+        tasks.startWithRetries({ kind: 'baseline snapshot', target }, (signal) =>
+          baselines.addIfMissing(target, signal),
+        );
       }
     }
   }
@@ -172,7 +174,7 @@ export class DatabaseBackup {
   #readTestResult(target: string): void {
     if (this.#reportsTestResults(target)) {
       const { tasks, tests } = this.#requireOpenState();
-      tasks.start({ kind: 'test result', target }, (signal) => tests.synchronize(target, signal));
+      tasks.startWithRetries({ kind: 'test result', target }, (signal) => tests.synchronize(target, signal));
     }
   }
 
@@ -184,9 +186,9 @@ export class DatabaseBackup {
 
   /** Where the database is backed up, according to its settings and those of the node. */
   get targets(): readonly string[] {
-    const { specification, node, isNew } = this.#options;
+    const { specification, node, isCreationPending } = this.#options;
     const { settings, isOriginal } = specification();
-    return isNew() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
+    return isCreationPending() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
   }
 
   #stopBackup(target: string, { flushes = false } = {}): void {
@@ -207,12 +209,12 @@ export class DatabaseBackup {
   }
 
   /** Resolves when the uploaders of all targets were started, after the database was opened. */
-  async opened(): Promise<void> {
+  async awaitUploadersStarted(): Promise<void> {
     await Promise.all([...this.#backupsByTarget.values()].map(({ opening }) => opening));
   }
 
   /** The backups that this node uploads, by target. */
-  get uploads(): ReadonlyMap<string, BackupUploader> {
+  get uploadersByTarget(): ReadonlyMap<string, BackupUploader> {
     return new Map(
       [...this.#backupsByTarget].flatMap(([target, { uploader }]) => (uploader ? [[target, uploader]] : [])),
     );
@@ -223,13 +225,13 @@ export class DatabaseBackup {
    * @throws QuorateError BACKUP_UNAVAILABLE, BACKUP_CONFLICT, CANCELLED
    */
   async awaitUpload(target: string, signal: AbortSignal): Promise<void> {
-    const uploader = this.uploads.get(target);
+    const uploader = this.uploadersByTarget.get(target);
     if (uploader !== undefined) {
       return await uploader.flush(uploadTimeoutMs);
     }
     const { database, tasks } = this.#requireOpenState();
     const { commit } = database.positions();
-    await this.#options.reloadOthers?.();
+    await this.#options.reloadOnOtherMembers?.();
     await tasks.run(
       signal,
       async (taskSignal) => await awaitUpload(await this.#accessBackup(database, target, taskSignal), commit),
@@ -242,7 +244,7 @@ export class DatabaseBackup {
    */
   async takeSnapshot(signal: AbortSignal): Promise<AddedSnapshot[]> {
     const { database, tasks, baselines, tests } = this.#requireOpenState();
-    await this.opened();
+    await this.awaitUploadersStarted();
     const added: AddedSnapshot[] = [];
     for (const target of database.positions().commit === 0 ? [] : this.targets) {
       await tasks.run(signal, async (taskSignal) => {
@@ -257,7 +259,7 @@ export class DatabaseBackup {
   /** Adds a baseline snapshot in the background, because parts of a backup are damaged or missing. The failed test stays reported. */
   replaceSnapshot(target: string): void {
     const { tasks, baselines } = this.#requireOpenState();
-    tasks.start({ kind: 'replacement snapshot', target }, (signal) => baselines.addQueued(target, signal));
+    tasks.startWithRetries({ kind: 'replacement snapshot', target }, (signal) => baselines.addQueued(target, signal));
   }
 
   /** Call this when another member of the group has changed the backups, or waits for an upload. */
@@ -274,7 +276,7 @@ export class DatabaseBackup {
 
   async #reloadUploaders(): Promise<void> {
     // Errors are ignored here, because each uploader reports its own failures and retries.
-    await Promise.allSettled([...this.uploads.values()].map((uploader) => uploader.reload(reloadTimeoutMs)));
+    await Promise.allSettled([...this.uploadersByTarget.values()].map((uploader) => uploader.reload(reloadTimeoutMs)));
   }
 
   /** Stores the outcome of a test restore, unless the database was replaced meanwhile. Returns the result that the status now reports. */
@@ -287,14 +289,14 @@ export class DatabaseBackup {
     await tasks
       .run(undefined, (signal) => tests.recordTest(target, outcome, signal))
       .catch(() => this.#readTestResult(target));
-    return tests.last(target);
+    return tests.lastResult(target);
   }
 
   /** One status for each target. */
   status(): TestedBackupStatus[] {
     return [...this.#backupsByTarget].map(([target, backup]) => {
       const status = backup.status();
-      const lastTest = this.#reportsTestResults(target) ? this.#openState?.tests.last(target) : undefined;
+      const lastTest = this.#reportsTestResults(target) ? this.#openState?.tests.lastResult(target) : undefined;
       const differs = status.state === 'current' && (lastTest?.differsAtTxId ?? 0) > 0;
       return { ...status, state: differs ? 'differs' : status.state, lastTest };
     });
@@ -304,13 +306,13 @@ export class DatabaseBackup {
    * Whether the database must stay open for its backup: transactions are not known to be in it, a baseline snapshot is on its way,
    * or the last test has failed, which only the metrics of open databases show.
    */
-  get needsDatabase(): boolean {
+  get needsOpenDatabase(): boolean {
     const isBackedUp = ({ state, exposureTransactions }: BackupStatus) =>
       state === 'standby'
-        ? this.#reporter !== undefined && this.duty.isBackedUp
+        ? this.#reporter !== undefined && this.uploadDuty.isBackedUp
         : state === 'current' && exposureTransactions === 0;
     const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
-    return this.#openState?.baselines.needsDatabase === true || this.status().some(needsWork);
+    return this.#openState?.baselines.needsOpenDatabase === true || this.status().some(needsWork);
   }
 
   /**
@@ -318,7 +320,7 @@ export class DatabaseBackup {
    * @param flushes whether to upload what is missing first, for a limited time
    */
   async close({ flushes }: { readonly flushes: boolean }): Promise<void> {
-    this.duty.close();
+    this.uploadDuty.close();
     this.#registerWithReporter(undefined);
     for (const target of this.#backupsByTarget.keys()) {
       this.#stopBackup(target, { flushes });
@@ -372,12 +374,12 @@ class TargetBackup {
   async #start(): Promise<void> {
     const { node, database, target, uploads, isLogAudited } = this.#options;
     try {
-      const options = { ...node.uploaderOptions(database, await node.targets.open(target)), isLogAudited };
+      const options = { ...node.uploaderOptions(database, await node.targetStores.open(target)), isLogAudited };
       this.#backup = uploads ? new BackupUploader(options) : new StandbyBackup(options);
     } catch (thrown) {
       const error = asQuorateError(thrown);
       node.runtime.logger.error({ database: database.name, code: error.code }, `cannot back up: ${error.message}`);
-      this.#failure = failureOf(error, node.runtime.clock.nowMs());
+      this.#failure = toDatabaseFailure(error, node.runtime.clock.nowMs());
     }
   }
 

@@ -8,7 +8,7 @@ import type { BackupStatus } from '../../proto/interface.ts';
 const defaultMaxLagMs = 60_000;
 
 /** The first backup whose last test restore has failed. */
-export function failedTest(backups: readonly BackupStatus[]): BackupStatus | undefined {
+export function backupWithFailedTest(backups: readonly BackupStatus[]): BackupStatus | undefined {
   return backups.find(({ lastTest }) => lastTest?.failure !== undefined);
 }
 

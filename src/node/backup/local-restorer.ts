@@ -29,12 +29,12 @@ import type {
   VerifyBackupRequest,
   VerifyBackupResponse,
 } from '../../proto/interface.ts';
-import { mergedTransaction } from '../../sqlite/interface.ts';
+import { readMergedTransaction } from '../../sqlite/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import { forgetTokens } from '../auth/user-administration.ts';
+import { invalidateAllTokensStatements } from '../auth/user-administration.ts';
 import { type NewContent, replaceInGroup } from '../group/group-replacement.ts';
 import type { Node } from '../node.ts';
-import { doubtWarning, requireOneServer } from './backup-choice.ts';
+import { ambiguousBackupWarning, requireOneServer } from './backup-choice.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 interface LocalRestorerOptions {
@@ -43,7 +43,7 @@ interface LocalRestorerOptions {
   /** Runs the restore of a new database, and creates its failover group. */
   readonly create?: (name: string, restore: () => Promise<void>) => Promise<void>;
   /** Whether the node takes part in its failover groups, so that their databases can be replaced. */
-  readonly inGroups?: boolean;
+  readonly participatesInGroups?: boolean;
   /** Whether all databases of a server are being restored. Publications then keep their role without a check of their source. */
   readonly isWholeServer?: boolean;
 }
@@ -58,7 +58,7 @@ export class LocalRestorer implements BackupRestorer {
 
   /** @throws QuorateError DATABASE_EXISTS, BACKUP_NOT_FOUND, BACKUP_CORRUPT, DISK_FULL … */
   async restore(request: RestoreRequest, receive: Receiver<RestoreResponse>, signal?: AbortSignal): Promise<void> {
-    const { archive, node, create = (_name, run) => run(), inGroups = false } = this.#options;
+    const { archive, node, create = (_name, run) => run(), participatesInGroups = false } = this.#options;
     const { databases } = node;
     const name = this.#nameFor(request);
     const replaces = databases.has(name);
@@ -68,7 +68,7 @@ export class LocalRestorer implements BackupRestorer {
       });
     }
     if (!replaces) {
-      databases.checkNew(name);
+      databases.checkNewName(name);
     }
     const point = restorePointOf(request);
     const { backup, candidates, failures } = await archive.open(request, { signal, point });
@@ -87,7 +87,7 @@ export class LocalRestorer implements BackupRestorer {
         point,
         workDirectory,
         context: { ...context, signal },
-        statements: name === systemDatabaseName ? forgetTokens : [],
+        statements: name === systemDatabaseName ? invalidateAllTokensStatements : [],
         keepsPart: (restored) => this.#keepsPart(restored, { hasOriginalName: name === request.database }),
         onProgress: (value) => void receive({ message: { $case: 'progress', value } }),
       });
@@ -95,7 +95,7 @@ export class LocalRestorer implements BackupRestorer {
     };
     const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, content, swap);
     const restore = () =>
-      databases.restore(name, { replace: request.replace }, restoreInto, inGroups ? swapIn : undefined);
+      databases.restore(name, { replace: request.replace }, restoreInto, participatesInGroups ? swapIn : undefined);
     await (replaces ? restore() : create(name, restore));
     await receive({ message: { $case: 'restored', value: { database: name, txId: end.txId } } });
   }
@@ -115,7 +115,7 @@ export class LocalRestorer implements BackupRestorer {
     if (!isWholeServer && node.backups.serverId === undefined && !(await isRollback())) {
       requireOneServer(database, doubt);
     }
-    return [doubtWarning(database, doubt)];
+    return [ambiguousBackupWarning(database, doubt)];
   }
 
   /** Undefined if the node lacks the database, or cannot open it. */
@@ -148,7 +148,7 @@ export class LocalRestorer implements BackupRestorer {
     const source = node.databases.find(part.source);
     await source?.openIfPending();
     const sourceId = await source?.use(async ({ databaseId }) => databaseId);
-    return sourceId !== undefined && mergedTransaction(filePath, sourceId).txId > 0;
+    return sourceId !== undefined && readMergedTransaction(filePath, sourceId).txId > 0;
   }
 
   /**
@@ -196,7 +196,7 @@ const transactionsPerMessage = 500;
 
 interface LocalArchiveOptions {
   /** Where a database of this node is backed up, if it has a setting of its own. */
-  readonly settingOf?: (database: string) => readonly string[] | undefined;
+  readonly targetsOf?: (database: string) => readonly string[] | undefined;
   /** Id of the server whose backups are preferred if several servers share a target. Default: the id of this node's server. */
   readonly serverId?: string;
 }
@@ -226,14 +226,14 @@ export class LocalArchive implements BackupArchive {
 
   /** Opens the given target or, if that is empty, all targets to which this node backs up the database. */
   #openStores(target: string, database: string): Promise<ObjectStore[]> {
-    const configuredTargets = this.#options.settingOf?.(database) ?? this.#backups.defaultTargets;
+    const configuredTargets = this.#options.targetsOf?.(database) ?? this.#backups.defaultTargets;
     const chosen = target === '' ? configuredTargets : [target];
     if (chosen.length === 0) {
       throw new QuorateError('INVALID_ARGUMENT', 'this server has no backups', {
         hint: 'Name their place, such as s3://BUCKET/PREFIX, or start the server with --backup-to.',
       });
     }
-    return Promise.all(chosen.map((url) => this.#backups.targets.open(url)));
+    return Promise.all(chosen.map((url) => this.#backups.targetStores.open(url)));
   }
 
   /** The ids of unrelated servers that also have a backup of `systemdb` in the target, which makes the request ambiguous. */

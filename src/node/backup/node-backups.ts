@@ -22,7 +22,7 @@ const maxConcurrentSeedings = 2;
  */
 export class NodeBackups implements AsyncDisposable {
   readonly runtime: Runtime;
-  readonly targets: BackupTargets;
+  readonly targetStores: BackupTargets;
   /** Where databases without a setting of their own are backed up. */
   readonly defaultTargets: readonly string[];
   /** The key with which backups are encrypted. */
@@ -46,7 +46,7 @@ export class NodeBackups implements AsyncDisposable {
     this.runtime = runtime;
     this.#usersDatabase = usersDatabase;
     this.#retentionClock = new RetentionClock(runtime);
-    this.targets = new BackupTargets(runtime);
+    this.targetStores = new BackupTargets(runtime);
     this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
     this.seedFrom = seedFrom;
@@ -66,9 +66,9 @@ export class NodeBackups implements AsyncDisposable {
    * Validates the backup URLs in the options of the node, or in the setting of one database.
    * @throws QuorateError INVALID_ARGUMENT
    */
-  async check(setting = 'default'): Promise<void> {
-    const targets = backupSetting(setting) ?? [this.defaultTargets, this.seedFrom ?? []].flat();
-    await Promise.all(targets.map((target) => this.targets.open(target)));
+  async validateTargets(setting = 'default'): Promise<void> {
+    const targets = parseBackupSetting(setting) ?? [this.defaultTargets, this.seedFrom ?? []].flat();
+    await Promise.all(targets.map((target) => this.targetStores.open(target)));
   }
 
   uploaderOptions(database: Database, store: ObjectStore): BackupUploaderOptions {
@@ -88,7 +88,7 @@ export class NodeBackups implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.targets[Symbol.asyncDispose]();
+    await this.targetStores[Symbol.asyncDispose]();
   }
 }
 
@@ -98,7 +98,7 @@ function parseTargetList(text: string): readonly string[] {
 }
 
 /** Reads the setting of one database; undefined for the targets of the node. */
-export function backupSetting(text: string): readonly string[] | undefined {
+export function parseBackupSetting(text: string): readonly string[] | undefined {
   return text === 'default' ? undefined : text === 'none' ? [] : parseTargetList(text);
 }
 

@@ -10,7 +10,7 @@ export interface RowWriterOptions {
   readonly begin: () => Promise<InteractiveTransaction>;
   readonly clock: Clock;
   /** Characters of SQL after which another transaction begins. Default: 64 Mi, half of the default limit of a transaction. */
-  readonly maxLength?: number | undefined;
+  readonly maxSqlLength?: number | undefined;
 }
 
 const defaultMaxSqlLength = 64 * 1024 * 1024;
@@ -64,7 +64,7 @@ class RowWriter {
   }
 
   async #write({ sql, rows, unfinished }: RowWrite): Promise<void> {
-    const { clock, maxLength = defaultMaxSqlLength } = this.#options;
+    const { clock, maxSqlLength = defaultMaxSqlLength } = this.#options;
     const transaction = this.#transaction ?? (await this.#begin());
     const { changes } = await transaction.run({ sql });
     if (rows !== undefined && Number(changes) !== rows) {
@@ -74,7 +74,7 @@ class RowWriter {
     }
     this.#sqlLength += sql.length;
     // An unfinished statement leaves temporary values, so the transaction must not end after it.
-    if (!unfinished && (this.#sqlLength >= maxLength || clock.monotonicMs() >= this.#deadlineMs)) {
+    if (!unfinished && (this.#sqlLength >= maxSqlLength || clock.monotonicMs() >= this.#deadlineMs)) {
       await this.commit();
     }
   }

@@ -4,9 +4,9 @@ import { BackupReader, openObjectStore, restoreDatabase } from '../../backup/int
 import { Database } from '../../database/interface.ts';
 import { createNodeRuntime, lowerThreadPriority } from '../../runtime/interface.ts';
 import { serveWork } from '../work-process.ts';
-import type { RestoredState, TestRestore } from './test-restore.ts';
+import type { RestoredState, TestRestoreRequest } from './test-restore.ts';
 
-async function restoredDigest(request: TestRestore): Promise<RestoredState> {
+async function restoredDigest(request: TestRestoreRequest): Promise<RestoredState> {
   const { target, database: name, databaseId, key, txId, directory } = request;
   const runtime = createNodeRuntime();
   // Doubling the required free space makes the restore fail before it fills the disk so far that live databases refuse writes.
@@ -33,6 +33,6 @@ async function restoredDigest(request: TestRestore): Promise<RestoredState> {
 
 // The priority is lowered first, so that threads that start later inherit it.
 lowerThreadPriority();
-serveWork(async function* (request: TestRestore) {
+serveWork(async function* (request: TestRestoreRequest) {
   yield await restoredDigest(request);
 });

@@ -11,12 +11,14 @@ import { WrittenBackup } from '../../backup/testing/written-backup.ts';
 import { defaultDatabaseLimits } from '../../config/interface.ts';
 import { Database } from '../../database/interface.ts';
 import { siblingModule } from '../../runtime/interface.ts';
-import { restoreForTest, type TestRestore } from './test-restore.ts';
+import { restoreForTest, type TestRestoreRequest } from './test-restore.ts';
 
 const { signal } = new AbortController();
 
 /** A database with a backup in a folder, and the request to restore it. */
-async function backedUp(folder: TestFolder): Promise<{ readonly request: TestRestore; readonly digest: Uint8Array }> {
+async function backedUp(
+  folder: TestFolder,
+): Promise<{ readonly request: TestRestoreRequest; readonly digest: Uint8Array }> {
   const context = folder.context('shop');
   await using database = await Database.create(context, primarySettings);
   await database.writer.transact([{ sql: 'CREATE TABLE t (v TEXT)' }]);

@@ -1,9 +1,9 @@
 /** Starts a child process that restores a backup and hashes the result, so that the backup can be compared with the live database. */
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { siblingModule } from '../../runtime/interface.ts';
-import { workResults } from '../work-process.ts';
+import { runInWorkProcess } from '../work-process.ts';
 
-export interface TestRestore {
+export interface TestRestoreRequest {
   /** URL of the backup. */
   readonly target: string;
   readonly database: string;
@@ -31,8 +31,8 @@ const childProcessModule = siblingModule('test-restore-main', import.meta.url);
  * Restores a backup into a folder, and returns the digest of its content. This runs in a process of its own, at low priority.
  * @throws QuorateError as `restoreDatabase` does
  */
-export async function restoreForTest(request: TestRestore, signal: AbortSignal): Promise<RestoredState> {
-  const results = workResults<RestoredState>(childProcessModule, request, signal);
+export async function restoreForTest(request: TestRestoreRequest, signal: AbortSignal): Promise<RestoredState> {
+  const results = runInWorkProcess<RestoredState>(childProcessModule, request, signal);
   try {
     return (await results.next()).value as RestoredState;
   } finally {

@@ -9,7 +9,7 @@ import {
   type TestRecord,
   testRecordSchema,
 } from '../../backup/interface.ts';
-import { type Database, failureOf } from '../../database/interface.ts';
+import { type Database, toDatabaseFailure } from '../../database/interface.ts';
 import { type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
 import { SerialQueue } from '../serial-queue.ts';
@@ -39,7 +39,7 @@ export interface TestOutcome {
  */
 function resultAfterTest(previous: BackupTest | undefined, { atMs, txId, nodeId, verdict }: TestOutcome): BackupTest {
   if (previous === undefined || previous.differsAtTxId === 0) {
-    const failure = verdict.kind === 'matches' ? undefined : failureOf(verdict.error, atMs);
+    const failure = verdict.kind === 'matches' ? undefined : toDatabaseFailure(verdict.error, atMs);
     return verdict.kind === 'differs'
       ? { atMs, txId, failure, differsAtTxId: txId, differsFromNodeId: nodeId }
       : { atMs, txId, failure, differsAtTxId: 0 };
@@ -66,7 +66,7 @@ type StoredResults = v.InferOutput<typeof fileSchema>;
 interface TestResultsOptions {
   readonly runtime: Runtime;
   readonly database: Pick<Database, 'directory' | 'databaseId'>;
-  readonly access: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
+  readonly accessBackup: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
   /** Called after a record was added to a backup. */
   readonly onStored: () => Promise<void>;
 }
@@ -94,14 +94,14 @@ export class TestResults {
     });
   }
 
-  last(target: string): BackupTest | undefined {
+  lastResult(target: string): BackupTest | undefined {
     return this.#records.get(target)?.test;
   }
 
   /** Adopts the record in the backup, or stores the one of this node there if it is newer. @throws the errors of the store */
   synchronize(target: string, signal: AbortSignal): Promise<void> {
     return this.#queue.run(async () => {
-      const access = await this.#options.access(target, signal);
+      const access = await this.#options.accessBackup(target, signal);
       const storedSeq = await this.#adoptStoredRecord(target, access);
       const localRecord = this.#records.get(target);
       if (localRecord !== undefined && localRecord.seq > storedSeq) {
@@ -132,7 +132,7 @@ export class TestResults {
     signal: AbortSignal,
   ): Promise<void> {
     return this.#queue.run(async () => {
-      const access = await this.#options.access(target, signal);
+      const access = await this.#options.accessBackup(target, signal);
       // The change must not be lost if the backup cannot be read. Storing it then fails, too, and reports the error.
       const storedSeq = await this.#adoptStoredRecord(target, access).catch(() => 0);
       const previous = this.#records.get(target);

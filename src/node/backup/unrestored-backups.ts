@@ -48,13 +48,13 @@ export function unrestoredDatabaseWarnings(
 
 /** Collects the warnings of all targets. A target that cannot be read causes one, too, and does not prevent the start. */
 async function collectWarnings(
-  { defaultTargets, targets, runtime }: NodeBackups,
+  { defaultTargets, targetStores, runtime }: NodeBackups,
   warningOf: (store: ObjectStore, signal: AbortSignal) => Promise<string | undefined>,
 ): Promise<string[]> {
   const lookups = new AbortController();
   const warnings = await Promise.all(
     defaultTargets.map(async (target) => {
-      const store = await targets.open(target);
+      const store = await targetStores.open(target);
       const warning = answerInTime(runtime.timers, lookupTimeoutMs, 'the request', warningOf(store, lookups.signal));
       return await warning.catch(
         (error: unknown) => `cannot check ${store.name} for earlier backups: ${asQuorateError(error).message}`,

@@ -89,7 +89,7 @@ export class UploadDuty {
   }
 
   /** Starts uploading if nobody else is known to. Call this regularly while the database is open. */
-  check(): void {
+  takeOverIfNeeded(): void {
     const nowMs = this.#clock.monotonicMs();
     const silentMs = nowMs - this.#lastContactMs;
     if (this.#role === 'primary') {
@@ -105,7 +105,7 @@ export class UploadDuty {
   }
 
   /** On a replica: its next report, and where to send it. */
-  report(): { readonly upstream: Upstream; readonly report: UploadReport } | undefined {
+  nextReport(): { readonly upstream: Upstream; readonly report: UploadReport } | undefined {
     const copy = this.#copy;
     const upstream = this.#role === 'replica' ? copy.upstream() : undefined;
     if (upstream === undefined) {
@@ -117,7 +117,7 @@ export class UploadDuty {
   }
 
   /** On the primary: answers the report of a replica. Undefined if this member cannot vouch for the backup. */
-  assign(nodeId: string, { database, canUpload, savedTxId }: UploadReport): UploadAssignment | undefined {
+  answerReport(nodeId: string, { database, canUpload, savedTxId }: UploadReport): UploadAssignment | undefined {
     if (this.#role !== 'primary') {
       return undefined;
     }
@@ -139,7 +139,7 @@ export class UploadDuty {
   }
 
   /** On a replica: follows the answer of the primary. */
-  accept({ uploads, savedTxId }: UploadAssignment): void {
+  acceptAssignment({ uploads, savedTxId }: UploadAssignment): void {
     if (this.#isOpen && this.#role === 'replica') {
       this.#lastContactMs = this.#clock.monotonicMs();
       this.#reportedSavedTxId = savedTxId;

@@ -36,7 +36,7 @@ interface NodeReports {
  * This class sends the reports of all open databases of a node. Once a second, it sends one message to each node that is the primary of
  * some of them. Without such databases it has no timer and no connection.
  */
-export class UploadReports {
+export class UploadReporter {
   readonly #options: UploadReportsOptions;
   readonly #timer: Schedule;
   readonly #duties = new Set<UploadDuty>();
@@ -70,7 +70,7 @@ export class UploadReports {
       // After a stall of this process, the messages of other members are still unread, so their silence means nothing.
       if (clock.monotonicMs() - dueMs < intervalMs) {
         for (const duty of this.#duties) {
-          duty.check();
+          duty.takeOverIfNeeded();
         }
       }
       this.#sendReports();
@@ -91,7 +91,7 @@ export class UploadReports {
   #reportsByAddress(): ReadonlyMap<string, NodeReports> {
     const byAddress = new Map<string, NodeReports>();
     for (const duty of this.#duties) {
-      const next = duty.report();
+      const next = duty.nextReport();
       if (next !== undefined) {
         const { upstream, report } = next;
         const address = `${upstream.host}:${upstream.port}`;
@@ -114,7 +114,7 @@ export class UploadReports {
       const call = connection.client.backups.reportUploads({ nodeId, reports }, timeout.signal);
       const { assignments } = await answerInTime(runtime.timers, callTimeoutMs, 'reporting uploads', call);
       for (const assignment of assignments) {
-        duties.get(assignment.database)?.accept(assignment);
+        duties.get(assignment.database)?.acceptAssignment(assignment);
       }
     } catch (error) {
       timeout.abort();

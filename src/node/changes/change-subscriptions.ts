@@ -52,24 +52,24 @@ export class ChangeSubscription implements AsyncDisposable {
     }
     const messages = await stream.next().catch((error: unknown) => {
       if (this.#closing === undefined || this.#failure !== undefined) {
-        position?.failed(error);
-        throw this.#failure ?? position?.explain(error) ?? error;
+        position?.recordFailure(error);
+        throw this.#failure ?? position?.explainLostPosition(error) ?? error;
       }
       return [];
     });
     if (messages.length > 0) {
-      position?.succeeded();
+      position?.clearFailure();
     }
     const last = messages.findLast(({ kind }) => kind === 'transaction');
     if (last !== undefined) {
-      position?.received(last.token);
+      position?.markReceived(last.token);
     }
     return messages;
   }
 
   /** Records that the consumer has processed everything up to a token. Only the position of a named consumer is stored. */
-  processed(token: string): void {
-    this.#options.position?.processed(token);
+  markProcessed(token: string): void {
+    this.#options.position?.markProcessed(token);
   }
 
   /** Ends the stream: `next` throws this error. */
@@ -98,7 +98,7 @@ interface Subscriber {
   /** Undefined without a name: the consumer keeps its position itself. */
   readonly position: ConsumerPosition | undefined;
   /** Starts watching the user's permissions, and calls `end` if they are lost. Returns a function that stops watching. */
-  readonly watch: (end: (error: QuorateError) => void) => () => void;
+  readonly watchPermissions: (end: (error: QuorateError) => void) => () => void;
 }
 
 /** The open change streams of a node, for all databases and clients. */
@@ -133,7 +133,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
         throw new QuorateError('UNAVAILABLE', `database ${subscriber.database.name} was closed on this server`);
       }
       this.#subscriptions.set(subscriber, subscription);
-      stack.defer(subscriber.watch((error) => subscription.end(error)));
+      stack.defer(subscriber.watchPermissions((error) => subscription.end(error)));
       return subscription;
     } catch (error) {
       stack.dispose();
@@ -163,9 +163,9 @@ export class ChangeSubscriptions implements AsyncDisposable {
     const stream = await this.#streams
       .open(database, { ...request, after: after || undefined, rows })
       .catch(async (error: unknown) => {
-        position?.failed(error);
+        position?.recordFailure(error);
         await position?.[Symbol.asyncDispose]();
-        throw requestedToken === undefined && position !== undefined ? position.explain(error) : error;
+        throw requestedToken === undefined && position !== undefined ? position.explainLostPosition(error) : error;
       });
     const token = rows && after !== '' ? withCopyMark(after) : after;
     subscription = new ChangeSubscription({ stream, position, start: token, onClose });

@@ -8,7 +8,7 @@ import { ConsumerPosition } from './consumer-position.ts';
 test('a consumer of empty tables stores that it has all of their rows', async () => {
   const { position, waiting, stored } = claimed();
   await position.claim('', 5, () => assert.fail('no other stream has continued'));
-  position.processed('q1-1-5');
+  position.markProcessed('q1-1-5');
   waiting.shift()?.();
   await new Promise(setImmediate);
   assert.deepEqual(stored, ['q1-1-5']);
@@ -19,14 +19,14 @@ test('a slow consumer stores that it has all existing rows, also if nothing was 
   await position.claim('', 5, () => assert.fail('no other stream has continued'));
   // Both messages were read before the first position was stored.
   const tokens = [`q1-1-6.${Buffer.from('["customer"]').toString('base64url')}`, 'q1-1-6'];
-  position.received('q1-1-6');
+  position.markReceived('q1-1-6');
   for (const token of tokens) {
-    position.processed(token);
+    position.markProcessed(token);
     waiting.shift()?.();
     await new Promise(setImmediate);
   }
   assert.deepEqual(stored, tokens);
-  position.processed('q1-1-7');
+  position.markProcessed('q1-1-7');
   assert.deepEqual(waiting, [], 'a heartbeat alone is not stored');
 });
 

@@ -147,7 +147,7 @@ export class ConsumerPosition implements AsyncDisposable {
   /**
    * Adds the consumer's name and a hint for restarting to an error which means that its position is lost. Returns other errors unchanged.
    */
-  explain(error: unknown): unknown {
+  explainLostPosition(error: unknown): unknown {
     if (!isQuorateError(error) || !lostPositionCodes.has(error.code)) {
       return error;
     }
@@ -166,7 +166,7 @@ export class ConsumerPosition implements AsyncDisposable {
   }
 
   /** Remembers an error that the next stream would get too. It is stored when this stream ends, so that the status reports it. */
-  failed(error: unknown): void {
+  recordFailure(error: unknown): void {
     if (!isQuorateError(error) || !(lostPositionCodes.has(error.code) || error.code === 'INVALID_ARGUMENT')) {
       return;
     }
@@ -186,7 +186,7 @@ export class ConsumerPosition implements AsyncDisposable {
    * Clears a stored failure. Call this only after the stream has read the log: a start alone proves nothing, because a service manager
    * restarts the consumer after each failure.
    */
-  succeeded(): void {
+  clearFailure(): void {
     if (this.#state.failure !== undefined) {
       this.#state = { ...this.#state, failure: undefined };
       this.#isStateStored = false;
@@ -195,12 +195,12 @@ export class ConsumerPosition implements AsyncDisposable {
   }
 
   /** Call this for each message with changes. */
-  received(token: string): void {
+  markReceived(token: string): void {
     this.#receivedTxId = positionOf(token).txId;
   }
 
   /** Records that the consumer has processed everything up to a token, and schedules storing it. */
-  processed(token: string): void {
+  markProcessed(token: string): void {
     const hasChanges = this.#receivedTxId > this.#storedTxId || this.#isInInitialCopy;
     if (hasChanges || positionOf(token).txId >= this.#storedTxId + maxUnstoredTransactions) {
       this.#pendingToken = token;

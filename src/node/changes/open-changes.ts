@@ -20,7 +20,7 @@ const maxNameLength = 100;
  * Opens a change stream for a user. A named consumer needs permission to write, because its position is stored in the database.
  * @throws QuorateError PERMISSION_DENIED, OVERLOADED, CHANGES_EXPIRED, INVALID_ARGUMENT, DATABASE_NOT_FOUND …
  */
-export async function openChanges(
+export async function openChangeStream(
   node: Node,
   name: string,
   identity: Identity,
@@ -34,9 +34,9 @@ export async function openChanges(
   checkPermissions();
   const managedDatabase = node.databases.get(name);
   const watch = (end: (error: QuorateError) => void) => {
-    const unwatch = node.security.streams.add({ check: checkPermissions, end });
+    const unwatch = node.security.permissionWatch.add({ check: checkPermissions, end });
     // The database is kept from being closed as idle while the stream is open.
-    const release = managedDatabase.hold();
+    const release = managedDatabase.keepOpen();
     return () => {
       unwatch();
       release();
@@ -47,7 +47,7 @@ export async function openChanges(
       consumer === undefined
         ? undefined
         : createConsumerPosition(node, database, identity, { name: consumer, request });
-    return node.changeStreams.open({ database, user: identity.user, request, position, watch });
+    return node.changeStreams.open({ database, user: identity.user, request, position, watchPermissions: watch });
   });
 }
 
@@ -55,7 +55,7 @@ export async function openChanges(
  * Stores the position of a named consumer, for clients that cannot acknowledge changes within their stream.
  * @throws QuorateError PERMISSION_DENIED, INVALID_ARGUMENT, READ_ONLY_REPLICA …
  */
-export async function storeProcessed(
+export async function storeConsumerPosition(
   node: Node,
   name: string,
   identity: Identity,

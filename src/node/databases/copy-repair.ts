@@ -18,7 +18,7 @@ const localReporter = '';
 
 /** The part of a `ManagedDatabase` that a repair uses. */
 interface RepairedDatabase {
-  readonly opened: Database | undefined;
+  readonly openDatabase: Database | undefined;
   readonly specification: DatabaseSpecification;
   readonly attachedReplicas: readonly AttachedReplica[];
   readonly backup: Pick<DatabaseBackup, 'takeSnapshot'>;
@@ -48,20 +48,20 @@ export class CopyRepair {
    * last repair are ignored. Returns the generation of that repair.
    * @throws QuorateError PERMISSION_DENIED if the earlier reports of this replica are from another user
    */
-  receive({ replicaId, reports, repairGeneration }: ReportRequest, user: ReplicaUser): Promise<number> {
+  receiveReports({ replicaId, reports, repairGeneration }: ReportRequest, user: ReplicaUser): Promise<number> {
     return this.#managed.use(({ differences, lastRepair }) => {
       const generation = lastRepair?.generation ?? 0;
       if (replicaId === '') {
         const [ownReport] = reports;
-        ownReport === undefined ? differences.clearOwn() : differences.setOwn(ownReport.message);
+        ownReport === undefined ? differences.clearOwnReport() : differences.setOwnReport(ownReport.message);
         return generation;
       }
-      const owner = differences.received.find((report) => report.replicaId === replicaId)?.user ?? user.name;
+      const owner = differences.receivedReports.find((report) => report.replicaId === replicaId)?.user ?? user.name;
       if (owner !== user.name && !user.mayReplace(owner)) {
         throw new QuorateError('PERMISSION_DENIED', `the replica id ${replicaId} belongs to another user`);
       }
       if ((repairGeneration ?? generation) >= generation) {
-        differences.receive(replicaId, user.name, reports);
+        differences.replaceReportsFrom(replicaId, user.name, reports);
       }
       return generation;
     });
@@ -72,12 +72,12 @@ export class CopyRepair {
    * if they differ. Multi-primary databases are exempt: they always differ by the rows in transit.
    */
   recordLegacyCaller(caller: string, table: string): void {
-    const { opened, specification } = this.#managed;
-    const differences = opened?.differences;
-    const hasReported = differences?.received.some(({ replicaId }) => replicaId === caller);
+    const { openDatabase, specification } = this.#managed;
+    const differences = openDatabase?.differences;
+    const hasReported = differences?.receivedReports.some(({ replicaId }) => replicaId === caller);
     if (specification.settings?.role === 'primary' && specification.mayRepairCopies && hasReported === false) {
       const message = `runs an earlier version, and has found other rows in table ${table}`;
-      differences?.receive(caller, localReporter, [{ nodeName: caller, message, atMs: this.#nowMs }]);
+      differences?.replaceReportsFrom(caller, localReporter, [{ nodeName: caller, message, atMs: this.#nowMs }]);
     }
   }
 
@@ -107,23 +107,23 @@ export class CopyRepair {
       differences.beginRepair();
       // The marker wakes idle replicas, and moves the log past the position of those that are away.
       const marker = Buffer.from(this.#runtime.random.bytes(markerIdBytes)).toString('hex');
-      const written = database.verifications.write(marker);
+      const written = database.verifications.writeMarker(marker);
       await answerInTime(this.#runtime.timers, markerWaitMs, 'the marker', written).catch(() => {});
       this.#requirePrimary();
       database.beginRepairGeneration();
-      database.snapshots.discard();
-      for (const { replicaId } of differences.received.filter(({ user }) => user === localReporter)) {
+      database.snapshots.markAllOutdated();
+      for (const { replicaId } of differences.receivedReports.filter(({ user }) => user === localReporter)) {
         differences.forget(replicaId);
       }
       for (const { replicaId, replicaName: nodeName } of this.#managed.attachedReplicas) {
         const message = 'has not been copied again since the repair';
-        differences.receive(replicaId, localReporter, [{ nodeName, message, atMs: this.#nowMs }]);
+        differences.replaceReportsFrom(replicaId, localReporter, [{ nodeName, message, atMs: this.#nowMs }]);
       }
     });
   }
 
   /** Disconnects a replica, which then reconnects and finds that it needs a snapshot. @throws QuorateError WRONG_ROLE */
-  copyTo(replicaId: string): Promise<void> {
+  recopyReplica(replicaId: string): Promise<void> {
     return this.#managed.use(() => {
       this.#requirePrimary();
       const reason = new QuorateError('UNAVAILABLE', 'the database was repaired, so this replica copies it again');
@@ -140,7 +140,7 @@ export class CopyRepair {
       this.#requirePrimary();
       const snapshots = await this.#managed.backup.takeSnapshot(signal);
       if (differences.hasUnfinishedRepair) {
-        differences.clearOwn();
+        differences.clearOwnReport();
       }
       return snapshots.length;
     });
@@ -154,7 +154,7 @@ export class CopyRepair {
       });
     }
     if (!mayRepairCopies) {
-      throw multiPrimaryRefusal(name);
+      throw multiPrimaryRepairError(name);
     }
   }
 }
@@ -163,7 +163,7 @@ export class CopyRepair {
  * The error for a multi-primary database (a hub, or a member whose writes the hub merges). It cannot be repaired from one copy, because
  * rows that are missing in its log are also missing on the other primaries.
  */
-export function multiPrimaryRefusal(database: string): QuorateError {
+export function multiPrimaryRepairError(database: string): QuorateError {
   return new QuorateError(
     'WRONG_ROLE',
     `${database} exchanges rows with other primaries, so no single copy can be trusted`,

@@ -15,11 +15,11 @@ import {
   type StopRead,
 } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { hasContact } from '../../replication/interface.ts';
+import { isInContactWithUpstream } from '../../replication/interface.ts';
 import {
-  ForeignKeysWatch,
+  ForeignKeysPragmaChecker,
+  keyWithOwner,
   leavesTransactionOpen,
-  ownedKey,
   type Statement,
   type StatementDescription,
   type StatementResult,
@@ -28,8 +28,8 @@ import {
 import type { RunningSql } from '../activity/running-sql.ts';
 import type { TrackedTransaction } from '../activity/tracked-transaction.ts';
 import type { Identity } from '../auth/authenticator.ts';
-import type { ConnectionEnds } from '../connections.ts';
-import { databaseFor, type Node } from '../node.ts';
+import type { ConnectionAddresses } from '../connections.ts';
+import { type Node, requestedDatabase } from '../node.ts';
 import type { ReadConsistency } from '../request-types.ts';
 import { refuseSystemDatabase } from './database-names.ts';
 import type { ManagedDatabase } from './managed-database.ts';
@@ -57,7 +57,7 @@ export interface SqlEndpoint {
 export type OpenTransaction = ClientTransaction & Partial<Pick<DeferredTransaction, 'survives'>>;
 
 /** The position and the durability of executed statements. */
-export interface Receipt {
+export interface ExecutionReceipt {
   /** Position of the database that the results reflect. */
   readonly position: Position;
   /** Replicas that held the write durably when it was answered. */
@@ -66,7 +66,7 @@ export interface Receipt {
   readonly repeated: boolean;
 }
 
-export interface SqlResults extends Receipt {
+export interface SqlResults extends ExecutionReceipt {
   readonly results: readonly StatementResult[];
 }
 
@@ -116,10 +116,10 @@ export class DatabaseAccess {
   readonly #endpoint: SqlEndpoint;
   readonly name: string;
   readonly identity: Identity;
-  readonly client: ConnectionEnds;
+  readonly client: ConnectionAddresses;
 
   /** @param client of the request, or of the first one of a session */
-  constructor(endpoint: SqlEndpoint, name: string, identity: Identity, client: ConnectionEnds = {}) {
+  constructor(endpoint: SqlEndpoint, name: string, identity: Identity, client: ConnectionAddresses = {}) {
     this.#endpoint = endpoint;
     this.name = name;
     this.identity = identity;
@@ -127,7 +127,7 @@ export class DatabaseAccess {
   }
 
   /** Whether this access has the same user and database as another one, and at least its permissions. */
-  covers({ name, identity }: DatabaseAccess): boolean {
+  hasPermissionsOf({ name, identity }: DatabaseAccess): boolean {
     return (
       this.name === name &&
       this.identity.user === identity.user &&
@@ -136,15 +136,15 @@ export class DatabaseAccess {
   }
 
   /** @throws QuorateError PERMISSION_DENIED, DATABASE_NOT_FOUND, DATABASE_UNLOADED … */
-  check(permission: SqlPermission): void {
-    this.#authorize(permission).check();
+  checkAccess(permission: SqlPermission): void {
+    this.#authorize(permission).requireOpenOrIdle();
   }
 
   #authorize(permission: SqlPermission): ManagedDatabase {
     refuseSystemDatabase(this.name);
     this.identity.require(this.name, permission);
     this.#endpoint.admit(this.identity.user);
-    return databaseFor(this.#endpoint.node, this.name);
+    return requestedDatabase(this.#endpoint.node, this.name);
   }
 
   /** Logs a warning for the operator if the protocol has no way to report it to the client. */
@@ -163,7 +163,7 @@ export class DatabaseAccess {
     const managed = this.#authorize('read');
     let running: RunningSql | undefined;
     const onQueued = (stop: StopRead) => {
-      running = node.activity.begin(this, statements, { stop });
+      running = node.activity.beginStatement(this, statements, { stop });
     };
     try {
       const { results, appliedTxId, appliedTerm } = await managed.use(() =>
@@ -176,15 +176,15 @@ export class DatabaseAccess {
       );
       node.activity.counts.reads += 1;
       if (running === undefined) {
-        node.activity.statistics.add(this, statements, results);
+        node.activity.statistics.recordResults(this, statements, results);
       } else {
-        node.activity.answered(running, results);
+        node.activity.recordAnswer(running, results);
       }
       admit(this.identity.user);
       return { results, position: { txId: appliedTxId, term: appliedTerm }, acks: 0, repeated: false };
     } catch (error) {
       if (running !== undefined) {
-        node.activity.failed(running, error);
+        node.activity.recordFailure(running, error);
       }
       throw error;
     }
@@ -201,7 +201,7 @@ export class DatabaseAccess {
    */
   async transactScript(statements: readonly Statement[], options?: SqlWriteOptions): Promise<SqlResults> {
     const managed = this.#authorize('write');
-    const foreignKeys = new ForeignKeysWatch();
+    const foreignKeys = new ForeignKeysPragmaChecker();
     for (const { sql } of statements) {
       foreignKeys.check(sql);
     }
@@ -214,32 +214,32 @@ export class DatabaseAccess {
     { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
-    node.waiting.wakeAll(this.name);
-    const { user, keyOwner, isNode } = this.identity;
+    node.waitingReplicas.wakeAll(this.name);
+    const { user, idempotencyKeyOwner, isNode } = this.identity;
     const writer = writerOf(node, database, isNode ? 'forwarded' : 'client');
-    const key = ownedKey(clientKey, keyOwner);
+    const key = keyWithOwner(clientKey, idempotencyKeyOwner);
     const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs };
-    const running = node.activity.begin(this, statements, needsWriteLock);
+    const running = node.activity.beginStatement(this, statements, needsWriteLock);
     try {
       const { results, position, acks } = await writer.transact(statements, options);
-      node.activity.answered(running, results);
+      node.activity.recordAnswer(running, results);
       // Count only writes that ran here: the primary counts the forwarded ones.
       node.activity.counts.writes += results[0]?.elapsedMs === undefined ? 0 : 1;
       return { results, position, acks, repeated: results.length < statements.length };
     } catch (error) {
-      node.activity.failed(running, error);
+      node.activity.recordFailure(running, error);
       throw error;
     }
   }
 
   /** Waits for the write lock. @throws QuorateError DATABASE_LOCKED, CANCELLED … */
   async begin(options: BeginOptions | undefined, signal?: AbortSignal): Promise<InteractiveTransaction> {
-    const tracked = this.#endpoint.node.activity.open(this);
+    const tracked = this.#endpoint.node.activity.trackTransaction(this);
     try {
       const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
       return { ...this.#trackInActivity('write', transaction, tracked, release), position: transaction.position };
     } catch (error) {
-      tracked.close();
+      tracked.unregister();
       throw error;
     }
   }
@@ -250,10 +250,10 @@ export class DatabaseAccess {
     tracked: TrackedTransaction,
     signal: AbortSignal | undefined,
   ) {
-    const { user, keyOwner, isNode } = this.identity;
+    const { user, idempotencyKeyOwner, isNode } = this.identity;
     const { node } = this.#endpoint;
     const managed = this.#authorize('write');
-    node.waiting.wakeAll(this.name);
+    node.waitingReplicas.wakeAll(this.name);
     const locked = await tracked.acquireWriteLock(() =>
       managed.use(async (database) => {
         const pendingTransaction = writerOf(node, database, isNode ? 'forwarded' : 'client').begin({
@@ -267,21 +267,21 @@ export class DatabaseAccess {
       position: locked.position,
       run: (...request) => locked.run(...request),
       describe: (sql) => locked.describe(sql),
-      commit: (key) => locked.commit(ownedKey(key, keyOwner)),
+      commit: (key) => locked.commit(keyWithOwner(key, idempotencyKeyOwner)),
       rollback: () => locked.rollback(),
     };
-    return { transaction, release: managed.hold() };
+    return { transaction, release: managed.keepOpen() };
   }
 
   /**
    * Starts a transaction that reads a snapshot; its first write takes the write lock as `begin` does. With the option
    * `transaction-mode immediate`, its first statement does, if it may write.
    */
-  defer({ readonly = false, ...options }: DeferOptions, signal?: AbortSignal): OpenTransaction {
+  beginDeferred({ readonly = false, ...options }: DeferOptions, signal?: AbortSignal): OpenTransaction {
     const managed = this.#authorize('read');
-    managed.check();
+    managed.requireOpenOrIdle();
     const { node } = this.#endpoint;
-    const tracked = node.activity.open(this);
+    const tracked = node.activity.trackTransaction(this);
     const begin = async () => {
       const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
       return { ...this.#guardPermission('write', transaction, release), position: transaction.position };
@@ -295,7 +295,7 @@ export class DatabaseAccess {
       pragmas: options,
     });
     return {
-      ...this.#trackInActivity('read', transaction, tracked, managed.hold()),
+      ...this.#trackInActivity('read', transaction, tracked, managed.keepOpen()),
       survives: (error) => transaction.survives(error),
     };
   }
@@ -323,7 +323,7 @@ export class DatabaseAccess {
     release: () => void,
   ): TransactionHandle<Outcome> {
     const guarded = this.#guardPermission(permission, transaction, () => {
-      tracked.close();
+      tracked.unregister();
       release();
     });
     const { counts } = this.#endpoint.node.activity;
@@ -340,7 +340,7 @@ export class DatabaseAccess {
       async commit(key) {
         tracked.requireOpen();
         const outcome = await tracked.commit(() => guarded.commit(key));
-        counts.writes += tracked.hasWrittenHere ? 1 : 0;
+        counts.writes += tracked.hasWrittenOnThisNode ? 1 : 0;
         return outcome;
       },
       rollback: () => guarded.rollback(),
@@ -355,7 +355,7 @@ export class DatabaseAccess {
   ): TransactionHandle<Outcome> {
     const check = () => this.identity.require(this.name, permission);
     const end = () => void transaction.rollback().catch(() => {});
-    const watch = () => this.#endpoint.node.security.streams.add({ check, end });
+    const watch = () => this.#endpoint.node.security.permissionWatch.add({ check, end });
     let unwatch = watch();
     return {
       async run(statement, options) {
@@ -408,7 +408,7 @@ export class DatabaseAccess {
     const timer =
       limitMs === undefined ? undefined : node.runtime.timers.after(limitMs, () => abandon(lockTimeoutError(limitMs)));
     const cancel = () => abandon(new QuorateError('CANCELLED', 'the stream was closed'));
-    tracked.abandon = abandon;
+    tracked.abandonLockWait = abandon;
     signal?.addEventListener('abort', cancel, { once: true });
     pendingTransaction
       .then((transaction) => (abandoned ? transaction.rollback() : resolve(transaction)))
@@ -430,9 +430,9 @@ export class DatabaseAccess {
    * Waits until a transaction is visible on this node; returns undefined if it is already.
    * @throws QuorateError WAIT_TIMEOUT; DIVERGED if it was lost in a failover
    */
-  waitFor(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> | undefined {
+  waitForPosition(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> | undefined {
     const managed = position.txId > 0 ? this.#authorize('read') : undefined;
-    if (managed === undefined || managed.opened?.shows(position)) {
+    if (managed === undefined || managed.openDatabase?.isVisible(position)) {
       return undefined;
     }
     const limitMs = Math.min(waitMs, this.#endpoint.positionWaitMs);
@@ -499,15 +499,15 @@ async function readAtConsistency<T>(
 }
 
 function checkLag(
-  { name, replicatorStatus, path }: ManagedDatabase,
+  { name, replicatorStatus, replicationPath }: ManagedDatabase,
   { maxLagMs = Infinity, maxLagTransactions = Infinity }: Extract<ReadConsistency, { level: 'bounded' }>,
   leaseSilentMs: number,
 ): void {
-  const isConnected = replicatorStatus !== undefined && hasContact(replicatorStatus);
+  const isConnected = replicatorStatus !== undefined && isInContactWithUpstream(replicatorStatus);
   if (!isConnected && maxLagTransactions !== Infinity) {
     throw tooStaleError(`replica ${name} is not connected to its primary, so its lag is unknown`);
   }
-  if (path.length > maxPathLengthWithKnownLag) {
+  if (replicationPath.length > maxPathLengthWithKnownLag) {
     throw tooStaleError(`replica ${name} follows another replica, so its lag is unknown`);
   }
   const { state, staleMs: streamStaleMs = Infinity, lagTransactions = Infinity } = replicatorStatus ?? {};

@@ -12,21 +12,21 @@ import {
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { UpdateDatabaseRequest } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { clearIdempotencyKeys, contentSizeSql, emptinessSql, hubNameOf } from '../../sqlite/interface.ts';
+import { clearIdempotencyKeys, contentSizeSql, hubReplicaNameOf, isDatabaseEmptySql } from '../../sqlite/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import { backupSetting } from '../backup/node-backups.ts';
+import { parseBackupSetting } from '../backup/node-backups.ts';
 import {
   changedSettings,
   checkDatabaseName,
   type NodeAddress,
-  newSettings,
-  thisNode,
+  newDatabaseSettings,
+  thisNodeHost,
 } from '../following/follow-settings.ts';
 import { readIdleFile } from '../idle/idle-database.ts';
 import type { CreationMarks } from '../node-directory.ts';
 import type { FollowRequest } from '../node-options.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
-import { exchangesRows, partialCopyCannotLead } from '../publications/source-check.ts';
+import { hasMultiPrimaryRole, partialCopyCannotLeadError } from '../publications/source-check.ts';
 import { fillDatabase, replaceDatabase, UnfinishedRestores } from './database-filling.ts';
 import { builtInDatabases, refuseBuiltIn, refuseSystemDatabase } from './database-names.ts';
 import { ManagedDatabase } from './managed-database.ts';
@@ -52,7 +52,7 @@ export class DatabaseCatalog {
     this.#services = services;
     this.#restores = new UnfinishedRestores(services.directory.restoringPath, services.runtime);
     const names = services.directory.databaseNames();
-    const mayStayIdle = services.directory.hasIdleMarker && names.length > services.open.limits.least;
+    const mayStayIdle = services.directory.hasIdleMarker && names.length > services.openDatabases.limits.minOpen;
     for (const name of names) {
       this.#databases.set(name, existingDatabase(name, services, { mayStayIdle }));
     }
@@ -90,9 +90,9 @@ export class DatabaseCatalog {
   }
 
   /** Like `find`, and starts to open the database if it is idle, because another database depends on it. */
-  findAwake(name: string): ManagedDatabase | undefined {
+  findAndWake(name: string): ManagedDatabase | undefined {
     const database = this.find(name);
-    if (database?.idle !== undefined) {
+    if (database?.idleSummary !== undefined) {
       // A failure to open appears in the status of the database.
       database.wake().catch(() => {});
     }
@@ -123,16 +123,16 @@ export class DatabaseCatalog {
    * @throws QuorateError CANCELLED
    */
   async openAll(): Promise<void> {
-    const { signal, open, threads } = this.#services;
+    const { signal, openDatabases, threads } = this.#services;
     for (const database of this.list()) {
-      database.awaitChanges();
+      database.watchUpstreamWhileIdle();
     }
-    if (this.list().some(({ idle }) => idle !== undefined)) {
+    if (this.list().some(({ idleSummary }) => idleSummary !== undefined)) {
       threads.prepare();
     }
     const waiting = this.list().filter((database) => database.state === 'opening');
     const openNext = async (next: ManagedDatabase) => (signal?.aborted ? undefined : await next.open());
-    await Promise.all(waiting.map((database) => open.withOpenSlot(() => openNext(database))));
+    await Promise.all(waiting.map((database) => openDatabases.withOpenSlot(() => openNext(database))));
     if (signal?.aborted) {
       throw new QuorateError('CANCELLED', 'the server was stopped during startup');
     }
@@ -140,7 +140,7 @@ export class DatabaseCatalog {
 
   /** @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT; OVERLOADED at the limit of databases */
   async create(name: string, request: FollowRequest): Promise<ManagedDatabase> {
-    const settings = this.#requireNoLoop(name, newSettings(name, request, this.#services.address()));
+    const settings = this.#requireNoLoop(name, newDatabaseSettings(name, request, this.#services.address()));
     return await this.add(name, 'opening', async (context) => makeDatabase(context, settings));
   }
 
@@ -150,7 +150,7 @@ export class DatabaseCatalog {
    * @throws QuorateError DATABASE_EXISTS if the database is not empty; errors of the import
    */
   async import(name: string, request: FollowRequest, sqlitePath: string): Promise<ManagedDatabase> {
-    const settings = newSettings(name, request, this.#services.address());
+    const settings = newDatabaseSettings(name, request, this.#services.address());
     if (settings.role !== 'primary') {
       throw new QuorateError('INVALID_ARGUMENT', 'files can only be imported into a primary', {
         hint: 'Omit the replication options: a replica copies its content from its primary.',
@@ -204,13 +204,13 @@ export class DatabaseCatalog {
   /** Checks the name before a large file is uploaded for it. @throws QuorateError as `import` does */
   async checkImport(name: string): Promise<void> {
     if (!this.has(name) || name === systemDatabaseName || !(await this.isEmpty(name))) {
-      this.checkNew(name);
+      this.checkNewName(name);
     }
   }
 
   /** Whether a database has no tables. @throws QuorateError as `require` does */
   async isEmpty(name: string): Promise<boolean> {
-    return (await this.#readNumber(name, emptinessSql)) === 1;
+    return (await this.#readNumber(name, isDatabaseEmptySql)) === 1;
   }
 
   async #readNumber(name: string, sql: string): Promise<number> {
@@ -225,19 +225,19 @@ export class DatabaseCatalog {
    * Runs `create`, which creates a database and its group, under a marker on disk. If this node is killed meanwhile, its next start finds
    * the marker and completes or undoes the creation.
    */
-  async createMarked(name: string, create: () => Promise<void>): Promise<void> {
-    this.checkNew(name);
+  async createWithCrashMarker(name: string, create: () => Promise<void>): Promise<void> {
+    this.checkNewName(name);
     this.creations.add(name);
     try {
       await create();
     } finally {
       this.creations.delete(name);
     }
-    this.get(name).created();
+    this.get(name).onCreated();
   }
 
   /** Checks that a name is valid and free. @throws QuorateError as `create` does */
-  checkNew(name: string): void {
+  checkNewName(name: string): void {
     checkDatabaseName(name);
     if (this.#databases.has(name)) {
       throw new QuorateError('DATABASE_EXISTS', `database ${name} already exists`, {
@@ -286,7 +286,7 @@ export class DatabaseCatalog {
     state: 'opening' | 'importing',
     make: (context: DatabaseContext) => Promise<void>,
   ): Promise<ManagedDatabase> {
-    this.checkNew(name);
+    this.checkNewName(name);
     const database = new ManagedDatabase(name, this.#services, state);
     this.#setOrDelete(name, database);
     try {
@@ -311,8 +311,8 @@ export class DatabaseCatalog {
   async update(request: UpdateDatabaseRequest): Promise<ManagedDatabase> {
     const { database: name, backupTo, ...otherChanges } = request;
     if (backupTo !== undefined) {
-      await this.#services.backups.check(backupTo);
-      await this.change(name, (_name, current) => ({ ...current, backupTo: backupSetting(backupTo) }));
+      await this.#services.backups.validateTargets(backupTo);
+      await this.changeSettings(name, (_name, current) => ({ ...current, backupTo: parseBackupSetting(backupTo) }));
       if (Object.values(otherChanges).every((value) => value === undefined)) {
         return this.get(name);
       }
@@ -324,16 +324,16 @@ export class DatabaseCatalog {
       refuseIfDependedOn(name, this.list());
       await this.wake(name);
       if (this.get(name).lacksSource) {
-        throw partialCopyCannotLead(name);
+        throw partialCopyCannotLeadError(name);
       }
     }
-    return await this.change(name, (_name, current) =>
+    return await this.changeSettings(name, (_name, current) =>
       changedSettings(name, current, request, this.#services.address()),
     );
   }
 
   /** Changes the settings of a database. @throws QuorateError REPLICATION_LOOP, DATABASE_NOT_FOUND, DATABASE_UNLOADED … */
-  async change(
+  async changeSettings(
     name: string,
     change: (name: string, current: DatabaseSettings) => DatabaseSettings,
   ): Promise<ManagedDatabase> {
@@ -391,7 +391,7 @@ export class DatabaseCatalog {
     const remove = () => {
       this.#services.directory.deleteDatabase(name);
       this.#setOrDelete(name, undefined);
-      database.deleted();
+      database.onDeleted();
     };
     await database.close('unloaded', remove, () => check(database));
   }
@@ -401,7 +401,7 @@ export class DatabaseCatalog {
    * Otherwise a node that has left the member's failover group could later write in the member's name.
    */
   async deleteHubReplica(member: string): Promise<void> {
-    const { name, specification } = this.find(hubNameOf(member)) ?? {};
+    const { name, specification } = this.find(hubReplicaNameOf(member)) ?? {};
     if (name !== undefined && specification?.kind === 'replica' && !specification.isInGroup) {
       await this.delete(name);
     }
@@ -409,7 +409,7 @@ export class DatabaseCatalog {
 
   async closeAll(): Promise<void> {
     this.#restores[Symbol.dispose]();
-    const mayStayIdle = this.#databases.size > this.#services.open.limits.least;
+    const mayStayIdle = this.#databases.size > this.#services.openDatabases.limits.minOpen;
     try {
       await Promise.all(this.list().map((database) => database.shutDown({ mayStayIdle })));
     } finally {
@@ -501,7 +501,7 @@ function localUpstream(
     return undefined;
   }
   const isOnThisNode =
-    upstream.host === thisNode || (upstream.host === localAddress?.host && upstream.port === localAddress.port);
+    upstream.host === thisNodeHost || (upstream.host === localAddress?.host && upstream.port === localAddress.port);
   return isOnThisNode ? upstream.database : undefined;
 }
 
@@ -539,9 +539,9 @@ export async function createFromTemplate(
   template: string,
   request: FollowRequest,
 ): Promise<void> {
-  databases.checkNew(name);
+  databases.checkNewName(name);
   refuseSystemDatabase(template);
-  const settings = newSettings(name, request, address);
+  const settings = newDatabaseSettings(name, request, address);
   if (settings.role !== 'primary') {
     throw new QuorateError('INVALID_ARGUMENT', 'only a primary can be created from a template', {
       hint: 'Omit the template or the replication options: a replica copies its content from its primary.',
@@ -550,7 +550,7 @@ export async function createFromTemplate(
   await databases.get(template).use(async (source) => {
     source.requireContent();
     // A copy would inherit the role that is stored in the content, and act as a publication or multi-primary database under another name.
-    if (exchangesRows(source)) {
+    if (hasMultiPrimaryRole(source)) {
       throw new QuorateError('WRONG_ROLE', `the template ${template} is a multi-primary database or a publication`, {
         hint: `Use an ordinary database. To make one: quorate database export ${template} FILE, then quorate database import`,
       });

@@ -5,7 +5,7 @@ import type { ListDatabasesResponse } from '../../proto/interface.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
 /** What the list needs of a database. Its replication path has the replica ids of the database, its upstream, and so on. */
-export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'path'> {
+export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'replicationPath'> {
   readonly settings?: Pick<DatabaseSettings, 'role'> | undefined;
 }
 
@@ -19,8 +19,8 @@ export function databaseList(
   knownDigest: Uint8Array,
 ): ListDatabasesResponse {
   const hash = createHash('sha256').update(nodeId);
-  for (const { name, state, databaseId, path, settings } of databases) {
-    hash.update(JSON.stringify([name, reportedState(state), path, settings?.role])).update(databaseId ?? '');
+  for (const { name, state, databaseId, replicationPath, settings } of databases) {
+    hash.update(JSON.stringify([name, reportedState(state), replicationPath, settings?.role])).update(databaseId ?? '');
   }
   const digest = hash.digest();
   const isUnchanged = Buffer.compare(digest, knownDigest) === 0;
@@ -31,7 +31,7 @@ function listedDatabase({
   name,
   state,
   databaseId,
-  path,
+  replicationPath,
   settings,
 }: DatabaseSummary): ListDatabasesResponse['databases'][number] {
   const role = settings && { role: settings.role };
@@ -39,7 +39,7 @@ function listedDatabase({
     database: name,
     state: reportedState(state),
     databaseId: Buffer.from(databaseId ?? []),
-    path: [...path],
+    path: [...replicationPath],
     ...role,
   };
 }

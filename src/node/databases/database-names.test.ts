@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { namePatterns } from './database-names.ts';
+import { databaseNameFilter } from './database-names.ts';
 
 const names = ['shop', 'shop-eu', 'myshop', 'orders', 'test_1'];
 
 function matching(include?: string, exclude?: string): string[] {
-  return names.filter(namePatterns(include, exclude));
+  return names.filter(databaseNameFilter(include, exclude));
 }
 
 test('a pattern is a whole name, a star any text, and what is excluded wins', () => {
@@ -19,7 +19,7 @@ test('a pattern is a whole name, a star any text, and what is excluded wins', ()
 
 test('what cannot be the name of a database is no pattern', () => {
   for (const pattern of ['', ' ', 'shop,', 'Shop', 'a b', 'a?', '[ab]', 'a/b']) {
-    assert.throws(() => namePatterns(pattern, undefined), { code: 'INVALID_ARGUMENT' });
-    assert.throws(() => namePatterns(undefined, pattern), { code: 'INVALID_ARGUMENT' });
+    assert.throws(() => databaseNameFilter(pattern, undefined), { code: 'INVALID_ARGUMENT' });
+    assert.throws(() => databaseNameFilter(undefined, pattern), { code: 'INVALID_ARGUMENT' });
   }
 });

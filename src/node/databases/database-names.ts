@@ -10,7 +10,10 @@ import { systemDatabaseName } from '../auth/permissions.ts';
  * @param include undefined for all names
  * @throws QuorateError INVALID_ARGUMENT
  */
-export function namePatterns(include: string | undefined, exclude: string | undefined): (name: string) => boolean {
+export function databaseNameFilter(
+  include: string | undefined,
+  exclude: string | undefined,
+): (name: string) => boolean {
   const included = parsePatterns(include ?? '*');
   const excluded = exclude === undefined ? [] : parsePatterns(exclude);
   return (name) => included.some((pattern) => pattern.test(name)) && !excluded.some((pattern) => pattern.test(name));

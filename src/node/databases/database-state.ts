@@ -6,7 +6,7 @@ import { QuorateError } from '../../errors/interface.ts';
 export type DatabaseState = 'opening' | 'importing' | 'open' | 'idle' | 'unloaded' | 'failed';
 
 /** Error for requests to a database that is not open. */
-export function notOpen(name: string, state: DatabaseState, failure: DatabaseFailure | undefined): QuorateError {
+export function notOpenError(name: string, state: DatabaseState, failure: DatabaseFailure | undefined): QuorateError {
   if (state === 'failed' && failure !== undefined) {
     const { code, message, hint } = failure;
     return new QuorateError(code, `database ${name} could not be opened: ${message}`, { hint });

@@ -12,7 +12,7 @@ import {
   type DatabasePositions,
   type DatabaseSettings,
   diskSpaceFailure,
-  failureOf,
+  toDatabaseFailure,
 } from '../../database/interface.ts';
 import type {
   DatabaseStatus,
@@ -27,8 +27,8 @@ import type {
 import { connectedReplicas, type ReplicatorStatus } from '../../replication/interface.ts';
 import { missingUpgrade } from '../../sqlite/interface.ts';
 import { consumerStateOf } from '../changes/consumer-state.ts';
-import { type NodeAddress, replicaQuorum, resolveUpstream, wireAcks } from '../following/follow-settings.ts';
-import { withoutFolder } from '../node-directory.ts';
+import { encodeAckSettings, type NodeAddress, replicaQuorum, resolveUpstream } from '../following/follow-settings.ts';
+import { withoutDataFolderPath } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { PublicationState } from '../publications/publication-link.ts';
 import { differenceStatus } from './difference-status.ts';
@@ -48,11 +48,11 @@ export function databaseStatus(
   nowMs: number,
 ): Omit<DatabaseStatus, 'changeStreams'> {
   const toErrorInfo: ToErrorInfo = (failure) =>
-    failure && { ...failure, message: withoutFolder(failure.message, options) };
-  const { opened, idle, scrubber, failure, specification } = managed;
+    failure && { ...failure, message: withoutDataFolderPath(failure.message, options) };
+  const { openDatabase, idleSummary, scrubber, failure, specification } = managed;
   const { settings } = specification;
   // Read the positions once, and before the lag: the writer's thread advances them, and no other field may contradict them.
-  const positions = opened?.positions() ?? idle?.positions ?? emptyPositions;
+  const positions = openDatabase?.positions() ?? idleSummary?.positions ?? emptyPositions;
   const { replicatorStatus } = managed;
   const storage = storageStatus(managed, options.databaseLimits);
   const differences = differenceStatus(managed);
@@ -67,12 +67,12 @@ export function databaseStatus(
     durableTxId: positions.durable,
     commitTxId: positions.commit,
     appliedTxId: positions.applied,
-    logSizeBytes: opened?.gauges.logBytes ?? idle?.logBytes ?? 0,
+    logSizeBytes: openDatabase?.gauges.logBytes ?? idleSummary?.logBytes ?? 0,
     replicator: replicatorStatus && {
       ...replicatorInfo(replicatorStatus, settings?.replication.delayMs ?? 0),
       lastError: toErrorInfo(replicatorStatus.lastError),
       // The path begins with this database and its upstream, so a third entry is the upstream's own upstream.
-      upstreamIsReplica: managed.path.length > 2,
+      upstreamIsReplica: managed.replicationPath.length > 2,
     },
     replicas: managed.attachedReplicas.map(({ isNode, ...replica }) => replica),
     lastError: toErrorInfo(failure ?? (storage && diskSpaceFailure(storage, nowMs))),
@@ -101,7 +101,7 @@ export function databaseStatus(
 }
 
 function publicationStatus(
-  { name, following: { publication }, opened }: ManagedDatabase,
+  { name, following: { publication }, openDatabase }: ManagedDatabase,
   { isPartial, kind, sources }: DatabaseSpecification,
   toErrorInfo: ToErrorInfo,
   nowMs: number,
@@ -110,7 +110,7 @@ function publicationStatus(
     ...state,
     isIncomplete: false,
     sources: sources.map(statusOf),
-    lastError: toErrorInfo(error && failureOf(error, nowMs)),
+    lastError: toErrorInfo(error && toDatabaseFailure(error, nowMs)),
   });
   if (publication !== undefined) {
     // A subscriber whose backup was restored can have the name of the source.
@@ -124,7 +124,7 @@ function publicationStatus(
   return {
     ...unknown,
     source: kind === 'member' ? '' : sources.filter((source) => source !== name).join(', '),
-    isIncomplete: opened?.gauges.isIncomplete ?? false,
+    isIncomplete: openDatabase?.gauges.isIncomplete ?? false,
     sources: kind === 'collection' ? sources.map((source) => ({ source, ...unknown })) : [],
   };
 }
@@ -133,20 +133,20 @@ type PrimaryStatus = Pick<DatabaseStatus, 'acks' | 'ackStatus' | 'degradations' 
 
 /** What only the status of a primary has: which replicas it waits for, and which have its transactions. */
 function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): PrimaryStatus {
-  const { opened, idle, attachedReplicas, specification } = managed;
-  const { settings } = opened ?? idle ?? {};
+  const { openDatabase, idleSummary, attachedReplicas, specification } = managed;
+  const { settings } = openDatabase ?? idleSummary ?? {};
   if (settings?.role !== 'primary') {
     return { acks: undefined, ackStatus: '', degradations: 0, loss: undefined, quorum: undefined, upgrade: undefined };
   }
-  const knownReplicas = opened?.gauges.knownReplicas() ?? idle?.knownReplicas ?? [];
+  const knownReplicas = openDatabase?.gauges.knownReplicas() ?? idleSummary?.knownReplicas ?? [];
   const missing = missingUpgrade(knownReplicas);
-  const { status, degradations, connected } = opened?.ackReport() ?? {
+  const { status, degradations, connected } = openDatabase?.ackReport() ?? {
     status: 'reached',
     degradations: 0,
     connected: connectedReplicas(attachedReplicas, settings.acks?.members ?? [], knownReplicas),
   };
   return {
-    acks: wireAcks(settings.acks),
+    acks: encodeAckSettings(settings.acks),
     ackStatus: status,
     degradations,
     loss: specification.hasOwnRows ? lossStatus(positions, copyHolders(managed), knownReplicas) : undefined,
@@ -156,14 +156,17 @@ function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): 
 }
 
 /** The nodes that hold copies of a primary's transactions: its replicas and, for a connected multi-primary member, its hub. */
-function copyHolders({ attachedReplicas, following: { member } }: ManagedDatabase): readonly CopyHolder[] {
+function copyHolders({
+  attachedReplicas,
+  following: { multiPrimaryStatus: member },
+}: ManagedDatabase): readonly CopyHolder[] {
   return member?.state === 'connected'
     ? [...attachedReplicas, { replicaName: 'hub', durableTxId: member.mergedTxId }]
     : attachedReplicas;
 }
 
 function multiPrimaryStatus(
-  { opened, following: { member } }: ManagedDatabase,
+  { openDatabase, following: { multiPrimaryStatus: member } }: ManagedDatabase,
   { kind, part }: DatabaseSpecification,
   toErrorInfo: ToErrorInfo,
   nowMs: number,
@@ -174,9 +177,9 @@ function multiPrimaryStatus(
   const hub = part?.kind === 'member' ? part.hub : '';
   const { state = '', pendingTransactions = 0, pendingSinceMs = 0, takenTxId = 0 } = member ?? {};
   const pendingAgeMs = pendingSinceMs === 0 ? 0 : Math.max(0, Math.round(nowMs - pendingSinceMs));
-  const failure = opened?.merging.failure;
+  const failure = openDatabase?.merging.failure;
   const lastError = toErrorInfo(
-    member?.error ? failureOf(member.error, nowMs) : failure && { ...failure, atMs: failure.atMs || nowMs },
+    member?.error ? toDatabaseFailure(member.error, nowMs) : failure && { ...failure, atMs: failure.atMs || nowMs },
   );
   return { hub, state, pendingTransactions, pendingAgeMs, takenTxId, lastError };
 }
@@ -186,10 +189,10 @@ function replicatorInfo({ lastError, snapshot, staleMs, ...status }: ReplicatorS
 }
 
 function storageStatus(managed: ManagedDatabase, limits: DatabaseLimits): StorageStatus | undefined {
-  const { opened, idle } = managed;
+  const { openDatabase, idleSummary } = managed;
   const report =
-    opened?.gauges.storage() ??
-    (idle && { ...idle, freeBytes: managed.freeBytes, holds: idle.knownReplicas, consumers: [] });
+    openDatabase?.gauges.storage() ??
+    (idleSummary && { ...idleSummary, freeBytes: managed.freeBytes, holds: idleSummary.knownReplicas, consumers: [] });
   if (report === undefined) {
     return undefined;
   }

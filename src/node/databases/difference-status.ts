@@ -1,7 +1,7 @@
 /** Reports divergence in the status of a database: the copies whose content a comparison has found to differ, and how to repair them. */
 import type { DifferenceStatus, DifferingCopy } from '../../proto/interface.ts';
 import { differingBackup } from '../backup/late-backup.ts';
-import { multiPrimaryRefusal } from './copy-repair.ts';
+import { multiPrimaryRepairError } from './copy-repair.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
 /** The copies of a database that are known to differ: this one, replicas that follow it, and its backup. Undefined if there are none. */
@@ -13,22 +13,22 @@ export function differenceStatus(managed: ManagedDatabase): DifferenceStatus | u
   const { name, mayRepairCopies } = managed.specification;
   const hint = mayRepairCopies
     ? `Either copy may be the right one. On the primary, compare and repair them: quorate repair ${name} --trust NODE`
-    : (multiPrimaryRefusal(name).hint ?? '');
+    : (multiPrimaryRepairError(name).hint ?? '');
   return { copies, hint };
 }
 
 function differingNodes(managed: ManagedDatabase): DifferingCopy[] {
-  const { own, received = [] } = managed.opened?.differences ?? {};
-  const replicas = received.map(({ user, ...report }) => ({
+  const { ownReport, receivedReports = [] } = managed.openDatabase?.differences ?? {};
+  const replicas = receivedReports.map(({ user, ...report }) => ({
     ...report,
     kind: 'node',
     copying: managed.isCopyingTo(report.replicaId),
   }));
-  if (own === undefined) {
+  if (ownReport === undefined) {
     return replicas;
   }
   const nodeName = managed.following.identity.replicaName;
-  return [{ ...own, kind: 'node', nodeName, replicaId: '', copying: false }, ...replicas];
+  return [{ ...ownReport, kind: 'node', nodeName, replicaId: '', copying: false }, ...replicas];
 }
 
 /** Reports a backup whose test restore differs. The error of that test is left out, because it can reveal the location of the backup. */

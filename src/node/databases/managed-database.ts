@@ -10,30 +10,30 @@ import {
   type DatabaseContext,
   type DatabaseFailure,
   type DatabaseSettings,
-  failureOf,
   type RejoinReport,
   type RepairPhase,
   type RepairReport,
   type RepairRequest,
   setContentAside,
+  toDatabaseFailure,
   type Upstream,
 } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type AttachedReplica, Exporter, type ReplicatorStatus } from '../../replication/interface.ts';
 import type { MultiPart } from '../../sqlite/interface.ts';
 import { DatabaseBackup, type TestedBackupStatus } from '../backup/database-backup.ts';
-import { Following, type InboundStream } from '../following/following.ts';
-import { findForkPointOf, rejoinRequest } from '../following/rejoining.ts';
+import { DatabaseFollower, type InboundStream } from '../following/following.ts';
+import { findForkPointOf, planRejoin } from '../following/rejoining.ts';
 import { DatabaseUse } from '../idle/database-use.ts';
 import { type IdleDatabase, removeIdleFile, writeIdleFile } from '../idle/idle-database.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
 import { lacksSource } from '../publications/source-check.ts';
 import { SerialQueue } from '../serial-queue.ts';
-import { retryOnDisk } from '../storage-retry.ts';
+import { retryIfDiskRefusesWrites } from '../storage-retry.ts';
 import { versions } from '../version.ts';
 import { CopyRepair } from './copy-repair.ts';
 import { builtInDatabases } from './database-names.ts';
-import { type DatabaseState, notOpen } from './database-state.ts';
+import { type DatabaseState, notOpenError } from './database-state.ts';
 import type { Scrubber } from './scrubber.ts';
 import { DatabaseSpecification } from './specification.ts';
 import { WriterRestarts } from './writer-restarts.ts';
@@ -58,11 +58,11 @@ interface OpenParts {
 export class ManagedDatabase {
   readonly name: string;
   readonly backup: DatabaseBackup;
-  readonly following: Following;
+  readonly following: DatabaseFollower;
   readonly copyRepair: CopyRepair;
   readonly writerRestarts: WriterRestarts;
   /** Serializes changes to the definition of a publication, because each builds on the previous definition. */
-  readonly definitions = new SerialQueue();
+  readonly publicationChangeQueue = new SerialQueue();
   readonly #services: NodeServices;
   readonly #lifecycleQueue = new SerialQueue();
   readonly #usage: DatabaseUse;
@@ -88,11 +88,11 @@ export class ManagedDatabase {
     this.#idleSummary = idle;
     this.#usage = new DatabaseUse(services.runtime.clock);
     this.writerRestarts = new WriterRestarts(services.runtime);
-    this.following = new Following({
+    this.following = new DatabaseFollower({
       name,
       services,
       upstreamPath: idle?.upstreamPath,
-      onPathChanged: () => this.#openParts?.exporter.pathChanged(),
+      onPathChanged: () => this.#openParts?.exporter.broadcastUpstreamPath(),
       // An empty reconfiguration reconnects the replica. If that fails, the answer to its next report offers the repair again.
       onRepairOffered: () => void this.reconfigure(async () => {}).catch(() => {}),
       onRepaired: () => this.#openParts?.exporter.close(new QuorateError('UNAVAILABLE', 'this upstream was repaired')),
@@ -102,23 +102,23 @@ export class ManagedDatabase {
       specification: () => this.specification,
       node: services.backups,
       isStreaming: () => this.replicatorStatus?.state === 'streaming',
-      isNew: () => services.directory.creations.of(name) !== undefined,
+      isCreationPending: () => services.directory.creations.stateOf(name) !== undefined,
       // Nodes have reported their versions for as long as they have checked their log.
       isUpstreamAudited: () => this.replicatorStatus?.upstreamVersions !== undefined,
-      reports: () => services.backupPeers.uploadReports,
-      reloadOthers: () => services.backupPeers.reloadOthers(name),
+      uploadReporter: () => services.backupPeers.uploadReports,
+      reloadOnOtherMembers: () => services.backupPeers.reloadOnOtherMembers(name),
     });
   }
 
   /** The kind of the database and the rules that follow from it; also available while it is not open. */
   get specification(): DatabaseSpecification {
-    const { isPartial } = this.opened?.gauges ?? this.#idleSummary ?? {};
+    const { isPartial } = this.openDatabase?.gauges ?? this.#idleSummary ?? {};
     return new DatabaseSpecification({ name: this.name, settings: this.settings, part: this.#exchangeRole, isPartial });
   }
 
   /** Settings, even while the database is not open; undefined if they cannot be read. */
   get settings(): DatabaseSettings | undefined {
-    const openOrIdle = this.opened ?? this.#idleSummary;
+    const openOrIdle = this.openDatabase ?? this.#idleSummary;
     if (openOrIdle !== undefined) {
       return openOrIdle.settings;
     }
@@ -135,12 +135,12 @@ export class ManagedDatabase {
   }
 
   /** The database if it is open, for status. */
-  get opened(): Database | undefined {
+  get openDatabase(): Database | undefined {
     return this.#openParts?.database;
   }
 
   /** What is known about the database while it is idle. */
-  get idle(): IdleDatabase | undefined {
+  get idleSummary(): IdleDatabase | undefined {
     return this.#idleSummary;
   }
 
@@ -155,7 +155,7 @@ export class ManagedDatabase {
 
   /** 16 bytes; undefined if unknown. */
   get databaseId(): Uint8Array | undefined {
-    return (this.opened ?? this.#idleSummary)?.databaseId;
+    return (this.openDatabase ?? this.#idleSummary)?.databaseId;
   }
 
   /** Free space on the disk, at most a second old. */
@@ -170,10 +170,10 @@ export class ManagedDatabase {
 
   /** Why the database is not open, or cannot write or apply. */
   get failure(): DatabaseFailure | undefined {
-    const { alarm, alarmAtMs = 0 } = this.scrubber?.found ?? {};
+    const { alarm, alarmAtMs = 0 } = this.scrubber?.currentAlarm ?? {};
     const crash = this.#state === 'opening' ? this.writerRestarts.failure : undefined;
-    const stalled = crash ?? this.#services.writers.failureOf(this.name);
-    return this.#failure ?? this.opened?.failure() ?? stalled ?? (alarm && failureOf(alarm, alarmAtMs));
+    const stalled = crash ?? this.#services.writerWatch.failureOf(this.name);
+    return this.#failure ?? this.openDatabase?.failure() ?? stalled ?? (alarm && toDatabaseFailure(alarm, alarmAtMs));
   }
 
   /** Whether writes fail because the disk is full or refuses them. */
@@ -192,32 +192,35 @@ export class ManagedDatabase {
   }
 
   /** Resolves when a new replica follows its upstream, or its first attempt has failed. */
-  get settled(): Promise<void> | undefined {
-    return this.following.settled;
+  get firstFollowAttempt(): Promise<void> | undefined {
+    return this.following.firstAttemptSettled;
   }
 
   get attachedReplicas(): readonly AttachedReplica[] {
-    return [...(this.#openParts?.exporter.status() ?? []), ...this.#services.waiting.of(this.name)];
+    return [
+      ...(this.#openParts?.exporter.status() ?? []),
+      ...this.#services.waitingReplicas.attachedReplicasOf(this.name),
+    ];
   }
 
   /** Whether a replica is receiving a snapshot of this database. */
   isCopyingTo(replicaId: string): boolean {
-    return this.#openParts?.exporter.isCopying(replicaId) === true;
+    return this.#openParts?.exporter.isSendingSnapshotTo(replicaId) === true;
   }
 
   /** Usage of the streams to replicas; undefined while the database is not open. */
-  get exports(): ReturnType<Exporter['usage']> | undefined {
+  get exporterUsage(): ReturnType<Exporter['usage']> | undefined {
     return this.#openParts?.exporter.usage();
   }
 
   /** Replica ids of this database, its upstream, and so on, as far as known. */
-  get path(): readonly string[] {
+  get replicationPath(): readonly string[] {
     return this.following.path;
   }
 
   /** Whether this is a replica with only a part of a database that is not on this node, so that it must not become primary. */
   get lacksSource(): boolean {
-    return this.opened !== undefined && lacksSource(this.opened, this.#services.find);
+    return this.openDatabase !== undefined && lacksSource(this.openDatabase, this.#services.findDatabase);
   }
 
   /** Returns the open database. @throws QuorateError DATABASE_UNLOADED, UNAVAILABLE, or why it could not be opened */
@@ -232,13 +235,13 @@ export class ManagedDatabase {
   #requireOpenParts(): OpenParts {
     this.#usage.touch();
     if (this.#openParts === undefined) {
-      throw notOpen(this.name, this.#state, this.#failure);
+      throw notOpenError(this.name, this.#state, this.#failure);
     }
     return this.#openParts;
   }
 
   /** Checks that the database is open, or will be opened for a request. @throws QuorateError as `require` does */
-  check(): void {
+  requireOpenOrIdle(): void {
     if (this.#idleSummary === undefined) {
       this.#requireOpenParts();
     }
@@ -260,7 +263,7 @@ export class ManagedDatabase {
   /** Opens the database if it is idle. Call this only from within the lifecycle queue. */
   async #wake(): Promise<OpenParts> {
     if (this.#state === 'idle') {
-      await this.#services.open.withOpenSlot(() => this.#open());
+      await this.#services.openDatabases.withOpenSlot(() => this.#open());
       if (this.#openParts === undefined) {
         // Retry: the database has opened before, so the cause may be temporary, such as too many open files.
         this.writerRestarts.schedule(() => this.#reopen());
@@ -271,22 +274,22 @@ export class ManagedDatabase {
 
   /** Runs a request. The database is opened for it if it is idle, and stays open. @throws QuorateError as `require` does */
   async use<T>(request: (database: Database) => Promise<T> | T): Promise<T> {
-    const release = this.hold();
+    const release = this.keepOpen();
     try {
-      return await request(this.opened ?? (await this.wake()));
+      return await request(this.openDatabase ?? (await this.wake()));
     } finally {
       release();
     }
   }
 
   /** Keeps the database open until the returned function is called. It need not be open yet. */
-  hold(): () => void {
+  keepOpen(): () => void {
     return this.#usage.begin();
   }
 
   /** Runs an action in the lifecycle queue. The database counts as in use until the action has ended. */
   #enqueue<T>(action: () => Promise<T>): Promise<T> {
-    const release = this.hold();
+    const release = this.keepOpen();
     return this.#lifecycleQueue.run(action).finally(release);
   }
 
@@ -300,7 +303,7 @@ export class ManagedDatabase {
     return this.reconfigure(async (database) => {
       const { name, settings } = database;
       await database.updateSettings(change(settings));
-      await this.following.handOver({ name, settings }, database.settings);
+      await this.following.handOverReplicaId({ name, settings }, database.settings);
     });
   }
 
@@ -308,12 +311,12 @@ export class ManagedDatabase {
    * Changes the settings of an idle member of a group in memory, without opening it; a primary gives up its term. Returns false if the
    * database is not idle.
    */
-  updateIdle(change: (current: DatabaseSettings) => DatabaseSettings): Promise<boolean> {
+  updateIdleSettings(change: (current: DatabaseSettings) => DatabaseSettings): Promise<boolean> {
     return this.#lifecycleQueue.run(async () => {
       if (this.#idleSummary !== undefined) {
         this.#idleSummary = { ...this.#idleSummary, settings: change(this.#idleSummary.settings) };
         this.#keepsTerm = false;
-        this.awaitChanges();
+        this.watchUpstreamWhileIdle();
       }
       return this.#idleSummary !== undefined;
     });
@@ -326,11 +329,11 @@ export class ManagedDatabase {
   reconfigure<T>(action: (database: Database) => Promise<T>): Promise<T> {
     return this.#enqueueWhenOpen(async ({ database, exporter }) => {
       await this.following.stop('the settings of this database were changed');
-      exporter.uncount();
+      exporter.suspendCountingAcks();
       try {
         return await action(database);
       } finally {
-        exporter.count();
+        exporter.resumeCountingAcks();
         this.#startFollowing(database);
         this.backup.update(database);
       }
@@ -344,7 +347,7 @@ export class ManagedDatabase {
       this.following.start(database, this.specification);
     } catch (error) {
       // The database itself works; its status shows why it does not replicate.
-      this.#failure = failureOf(asQuorateError(error), this.#services.runtime.clock.nowMs());
+      this.#failure = toDatabaseFailure(asQuorateError(error), this.#services.runtime.clock.nowMs());
     }
   }
 
@@ -367,7 +370,7 @@ export class ManagedDatabase {
       const { database, exporter } = await this.#wake();
       const { upstreams } = this.#services;
       const { isInGroup } = specification;
-      const request = await rejoinRequest({ database, isInGroup, replicator, snapshot: forceSnapshot, upstreams });
+      const request = await planRejoin({ database, isInGroup, replicator, snapshot: forceSnapshot, upstreams });
       const reason = 'this database is rejoining its upstream';
       await this.following.stop(reason);
       this.#rejoinCount += 1;
@@ -393,7 +396,7 @@ export class ManagedDatabase {
   }
 
   /** How often this replica was rewound or copied again to follow its upstream, since this node started. */
-  get rejoins(): number {
+  get rejoinCount(): number {
     return this.#rejoinCount;
   }
 
@@ -410,7 +413,7 @@ export class ManagedDatabase {
       this.#rejoinCount += 1;
       file = setContentAside(this.#context());
     });
-    this.require().differences.clearOwn();
+    this.require().differences.clearOwnReport();
     return { commonTxId: 0, transactions: 0, file, snapshot: true };
   }
 
@@ -439,7 +442,7 @@ export class ManagedDatabase {
   /** Registers an inbound stream for this replica, and returns a function that removes it. @throws as `Following.acceptStream` */
   acceptStream(stream: InboundStream): () => void {
     this.require();
-    return this.following.acceptStream(this.specification, stream);
+    return this.following.acceptInboundStream(this.specification, stream);
   }
 
   /** Ends the streams to its replicas and from an external replicator. */
@@ -449,31 +452,31 @@ export class ManagedDatabase {
   }
 
   /** Call this when the set of replicas that wait without a stream has changed, so that the writer knows how many are connected. */
-  countReplicas(): void {
+  reportConnectedReplicas(): void {
     this.#openParts?.exporter.reportConnected();
   }
 
   /** Call this when its creation is complete. */
-  created(): void {
-    this.opened && this.backup.update(this.opened);
+  onCreated(): void {
+    this.openDatabase && this.backup.update(this.openDatabase);
   }
 
   /** Whether the database has work of its own, or others depend on it, so that it must not be closed however long it is unused. */
   get #mustStayOpen(): boolean {
-    if (this.opened === undefined || builtInDatabases.has(this.name) || this.specification.isAlwaysActive) {
+    if (this.openDatabase === undefined || builtInDatabases.has(this.name) || this.specification.isAlwaysActive) {
       return true;
     }
-    const { gauges, differences } = this.opened;
-    const { tip, applied } = this.opened.positions();
+    const { gauges, differences } = this.openDatabase;
+    const { tip, applied } = this.openDatabase.positions();
     const isWorking = gauges.consumers.length > 0 || gauges.isBusy || applied < tip;
     const hasReports =
       !differences.isEmpty || (differences.isKnownUpstream && this.specification.upstream !== undefined);
-    return isWorking || hasReports || this.failure !== undefined || this.backup.needsDatabase;
+    return isWorking || hasReports || this.failure !== undefined || this.backup.needsOpenDatabase;
   }
 
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, and while it must stay open. */
   #lastUseMs(latestMs = Number.POSITIVE_INFINITY): number | undefined {
-    const usedAtMs = this.opened && this.#usage.lastMs(this.opened.positions());
+    const usedAtMs = this.openDatabase && this.#usage.lastUsedAtMs(this.openDatabase.positions());
     // `#mustStayOpen` is checked last, because it is expensive and most databases were used recently.
     return usedAtMs !== undefined && usedAtMs <= latestMs && !this.#mustStayOpen ? usedAtMs : undefined;
   }
@@ -487,11 +490,11 @@ export class ManagedDatabase {
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or if it may not be closed now. */
   unusedSinceMs(latestMs?: number): number | undefined {
     const usedAtMs = this.#lastUseMs(latestMs);
-    if (usedAtMs === undefined || this.#openParts?.exporter.mayEnd === false) {
+    if (usedAtMs === undefined || this.#openParts?.exporter.canEndUntilNextWrite === false) {
       return undefined;
     }
     const rule = this.#closeRule;
-    return rule === 'leaderless' || (rule !== 'not now' && this.following.mayPause) ? usedAtMs : undefined;
+    return rule === 'leaderless' || (rule !== 'not now' && this.following.canCloseAsIdle) ? usedAtMs : undefined;
   }
 
   get #closeRule(): CloseRule {
@@ -521,7 +524,7 @@ export class ManagedDatabase {
    * it never gives two records the same number in one term.
    */
   async #closeWithoutGroup(): Promise<void> {
-    const database = this.opened;
+    const database = this.openDatabase;
     const { tip } = database?.positions() ?? {};
     let isClean = false;
     this.#keepsTerm = this.specification.isInGroup && database?.settings.role === 'primary';
@@ -530,7 +533,7 @@ export class ManagedDatabase {
       isClean = database?.positions().tip === tip && database?.failure() === undefined;
     } finally {
       this.#keepsTerm &&= isClean;
-      this.#services.groups()?.closed(this.name);
+      this.#services.groups()?.onDatabaseClosed(this.name);
     }
   }
 
@@ -561,7 +564,7 @@ export class ManagedDatabase {
         directory.adoptDatabase(workPath, this.name);
         this.#activate(await Database.open(this.#context()));
       } catch (error) {
-        this.deleted();
+        this.onDeleted();
         runtime.files.removeSync(workPath);
         throw error;
       }
@@ -578,7 +581,7 @@ export class ManagedDatabase {
 
   /** Closes the database, runs an action that replaces its content, and opens it again. Call this only from within the lifecycle queue. */
   async #reopenAfter(state: DatabaseState, action: () => Promise<void> | void): Promise<void> {
-    this.opened?.markReplaced();
+    this.openDatabase?.markReplaced();
     await this.#close(state);
     try {
       await action();
@@ -624,7 +627,7 @@ export class ManagedDatabase {
     try {
       removeIdleFile(context);
     } catch (error) {
-      if (retryOnDisk(error, context.runtime, async () => this.#removeIdleFile(context)) === undefined) {
+      if (retryIfDiskRefusesWrites(error, context.runtime, async () => this.#removeIdleFile(context)) === undefined) {
         throw error;
       }
     }
@@ -632,10 +635,10 @@ export class ManagedDatabase {
 
   /** Reopens the database after its writer has crashed: the log contains all acknowledged transactions. */
   async #restartAfterCrash(crashed: AsyncDisposable, reason: QuorateError): Promise<void> {
-    this.writerRestarts.crashed(reason);
+    this.writerRestarts.recordCrash(reason);
     // Even if closing fails, the database is closed afterwards.
     await this.#lifecycleQueue
-      .run(async () => (this.opened === crashed ? await this.#close('opening') : undefined))
+      .run(async () => (this.openDatabase === crashed ? await this.#close('opening') : undefined))
       .catch(() => {});
     this.writerRestarts.schedule(() => this.#reopen());
   }
@@ -662,7 +665,7 @@ export class ManagedDatabase {
   }
 
   /** Rejects pending and future requests, because a new database may get the same name. */
-  deleted(): void {
+  onDeleted(): void {
     this.#lifecycleQueue.end(new QuorateError('DATABASE_NOT_FOUND', `database ${this.name} was deleted`));
   }
 
@@ -674,17 +677,17 @@ export class ManagedDatabase {
 
   #activate(database: Database): void {
     const services = this.#services;
-    this.#openParts = { database, exporter: newExporter(database, services, () => this.path) };
+    this.#openParts = { database, exporter: newExporter(database, services, () => this.replicationPath) };
     this.#state = 'open';
     this.#idleSummary = undefined;
     this.#keepsTerm = false;
-    services.open.add(this);
+    services.openDatabases.add(this);
     this.#startFollowing(database);
     this.backup.update(database);
     if (this.specification.isInGroup) {
-      services.groups()?.opened(this.name);
+      services.groups()?.onDatabaseOpened(this.name);
     }
-    services.waiting.check(this.name);
+    services.waitingReplicas.recheckWaiters(this.name);
   }
 
   #fail(error: QuorateError): void {
@@ -692,11 +695,11 @@ export class ManagedDatabase {
     this.#state = 'failed';
     this.#idleSummary = undefined;
     this.#keepsTerm = false;
-    this.#failure = failureOf(error, runtime.clock.nowMs());
+    this.#failure = toDatabaseFailure(error, runtime.clock.nowMs());
     const level = error.code === 'CANCELLED' ? 'info' : 'error';
     runtime.logger[level]({ database: this.name, code: error.code }, `could not open the database: ${error.message}`);
     this.#onClosed();
-    retryOnDisk(error, runtime, async () => (this.#state === 'failed' ? await this.open() : undefined));
+    retryIfDiskRefusesWrites(error, runtime, async () => (this.#state === 'failed' ? await this.open() : undefined));
   }
 
   async #close(state: DatabaseState): Promise<void> {
@@ -709,10 +712,10 @@ export class ManagedDatabase {
     }
     const { database, exporter } = opened;
     const isIdle = state === 'idle';
-    const idle = isIdle ? this.following.describe(database, this.backup.status()) : undefined;
+    const idle = isIdle ? this.following.describeAsIdle(database, this.backup.status()) : undefined;
     this.#openParts = undefined;
     this.#idleSummary = idle;
-    this.#services.open.delete(this);
+    this.#services.openDatabases.delete(this);
     const reason = new QuorateError('DATABASE_UNLOADED', `database ${this.name} was closed on this node`);
     try {
       await this.following.stop(reason.message, { isIdle });
@@ -744,18 +747,18 @@ export class ManagedDatabase {
   }
 
   #onClosed(): void {
-    this.awaitChanges();
-    this.#services.waiting.check(this.name);
-    this.#services.groups()?.closed(this.name);
+    this.watchUpstreamWhileIdle();
+    this.#services.waitingReplicas.recheckWaiters(this.name);
+    this.#services.groups()?.onDatabaseClosed(this.name);
   }
 
   /** Lets the upstream of an idle replica open it when there is something new. Call this once this node has an address. */
-  awaitChanges(): void {
+  watchUpstreamWhileIdle(): void {
     this.following.endWaiting();
     const upstream = this.#idleSummary && this.specification.upstream;
     if (this.#idleSummary !== undefined && upstream !== undefined) {
       // A failure to open appears in the status of the database.
-      this.following.wait(upstream, this.#idleSummary, () => void this.wake().catch(() => {}));
+      this.following.waitWhileIdle(upstream, this.#idleSummary, () => void this.wake().catch(() => {}));
     }
   }
 }
@@ -774,10 +777,10 @@ function newExporter(database: Database, services: NodeServices, path: () => rea
     heartbeats: services.heartbeats,
     directBudget: services.directBudget,
     lastRepair: () => database.lastRepair,
-    onSnapshotSent: (replicaId) => database.differences.receive(replicaId, '', []),
-    waiting: () => services.waiting.of(database.name),
-    known: () => [...services.groupReplicas(database.name), ...database.gauges.knownReplicas()],
+    onSnapshotSent: (replicaId) => database.differences.replaceReportsFrom(replicaId, '', []),
+    idleReplicas: () => services.waitingReplicas.attachedReplicasOf(database.name),
+    knownReplicas: () => [...services.groupReplicas(database.name), ...database.gauges.knownReplicas()],
   });
-  exporter.count();
+  exporter.resumeCountingAcks();
   return exporter;
 }

@@ -87,7 +87,7 @@ test('the scrub reads what is due in ten seconds at once, and no more than its r
   await using scrubber = new Scrubber({
     runtime,
     database: 'shop',
-    here: new FakeNode(0),
+    localNode: new FakeNode(0),
     withUpstream: (action) => action(upstream),
     isFollowing: () => true,
     caughtUpTxId: () => undefined,

@@ -22,7 +22,7 @@ function hourlyScrubber(options: Partial<ConstructorParameters<typeof Scrubber>[
   return new Scrubber({
     runtime: createNodeRuntime(),
     database: 'shop',
-    here: node,
+    localNode: node,
     withUpstream: (action) => action(node),
     isFollowing: () => true,
     caughtUpTxId: () => undefined,
@@ -49,7 +49,7 @@ test('a new round begins at once when it is asked for, however long the interval
 test('an alarm ends when the content is replaced, without waiting for the next round', async () => {
   let isOpen = false;
   await using scrubber = hourlyScrubber({
-    here: emptyNode(Buffer.alloc(32, 1)),
+    localNode: emptyNode(Buffer.alloc(32, 1)),
     onDifference: () => {
       isOpen = true;
     },
@@ -58,8 +58,8 @@ test('an alarm ends when the content is replaced, without waiting for the next r
   scrubber.start();
   scrubber.restart();
   await until('the round ends', () => scrubber.status().rounds === 1);
-  assert.equal(scrubber.found.alarm?.code, 'DIVERGED');
+  assert.equal(scrubber.currentAlarm.alarm?.code, 'DIVERGED');
   isOpen = false;
-  assert.equal(scrubber.found.alarm, undefined);
+  assert.equal(scrubber.currentAlarm.alarm, undefined);
   assert.equal(scrubber.status().differences, 0);
 });

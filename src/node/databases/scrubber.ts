@@ -38,7 +38,7 @@ const millisecondsPerSecond = 1_000;
 interface ScrubberOptions {
   readonly runtime: Runtime;
   readonly database: string;
-  readonly here: ComparedNode;
+  readonly localNode: ComparedNode;
   /** Runs an action with the upstream. */
   readonly withUpstream: <T>(action: (upstream: ComparedNode) => Promise<T>) => Promise<T>;
   /** Whether the replica is streaming, so that comparing makes sense. */
@@ -121,7 +121,7 @@ export class Scrubber implements AsyncDisposable {
   }
 
   /** The difference from the upstream, if any, and its time. */
-  get found(): Pick<ScrubStatus, 'alarm' | 'alarmAtMs'> {
+  get currentAlarm(): Pick<ScrubStatus, 'alarm' | 'alarmAtMs'> {
     return { alarm: this.#options.isDifferenceOpen() ? this.#alarm : undefined, alarmAtMs: this.#alarmAtMs };
   }
 
@@ -137,7 +137,7 @@ export class Scrubber implements AsyncDisposable {
       nextAtMs: running ? 0 : this.#nextAtMs,
       periodMs: intervalMs() + (databaseBytes() / bytesPerSecond) * millisecondsPerSecond,
       differences,
-      ...this.found,
+      ...this.currentAlarm,
     };
   }
 
@@ -246,11 +246,11 @@ export class Scrubber implements AsyncDisposable {
   }
 
   async #compare(upstream: ComparedNode, { atMarker }: { readonly atMarker: boolean }): Promise<Comparison> {
-    const { here, runtime, bytesPerSecond } = this.#options;
+    const { localNode, runtime, bytesPerSecond } = this.#options;
     const beganMs = runtime.clock.monotonicMs();
     const bytesPerMs = bytesPerSecond / millisecondsPerSecond;
     const comparison = await compareNodes({
-      here,
+      here: localNode,
       reference: upstream,
       writer: upstream,
       still: !atMarker,
@@ -307,7 +307,7 @@ function alarmOf(database: string, { txId, differences, ranges }: Comparison): Q
 }
 
 /** A local database as one side of a comparison. */
-export class LocalNode implements ComparedNode {
+export class LocalComparedNode implements ComparedNode {
   readonly #database: Database;
   readonly #replicatorStatus: () => ReplicatorStatus | undefined;
   readonly #upstreams: UpstreamClients;
@@ -356,7 +356,7 @@ export class LocalNode implements ComparedNode {
   /** A replica forwards the request towards the primary. */
   writeMarker(marker: string): Promise<number> {
     return this.#database.settings.role === 'primary'
-      ? this.#database.verifications.write(marker)
+      ? this.#database.verifications.writeMarker(marker)
       : this.#upstreams.use(this.#database, (client, name) => client.verification.database(name).writeMarker(marker));
   }
 
@@ -372,7 +372,7 @@ export class LocalNode implements ComparedNode {
     if (call === 'overview') {
       await this.#refreshScheduled();
     }
-    return await this.#database.verifications.ask(marker, call, request);
+    return await this.#database.verifications.querySnapshot(marker, call, request);
   }
 
   end(marker: string): Promise<void> {

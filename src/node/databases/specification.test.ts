@@ -37,9 +37,9 @@ const databases: Record<string, Omit<ConstructorParameters<typeof DatabaseSpecif
 const rules = {
   original: ({ isOriginal }) => isOriginal,
   writes: ({ acceptsWrites }) => acceptsWrites,
-  group: ({ mayGetGroup }) => mayGetGroup,
+  group: ({ mayCreateGroup }) => mayCreateGroup,
   follows: (one) => one.upstream !== undefined,
-  feed: ({ acceptsFeed }) => acceptsFeed,
+  feed: ({ acceptsExternalReplicator }) => acceptsExternalReplicator,
   rows: ({ hasOwnRows }) => hasOwnRows,
   partial: (one) => one.isPartial,
   active: ({ isAlwaysActive }) => isAlwaysActive,

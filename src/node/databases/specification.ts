@@ -63,7 +63,7 @@ export class DatabaseSpecification {
   }
 
   /** Whether an external replicator can feed it. */
-  get acceptsFeed(): boolean {
+  get acceptsExternalReplicator(): boolean {
     return this.settings?.role === 'replica' && !this.settings.replication.enabled;
   }
 
@@ -74,7 +74,7 @@ export class DatabaseSpecification {
   }
 
   /** Whether a group can be created for it. The other nodes of the group would not have the sources of a collection. */
-  get mayGetGroup(): boolean {
+  get mayCreateGroup(): boolean {
     return this.settings?.role === 'primary' && !this.isInGroup && this.kind !== 'collection';
   }
 

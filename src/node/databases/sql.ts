@@ -22,7 +22,7 @@ interface SqlRequest extends SqlWriteOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   /** Yields to other requests while this one parses long SQL texts. */
-  readonly longWork: LongWork;
+  readonly scheduler: CooperativeScheduler;
 }
 
 /**
@@ -31,10 +31,10 @@ interface SqlRequest extends SqlWriteOptions {
  * @throws QuorateError SQL_ERROR, PERMISSION_DENIED, READ_ONLY_REPLICA, QUERY_TIMEOUT, WAIT_TIMEOUT, CONSTRAINT_VIOLATION …
  */
 export async function executeSql(access: DatabaseAccess, request: SqlRequest): Promise<SqlResults> {
-  access.check('read');
-  const statements = await splitAll(request.statements, request.longWork);
+  access.checkAccess('read');
+  const statements = await splitAll(request.statements, request.scheduler);
   const timeoutMs = request.timeoutMs || undefined;
-  await access.waitFor(request.waitFor, request.signal, timeoutMs);
+  await access.waitForPosition(request.waitFor, request.signal, timeoutMs);
   if (statements.every(({ sql }) => readKeyword.test(sql))) {
     try {
       return await access.read(statements, { signal: request.signal, timeoutMs, bigint: request.bigint });
@@ -48,12 +48,15 @@ export async function executeSql(access: DatabaseAccess, request: SqlRequest): P
   return await access.transactScript(statements, request);
 }
 
-async function splitAll(statements: readonly Statement[], scheduler: LongWork): Promise<Statement[]> {
+async function splitAll(statements: readonly Statement[], scheduler: CooperativeScheduler): Promise<Statement[]> {
   const split: Statement[] = [];
-  const throttleParsing = scheduler.reading();
+  const throttleParsing = scheduler.newParseThrottle();
   for (const statement of statements) {
     await throttleParsing(statement.sql);
-    const texts = await splitCooperatively(statement.sql, { maxStatements, turn: () => scheduler.turn() });
+    const texts = await splitCooperatively(statement.sql, {
+      maxStatements,
+      yieldToOtherWork: () => scheduler.yieldToEventLoop(),
+    });
     if (texts.length > 1 && statement.parameters !== undefined) {
       throw new QuorateError('INVALID_ARGUMENT', 'parameters cannot be used with several statements in one text', {
         hint: 'Send each statement with its own parameters.',
@@ -79,7 +82,7 @@ const charactersPerTick = 64 * 1024;
  * Cooperative scheduling for long computations, such as parsing an SQL text of many megabytes. Only one of them continues in each tick of
  * the event loop, so other requests are served in between, however many long ones there are.
  */
-export class LongWork {
+export class CooperativeScheduler {
   readonly #timers: Timers;
   #lastQueued: Promise<void> = Promise.resolve();
 
@@ -88,7 +91,7 @@ export class LongWork {
   }
 
   /** Resolves when the computation may continue for a few milliseconds. */
-  turn(): Promise<void> {
+  yieldToEventLoop(): Promise<void> {
     this.#lastQueued = this.#lastQueued.then(() => this.#timers.sleep(0));
     return this.#lastQueued;
   }
@@ -97,13 +100,13 @@ export class LongWork {
    * Returns a function for one request to call before it parses each SQL text. It yields to the event loop whenever the texts add up to
    * more than `charactersPerTick`.
    */
-  reading(): (sql: string) => Promise<void> {
+  newParseThrottle(): (sql: string) => Promise<void> {
     let length = 0;
     return async (sql) => {
       length += sql.length;
       if (length > charactersPerTick) {
         length = 0;
-        await this.turn();
+        await this.yieldToEventLoop();
       }
     };
   }

@@ -1,4 +1,4 @@
-import { type DatabaseFailure, failureOf } from '../../database/interface.ts';
+import { type DatabaseFailure, toDatabaseFailure } from '../../database/interface.ts';
 import type { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 
@@ -23,7 +23,7 @@ export class WriterRestarts {
   }
 
   /** Crashes of the writer since the node started. */
-  get count(): number {
+  get crashCount(): number {
     return this.#crashCount;
   }
 
@@ -32,9 +32,9 @@ export class WriterRestarts {
     return this.#failure;
   }
 
-  crashed(reason: QuorateError): void {
+  recordCrash(reason: QuorateError): void {
     this.#crashCount += 1;
-    this.#failure = failureOf(reason, this.#runtime.clock.nowMs());
+    this.#failure = toDatabaseFailure(reason, this.#runtime.clock.nowMs());
   }
 
   /** Calls `restart` until it returns true. */

@@ -1,5 +1,5 @@
 /** Watchdogs of a node: for stalled writers while it runs, for hung writers while it shuts down, and for delays of its own event loop. */
-import { type Database, type DatabaseFailure, type DataThreads, failureOf } from '../../database/interface.ts';
+import { type Database, type DatabaseFailure, type DataThreads, toDatabaseFailure } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { durationBounds, Histogram, type Runtime, Schedule } from '../../runtime/interface.ts';
 
@@ -29,7 +29,7 @@ export class WriterWatch implements Disposable {
   }
 
   /** Databases whose writers are stalled now. */
-  get stalled(): readonly string[] {
+  get stalledDatabases(): readonly string[] {
     return [...this.#stalled.keys()];
   }
 
@@ -39,7 +39,7 @@ export class WriterWatch implements Disposable {
   }
 
   /** How often the writer of a database has stalled since the node started. */
-  count(database: string): number {
+  stallCount(database: string): number {
     return this.#stallCounts.get(database) ?? 0;
   }
 
@@ -68,8 +68,8 @@ export class WriterWatch implements Disposable {
     const error = new QuorateError('WRITER_STALLED', message, {
       hint: 'It cannot be interrupted. Reads still work. If it does not recover, restart the server.',
     });
-    this.#stalled.set(database, failureOf(error, clock.nowMs()));
-    this.#stallCounts.set(database, this.count(database) + 1);
+    this.#stalled.set(database, toDatabaseFailure(error, clock.nowMs()));
+    this.#stallCounts.set(database, this.stallCount(database) + 1);
     logger.error({ database, code: error.code, silentMs: Math.round(silentMs) }, message);
   }
 
@@ -88,7 +88,7 @@ export interface HungWritersOptions {
   readonly runtime: Runtime;
   readonly databases: readonly Database[];
   /** Milliseconds that running requests have to finish. */
-  readonly patienceMs: number;
+  readonly drainTimeoutMs: number;
 }
 
 /**
@@ -107,7 +107,7 @@ export class HungWriters implements Disposable {
   }
 
   /** Databases whose writers were abandoned. Their threads keep the process from exiting until it is killed. */
-  get names(): readonly string[] {
+  get abandonedDatabases(): readonly string[] {
     return [...this.#abandoned].map(({ name }) => name);
   }
 
@@ -116,15 +116,22 @@ export class HungWriters implements Disposable {
    * threads forever.
    */
   async #watch(): Promise<void> {
-    for (let delayMs = this.#options.patienceMs; await this.#schedule.pause(delayMs); delayMs = hangCheckIntervalMs) {
+    for (
+      let delayMs = this.#options.drainTimeoutMs;
+      await this.#schedule.pause(delayMs);
+      delayMs = hangCheckIntervalMs
+    ) {
       this.#check();
     }
   }
 
   #check(): void {
-    const { databases, patienceMs } = this.#options;
+    const { databases, drainTimeoutMs } = this.#options;
     for (const database of databases) {
-      if (!this.#abandoned.has(database) && database.writerStalledMs({ countsLongWork: true }) >= Math.max(patienceMs, minHangMs)) {
+      if (
+        !this.#abandoned.has(database) &&
+        database.writerStalledMs({ countsLongWork: true }) >= Math.max(drainTimeoutMs, minHangMs)
+      ) {
         this.#abandoned.add(database);
         database.abandonWriter();
       }

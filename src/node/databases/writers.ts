@@ -50,7 +50,7 @@ export function writerOf(node: Node, database: Database, origin: 'client' | 'for
   const { isInGroup, acceptsWrites } = node.databases.get(database.name).specification;
   const groups = isInGroup ? node.requireGroups() : node.groups;
   if (!isInGroup) {
-    node.databases.creations.requireDone(database.name);
+    node.databases.creations.requireNotRunning(database.name);
   }
   const isGroupMember = isInGroup || groups?.find(database.name) !== undefined;
   // A replica with a full disk could never apply the write that it forwards, so its client would not see it.
@@ -97,7 +97,7 @@ function localWriter({ databases, upstreams, options }: Node, database: Database
   const { part } = databases.get(database.name).specification;
   const waitMs = options.databaseLimits.queryTimeoutMs;
   return part?.kind === 'member'
-    ? new MemberWriter({ database, hub: databases.find(part.hub)?.opened, upstreams, waitMs })
+    ? new MemberWriter({ database, hub: databases.find(part.hub)?.openDatabase, upstreams, waitMs })
     : database.writer;
 }
 
@@ -243,13 +243,13 @@ export class GroupWriter implements Writer {
   ): Promise<Result> {
     const { clock } = this.#options.runtime;
     const deadline = new LockDeadline(clock, options.lockTimeoutMs);
-    const retryUntilMs = clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.leftMs);
+    const retryUntilMs = clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.remainingMs);
     let pause: (() => Promise<void>) | undefined;
     let doubt: QuorateError | undefined;
     for (;;) {
       try {
         // Choose the writer only when the write starts: the primary may change while the pacer delays it.
-        const start = () => action(this.#currentWriter(), deadline.limit(options));
+        const start = () => action(this.#currentWriter(), deadline.withRemainingTimeout(options));
         return await (this.#options.pacer?.run(start) ?? start());
       } catch (thrown) {
         const error = this.#asNoPrimaryError(asQuorateError(thrown));
@@ -258,7 +258,7 @@ export class GroupWriter implements Writer {
         const decision = decideRetry(failed);
         doubt = decision.doubt;
         if (decision.action !== 'repeat') {
-          throw doubt ?? deadline.explain(failed);
+          throw doubt ?? deadline.finalError(failed);
         }
       }
       pause ??= this.#newBackoffWait(retryUntilMs);
@@ -278,9 +278,9 @@ export class GroupWriter implements Writer {
         term = membership?.leader?.term;
         backoff.reset();
       }
-      membership?.request();
+      membership?.requestPrimary();
       const limitMs = Math.min(backoff.nextDelayMs(), Math.max(1, retryUntilMs - clock.monotonicMs()));
-      await (membership?.changed(limitMs) ?? timers.sleep(limitMs));
+      await (membership?.waitForReconcile(limitMs) ?? timers.sleep(limitMs));
     };
   }
 
@@ -303,7 +303,7 @@ export class GroupWriter implements Writer {
     if (upstream?.host !== leader.member.host || upstream.port !== leader.member.port) {
       throw this.#noPrimaryError();
     }
-    return new ForwardingWriter(database, upstreams, visibilityWaitMs, leader.gone);
+    return new ForwardingWriter(database, upstreams, visibilityWaitMs, leader.goneSignal);
   }
 
   /**

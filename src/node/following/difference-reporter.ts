@@ -36,7 +36,7 @@ export class DifferenceReporter implements Disposable {
 
   start(): void {
     const { differences } = this.#options.database;
-    differences.dropReportsToPrimary();
+    differences.dropReportsReceivedAsPrimary();
     this.#unsubscribe = differences.subscribe(() => {
       this.#backoff.reset();
       this.#sendAfter(0);
@@ -84,16 +84,16 @@ export class DifferenceReporter implements Disposable {
       return;
     }
     differences.isKnownUpstream = reports.length > 0;
-    if (answer.repairGeneration > database.announcedRepair) {
+    if (answer.repairGeneration > database.repairGeneration) {
       onRepair();
     }
   }
 
   #collectReports(): DifferenceReport[] {
     const { database, identity } = this.#options;
-    const { own, received } = database.differences;
-    const fromReplicas = received.map(({ nodeName, message, atMs }) => ({ nodeName, message, atMs }));
-    return own === undefined ? fromReplicas : [{ ...own, nodeName: identity.replicaName }, ...fromReplicas];
+    const { ownReport, receivedReports } = database.differences;
+    const fromReplicas = receivedReports.map(({ nodeName, message, atMs }) => ({ nodeName, message, atMs }));
+    return ownReport === undefined ? fromReplicas : [{ ...ownReport, nodeName: identity.replicaName }, ...fromReplicas];
   }
 
   [Symbol.dispose](): void {

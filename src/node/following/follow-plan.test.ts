@@ -9,7 +9,7 @@ function listed(database: string, more: { state?: string; databaseId?: Buffer; p
 }
 
 function local(name: string, more: Partial<LocalDatabase> = {}): LocalDatabase {
-  return { name, databaseId: identity, followed: 'up', isCurrent: true, ...more };
+  return { name, databaseId: identity, followedNodeId: 'up', hasConfiguredUpstream: true, ...more };
 }
 
 function plan(databases: ReturnType<typeof listed>[], here: LocalDatabase[], more: Partial<FollowPlanInput> = {}) {
@@ -40,13 +40,13 @@ test('a database that nobody can follow yet is neither created nor taken for del
 });
 
 test('what a person made here is left alone, whether the other server has the name or not', () => {
-  const own: Partial<LocalDatabase> = { followed: undefined, databaseId: Buffer.from([9]) };
+  const own: Partial<LocalDatabase> = { followedNodeId: undefined, databaseId: Buffer.from([9]) };
   assert.deepEqual(plan([listed('a')], [local('a', own), local('b', own)]), { ...nothing, leftAlone: ['a'] });
 });
 
 test('a replica that a person made just as following would have made it is as good', () => {
-  assert.deepEqual(plan([listed('a')], [local('a', { followed: undefined })]), nothing);
-  const fresh: Partial<LocalDatabase> = { followed: undefined, databaseId: Buffer.alloc(0) };
+  assert.deepEqual(plan([listed('a')], [local('a', { followedNodeId: undefined })]), nothing);
+  const fresh: Partial<LocalDatabase> = { followedNodeId: undefined, databaseId: Buffer.alloc(0) };
   assert.deepEqual(plan([listed('a')], [local('a', fresh)]), nothing);
 });
 
@@ -64,7 +64,10 @@ test('another server at the same address has deleted nothing', () => {
 });
 
 test('changed credentials or addresses reach the databases that are followed, not the others', () => {
-  const here = [local('a', { isCurrent: false }), local('b', { isCurrent: false, followed: undefined })];
+  const here = [
+    local('a', { hasConfiguredUpstream: false }),
+    local('b', { hasConfiguredUpstream: false, followedNodeId: undefined }),
+  ];
   assert.deepEqual(plan([listed('a'), listed('b')], here), { ...nothing, redirect: ['a'], leftAlone: ['b'] });
 });
 

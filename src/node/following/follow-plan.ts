@@ -7,9 +7,9 @@ export interface LocalDatabase {
   /** Empty if unknown. */
   readonly databaseId: Uint8Array;
   /** Id of the followed server that this database was created for; undefined if a user created it. */
-  readonly followed: string | undefined;
+  readonly followedNodeId: string | undefined;
   /** Whether it follows the database of the same name with the configured address and user. */
-  readonly isCurrent: boolean;
+  readonly hasConfiguredUpstream: boolean;
 }
 
 /** Steps that make this node follow all databases of a server. */
@@ -47,7 +47,7 @@ export function planFollowing({ nodeId, upstream, local, isWanted }: FollowPlanI
     );
   }
   for (const database of local) {
-    if (!listed.has(database.name) && database.followed !== undefined) {
+    if (!listed.has(database.name) && database.followedNodeId !== undefined) {
       steps.set(database.name, isWanted(database.name) ? stepForVanished(database, upstream.nodeId) : excludedStep);
     }
   }
@@ -81,20 +81,20 @@ function stepFor(
     databaseId.length > 0 &&
     localDatabase.databaseId.length > 0 &&
     Buffer.compare(databaseId, localDatabase.databaseId) !== 0;
-  if (localDatabase.followed === undefined) {
+  if (localDatabase.followedNodeId === undefined) {
     // A user may have created manually what following would have created.
-    return localDatabase.isCurrent && !hasOtherId
+    return localDatabase.hasConfiguredUpstream && !hasOtherId
       ? 'none'
       : { leftAlone: 'this node already has a different database of that name' };
   }
   if (hasOtherId) {
     return stepForVanished(localDatabase, upstreamId);
   }
-  return localDatabase.isCurrent && localDatabase.followed === upstreamId ? 'none' : 'redirect';
+  return localDatabase.hasConfiguredUpstream && localDatabase.followedNodeId === upstreamId ? 'none' : 'redirect';
 }
 
-function stepForVanished({ followed }: LocalDatabase, upstreamId: string): Step {
-  return followed === upstreamId
+function stepForVanished({ followedNodeId }: LocalDatabase, upstreamId: string): Step {
+  return followedNodeId === upstreamId
     ? 'missing'
-    : { leftAlone: `it came from node ${followed}, and node ${upstreamId} does not have it` };
+    : { leftAlone: `it came from node ${followedNodeId}, and node ${upstreamId} does not have it` };
 }

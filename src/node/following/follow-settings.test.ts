@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { DatabaseSettings } from '../../database/interface.ts';
 import type { UpdateDatabaseRequest } from '../../proto/interface.ts';
 import type { FollowRequest } from '../node-options.ts';
-import { changedSettings, checkDatabaseName, newSettings, resolveUpstream } from './follow-settings.ts';
+import { changedSettings, checkDatabaseName, newDatabaseSettings, resolveUpstream } from './follow-settings.ts';
 
 const own = { host: '127.0.0.1', port: 4000 };
 const nothing: FollowRequest = {
@@ -20,7 +20,7 @@ const moved = { primaryHost: '10.0.0.2', primaryPassword: 'secret' };
 const invalid = { code: 'INVALID_ARGUMENT' };
 
 function settings(request: Partial<FollowRequest>, name = 'copy'): DatabaseSettings {
-  return newSettings(name, { ...nothing, ...request }, own);
+  return newDatabaseSettings(name, { ...nothing, ...request }, own);
 }
 
 function changed(current: DatabaseSettings, change: Partial<UpdateDatabaseRequest>): DatabaseSettings {

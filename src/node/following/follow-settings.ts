@@ -32,7 +32,7 @@ export interface NodeAddress {
 }
 
 /** Host of an upstream on this node itself, whatever address it listens on after the next start. */
-export const thisNode = '';
+export const thisNodeHost = '';
 
 /** Term of a new primary; each promotion starts a higher one. */
 export const firstTerm = 1;
@@ -62,7 +62,7 @@ function namesUpstream(request: FollowRequest): boolean {
 }
 
 /** Settings of a new database. Replication options make it a replica unless the role is explicitly primary. */
-export function newSettings(
+export function newDatabaseSettings(
   name: string,
   request: FollowRequest,
   ownAddress: NodeAddress | undefined,
@@ -117,7 +117,7 @@ export function changedSettings(
 
 /** The port of this node may have changed since it was stored. */
 function storedPort(upstream: Upstream | undefined): number {
-  return upstream === undefined || upstream.host === thisNode ? 0 : upstream.port;
+  return upstream === undefined || upstream.host === thisNodeHost ? 0 : upstream.port;
 }
 
 /**
@@ -127,7 +127,7 @@ function storedPort(upstream: Upstream | undefined): number {
 function refusePasswordReuse(stored: Upstream | undefined, next: Upstream | undefined): void {
   const isSameUpstream =
     stored?.host === next?.host &&
-    (stored?.host === thisNode || stored?.port === next?.port) &&
+    (stored?.host === thisNodeHost || stored?.port === next?.port) &&
     stored?.username === next?.username &&
     stored?.database === next?.database;
   if (next !== undefined && next.password !== '' && !isSameUpstream) {
@@ -248,7 +248,7 @@ function upstreamOf(name: string, request: FollowRequest, ownAddress: NodeAddres
   // Without a host, a port other than this node's means another node on this machine.
   const isThisNode = host === '' && (port === 0 || port === ownAddress?.port);
   const address = isThisNode
-    ? { host: thisNode, port: ownAddress?.port ?? defaultPort }
+    ? { host: thisNodeHost, port: ownAddress?.port ?? defaultPort }
     : { host: host === '' ? '127.0.0.1' : host, port: port === 0 ? defaultPort : port };
   return { ...address, database, username, password };
 }
@@ -261,7 +261,7 @@ function checkUpstream(name: string, upstream: Upstream, ownAddress: NodeAddress
   }
   checkDatabaseName(upstream.database);
   const isThisNode =
-    upstream.host === thisNode || (upstream.host === ownAddress?.host && upstream.port === ownAddress.port);
+    upstream.host === thisNodeHost || (upstream.host === ownAddress?.host && upstream.port === ownAddress.port);
   if (isThisNode && upstream.database === name) {
     throw new QuorateError('INVALID_ARGUMENT', `${name} cannot follow itself`, {
       hint: 'Add --replication-primary-database, or the host and port of another server.',
@@ -271,7 +271,7 @@ function checkUpstream(name: string, upstream: Upstream, ownAddress: NodeAddress
 
 /** Replaces the host of an upstream on this node with an address that can be dialled. */
 export function resolveUpstream(upstream: Upstream, ownAddress: NodeAddress | undefined): Upstream {
-  if (upstream.host !== thisNode) {
+  if (upstream.host !== thisNodeHost) {
     return upstream;
   }
   if (ownAddress === undefined) {
@@ -281,7 +281,7 @@ export function resolveUpstream(upstream: Upstream, ownAddress: NodeAddress | un
 }
 
 /** Decodes an acknowledgement level; undefined if the request has none. @throws QuorateError INVALID_ARGUMENT */
-export function ackLevelOf(wire: WireAckLevel | undefined): AckLevel | undefined {
+export function decodeAckLevel(wire: WireAckLevel | undefined): AckLevel | undefined {
   return wire === undefined || wire.level === '' ? undefined : levelOf(wire.level, wire.acks || 1);
 }
 
@@ -356,7 +356,7 @@ export function replicaQuorum(
 }
 
 /** Encodes the settings for status. */
-export function wireAcks(settings: AckSettings = defaultAckSettings): WireAckSettings {
+export function encodeAckSettings(settings: AckSettings = defaultAckSettings): WireAckSettings {
   const { level, members, whenShort, degradeAfterMs, timeoutMs } = settings;
   return {
     level: level.kind,

@@ -2,16 +2,16 @@ import path from 'node:path';
 import {
   type Database,
   type DatabaseSettings,
+  indirectReplicasToReport,
   replicaIdOf,
-  reportedReplicas,
   type Upstream,
 } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeVersions } from '../../proto/interface.ts';
 import {
   type LagReport,
-  ownPath,
   parseSchedule,
+  pathIncludingSelf,
   type ReplicaIdentity,
   Replicator,
   type ReplicatorOptions,
@@ -23,10 +23,10 @@ import {
 import { Schedule } from '../../runtime/interface.ts';
 import { latestOperation } from '../../sqlite/interface.ts';
 import { BackupSeeding } from '../backup/backup-seeding.ts';
-import { LocalNode, Scrubber } from '../databases/scrubber.ts';
+import { LocalComparedNode, Scrubber } from '../databases/scrubber.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
 import { ClosedReplica } from '../idle/closed-replica.ts';
-import { type IdleDatabase, idleDatabase } from '../idle/idle-database.ts';
+import { type IdleDatabase, summarizeIdleDatabase } from '../idle/idle-database.ts';
 import type { UpstreamChanges } from '../idle/upstream-changes.ts';
 import { HubConnection } from '../multi-primary/hub-connection.ts';
 import { HubLink, type MemberStatus } from '../multi-primary/hub-link.ts';
@@ -72,7 +72,7 @@ interface FollowingOptions {
  * multi-primary database exchanges changes with its hub, the database that merges those of all members. A publication takes selected rows
  * and columns from one source database, a collection from several.
  */
-export class Following {
+export class DatabaseFollower {
   readonly #name: string;
   readonly #services: NodeServices;
   readonly #listeners: Pick<FollowingOptions, 'onPathChanged' | 'onRepairOffered' | 'onRepaired'>;
@@ -126,7 +126,7 @@ export class Following {
 
   /** Replica ids of this database, its upstream, and so on, as far as known. */
   get path(): readonly string[] {
-    return ownPath(this.identity.replicaId, this.#upstreamPath);
+    return pathIncludingSelf(this.identity.replicaId, this.#upstreamPath);
   }
 
   /** Call this when the replica ids of the upstream and its upstreams are known. */
@@ -139,21 +139,25 @@ export class Following {
   }
 
   /** Describes the database before it is closed. */
-  describe(database: Database, backups: IdleDatabase['backups']): IdleDatabase {
-    return idleDatabase(database, { upstreamPath: this.#upstreamPath, backups, isSync: this.status?.isSync === true });
+  describeAsIdle(database: Database, backups: IdleDatabase['backups']): IdleDatabase {
+    return summarizeIdleDatabase(database, {
+      upstreamPath: this.#upstreamPath,
+      backups,
+      isSync: this.status?.isSync === true,
+    });
   }
 
   /** Lets the upstream of an idle replica call `onChanged` once when there is something new. */
-  wait(upstream: Upstream, idle: IdleDatabase, onChanged: () => void): void {
+  waitWhileIdle(upstream: Upstream, idle: IdleDatabase, onChanged: () => void): void {
     const { runtime, upstreamChanges } = this.#services;
     const closedReplica = new ClosedReplica({
       runtime,
       upstreamChanges,
       upstream: resolveUpstream(upstream, this.#services.address()),
-      idle,
+      idleSummary: idle,
       identity: this.identity,
       open: onChanged,
-      isDone: (): boolean =>
+      isCatchUpOver: (): boolean =>
         this.#services.signal?.aborted === true || (this.#closedReplica !== closedReplica && !this.#isCatchingUp),
     });
     this.#closedReplica = closedReplica;
@@ -171,13 +175,13 @@ export class Following {
   endWaiting(): boolean {
     const closedReplica = this.#closedReplica;
     this.#closedReplica = undefined;
-    closedReplica?.end();
+    closedReplica?.stopWaiting();
     return closedReplica?.isCurrent === true;
   }
 
   /** Resolves when the replica streams for the first time, or its first attempt has failed. Undefined without a continuous replicator. */
-  get settled(): Promise<void> | undefined {
-    return this.#replicator instanceof Replicator ? this.#replicator.settled : undefined;
+  get firstAttemptSettled(): Promise<void> | undefined {
+    return this.#replicator instanceof Replicator ? this.#replicator.firstAttemptSettled : undefined;
   }
 
   /** Compares the replica with its upstream. */
@@ -186,7 +190,7 @@ export class Following {
   }
 
   /** How a multi-primary member exchanges changes with its hub; undefined for other databases. */
-  get member(): MemberStatus | undefined {
+  get multiPrimaryStatus(): MemberStatus | undefined {
     return this.#hubLink?.status();
   }
 
@@ -239,8 +243,8 @@ export class Following {
   #repairOptions(database: Database): ReplicatorOptions['repairs'] {
     let installedRepair = database.lastRepair;
     return {
-      generation: () => database.announcedRepair,
-      onRequired: (generation) => database.awaitRepair(generation),
+      generation: () => database.repairGeneration,
+      onRequired: (generation) => database.requireRepairSnapshot(generation),
       onInstalled: () => {
         if (database.lastRepair !== installedRepair) {
           installedRepair = database.lastRepair;
@@ -252,11 +256,11 @@ export class Following {
 
   /** Switches to another member of the upstream's failover group when the upstream is gone. */
   #watchUpstream(database: Database): void {
-    const { runtime, upstreams, find } = this.#services;
+    const { runtime, upstreams, findDatabase } = this.#services;
     // `HubNodes` tracks the nodes of another database's failover group. Here that database is the upstream, not a multi-primary hub.
     const file = hubNodesFile(runtime, database);
-    const hub = () => find(database.name);
-    const nodes = new HubNodes({ hub, upstreams, runtime, file, patienceMs: upstreamGraceMs });
+    const hub = () => findDatabase(database.name);
+    const nodes = new HubNodes({ hub, upstreams, runtime, file, switchDelayMs: upstreamGraceMs });
     const schedule = new Schedule(runtime.timers);
     this.#upstreamWatch = schedule;
     const check = async () => {
@@ -270,27 +274,27 @@ export class Following {
   }
 
   #newPublicationLink(database: Database, sourceName: string, collected?: string): PublicationLink {
-    const { runtime, options, find } = this.#services;
+    const { runtime, options, findDatabase } = this.#services;
     const limits = options.replicationLimits;
     // A database that subscribes to a publication can have the same name as the source, and must not be its own source.
-    const source = () => (sourceName === database.name ? undefined : find(sourceName));
-    return new PublicationLink({ database, sourceName, collected, source, runtime, limits });
+    const source = () => (sourceName === database.name ? undefined : findDatabase(sourceName));
+    return new PublicationLink({ database, sourceName, nameInCollection: collected, source, runtime, limits });
   }
 
   #newHubLink(database: Database, hubName: string): HubLink {
-    const { runtime, upstreams, options, find, otherMembers } = this.#services;
+    const { runtime, upstreams, options, findDatabase, otherMembers } = this.#services;
     const { replicationLimits: limits } = options;
-    const hub = () => find(hubName);
+    const hub = () => findDatabase(hubName);
     const nodes = new HubNodes({ hub, upstreams, runtime, file: hubNodesFile(runtime, database) });
     const others = () => otherMembers(database.name);
-    const knownHubNodes = () => nodes.known;
+    const knownHubNodes = () => nodes.addresses;
     const { logger } = runtime;
     const sharing = new HubSharing({
       database: database.name,
       hubName,
       hub,
-      nodes: knownHubNodes,
-      others,
+      hubAddresses: knownHubNodes,
+      otherNodes: others,
       upstreams,
       logger,
     });
@@ -317,12 +321,12 @@ export class Following {
   ): void {
     const identity = this.identity;
     const { runtime, transport, upstreams, options, backups } = this.#services;
-    const changes = this.#services.upstreamChanges.of(upstream);
+    const changes = this.#services.upstreamChanges.streamTo(upstream);
     this.#upstreamChanges = changes;
     const describeReplica = () => ({
       database: upstream.database,
       databaseId: database.databaseId,
-      shown: database.visiblePosition(),
+      position: database.visiblePosition(),
       identity,
     });
     const { seedFrom } = backups;
@@ -337,7 +341,7 @@ export class Following {
       limits: options.replicationLimits,
       snapshots: {
         inbox: database.inbox,
-        copies: this.#services.copies,
+        copySlots: this.#services.snapshotCopySlots,
         // A replica that must replace its content does not seed from the backup: it may have written that backup itself, with the same
         // wrong rows.
         transport:
@@ -350,15 +354,15 @@ export class Following {
         wait: (signal) => changes.wait(describeReplica(), signal),
         status: () => changes.status(database.visiblePosition()),
       },
-      sharing: changes.streams,
-      isNewReason: (reason) => changes.isNewReason(reason),
+      sharing: changes.sharedStreams,
+      isNewReason: (reason) => changes.isNewDisconnectReason(reason),
       ...whileClosed,
       repairs: this.#repairOptions(database),
       latestOperation: () => {
         const replicas = database.gauges.knownReplicas();
         return Math.min(latestOperation, ...replicas.map((replica) => replica.latestOperation ?? latestOperation));
       },
-      indirectReplicas: () => reportedReplicas(database.gauges.knownReplicas()),
+      indirectReplicas: () => indirectReplicasToReport(database.gauges.knownReplicas()),
       // In a failover group, only a copy of the latest term may be followed.
       mayLowerTerm: !isInGroup,
       explainDivergence: (error) => explainDivergence({ database, isInGroup, upstreams }, error),
@@ -368,7 +372,7 @@ export class Following {
     if (snapshotSchedule === undefined) {
       const continuous = new Replicator(replicator);
       this.#replicator = continuous;
-      database.knownReplicas.watch(() => continuous.reportReplicas());
+      database.knownReplicas.watch(() => continuous.reportIndirectReplicas());
       this.#scrubber = this.#newScrubber(database, continuous);
     } else {
       this.#replicator = newScheduledReplicator(database, snapshotSchedule, {
@@ -382,7 +386,7 @@ export class Following {
   }
 
   /** Whether a replica can do without its own stream until its upstream changes. */
-  get mayPause(): boolean {
+  get canCloseAsIdle(): boolean {
     if (this.#replicator instanceof Replicator) {
       const { state, isSync } = this.#replicator.status();
       // A replica that is waiting already can go on waiting while it is closed, even if its upstream is gone.
@@ -414,7 +418,7 @@ export class Following {
     const scrubber = new Scrubber({
       runtime,
       database: database.name,
-      here: new LocalNode(database, () => replicator.status(), upstreams),
+      localNode: new LocalComparedNode(database, () => replicator.status(), upstreams),
       withUpstream: (action) => upstreams.use(database, (client, name) => action(client.verification.database(name))),
       isFollowing: () => replicator.status().state === 'streaming',
       caughtUpTxId: () => (replicator.isCaughtUp ? database.positions().applied : undefined),
@@ -422,13 +426,13 @@ export class Following {
       databaseBytes: () => database.source.databaseBytes(),
       intervalMs: () => scrubIntervalMs * Math.max(1, scrubbers.size / scrubsPerInterval),
       bytesPerSecond,
-      onDifference: (message) => database.differences.setOwn(message),
+      onDifference: (message) => database.differences.setOwnReport(message),
       onEqual: () => {
         if (database.failure() === undefined && !database.differences.hasUnfinishedRepair) {
-          database.differences.clearOwn();
+          database.differences.clearOwnReport();
         }
       },
-      isDifferenceOpen: () => database.differences.own !== undefined,
+      isDifferenceOpen: () => database.differences.ownReport !== undefined,
     });
     scrubbers.add(scrubber);
     return scrubber;
@@ -462,7 +466,7 @@ export class Following {
    * user has changed, this logs in as the former one and transfers the id. If that fails, an administrator of the upstream must let the
    * replica continue.
    */
-  async handOver(former: Replica, { replication }: DatabaseSettings): Promise<void> {
+  async handOverReplicaId(former: Replica, { replication }: DatabaseSettings): Promise<void> {
     const formerUpstream = former.settings.replication.upstream;
     const { upstream } = replication;
     if (formerUpstream === undefined || upstream === undefined || formerUpstream.username === upstream.username) {
@@ -491,8 +495,11 @@ export class Following {
    * @throws QuorateError WRONG_ROLE if the database has its own replicator or is a primary; DATABASE_LOCKED if it already has an
    * inbound stream, which can be one whose replicator is gone
    */
-  acceptStream({ name, acceptsFeed, upstream }: DatabaseSpecification, stream: InboundStream): () => void {
-    if (!acceptsFeed) {
+  acceptInboundStream(
+    { name, acceptsExternalReplicator, upstream }: DatabaseSpecification,
+    stream: InboundStream,
+  ): () => void {
+    if (!acceptsExternalReplicator) {
       const reason = upstream === undefined ? 'is a primary' : 'replicates from its own upstream';
       throw new QuorateError('WRONG_ROLE', `database ${name} ${reason}`, {
         hint: `An external replicator needs a replica with replication disabled: quorate database update ${name} --role replica --replication-enabled=false`,
@@ -534,7 +541,7 @@ function newScheduledReplicator(
       databaseBytes: () => source.databaseBytes(),
       currentFile: async () => (database.positions().applied === 0 ? undefined : await snapshots.currentFile()),
     },
-    recordPath: path.join(directory, refreshFile),
+    lastRefreshPath: path.join(directory, refreshFile),
   });
 }
 

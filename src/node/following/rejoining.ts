@@ -8,7 +8,7 @@ import {
   type ForkPoint,
   findForkPoint,
   type HashedHistory,
-  hasContact,
+  isInContactWithUpstream,
   type ReplicatorStatus,
 } from '../../replication/interface.ts';
 import { newerSqliteHint } from '../../sqlite/interface.ts';
@@ -33,7 +33,7 @@ interface RejoinContext extends Replica {
  * upstream may merely lag, so in other states the user must ask for a new copy explicitly.
  * @throws QuorateError WRONG_ROLE; UNAVAILABLE … if the upstream cannot be asked for the last common transaction
  */
-export async function rejoinRequest(context: RejoinContext): Promise<RejoinRequest> {
+export async function planRejoin(context: RejoinContext): Promise<RejoinRequest> {
   const { database, replicator, snapshot, upstreams } = context;
   const { name } = database;
   if (replicator === undefined) {
@@ -51,7 +51,7 @@ export async function rejoinRequest(context: RejoinContext): Promise<RejoinReque
   const { commonTxId, certain } = await findForkPointOf(database, upstreams).catch(unknownIfDenied);
   // If the histories are equal, the content is wrong, or only the terms differ.
   const mayGoBack = certain && (commonTxId < database.positions().tip || hasHigherTerm);
-  return { commonTxId: certain ? commonTxId : undefined, mayGoBack: mayGoBack && !snapshot };
+  return { commonTxId: certain ? commonTxId : undefined, mayRewind: mayGoBack && !snapshot };
 }
 
 /**
@@ -67,7 +67,7 @@ function unknownIfDenied(error: unknown): Pick<ForkPoint, 'commonTxId' | 'certai
 
 /** Whether the upstream was refused because of its lower term. In a failover group, the replica gets another upstream by itself. */
 function hasHigherTermThanUpstream({ isInGroup, replicator }: RejoinContext): boolean {
-  const isRefused = replicator?.lastError?.code === 'STALE_TERM' && !hasContact(replicator);
+  const isRefused = replicator?.lastError?.code === 'STALE_TERM' && !isInContactWithUpstream(replicator);
   return isRefused && !isInGroup;
 }
 
@@ -85,7 +85,7 @@ export function findForkPointOf(
   const replication = { ...settings.replication, upstream: otherUpstream ?? settings.replication.upstream };
   return upstreams.use({ name, settings: { ...settings, replication } }, async (client, remoteName) => {
     const { tipTxId } = await client.verification.positions(remoteName, []);
-    return await findForkPoint(ownHistory(database), {
+    return await findForkPoint(localHashedHistory(database), {
       tipTxId,
       async hashes(txIds) {
         const { positions } = await client.verification.positions(remoteName, txIds);
@@ -96,7 +96,7 @@ export function findForkPointOf(
 }
 
 /** The log of a database as positions with hashes, to compare histories. */
-export function ownHistory(database: Database): HashedHistory {
+export function localHashedHistory(database: Database): HashedHistory {
   return {
     tipTxId: database.positions().tip,
     async hashes(txIds) {

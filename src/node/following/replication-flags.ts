@@ -10,7 +10,7 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { type FollowRequest, type NodeOptions, standalonePrimary } from '../node-options.ts';
 import type { NodeServices } from '../node-services.ts';
-import { firstTerm, type NodeAddress, newSettings } from './follow-settings.ts';
+import { firstTerm, type NodeAddress, newDatabaseSettings } from './follow-settings.ts';
 
 /** Converts the server's replication options into a request for one of its databases. @param database its name on the upstream */
 function followRequest({ replication }: NodeOptions, database: string): FollowRequest {
@@ -52,7 +52,11 @@ export async function checkReplicationFlags(node: StartingNode): Promise<void> {
   }
   // `promotedFrom` is the upstream that the database followed before it was made a primary.
   const { promotedFrom } = readSettings(runtime.files, systemPath);
-  const { upstream } = newSettings(systemDatabaseName, followRequest(options, systemDatabaseName), address).replication;
+  const { upstream } = newDatabaseSettings(
+    systemDatabaseName,
+    followRequest(options, systemDatabaseName),
+    address,
+  ).replication;
   const isPromoted =
     promotedFrom === undefined
       ? settings.term > firstTerm
@@ -109,7 +113,7 @@ interface BuiltInDatabaseOptions extends Pick<NodeServices, 'options' | 'runtime
 }
 
 /** Creates a built-in database if it is missing. Applies the server's replication options to it, unless a user has made it a primary. */
-export async function ensureBuiltIn(
+export async function ensureBuiltInDatabase(
   { options, runtime, databases, isWanted }: BuiltInDatabaseOptions,
   name: string,
   upstreamDatabase: string,
@@ -121,10 +125,10 @@ export async function ensureBuiltIn(
     return;
   }
   const database = databases.get(name);
-  if (enabled === undefined || !shouldFollow || database.opened === undefined) {
+  if (enabled === undefined || !shouldFollow || database.openDatabase === undefined) {
     return;
   }
-  if (database.opened.settings.role === 'primary') {
+  if (database.openDatabase.settings.role === 'primary') {
     if (enabled) {
       runtime.logger.warn({ database: name }, 'stays a primary: replication options do not demote it');
     }
@@ -138,6 +142,6 @@ export async function ensureBuiltIn(
     primaryDatabase: upstreamDatabase,
     primaryUsername: username,
     // The server's administrator can read the stored password anyway.
-    primaryPassword: password ?? database.opened.settings.replication.upstream?.password,
+    primaryPassword: password ?? database.openDatabase.settings.replication.upstream?.password,
   });
 }

@@ -57,7 +57,7 @@ async function rounds(here: readonly string[], answers: readonly Answer[]) {
     directory: { listDatabases: () => answerOf(answers[done.length] as Answer) },
     databases: {
       list: () => [...databases.values()],
-      change: refuse,
+      changeSettings: refuse,
       create: async (name) => {
         actions.push(`create ${name}`);
         const database = followed(name);
@@ -112,12 +112,12 @@ test('of many new databases, the next is created when one has its content', asyn
     directory: { listDatabases: () => answerOf(names) },
     databases: {
       list: () => [],
-      change: refuse,
+      changeSettings: refuse,
       delete: refuse,
       create: async (name) => {
         const content = Promise.withResolvers<void>();
         created.push(content);
-        return { ...followed(name), settled: content.promise } as ManagedDatabase;
+        return { ...followed(name), firstFollowAttempt: content.promise } as ManagedDatabase;
       },
     },
   });

@@ -22,7 +22,7 @@ const firstContentTimeoutMs = 5_000;
 const answersBeforeDeletion = 2;
 
 export interface ServerFollowerOptions {
-  readonly databases: Pick<DatabaseCatalog, 'list' | 'create' | 'change' | 'delete'>;
+  readonly databases: Pick<DatabaseCatalog, 'list' | 'create' | 'changeSettings' | 'delete'>;
   /** Lists the databases of the followed server. */
   readonly directory: UpstreamDirectory;
   readonly runtime: Runtime;
@@ -90,7 +90,7 @@ export class ServerFollower implements AsyncDisposable {
   }
 
   /** @throws QuorateError UNAVAILABLE while databases of the upstream may be missing here since the start */
-  requireComplete(): void {
+  requireAllDatabasesKnown(): void {
     if (!this.#hasHadAllDatabases && this.#options.upstream() !== undefined) {
       throw new QuorateError('UNAVAILABLE', 'this server does not know all databases of its upstream yet', {
         hint: 'Try again in a moment. If it lasts, see: quorate status',
@@ -228,13 +228,13 @@ export class ServerFollower implements AsyncDisposable {
     });
     runtime.logger.info({ database: name }, 'started to follow a new database of the followed server');
     // Wait for the first content. Otherwise thousands of empty replicas would be open at once, and none of them could be closed.
-    if (replica.settled !== undefined) {
-      await Promise.race([replica.settled, this.#schedule.pause(firstContentTimeoutMs)]);
+    if (replica.firstFollowAttempt !== undefined) {
+      await Promise.race([replica.firstFollowAttempt, this.#schedule.pause(firstContentTimeoutMs)]);
     }
   }
 
   async #redirect(name: string, { id, upstream }: FollowedServer): Promise<void> {
-    await this.#options.databases.change(name, (_name, current) => {
+    await this.#options.databases.changeSettings(name, (_name, current) => {
       requireFollowed(name, current.replication.followed);
       const redirected = { enabled: true, upstream: { ...upstream, database: name }, followed: id };
       return { ...current, replication: { ...current.replication, ...redirected } };
@@ -260,10 +260,10 @@ export class ServerFollower implements AsyncDisposable {
 }
 
 /** Ends the replication of all databases that were created by following a whole server. */
-export async function stopFollowing(databases: Pick<DatabaseCatalog, 'list' | 'change'>): Promise<void> {
+export async function stopFollowing(databases: Pick<DatabaseCatalog, 'list' | 'changeSettings'>): Promise<void> {
   for (const { name, specification } of databases.list()) {
     if (specification.settings?.replication.followed !== undefined && specification.upstream !== undefined) {
-      await databases.change(name, (_name, current) => ({
+      await databases.changeSettings(name, (_name, current) => ({
         ...current,
         replication: { ...current.replication, enabled: false },
       }));
@@ -272,16 +272,16 @@ export async function stopFollowing(databases: Pick<DatabaseCatalog, 'list' | 'c
 }
 
 function localDatabase(
-  { name, specification, opened, idle, databaseId }: ManagedDatabase,
+  { name, specification, openDatabase, idleSummary, databaseId }: ManagedDatabase,
   upstream: Upstream,
 ): LocalDatabase {
   const isCurrent = isDeepStrictEqual(specification.upstream, { ...upstream, database: name });
   return {
     name,
     databaseId: databaseId ?? new Uint8Array(),
-    followed: specification.settings?.replication.followed,
+    followedNodeId: specification.settings?.replication.followed,
     // A database that cannot be opened cannot be redirected either; it is checked again once it is open.
-    isCurrent: (opened ?? idle) === undefined || isCurrent,
+    hasConfiguredUpstream: (openDatabase ?? idleSummary) === undefined || isCurrent,
   };
 }
 

@@ -4,7 +4,7 @@ import type { HeartbeatSubscription, StreamSharing } from '../../replication/int
 import { type Runtime, Slots } from '../../runtime/interface.ts';
 
 /** Maximum number of replicas with shared connections that reconnect to one upstream at the same time. */
-export const maxReconnects = 16;
+export const maxConcurrentReconnects = 16;
 
 /** How long a replica may hold a reconnect slot, in milliseconds. It is limited because the database may be stalled on either node. */
 const reconnectSlotTimeoutMs = 1_000;
@@ -31,7 +31,7 @@ export class SharedStreams implements StreamSharing {
   readonly streamId: string;
   readonly #options: SharedStreamsOptions;
   readonly #heartbeatListeners = new Map<number, (txId: number) => void>();
-  readonly #reconnectSlots = new Slots(maxReconnects);
+  readonly #reconnectSlots = new Slots(maxConcurrentReconnects);
   /** Functions that wake the replicas that wait for the upstream; undefined while it is not known to be unreachable. */
   #reachabilityWaiters: Set<() => void> | undefined;
   #lastStreamNumber = 0;
@@ -49,7 +49,7 @@ export class SharedStreams implements StreamSharing {
   }
 
   /** Registers a replica that needs a stream, until the result is disposed of. The first few get their own connection and heartbeats. */
-  join(): ReturnType<StreamSharing['join']> {
+  registerReplica(): ReturnType<StreamSharing['registerReplica']> {
     if (this.#dedicatedCount < this.#options.limits.dedicatedStreams) {
       this.#dedicatedCount += 1;
       return { isShared: false, [Symbol.dispose]: () => void this.#dedicatedCount-- };
@@ -67,7 +67,7 @@ export class SharedStreams implements StreamSharing {
   }
 
   /** Passes coalesced heartbeats to their replicas. Each names a stream with nothing to send, and the last transaction of its database. */
-  receive(quiet: readonly QuietStream[]): void {
+  dispatchHeartbeats(quiet: readonly QuietStream[]): void {
     for (const { number, txId } of quiet) {
       this.#heartbeatListeners.get(number)?.(txId);
     }
@@ -94,7 +94,7 @@ export class SharedStreams implements StreamSharing {
   }
 
   /** Resolves when a replica may reconnect, with a function that releases its slot. */
-  async awaitTurn(signal: AbortSignal): Promise<() => void> {
+  async acquireReconnectSlot(signal: AbortSignal): Promise<() => void> {
     await this.#awaitReachable(signal);
     const slot = await this.#reconnectSlots.take(signal).catch(() => undefined);
     let isReleased = false;

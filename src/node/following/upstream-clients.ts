@@ -10,7 +10,7 @@ export interface UpstreamClientsOptions {
   readonly transport: GrpcReplicationTransport;
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
   /** Milliseconds that a write waits for a connection. */
-  readonly connectMs: number;
+  readonly connectTimeoutMs: number;
   /** The address of this node; undefined while it does not listen. */
   readonly address: () => NodeAddress | undefined;
 }
@@ -61,9 +61,9 @@ export class UpstreamClients {
    * @param upstreamGone aborted when the upstream can no longer answer for the database
    */
   writer(database: Replica, upstreamGone?: AbortSignal): Writer {
-    const { runtime, connectMs } = this.#options;
+    const { runtime, connectTimeoutMs } = this.#options;
     const connect = async () => await this.#connect(this.#upstreamOf(database), this.#connections);
-    return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectMs, gone: upstreamGone });
+    return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectTimeoutMs, gone: upstreamGone });
   }
 
   /** Returns the writer of a database's primary, which is here or its upstream. */
@@ -108,6 +108,6 @@ export class UpstreamClients {
       security: transport.security,
       connections,
     });
-    return { client, database: upstream.database, tokenRefused: () => transport.tokens.refused(upstream, token) };
+    return { client, database: upstream.database, tokenRefused: () => transport.tokens.reportRefused(upstream, token) };
   }
 }

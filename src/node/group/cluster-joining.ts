@@ -16,7 +16,7 @@ import { builtInDatabases, defaultDatabaseName } from '../databases/database-nam
 import type { NodeIdentity } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { forEachGroup } from './each-group.ts';
-import { countedAbsence } from './group-health.ts';
+import { findUnreachableQuorumMembers } from './group-health.ts';
 import type { Groups } from './groups.ts';
 
 /** The parts of a node that joining uses. */
@@ -112,7 +112,7 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
   }
   const own = databases
     .list()
-    .filter(({ name, specification }) => specification.mayGetGroup && !builtInDatabases.has(name));
+    .filter(({ name, specification }) => specification.mayCreateGroup && !builtInDatabases.has(name));
   const create = async (database: string) => {
     if (!groupedNames.has(database)) {
       const newDatabases = database === systemDatabaseName || undefined;
@@ -219,8 +219,8 @@ async function requireBuiltInReplicas(node: JoiningNode): Promise<void> {
 /** Warns if unreachable members raise the write quorum: they count until they are removed, so writes need more of the reachable ones. */
 async function warnOfAbsentMembers(node: JoiningNode): Promise<void> {
   const groups = node.requireGroups();
-  const [group] = await groups.commands.health.examine(await groups.list(systemDatabaseName));
-  const absence = group && countedAbsence(group);
+  const [group] = await groups.commands.health.addHealth(await groups.list(systemDatabaseName));
+  const absence = group && findUnreachableQuorumMembers(group);
   if (absence !== undefined) {
     const { names, holders, dataMembers } = absence;
     const hint = `If lost for good: quorate group leave --all --member ${names[0]}`;

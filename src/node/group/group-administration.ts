@@ -14,19 +14,19 @@ import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { OtherNode } from '../node-services.ts';
-import { changedConfig, isPause } from './group-changes.ts';
+import { applyGroupChange, isPauseRequest } from './group-changes.ts';
 import { GroupHealthCheck } from './group-health.ts';
-import { type GrpcGroupPeers, requireGone } from './group-peers.ts';
-import { wireGroup, wireView } from './group-wire.ts';
+import { type GrpcGroupPeers, requireMemberStopped } from './group-peers.ts';
+import type { GroupReconcilerOptions } from './group-reconciler.ts';
+import { toWireGroup, toWireView } from './group-wire.ts';
 import type { LocalMember } from './local-member.ts';
-import type { OwnGroupsOptions } from './own-groups.ts';
-import { maxViews } from './view-batches.ts';
+import { maxViewsPerCall } from './view-batches.ts';
 
 interface GroupAdministrationOptions {
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
-  readonly get: (database: string) => Membership;
+  readonly membershipOf: (database: string) => Membership;
   /** Like `get`, but opens an idle database and waits for its primary. */
-  readonly lead: (database: string) => Promise<Membership>;
+  readonly wakeAndAwaitPrimary: (database: string) => Promise<Membership>;
   /** Undefined if this node is in no group of the database. */
   readonly config: (database: string) => GroupConfig | undefined;
   readonly peers: GrpcGroupPeers;
@@ -54,10 +54,10 @@ export class GroupAdministration {
    * @throws QuorateError INVALID_ARGUMENT
    */
   async views(databases: readonly string[]): Promise<wire.MemberView[]> {
-    if (databases.length > maxViews) {
-      throw new QuorateError('INVALID_ARGUMENT', `at most ${maxViews} views can be requested at once`);
+    if (databases.length > maxViewsPerCall) {
+      throw new QuorateError('INVALID_ARGUMENT', `at most ${maxViewsPerCall} views can be requested at once`);
     }
-    const emptyView = wireView(
+    const emptyView = toWireView(
       { nodeId: '', role: 'replica', position: undefined },
       { quorum: undefined, diskFull: false },
     );
@@ -66,14 +66,14 @@ export class GroupAdministration {
 
   /** This member's view of its group. An idle database stays closed. @throws QuorateError NOT_IN_GROUP */
   async view(database: string): Promise<wire.MemberView> {
-    const { get, local } = this.#options;
-    const view = await get(database).view();
+    const { membershipOf, local } = this.#options;
+    const view = await membershipOf(database).view();
     const { quorum, lagMs, isDiskFull: diskFull = false } = view.role === 'witness' ? {} : local(database);
-    return wireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull });
+    return toWireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull });
   }
 
   /** The other members that have the data of a database; none without a group. */
-  others(database: string): readonly OtherNode[] {
+  otherDataMembers(database: string): readonly OtherNode[] {
     const { peers, nodeId: own, config } = this.#options;
     const members = config(database)?.members.filter(({ nodeId, witness }) => nodeId !== own && !witness) ?? [];
     return members.map((member) => ({ nodeId: member.nodeId, upstream: peers.upstream(member, database) }));
@@ -81,8 +81,8 @@ export class GroupAdministration {
 
   /** Moves the primary role to another member. @throws QuorateError WRONG_ROLE, WAIT_TIMEOUT, INVALID_ARGUMENT … */
   async switchOver(database: string, { to, dryRun, reason }: SwitchoverRequest): Promise<SwitchoverReport> {
-    const { peers, lead } = this.#options;
-    const membership = await lead(database);
+    const { peers, wakeAndAwaitPrimary } = this.#options;
+    const membership = await wakeAndAwaitPrimary(database);
     const { leader } = membership;
     if (leader === undefined) {
       throw new QuorateError('WRONG_ROLE', `the group ${database} has no primary to switch over from`, {
@@ -102,7 +102,7 @@ export class GroupAdministration {
   async failOver(request: wire.FailoverRequest): Promise<Decision> {
     const { peers, nodeId } = this.#options;
     const { database, to, force, dryRun } = request;
-    const membership = await this.#options.lead(database);
+    const membership = await this.#options.wakeAndAwaitPrimary(database);
     const target = membership.config?.members.find((member) => member.nodeId === to || member.name === to);
     if (target === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `${to} is not a member of the group`, {
@@ -121,7 +121,7 @@ export class GroupAdministration {
   }
 }
 
-interface ChangeContext extends Pick<OwnGroupsOptions, 'databases' | 'peers' | 'runtime'> {
+interface ChangeContext extends Pick<GroupReconcilerOptions, 'databases' | 'peers' | 'runtime'> {
   readonly membership: Membership;
   readonly local: () => LocalMember;
 }
@@ -132,32 +132,32 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
   const { database: name } = request;
   const { leader, config } = membership;
   if (!membership.isLeading && leader !== undefined && !leader.isSelf) {
-    return await peers.change(leader.member, request);
+    return await peers.changeGroup(leader.member, request);
   }
   const nowMs = runtime.clock.nowMs();
-  if (!membership.isLeading && isPause(request) && config !== undefined) {
+  if (!membership.isLeading && isPauseRequest(request) && config !== undefined) {
     const { store } = membership;
     const state = await store.read();
-    const paused = changedConfig(state.config ?? config, request, nowMs);
-    if (!(await store.amend(state, paused))) {
+    const paused = applyGroupChange(state.config ?? config, request, nowMs);
+    if (!(await store.updateConfig(state, paused))) {
       throw new QuorateError('UNAVAILABLE', `another request changed the group ${name} at the same time`, {
         hint: 'Try again.',
       });
     }
-    membership.reload();
-    return wireGroup(paused, leader);
+    membership.reloadGroup();
+    return toWireGroup(paused, leader);
   }
   const local = context.local();
   const lostMember = request.onlyIfGone ? config?.members.find(({ nodeId }) => nodeId === request.remove) : undefined;
   if (lostMember !== undefined) {
-    await requireGone(peers, local, name, lostMember);
+    await requireMemberStopped(peers, local, name, lostMember);
   }
   const changed = await membership.asPrimary((term, state) =>
-    term.reconfigure(state, (before) => changedConfig(before, request, nowMs)),
+    term.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
   );
   if (lostMember !== undefined) {
     // Stop retaining the log for the removed member.
     databases.require(name).knownReplicas.forget(replicaIdOf(lostMember.nodeId, name));
   }
-  return wireGroup(changed, membership.leader);
+  return toWireGroup(changed, membership.leader);
 }

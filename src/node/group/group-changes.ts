@@ -8,7 +8,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { ChangeGroupRequest, CreateGroupRequest } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { refuseBuiltIn } from '../databases/database-names.ts';
-import { groupAcks, memberOf } from './group-wire.ts';
+import { fromWireMember, mergeGroupAcks } from './group-wire.ts';
 
 /** Limits of the lease: milliseconds for which a primary may go without a heartbeat. */
 const leaseLimitsMs = { min: 500, default: 1_500, max: 60_000 };
@@ -16,49 +16,53 @@ const leaseLimitsMs = { min: 500, default: 1_500, max: 60_000 };
 const maxPauseMs = 7 * 24 * 3_600_000;
 
 /** An empty change request. */
-export const noChange: ChangeGroupRequest = { database: '', remove: '', clearMaxLag: false, leaseMs: 0 };
+export const emptyChangeRequest: ChangeGroupRequest = { database: '', remove: '', clearMaxLag: false, leaseMs: 0 };
 
 /** Returns the new name of a renamed member, or its old name if another member uses the new one. */
-export function freeName({ members }: GroupConfig, ownMember: GroupMember, wantedName: string): string {
+export function availableMemberName({ members }: GroupConfig, ownMember: GroupMember, wantedName: string): string {
   return members.some(({ nodeId, name }) => nodeId !== ownMember.nodeId && name === wantedName)
     ? ownMember.name
     : wantedName;
 }
 
 /** Placeholder configuration without members, for answers about a group that no longer exists. */
-export function noGroup(database: string): GroupConfig {
+export function emptyGroupConfig(database: string): GroupConfig {
   const failover = { automatic: false, leaseMs: leaseLimitsMs.default };
-  return { database, databaseId: '', termBase: 0, members: [], acks: groupAcks(undefined), failover };
+  return { database, databaseId: '', termBase: 0, members: [], acks: mergeGroupAcks(undefined), failover };
 }
 
 /** The rules of a group that was created without options. */
 export function defaultRules(): Pick<GroupConfig, 'acks' | 'failover'> {
-  return { acks: groupAcks(undefined), failover: { automatic: true, leaseMs: leaseLimitsMs.default } };
+  return { acks: mergeGroupAcks(undefined), failover: { automatic: true, leaseMs: leaseLimitsMs.default } };
 }
 
 /** Whether a request only pauses failover, which is possible without a primary. */
-export function isPause({ pauseMs, member, remove, acks, leaseMs }: ChangeGroupRequest): boolean {
+export function isPauseRequest({ pauseMs, member, remove, acks, leaseMs }: ChangeGroupRequest): boolean {
   return pauseMs !== undefined && member === undefined && remove === '' && acks === undefined && leaseMs === 0;
 }
 
 /** The id of a database in the form used by its group. */
-export function hexId({ databaseId = new Uint8Array() }: Pick<Database, 'databaseId'>): string {
+export function hexDatabaseId({ databaseId = new Uint8Array() }: Pick<Database, 'databaseId'>): string {
   return Buffer.from(databaseId).toString('hex');
 }
 
 type NodeDescription = Pick<GroupMember, 'nodeId' | 'name' | 'host' | 'port' | 'httpUrl' | 'zone'>;
 
 /** Configuration of a new group with this node as its only member. @throws QuorateError INVALID_ARGUMENT */
-export function newConfig(request: CreateGroupRequest, ownMember: NodeDescription, database: Database): GroupConfig {
+export function newGroupConfig(
+  request: CreateGroupRequest,
+  ownMember: NodeDescription,
+  database: Database,
+): GroupConfig {
   const { self, acks, automatic = true, maxLag, leaseMs, newDatabases } = request;
   checkNewDatabases({ database: request.database, newDatabases });
   const { priority = 0, nofailover = false } = self ?? {};
   return {
     database: request.database,
-    databaseId: hexId(database),
+    databaseId: hexDatabaseId(database),
     termBase: database.positions().term,
     members: [{ ...ownMember, priority, nofailover, nosync: false, witness: false, learner: false }],
-    acks: groupAcks(acks),
+    acks: mergeGroupAcks(acks),
     failover: { automatic, maxLag, leaseMs: checkLease(leaseMs || leaseLimitsMs.default) },
     newDatabases,
   };
@@ -77,7 +81,7 @@ export function inheritedConfig(
   const others = systemGroup.members.filter(({ nodeId }) => nodeId !== ownMember.nodeId);
   return {
     database: name,
-    databaseId: hexId(database),
+    databaseId: hexDatabaseId(database),
     termBase: database.positions().term,
     members: [ownMember, ...others.map((member) => ({ ...member, learner: !member.witness }))],
     acks: systemGroup.acks,
@@ -86,7 +90,7 @@ export function inheritedConfig(
 }
 
 /** Applies a change request to a group. @throws QuorateError INVALID_ARGUMENT */
-export function changedConfig(config: GroupConfig, request: ChangeGroupRequest, nowMs: number): GroupConfig {
+export function applyGroupChange(config: GroupConfig, request: ChangeGroupRequest, nowMs: number): GroupConfig {
   const { member, remove, acks, automatic, maxLag, clearMaxLag, leaseMs, pauseMs, newDatabases, deleteDatabase } =
     request;
   const { failover, pausedUntilMs } = config;
@@ -96,8 +100,8 @@ export function changedConfig(config: GroupConfig, request: ChangeGroupRequest, 
   }
   return {
     ...config,
-    members: changedMembers(config, member && memberOf(member), remove),
-    acks: { ...config.acks, ...groupAcks(acks, config.acks) },
+    members: changedMembers(config, member && fromWireMember(member), remove),
+    acks: { ...config.acks, ...mergeGroupAcks(acks, config.acks) },
     failover: {
       ...failover,
       automatic: automatic ?? failover.automatic,

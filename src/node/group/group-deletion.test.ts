@@ -4,9 +4,9 @@ import { CoordinatorServer, directCoordinator } from '../../../test/simulation/g
 import { SimulatedTime } from '../../../test/simulation/simulated-time.ts';
 import { type GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
-import { noGroup } from './group-changes.ts';
+import { emptyGroupConfig } from './group-changes.ts';
 import { deleteOnAllMembers } from './group-deletion.ts';
-import { wireGroup } from './group-wire.ts';
+import { toWireGroup } from './group-wire.ts';
 
 test('a deletion that a primary of the first version has ignored is not reported as done', async () => {
   const coordinator = directCoordinator(new CoordinatorServer(new SimulatedTime()));
@@ -24,16 +24,16 @@ test('a deletion that a primary of the first version has ignored is not reported
     learner: false,
   };
   const own = { ...anna, nodeId: 'b', name: 'bert' };
-  const config = { ...noGroup('shop'), members: [anna, own] };
+  const config = { ...emptyGroupConfig('shop'), members: [anna, own] };
   await new GroupStore(coordinator, 'shop').create(config, 'a');
   const databases = { checkDeletion: () => {}, has: () => true };
   const context = { coordinator, databases, identity: own, runtime: createNodeRuntime() };
   const deletion = {
     database: 'shop',
-    change: async () => wireGroup(config, { member: anna, term: 1 }),
+    change: async () => toWireGroup(config, { member: anna, term: 1 }),
     hasPrimary: () => true,
     // It was too busy to answer.
-    health: { examine: async () => [] },
+    health: { addHealth: async () => [] },
   };
   const deleted = deleteOnAllMembers(context as unknown as Parameters<typeof deleteOnAllMembers>[0], deletion);
   await assert.rejects(deleted, { code: 'NOT_IMPLEMENTED', message: /: anna$/ });

@@ -5,12 +5,12 @@
 import { type GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
-import { hexId } from './group-changes.ts';
+import { hexDatabaseId } from './group-changes.ts';
 import { type GroupHealthCheck, outdatedMembers } from './group-health.ts';
-import { wireGroup } from './group-wire.ts';
-import type { OwnGroupsOptions } from './own-groups.ts';
+import type { GroupReconcilerOptions } from './group-reconciler.ts';
+import { toWireGroup } from './group-wire.ts';
 
-interface LocalDeletionContext extends Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity'> {
+interface LocalDeletionContext extends Pick<GroupReconcilerOptions, 'coordinator' | 'databases' | 'identity'> {
   /** Called when this node has deleted its copy. */
   readonly onDeleted: (database: string) => Promise<void>;
 }
@@ -21,13 +21,13 @@ interface LocalDeletionContext extends Pick<OwnGroupsOptions, 'coordinator' | 'd
  */
 const deletionTimeouts = { ownCopyMs: 10_000, otherCopiesMs: 2_000, tickMs: 20 } as const;
 
-type DeletionContext = Pick<OwnGroupsOptions, 'coordinator' | 'databases' | 'identity' | 'runtime'>;
+type DeletionContext = Pick<GroupReconcilerOptions, 'coordinator' | 'databases' | 'identity' | 'runtime'>;
 
 interface Deletion {
   readonly database: string;
   readonly change: (change: Partial<wire.ChangeGroupRequest> & { readonly database: string }) => Promise<wire.Group>;
   readonly hasPrimary: () => boolean;
-  readonly health: Pick<GroupHealthCheck, 'examine'>;
+  readonly health: Pick<GroupHealthCheck, 'addHealth'>;
 }
 
 /**
@@ -45,7 +45,7 @@ export async function deleteOnAllMembers(context: DeletionContext, deletion: Del
   await requireUpgraded(deletion, (await store.read()).config);
   await markDeleted(context, deletion, store, startMs + deletionTimeouts.ownCopyMs);
   if (!databases.has(database)) {
-    await store.forget(({ nodeId }) => nodeId === identity.nodeId);
+    await store.removeFromDeletedGroup(({ nodeId }) => nodeId === identity.nodeId);
   }
   for (;;) {
     const { config } = await store.read();
@@ -60,7 +60,7 @@ export async function deleteOnAllMembers(context: DeletionContext, deletion: Del
 
 /** @throws QuorateError NOT_IMPLEMENTED if a member would keep the database, because its version does not know of such deletions */
 async function requireUpgraded({ database, health }: Deletion, config: GroupConfig | undefined): Promise<void> {
-  const groups = await health.examine(config === undefined ? [] : [wireGroup(config, undefined)]);
+  const groups = await health.addHealth(config === undefined ? [] : [toWireGroup(config, undefined)]);
   const names = groups.flatMap(outdatedMembers);
   if (names.length > 0) {
     throw notUpgradedError(database, names);
@@ -113,7 +113,7 @@ async function markDeleted(
       if (hasPrimary() && !mayRepeat) {
         throw error;
       }
-      if (!hasPrimary() && (await store.amend(state, { ...state.config, deleted: true }))) {
+      if (!hasPrimary() && (await store.updateConfig(state, { ...state.config, deleted: true }))) {
         return;
       }
     }
@@ -132,32 +132,32 @@ export async function deleteOwnCopy(
   { wasMember = false } = {},
 ): Promise<void> {
   const localDatabase = databases.find(database);
-  if (localDatabase !== undefined && (wasMember || hexId(localDatabase) === databaseId)) {
+  if (localDatabase !== undefined && (wasMember || hexDatabaseId(localDatabase) === databaseId)) {
     await databases.delete(database).catch(ignoreMissing);
     await onDeleted(database);
   }
-  await new GroupStore(coordinator, database).forget(({ nodeId }) => nodeId === identity.nodeId);
+  await new GroupStore(coordinator, database).removeFromDeletedGroup(({ nodeId }) => nodeId === identity.nodeId);
 }
 
 interface Departure {
   readonly database: string;
   /** Resolves when this node has left the group. */
-  readonly forgotten: Promise<void>;
+  readonly groupLeft: Promise<void>;
   /** The group if its database is deleted. */
-  readonly deleted: GroupConfig | undefined;
+  readonly deletedGroup: GroupConfig | undefined;
   /** Whether the local database was certainly the copy of this group, even if it was still empty. */
   readonly wasMember: boolean;
 }
 
 /** Cleans up after others have removed this node from a group or deleted the database. Errors are logged. */
 export async function cleanUpAfterRemoval(
-  context: LocalDeletionContext & Pick<OwnGroupsOptions, 'runtime'>,
+  context: LocalDeletionContext & Pick<GroupReconcilerOptions, 'runtime'>,
   departure: Departure,
 ): Promise<void> {
-  const { database, forgotten, deleted, wasMember } = departure;
+  const { database, groupLeft, deletedGroup, wasMember } = departure;
   try {
-    await forgotten;
-    await (deleted && deleteOwnCopy(context, deleted, { wasMember }));
+    await groupLeft;
+    await (deletedGroup && deleteOwnCopy(context, deletedGroup, { wasMember }));
   } catch (thrown) {
     const { code, message: error } = asQuorateError(thrown);
     context.runtime.logger.error({ database, code, error }, 'could not clean up after leaving the group');

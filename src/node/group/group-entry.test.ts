@@ -28,16 +28,22 @@ async function join(isDone: boolean, others: readonly GroupMember[] = []) {
     failover: { automatic: true, leaseMs: 1_000 },
   } as const;
   const acquiredRevision = (await store.create(config, 'a')) as number;
-  await store.heartbeat(acquiredRevision, { nodeId: 'a', term: 1, tipTxId: 1, atMs: 0, count: 1, resigned: false });
+  await store.sendHeartbeat(acquiredRevision, { nodeId: 'a', term: 1, tipTxId: 1, atMs: 0, count: 1, resigned: false });
   const change = async (_: GroupMember, { member }: ChangeGroupRequest) => {
     if (isDone) {
-      await store.amend(await store.read(), { ...config, members: [anna, member as GroupMember] });
+      await store.updateConfig(await store.read(), { ...config, members: [anna, member as GroupMember] });
     }
     throw new QuorateError('UNAVAILABLE', 'the connection broke');
   };
   const identity = { nodeId: 'b', nodeName: 'bert' };
   const ask = async ({ nodeId }: GroupMember) => ({ nodeId });
-  const given = { coordinator, peers: { change, ask }, identity, self: () => place, checkLeader: () => {} };
+  const given = {
+    coordinator,
+    peers: { changeGroup: change, requestView: ask },
+    identity,
+    self: () => place,
+    checkCopyPermission: () => {},
+  };
   const context = { ...given, isAlive: () => undefined } as unknown as GroupEntryContext;
   return await enterGroup(context, { database: 'shop', self: { ...anna, witness: true }, replace: true });
 }

@@ -6,18 +6,18 @@ import { isDeepStrictEqual } from 'node:util';
 import { type GroupConfig, type GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
-import { noChange } from './group-changes.ts';
-import { checkReplica, prepareReplica } from './group-joining.ts';
-import { nodeIdInUse, requireGone } from './group-peers.ts';
-import { wireGroup } from './group-wire.ts';
-import type { OwnGroupsOptions } from './own-groups.ts';
+import { emptyChangeRequest } from './group-changes.ts';
+import { checkCanCreateReplica, prepareReplica } from './group-joining.ts';
+import { detectDuplicateNodeId, requireMemberStopped } from './group-peers.ts';
+import type { GroupReconcilerOptions } from './group-reconciler.ts';
+import { toWireGroup } from './group-wire.ts';
 
 export interface GroupEntryContext
-  extends Pick<OwnGroupsOptions, 'coordinator' | 'peers' | 'databases' | 'identity' | 'runtime' | 'self'> {
+  extends Pick<GroupReconcilerOptions, 'coordinator' | 'peers' | 'databases' | 'identity' | 'runtime' | 'self'> {
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Checks that the user of this request may copy the database from the primary. @throws QuorateError PERMISSION_DENIED */
-  readonly checkLeader: (leader: GroupMember) => void;
+  readonly checkCopyPermission: (leader: GroupMember) => void;
 }
 
 /** The change that adds this node as a member, and the one that undoes it. */
@@ -44,28 +44,28 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
     });
   }
   const contact = await findReachableMember(context, config, lastLeader?.nodeId);
-  context.checkLeader(contact);
+  context.checkCopyPermission(contact);
   const { member, replaced, undo } = await planJoin(context, config, request);
   if (replaced !== undefined) {
     // The primary also checks that the replaced member is gone, but earlier versions do not.
-    await requireGone(peers, { heldBy: () => 0 }, name, replaced);
+    await requireMemberStopped(peers, { replicaDurableTxId: () => 0 }, name, replaced);
   }
   if (!member.witness) {
-    await checkReplica(databases, name, config);
+    await checkCanCreateReplica(databases, name, config);
   }
   const remove = replaced?.nodeId ?? '';
-  const change = { ...noChange, database: name, member, remove, onlyIfGone: replaced !== undefined };
+  const change = { ...emptyChangeRequest, database: name, member, remove, onlyIfGone: replaced !== undefined };
   const group = await peers
-    .change(contact, change)
+    .changeGroup(contact, change)
     .catch((error: unknown) => rethrowUnlessApplied(store, member, error));
   const leaderId = group.leader || lastLeader?.nodeId;
   const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
   if (!member.witness) {
     try {
-      context.checkLeader(leader);
+      context.checkCopyPermission(leader);
       await prepareReplica(context, name, config, leader);
     } catch (error) {
-      await undoJoin(context, leader, { ...noChange, database: name, ...undo });
+      await undoJoin(context, leader, { ...emptyChangeRequest, database: name, ...undo });
       throw error;
     }
   }
@@ -79,7 +79,7 @@ async function undoJoin(
   undo: wire.ChangeGroupRequest,
 ): Promise<void> {
   try {
-    await peers.change(leader, undo);
+    await peers.changeGroup(leader, undo);
   } catch (thrown) {
     const { code, message: error } = asQuorateError(thrown);
     const message = 'could not undo joining the group; this node will keep trying to copy the database';
@@ -104,7 +104,7 @@ async function findReachableMember(
   const failures: unknown[] = [];
   for (const member of candidates.toSorted((a, b) => rank(a) - rank(b))) {
     try {
-      await peers.ask(member, database, 'status');
+      await peers.requestView(member, database, 'status');
       return member;
     } catch (error) {
       failures.push(error);
@@ -121,7 +121,7 @@ async function planJoin(
 ): Promise<JoinPlan> {
   const thisNode = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
   const existingEntry = config.members.find(({ nodeId }) => nodeId === thisNode.nodeId);
-  const refusal = existingEntry && (await nodeIdInUse(peers, config.database, existingEntry, thisNode));
+  const refusal = existingEntry && (await detectDuplicateNodeId(peers, config.database, existingEntry, thisNode));
   if (refusal !== undefined) {
     throw refusal;
   }
@@ -146,5 +146,5 @@ async function rethrowUnlessApplied(store: GroupStore, member: GroupMember, erro
   if (config?.members.some((one) => isDeepStrictEqual(one, { ...one, ...member })) !== true) {
     throw error;
   }
-  return wireGroup(config, undefined);
+  return toWireGroup(config, undefined);
 }

@@ -32,7 +32,7 @@ export class GroupEvents {
   }
 
   /** Call this when a different primary, or none, is known. */
-  leaderChanged(database: string, leader: KnownLeader | undefined): void {
+  onLeaderChanged(database: string, leader: KnownLeader | undefined): void {
     const { hooks, runtime } = this.#options;
     const event = roleEvent(database, leader);
     const { role, term, primary } = event;
@@ -48,7 +48,7 @@ export class GroupEvents {
   }
 
   /** Call this when an election with this node as the candidate has ended, won or not. */
-  electionDecided(store: GroupStore, decision: Decision): void {
+  onElectionDecided(store: GroupStore, decision: Decision): void {
     const { logger } = this.#options.runtime;
     const { database, kind, term, refusal, timings } = decision;
     if (refusal === undefined) {
@@ -58,7 +58,7 @@ export class GroupEvents {
     }
     const event = electionEvent(decision);
     event && this.#options.history.record(event);
-    store.record(decision).catch((error: unknown) => {
+    store.recordDecision(decision).catch((error: unknown) => {
       logger.warn({ database, error: asQuorateError(error).message }, 'could not record the election');
     });
   }

@@ -7,14 +7,14 @@
  * A member is a copy in a failover group, unless etcd is named. A group is idle while its database is closed because nobody uses it.
  */
 import {
+  computeQuorumSizes,
   countsForAcks,
-  isHolder,
+  countsInQuorumSize,
   mayBeElected,
-  type PromotionNumbers,
-  promotionNumbers,
+  type QuorumSizes,
 } from '../../cluster/interface.ts';
 import type { EtcdMember, Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
-import { groupAcks } from './group-wire.ts';
+import { mergeGroupAcks } from './group-wire.ts';
 
 export type Verdict = 'yes' | 'no' | 'unknown';
 
@@ -23,17 +23,17 @@ export interface CoordinatorState {
   /** Members of the managed etcd; none without one. */
   readonly etcd: readonly EtcdMember[];
   /** Whether the coordinator has failed to answer. */
-  readonly isLost: boolean;
+  readonly isUnreachable: boolean;
 }
 
 /** A healthy coordinator, for callers that only ask about the members. */
-export const workingCoordinator: CoordinatorState = { etcd: [], isLost: false };
+export const workingCoordinator: CoordinatorState = { etcd: [], isUnreachable: false };
 
 /** What is known of a member. */
 export type MemberState = Pick<MemberHealth, 'reachable'> & Partial<MemberHealth>;
 
 /** The inputs of a forecast besides the group itself. */
-export interface Surroundings {
+export interface ForecastContext {
   readonly nowMs: number;
   readonly coordinator: CoordinatorState;
   /** The states of nodes by id. They are used for a group without a health report of its own, such as an idle one. */
@@ -52,11 +52,11 @@ export interface GroupForecast {
   /** Name of a reachable member that could become primary. */
   readonly candidate: string | undefined;
   /** Whether writes continue after one node has failed, by the names of all members and voters of etcd. */
-  readonly without: ReadonlyMap<string, Verdict>;
+  readonly writesWithoutNode: ReadonlyMap<string, Verdict>;
   /** How many nodes can fail, whichever they are, while writes certainly continue. */
   readonly spareNodes: number;
   /** Names of the members that cannot be reached. */
-  readonly away: readonly string[];
+  readonly unreachableMembers: readonly string[];
   /** Those among them that can be removed only by force, which may lose acknowledged writes. */
   readonly forcedRemovals: readonly string[];
   /**
@@ -67,7 +67,7 @@ export interface GroupForecast {
   /** Whether the members that can be reached are too few for an election. */
   readonly lacksVoters: boolean;
   /** Names of the members that have the data and can be reached; undefined if that is unknown. */
-  readonly copies: readonly string[] | undefined;
+  readonly reachableCopies: readonly string[] | undefined;
 }
 
 /** How many more voters of the managed etcd may fail; negative without a majority, and infinite if the nodes run no etcd. */
@@ -81,11 +81,11 @@ interface MemberWithState extends GroupMember {
   readonly state: MemberState | undefined;
 }
 
-interface Situation extends Surroundings {
+interface Situation extends ForecastContext {
   readonly group: Group;
   readonly members: readonly MemberWithState[];
   /** The quorums of the group: `holders` for a write, `answers` and `votes` for an election. */
-  readonly numbers: PromotionNumbers;
+  readonly numbers: QuorumSizes;
 }
 
 /** Whether unknown facts, such as the state of a member that was not asked, are assumed to be favourable. */
@@ -103,7 +103,7 @@ interface Scenario extends Situation, Assumption {
   readonly runningMembers: readonly MemberWithState[];
 }
 
-export function groupForecast(group: Group, surroundings: Surroundings): GroupForecast {
+export function groupForecast(group: Group, surroundings: ForecastContext): GroupForecast {
   const { health, leader } = group;
   const stateOf = (id: string) =>
     health === undefined ? surroundings.nodes?.get(id) : health.members.find(({ nodeId }) => nodeId === id);
@@ -127,25 +127,25 @@ export function groupForecast(group: Group, surroundings: Surroundings): GroupFo
     hasPrimary: members.some(({ nodeId, state }) => nodeId === leader && state?.reachable),
     candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && canAcknowledge(member))
       ?.name,
-    without,
+    writesWithoutNode: without,
     spareNodes: survivesAnyOne
       ? Math.min(toleratedMemberFailures(situation), spareVoters(surroundings.coordinator.etcd))
       : 0,
-    away: members.filter(({ state }) => state?.reachable === false).map(({ name }) => name),
+    unreachableMembers: members.filter(({ state }) => state?.reachable === false).map(({ name }) => name),
     forcedRemovals: forcedRemovals(currentScenario),
     mayBeFailsafe:
       leader !== '' &&
       currentScenario.runningMembers.length === members.length &&
       coordinatorObstacle(currentScenario) !== '',
     lacksVoters: electionObstacle(currentScenario) !== '',
-    copies: copies.some(({ state }) => state === undefined)
+    reachableCopies: copies.some(({ state }) => state === undefined)
       ? undefined
       : copies.filter(({ state }) => state?.reachable).map(({ name }) => name),
   };
 }
 
-function quorumSizesOf({ members, acks }: Pick<Group, 'members' | 'acks'>): PromotionNumbers {
-  return promotionNumbers({ members, acks: groupAcks(acks) });
+function quorumSizesOf({ members, acks }: Pick<Group, 'members' | 'acks'>): QuorumSizes {
+  return computeQuorumSizes({ members, acks: mergeGroupAcks(acks) });
 }
 
 /**
@@ -198,7 +198,7 @@ function hasData(member: MemberWithState): boolean {
 }
 
 function canAcknowledge(member: MemberWithState): boolean {
-  return isHolder(member) && !member.state?.lacksData && !member.state?.diskFull;
+  return countsInQuorumSize(member) && !member.state?.lacksData && !member.state?.diskFull;
 }
 
 /** Why writes fail; empty if they work. */
@@ -211,7 +211,7 @@ function writeObstacle(scenario: Scenario): string {
     (member) => canAcknowledge(member) && (isBestCase || !member.state?.disconnected),
   );
   if (holders.length < numbers.holders) {
-    const missing = members.filter((member) => isHolder(member) && !holders.includes(member));
+    const missing = members.filter((member) => countsInQuorumSize(member) && !holders.includes(member));
     return `too few members can acknowledge; missing: ${missing.map(({ name }) => name).join(', ')}`;
   }
   // The last primary of an idle group may have lost its term, and then needs answers like any candidate.
@@ -266,11 +266,11 @@ function describeShortage({ group }: Scenario, needed: number, found: number): s
   return found < needed ? `${needed} members${which} must be reachable, now ${found}` : '';
 }
 
-function coordinatorObstacle({ coordinator: { etcd, isLost }, failedNodes }: Scenario): string {
+function coordinatorObstacle({ coordinator: { etcd, isUnreachable }, failedNodes }: Scenario): string {
   if (spareVoters(etcd) < 0) {
     return 'etcd has no majority';
   }
-  if (isLost) {
+  if (isUnreachable) {
     return 'the coordinator does not answer';
   }
   return spareVoters(etcd, failedNodes) < 0 ? `etcd has no majority without ${failedNodes.join(', ')}` : '';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Group, GroupMember, MemberView } from '../../proto/interface.ts';
-import { countedAbsence, groupHealth } from './group-health.ts';
+import { findUnreachableQuorumMembers, groupHealth } from './group-health.ts';
 
 const names = ['one', 'two', 'three'];
 
@@ -107,7 +107,7 @@ test('lost members are named while writes need more of the others because of the
     const health = { members: states, writesProblem: '', failoverProblem: '' } as unknown as NonNullable<
       Group['health']
     >;
-    return countedAbsence({ ...group, members: some, health });
+    return findUnreachableQuorumMembers({ ...group, members: some, health });
   };
   assert.deepEqual(absence(4, 'n1'), { names: ['n1'], holders: 3, dataMembers: 4 });
   assert.deepEqual(absence(5, 'n1', 'n2'), { names: ['n1', 'n2'], holders: 3, dataMembers: 5 });

@@ -2,11 +2,11 @@
  * Builds the health report of a failover group for the status commands. It asks each member of the group for its view: its role, its log
  * position, and the primary that it knows.
  */
-import { countsForAcks, promotionNumbers } from '../../cluster/interface.ts';
+import { computeQuorumSizes, countsForAcks } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { type CoordinatorState, groupForecast, workingCoordinator } from './group-forecast.ts';
-import { groupAcks } from './group-wire.ts';
+import { mergeGroupAcks } from './group-wire.ts';
 
 export interface GroupHealthOptions {
   readonly runtime: Runtime;
@@ -30,7 +30,7 @@ export class GroupHealthCheck {
   }
 
   /** Adds their health to the groups that are not idle. */
-  async examine(groups: readonly wire.Group[], coordinator?: Promise<CoordinatorState>): Promise<wire.Group[]> {
+  async addHealth(groups: readonly wire.Group[], coordinator?: Promise<CoordinatorState>): Promise<wire.Group[]> {
     const withHealth = async (group: wire.Group) => {
       const [answers, state] = await Promise.all([this.#viewsOf(group), coordinator]);
       const views = group.members.map(({ nodeId }) => answers.get(nodeId));
@@ -65,7 +65,7 @@ export function outdatedMembers({ members, health }: wire.Group): readonly strin
 }
 
 /** Members that cannot be reached but still count, so that writes need more of the others. */
-export interface CountedAbsence {
+export interface UnreachableQuorumMembers {
   readonly names: readonly string[];
   /** How many members must have a write, of all that count. */
   readonly holders: number;
@@ -77,13 +77,17 @@ export interface CountedAbsence {
  * Finds unreachable members that raise the write quorum; undefined if removing them would not lower it. Learners count as full members,
  * which they will soon be.
  */
-export function countedAbsence({ members, acks, health }: wire.Group): CountedAbsence | undefined {
+export function findUnreachableQuorumMembers({
+  members,
+  acks,
+  health,
+}: wire.Group): UnreachableQuorumMembers | undefined {
   const fullMembers = members.map((member) => ({ ...member, learner: false }));
   const isUnreachable = ({ nodeId }: wire.GroupMember) =>
     health?.members.some((one) => one.nodeId === nodeId && !one.reachable) === true;
   const unreachable = fullMembers.filter((member) => countsForAcks(member) && isUnreachable(member));
   const quorumSizesOf = (some: readonly wire.GroupMember[]) =>
-    promotionNumbers({ members: some, acks: groupAcks(acks) });
+    computeQuorumSizes({ members: some, acks: mergeGroupAcks(acks) });
   const { holders, dataMembers } = quorumSizesOf(fullMembers);
   const removalLowersQuorum =
     unreachable.length < dataMembers &&

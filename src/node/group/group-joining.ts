@@ -10,7 +10,7 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import { standalonePrimary } from '../node-options.ts';
-import { hexId } from './group-changes.ts';
+import { hexDatabaseId } from './group-changes.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
 /** How long creating a database waits for the other members of its group, and how often it checks, in milliseconds. */
@@ -51,18 +51,22 @@ export async function awaitMajority(
 }
 
 /** Checks that this node can create the replica. @throws QuorateError WRONG_DATABASE, OVERLOADED, DISK_FULL */
-export async function checkReplica(databases: DatabaseCatalog, name: string, config: GroupConfig): Promise<void> {
+export async function checkCanCreateReplica(
+  databases: DatabaseCatalog,
+  name: string,
+  config: GroupConfig,
+): Promise<void> {
   databases.checkDisk();
   if (databases.has(name)) {
     mustReplaceLocalDatabase(await databases.wake(name), name, config);
   } else {
-    databases.checkNew(name);
+    databases.checkNewName(name);
   }
 }
 
 /** Whether the group's database replaces a local one. @throws QuorateError WRONG_DATABASE for a database created by a user */
 function mustReplaceLocalDatabase(localDatabase: Database, name: string, { databaseId }: GroupConfig): boolean {
-  const isDifferentDatabase = localDatabase.databaseId !== undefined && hexId(localDatabase) !== databaseId;
+  const isDifferentDatabase = localDatabase.databaseId !== undefined && hexDatabaseId(localDatabase) !== databaseId;
   if (isDifferentDatabase && builtInDatabases.has(name)) {
     // Every server creates its own built-in databases, so they always differ from those of the group.
     return true;

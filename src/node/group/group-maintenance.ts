@@ -3,22 +3,22 @@
  * vote yet.
  */
 import {
+  asVotingMember,
   type Candidate,
   compareCandidates,
+  computeQuorumSizes,
   countsForAcks,
   type GroupConfig,
   type GroupMember,
   mayBeElected,
-  promotionNumbers,
-  withVote,
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { positionOf } from './group-wire.ts';
+import type { GroupReconcilerOptions } from './group-reconciler.ts';
+import { fromWirePosition } from './group-wire.ts';
 import type { LocalMember } from './local-member.ts';
-import type { OwnGroupsOptions } from './own-groups.ts';
 
 export interface GroupMaintenanceOptions
-  extends Pick<OwnGroupsOptions, 'databases' | 'identity' | 'peers' | 'runtime'> {
+  extends Pick<GroupReconcilerOptions, 'databases' | 'identity' | 'peers' | 'runtime'> {
   readonly local: (database: string) => LocalMember;
   /** Changes a group as its primary. */
   readonly reconfigure: (database: string, change: (config: GroupConfig) => GroupConfig) => Promise<unknown>;
@@ -80,14 +80,14 @@ export class GroupMaintenance {
   /** Turns learners that have caught up into full members. */
   #promoteLearners(name: string, config: GroupConfig): void {
     const { databases, runtime, local, reconfigure } = this.#options;
-    const { opened } = databases.find(name) ?? {};
+    const { openDatabase } = databases.find(name) ?? {};
     const learners = config.members.filter((member) => member.learner && !member.witness);
-    if (opened === undefined || learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
+    if (openDatabase === undefined || learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
       return;
     }
     const hasCaughtUp = ({ nodeId, learner, witness }: GroupMember) => {
-      const durableTxId = learner && !witness ? local(name).heldBy(nodeId) : 0;
-      return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= opened.positions().durable;
+      const durableTxId = learner && !witness ? local(name).replicaDurableTxId(nodeId) : 0;
+      return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= openDatabase.positions().durable;
     };
     const ready = learners.filter(hasCaughtUp);
     if (ready.length === 0 || (ready.length < learners.length && this.#shouldWaitForOtherLearners(name))) {
@@ -95,7 +95,7 @@ export class GroupMaintenance {
     }
     this.#learnersReadySinceMs.delete(name);
     this.#groupsPromotingLearners.add(name);
-    const promoted = (member: GroupMember) => (hasCaughtUp(member) ? withVote(member) : member);
+    const promoted = (member: GroupMember) => (hasCaughtUp(member) ? asVotingMember(member) : member);
     reconfigure(name, (current) => ({ ...current, members: current.members.map(promoted) }))
       .catch((error: unknown) => {
         const { code, message } = asQuorateError(error);
@@ -119,8 +119,10 @@ export class GroupMaintenance {
   #wakeDisconnected(name: string, { members }: GroupConfig): void {
     const { identity, peers, local, isAlive } = this.#options;
     const others = members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness);
-    for (const member of others.filter(({ nodeId }) => local(name).heldBy(nodeId) === 0 && isAlive(nodeId) !== false)) {
-      peers.ask(member, name).catch(() => {});
+    for (const member of others.filter(
+      ({ nodeId }) => local(name).replicaDurableTxId(nodeId) === 0 && isAlive(nodeId) !== false,
+    )) {
+      peers.requestView(member, name).catch(() => {});
     }
   }
 
@@ -153,13 +155,13 @@ export class GroupMaintenance {
     const others = config.members.filter((member) => countsForAcks(member) && member.nodeId !== identity.nodeId);
     const answers = others.map(async (member): Promise<Candidate[]> => {
       const { position, diskFull } = await peers.view(member, name);
-      return position === undefined || diskFull ? [] : [{ member, position: positionOf(position) }];
+      return position === undefined || diskFull ? [] : [{ member, position: fromWirePosition(position) }];
     });
     const membersWithSpace = (await Promise.allSettled(answers)).flatMap((answer) =>
       answer.status === 'fulfilled' ? answer.value : [],
     );
     const [best] = membersWithSpace.filter(({ member }) => mayBeElected(member)).toSorted(compareCandidates);
-    const { holders } = promotionNumbers(config);
+    const { holders } = computeQuorumSizes(config);
     if (best === undefined || membersWithSpace.length < holders) {
       throw new QuorateError(
         'DISK_FULL',

@@ -4,7 +4,6 @@
  */
 import { Metadata } from '@grpc/grpc-js';
 import type {
-  AskPurpose,
   Decision,
   GroupMember,
   GroupPeers,
@@ -13,6 +12,7 @@ import type {
   MemberPosition,
   MemberView,
   NodeContact,
+  ViewRequestPurpose,
 } from '../../cluster/interface.ts';
 import type { Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -39,7 +39,7 @@ import { type GrpcReplicationTransport, isConnected } from '../../replication/in
 import type { Clock } from '../../runtime/interface.ts';
 import { channelSecurity } from '../../tls/interface.ts';
 import { clusterUserName } from '../auth/user-directory.ts';
-import { positionOf, viewOf } from './group-wire.ts';
+import { fromWirePosition, fromWireView } from './group-wire.ts';
 import { ViewBatches } from './view-batches.ts';
 
 /** Timeout of queries in milliseconds; callers may use a shorter one. */
@@ -74,7 +74,7 @@ type StartCall<Client, Response> = (
  * Ensures that the node at a member's address is that member; otherwise one node could answer for two.
  * @throws QuorateError UNAVAILABLE
  */
-export function checkMember(expectedNodeId: string, nodeId: string): void {
+export function checkNodeId(expectedNodeId: string, nodeId: string): void {
   if (expectedNodeId !== nodeId) {
     throw new QuorateError('UNAVAILABLE', `the address of member ${expectedNodeId} belongs to another node, ${nodeId}`);
   }
@@ -99,9 +99,9 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     return { host, port, database, username: clusterUserName, password: this.#secret };
   }
 
-  async ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView> {
+  async requestView(member: GroupMember, database: string, purpose?: ViewRequestPurpose): Promise<MemberView> {
     const isCandidate = purpose === 'election';
-    return viewOf(
+    return fromWireView(
       await (purpose === 'status' ? this.view(member, database) : this.#requestView(member, { database, isCandidate })),
     );
   }
@@ -124,7 +124,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
       queryTimeoutMs,
       (client, metadata, options) => (callback) => client.ask(request, metadata, options, callback),
     );
-    checkMember(member.nodeId, view.nodeId);
+    checkNodeId(member.nodeId, view.nodeId);
     return view;
   }
 
@@ -136,7 +136,10 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
    * Asks a node for its transaction count and the databases that it does not share with `unsharedWith`, for the cluster status. An earlier
    * version reports neither.
    */
-  async report(node: NodeContact, unsharedWith: string): Promise<Pick<NodeReport, 'unshared' | 'transactions'>> {
+  async requestNodeReport(
+    node: NodeContact,
+    unsharedWith: string,
+  ): Promise<Pick<NodeReport, 'unshared' | 'transactions'>> {
     try {
       const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, queryTimeoutMs);
       return { unshared, transactions };
@@ -154,7 +157,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
       limitMs,
       (client, metadata, options) => (callback) => client.views(request, metadata, options, callback),
     );
-    checkMember(node.nodeId, response.nodeId);
+    checkNodeId(node.nodeId, response.nodeId);
     return response;
   }
 
@@ -171,17 +174,22 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     );
   }
 
-  async promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition> {
+  async requestPromise(
+    member: GroupMember,
+    database: string,
+    term: number,
+    candidate: string,
+  ): Promise<MemberPosition> {
     const position = await this.#call<WirePosition>(
       member,
       queryTimeoutMs,
       (client, metadata, options) => (callback) =>
         client.promise({ database, term, candidate, member: member.nodeId }, metadata, options, callback),
     );
-    return positionOf(position);
+    return fromWirePosition(position);
   }
 
-  async confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void> {
+  async confirmPrimary(member: GroupMember, database: string, term: number, forMs: number): Promise<void> {
     const request = { database, term, forMs: Math.round(forMs), member: member.nodeId };
     await this.#call<unknown>(
       member,
@@ -199,7 +207,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 
   /** Sends a group change to the primary. */
-  async change(member: GroupMember, request: ChangeGroupRequest): Promise<Group> {
+  async changeGroup(member: GroupMember, request: ChangeGroupRequest): Promise<Group> {
     return await this.#call<Group>(
       member,
       commandTimeoutMs,
@@ -256,7 +264,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
         this.#disconnect(member.nodeId, client);
       }
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
-        this.#transport.tokens.refused(upstream, token);
+        this.#transport.tokens.reportRefused(upstream, token);
       }
       throw error;
     }
@@ -293,23 +301,23 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 }
 
-type MemberQueries = Pick<GrpcGroupPeers, 'ask'>;
+type MemberQueries = Pick<GrpcGroupPeers, 'requestView'>;
 
 /** Whether a member answers at its known address, which may belong to another node by now. */
 async function isReachable(peers: MemberQueries, database: string, member: GroupMember): Promise<boolean> {
-  const view = await peers.ask(member, database, 'status').catch(() => undefined);
+  const view = await peers.requestView(member, database, 'status').catch(() => undefined);
   return view?.nodeId === member.nodeId;
 }
 
 /** @throws QuorateError WRONG_ROLE if a member is connected to this primary or reachable */
-export async function requireGone(
+export async function requireMemberStopped(
   peers: MemberQueries,
-  local: Pick<MemberDatabase, 'heldBy'>,
+  local: Pick<MemberDatabase, 'replicaDurableTxId'>,
   database: string,
   member: GroupMember,
 ): Promise<void> {
   const { name, nodeId, host, port } = member;
-  if (local.heldBy(nodeId) > 0 || (await isReachable(peers, database, member))) {
+  if (local.replicaDurableTxId(nodeId) > 0 || (await isReachable(peers, database, member))) {
     throw new QuorateError('WRONG_ROLE', `member ${name} is still running at ${host}:${port}`, {
       hint: 'To replace it, stop its server first. To keep both, rename the new node with --node-name.',
       details: { nodeId, host, port },
@@ -323,7 +331,7 @@ export async function requireGone(
  * @param listedMember the member with that id, as known to the group
  * @param currentAddress current address of this node
  */
-export async function nodeIdInUse(
+export async function detectDuplicateNodeId(
   peers: MemberQueries,
   database: string,
   listedMember: GroupMember,

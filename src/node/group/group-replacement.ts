@@ -32,7 +32,7 @@ export async function replaceInGroup(
   if (groups === undefined || !databases.isInGroup(name)) {
     return await replaceContent();
   }
-  const membership = await groups.lead(name);
+  const membership = await groups.wakeAndAwaitPrimary(name);
   if (!membership.isLeading) {
     await groups.commands.switchOver(name, { to: nodeId, dryRun: false });
     await holdsInTime(runtime, takeOverPolling, () => membership.isLeading);
@@ -42,7 +42,7 @@ export async function replaceInGroup(
     // Nobody else can become primary until it has the new content.
     const members = config.members.map((one) => (one.nodeId === nodeId ? one : { ...one, learner: !one.witness }));
     const next = { ...config, databaseId, members, termBase: Math.max(config.termBase, term) };
-    await membership.store.configure(primaryTerm.acquiredRevision, state, next);
+    await membership.store.configureAsPrimary(primaryTerm.acquiredRevision, state, next);
     await primaryTerm.resign();
     await replaceContent();
     return config;

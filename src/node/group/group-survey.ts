@@ -42,8 +42,8 @@ export class GroupSurveyor {
   }
 
   /** Adds a health report to each group, taking the state of the coordinator into account. @param etcd members of the managed etcd */
-  examine(groups: readonly wire.Group[], etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.Group[]> {
-    return this.#options.health.examine(groups, this.#readCoordinatorState(etcd));
+  addHealth(groups: readonly wire.Group[], etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.Group[]> {
+    return this.#options.health.addHealth(groups, this.#readCoordinatorState(etcd));
   }
 
   /**
@@ -61,14 +61,14 @@ export class GroupSurveyor {
     );
     members.delete(nodeId);
     const coordinator = this.#readCoordinatorState(etcd);
-    const [examined, nodes, { isLost }] = await Promise.all([
-      health.examine(active, coordinator),
+    const [examined, nodes, { isUnreachable }] = await Promise.all([
+      health.addHealth(active, coordinator),
       Promise.all([...members.values()].map((member) => this.#requestNodeReport(member))),
       coordinator,
     ]);
     return {
       groups: examined,
-      survey: { idleGroups, nodes, coordinatorLost: isLost, transactions: this.#durableTransactionTotal },
+      survey: { idleGroups, nodes, coordinatorLost: isUnreachable, transactions: this.#durableTransactionTotal },
     };
   }
 
@@ -80,15 +80,19 @@ export class GroupSurveyor {
   /** Total of durable transactions in all databases of groups. The node with the highest total loses the least if it continues alone. */
   get #durableTransactionTotal(): number {
     const grouped = this.#options.databases.list().filter(({ specification }) => specification.isInGroup);
-    return grouped.reduce((sum, { opened, idle }) => sum + ((opened?.positions() ?? idle?.positions)?.durable ?? 0), 0);
+    return grouped.reduce(
+      (sum, { openDatabase, idleSummary }) =>
+        sum + ((openDatabase?.positions() ?? idleSummary?.positions)?.durable ?? 0),
+      0,
+    );
   }
 
   /** The databases with data on this node that another node does not have as a member of their groups. */
   #unsharedWith(nodeId: string): wire.UnsharedDatabases {
     const { databases, groups } = this.#options;
     const own = databases.list().filter(({ name }) => name !== systemDatabaseName);
-    const ungrouped = own.filter(({ specification: { mayGetGroup, hasOwnRows }, opened, idle }) => {
-      return mayGetGroup && hasOwnRows && (opened?.positions() ?? idle?.positions)?.commit !== 0;
+    const ungrouped = own.filter(({ specification: { mayCreateGroup, hasOwnRows }, openDatabase, idleSummary }) => {
+      return mayCreateGroup && hasOwnRows && (openDatabase?.positions() ?? idleSummary?.positions)?.commit !== 0;
     });
     const inOtherGroups = own.filter(({ name }) =>
       groups.find(name)?.config?.members.every((member) => member.nodeId !== nodeId),
@@ -100,7 +104,7 @@ export class GroupSurveyor {
   async #requestNodeReport(member: wire.GroupMember): Promise<wire.NodeReport> {
     const { peers, nodeId: own } = this.#options;
     const { nodeId, name } = member;
-    return await this.#withTimeout(peers.report(member, own)).then(
+    return await this.#withTimeout(peers.requestNodeReport(member, own)).then(
       (report) => ({ ...report, nodeId, name, reachable: true }),
       () => ({ nodeId, name, reachable: false, unshared: undefined }),
     );
@@ -112,7 +116,7 @@ export class GroupSurveyor {
       () => false,
       () => true,
     );
-    return { etcd: await members, isLost };
+    return { etcd: await members, isUnreachable: isLost };
   }
 
   #withTimeout<T>(answer: Promise<T>): Promise<T> {

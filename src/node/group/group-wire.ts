@@ -3,15 +3,15 @@
  * the `cluster` layer and their gRPC messages.
  */
 import type { GroupAcks, GroupConfig, GroupMember, MemberPosition, MemberView } from '../../cluster/interface.ts';
-import { promotionNumbers } from '../../cluster/interface.ts';
+import { computeQuorumSizes } from '../../cluster/interface.ts';
 import { defaultAckSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
-import { ackLevelOf } from '../following/follow-settings.ts';
+import { decodeAckLevel } from '../following/follow-settings.ts';
 import { version, versions } from '../version.ts';
 
 /** Encodes a group for users and other nodes. */
-export function wireGroup(
+export function toWireGroup(
   config: GroupConfig,
   leader: { readonly member: Pick<GroupMember, 'nodeId'>; readonly term: number } | undefined,
   { idle = false } = {},
@@ -26,7 +26,7 @@ export function wireGroup(
     newDatabases = false,
     deleted = false,
   } = config;
-  const { dataMembers, holders, answers, votes } = promotionNumbers(config);
+  const { dataMembers, holders, answers, votes } = computeQuorumSizes(config);
   return {
     database,
     databaseId,
@@ -52,7 +52,7 @@ function wireAcks({ level, whenShort, degradeAfterMs, timeoutMs }: GroupAcks): w
 }
 
 /** Merges the requested settings into the current ones. @throws QuorateError INVALID_ARGUMENT */
-export function groupAcks(requested: wire.GroupAcks | undefined, before?: GroupAcks): GroupAcks {
+export function mergeGroupAcks(requested: wire.GroupAcks | undefined, before?: GroupAcks): GroupAcks {
   const { level, whenShort, degradeAfterMs, timeoutMs } = before ?? {
     ...defaultAckSettings,
     level: { kind: 'quorum' },
@@ -67,19 +67,19 @@ export function groupAcks(requested: wire.GroupAcks | undefined, before?: GroupA
     );
   }
   return {
-    level: ackLevelOf(requested) ?? level,
+    level: decodeAckLevel(requested) ?? level,
     whenShort: requested.whenShort === '' ? whenShort : requested.whenShort,
     degradeAfterMs: requested.degradeAfterMs || degradeAfterMs,
     timeoutMs: requested.timeoutMs || timeoutMs,
   };
 }
 
-export function memberOf(member: wire.GroupMember): GroupMember {
+export function fromWireMember(member: wire.GroupMember): GroupMember {
   const { nodeId, name, host, port, httpUrl, zone, priority, nofailover, nosync, witness, learner } = member;
   return { nodeId, name, host, port, httpUrl, zone, priority, nofailover, nosync, witness, learner };
 }
 
-export function wirePosition({
+export function toWirePosition({
   promisedTerm,
   durable,
   committedTxId,
@@ -88,22 +88,27 @@ export function wirePosition({
   return { promisedTerm, durable: { ...durable, hash: Buffer.alloc(0) }, committedTxId, appliedTxId };
 }
 
-export function positionOf({ promisedTerm, durable, committedTxId, appliedTxId }: wire.MemberPosition): MemberPosition {
+export function fromWirePosition({
+  promisedTerm,
+  durable,
+  committedTxId,
+  appliedTxId,
+}: wire.MemberPosition): MemberPosition {
   const { txId = 0, term = 0 } = durable ?? {};
   return { promisedTerm, durable: { txId, term }, committedTxId, appliedTxId };
 }
 
-export function wireView(
-  { nodeId, role, position, hears, leads, unusedMs }: MemberView,
+export function toWireView(
+  { nodeId, role, position, primaryContact, validLeadership, unusedMs }: MemberView,
   local: Pick<wire.MemberView, 'quorum' | 'lagMs' | 'diskFull'>,
 ): wire.MemberView {
   return {
     nodeId,
     role,
-    position: position && wirePosition(position),
-    heardTerm: hears?.term ?? 0,
-    heardAgeMs: hears?.ageMs ?? 0,
-    leadsTerm: leads?.term ?? 0,
+    position: position && toWirePosition(position),
+    heardTerm: primaryContact?.term ?? 0,
+    heardAgeMs: primaryContact?.ageMs ?? 0,
+    leadsTerm: validLeadership?.term ?? 0,
     version,
     versions,
     quorum: local.quorum,
@@ -113,14 +118,14 @@ export function wireView(
   };
 }
 
-export function viewOf(view: wire.MemberView): MemberView {
+export function fromWireView(view: wire.MemberView): MemberView {
   const { nodeId, role, position, heardTerm, heardAgeMs, leadsTerm, unusedMs } = view;
   return {
     nodeId,
     role: role === 'primary' || role === 'witness' ? role : 'replica',
-    position: position && positionOf(position),
-    hears: heardTerm === 0 ? undefined : { term: heardTerm, ageMs: heardAgeMs },
-    leads: leadsTerm === 0 ? undefined : { term: leadsTerm },
+    position: position && fromWirePosition(position),
+    primaryContact: heardTerm === 0 ? undefined : { term: heardTerm, ageMs: heardAgeMs },
+    validLeadership: leadsTerm === 0 ? undefined : { term: leadsTerm },
     unusedMs,
   };
 }

@@ -7,7 +7,7 @@ import { createNodeRuntime } from '../../runtime/interface.ts';
 import { GroupWriter } from '../databases/writers.ts';
 
 /** What a write needs of a membership to wait for a primary. */
-const waiting = { request: () => {}, changed: () => new Promise((resolve) => setImmediate(resolve)) };
+const waiting = { requestPrimary: () => {}, waitForReconcile: () => new Promise((resolve) => setImmediate(resolve)) };
 
 const result: TransactResult = { results: [], position: { txId: 7, term: 2 }, acks: 1 };
 

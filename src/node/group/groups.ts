@@ -30,18 +30,18 @@ import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, GroupAdministration } from './group-administration.ts';
-import { inheritedConfig, newConfig, noChange, noGroup } from './group-changes.ts';
+import { emptyChangeRequest, emptyGroupConfig, inheritedConfig, newGroupConfig } from './group-changes.ts';
 import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
 import { awaitMajority, checkSharedUsers, clusterGroupConfig, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
-import { type GrpcGroupPeers, nodeIdInUse } from './group-peers.ts';
+import { detectDuplicateNodeId, type GrpcGroupPeers } from './group-peers.ts';
+import { GroupReconciler, type GroupReconcilerOptions } from './group-reconciler.ts';
 import { GroupSurveyor } from './group-survey.ts';
-import { wireGroup } from './group-wire.ts';
+import { toWireGroup } from './group-wire.ts';
 import { LeftBehindWrites } from './left-behind-writes.ts';
 import { LocalMember } from './local-member.ts';
-import { OwnGroups, type OwnGroupsOptions } from './own-groups.ts';
 import { RememberedGroups } from './remembered-groups.ts';
 import type { RoleEvent, RoleHooks } from './role-hooks.ts';
 import { RollbackGuard } from './rollback-guard.ts';
@@ -94,7 +94,7 @@ export class Groups implements AsyncDisposable {
   readonly #groupsBeingLeft = new Set<string>();
   /** Pending departures from groups, by membership. */
   readonly #departures = new WeakMap<Membership, Promise<void>>();
-  readonly #reconciler: OwnGroups;
+  readonly #reconciler: GroupReconciler;
   readonly #maintenance: GroupMaintenance;
   readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
@@ -115,10 +115,10 @@ export class Groups implements AsyncDisposable {
     this.#coordination = new NodeCoordination({
       ...options,
       nodeId: identity.nodeId,
-      self: () => ({ name: identity.nodeName, ...options.self() }),
+      describeNode: () => ({ name: identity.nodeName, ...options.self() }),
       hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => {
-        this.#reconciler.changed(change);
+        this.#reconciler.onGroupsChanged(change);
         this.#rememberConfigs(change.databases);
       },
     });
@@ -138,14 +138,14 @@ export class Groups implements AsyncDisposable {
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#localMemberOf(database);
-    this.#reconciler = new OwnGroups({
+    this.#reconciler = new GroupReconciler({
       ...options,
       coordination: this.#coordination,
       takesPart: (name) => [this.#memberships, this.#refusals, this.#groupsBeingLeft].some((names) => names.has(name)),
       awaitPromotion: (name) => this.#awaitPromotion(name),
-      join: (name) => void this.#startMembership(name),
+      startMembership: (name) => void this.#startMembership(name),
       exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
-      deleted: (config) => deleteOwnCopy(options, config),
+      deleteLocalCopy: (config) => deleteOwnCopy(options, config),
     });
     this.#maintenance = new GroupMaintenance({
       ...options,
@@ -156,8 +156,8 @@ export class Groups implements AsyncDisposable {
     });
     const config = (database: string) => this.find(database)?.config;
     this.commands = new GroupAdministration({
-      get: (database) => this.get(database),
-      lead: (database) => this.lead(database),
+      membershipOf: (database) => this.get(database),
+      wakeAndAwaitPrimary: (database) => this.wakeAndAwaitPrimary(database),
       config,
       peers,
       runtime,
@@ -182,7 +182,9 @@ export class Groups implements AsyncDisposable {
     const { coordinator, identity, peers, self } = this.#options;
     const { config } = await new GroupStore(coordinator, systemDatabaseName).read();
     const listed = config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
-    return listed !== undefined && (await nodeIdInUse(peers, systemDatabaseName, listed, self())) !== undefined;
+    return (
+      listed !== undefined && (await detectDuplicateNodeId(peers, systemDatabaseName, listed, self())) !== undefined
+    );
   }
 
   #rememberConfigs(names: Iterable<string>): void {
@@ -229,7 +231,7 @@ export class Groups implements AsyncDisposable {
       runtime,
       mayVote: () => this.#rollbackGuard?.mayVote ?? true,
       local: databases.isInGroup(name) ? this.#localMemberOf(name) : undefined,
-      onDecision: (decision) => this.#events.electionDecided(membership.store, decision),
+      onDecision: (decision) => this.#events.onElectionDecided(membership.store, decision),
       onLeading: (config) => this.#maintenance.run(name, config),
       onLeader: (leader) => this.#onLeader(name, membership, leader),
       onRemoved: () => this.#onRemovedFromGroup(name, membership),
@@ -245,7 +247,7 @@ export class Groups implements AsyncDisposable {
    */
   #onLeader(name: string, membership: Membership, leader: KnownLeader | undefined): void {
     if (!membership.isIdle) {
-      this.#events.leaderChanged(name, leader);
+      this.#events.onLeaderChanged(name, leader);
     }
   }
 
@@ -254,25 +256,25 @@ export class Groups implements AsyncDisposable {
     // Even if closing fails, the database is closed afterwards.
     const isClosed = await database?.closeWithGroup().catch(() => true);
     if (!isClosed) {
-      membership.resume();
+      membership.cancelIdleClose();
     }
   }
 
   /** Call this when a database of a group was opened. Starts its membership if needed. */
-  opened(name: string): void {
+  onDatabaseOpened(name: string): void {
     // Leaving a group opens an idle database to change its settings. That must not make this node join again.
     if (!this.#refusals.has(name) && !this.#groupsBeingLeft.has(name)) {
       const membership = this.#startMembership(name);
-      membership.opened();
-      membership.leader && this.#events.leaderChanged(name, membership.leader);
+      membership.onDatabaseOpened();
+      membership.leader && this.#events.onLeaderChanged(name, membership.leader);
       this.#reconciler.prioritize(name);
     }
   }
 
   /** Call this when a database was closed, or could not be opened. */
-  closed(name: string): void {
+  onDatabaseClosed(name: string): void {
     this.#maintenance.forget(name);
-    this.find(name)?.wake();
+    this.find(name)?.scheduleReconcile();
   }
 
   /** How a database may be closed when nobody uses it; undefined if this node takes part in no group of it. */
@@ -298,7 +300,7 @@ export class Groups implements AsyncDisposable {
 
   /** Agrees not to replace the primaries of a node that cannot reach the coordinator, for one lease. */
   confirmLease(confirmation: LeaseConfirmation): void {
-    this.#coordination.monitor.confirm(confirmation);
+    this.#coordination.monitor.confirmLease(confirmation);
   }
 
   /**
@@ -311,14 +313,14 @@ export class Groups implements AsyncDisposable {
       await this.#options.databases.wake(name);
     }
     const membership = this.get(name);
-    membership.resume();
+    membership.cancelIdleClose();
     return membership;
   }
 
   /** Like `wake`, and requests an election if the group has no primary. Does not wait for the result. */
   async requestPrimary(name: string): Promise<Membership> {
     const membership = await this.wake(name);
-    membership.request();
+    membership.requestPrimary();
     return membership;
   }
 
@@ -326,7 +328,7 @@ export class Groups implements AsyncDisposable {
    * Like `requestPrimary`, and waits a limited time for a primary if the group was idle or this node is becoming primary. Commands use
    * this.
    */
-  async lead(name: string): Promise<Membership> {
+  async wakeAndAwaitPrimary(name: string): Promise<Membership> {
     const { isIdle, isDormant, term } = this.get(name);
     const membership = await this.requestPrimary(name);
     // Other members forward commands as soon as this one has acquired a term, which is before its election has ended.
@@ -341,7 +343,7 @@ export class Groups implements AsyncDisposable {
       // A primary whose node has begun a new epoch must attach its term first.
       const isDetached = term !== undefined && !term.lease.hasHeartbeat && !membership.hasNodeLease;
       if (leader === undefined || isDetached) {
-        membership.request();
+        membership.requestPrimary();
       }
       return leader !== undefined && !isDetached;
     });
@@ -362,7 +364,7 @@ export class Groups implements AsyncDisposable {
       if (condition(membership) || clock.monotonicMs() >= untilMs) {
         return;
       }
-      await membership.changed(groupWaitPollMs);
+      await membership.waitForReconcile(groupWaitPollMs);
     }
   }
 
@@ -380,7 +382,12 @@ export class Groups implements AsyncDisposable {
       this.#groupsBeingLeft.add(database);
       const wasMember = this.#options.databases.isInGroup(database);
       const forgotten = this.#leaveOnce(database, membership, { becomesPrimary: false });
-      void cleanUpAfterRemoval(this.#options, { database, forgotten, deleted, wasMember }).then(() => {
+      void cleanUpAfterRemoval(this.#options, {
+        database,
+        groupLeft: forgotten,
+        deletedGroup: deleted,
+        wasMember,
+      }).then(() => {
         // A new database may have taken the name meanwhile.
         this.#groupsBeingLeft.delete(database);
         this.#reconciler.recheck(database);
@@ -443,7 +450,7 @@ export class Groups implements AsyncDisposable {
   /** @throws QuorateError LEASE_LOST if this replica must not follow this node now */
   checkExport(name: string, replicaId: string): void {
     const membership = this.find(name);
-    const database = this.#options.databases.find(name)?.opened;
+    const database = this.#options.databases.find(name)?.openDatabase;
     if (membership !== undefined && database !== undefined) {
       checkExport({ database, membership, replicaId });
     }
@@ -454,23 +461,23 @@ export class Groups implements AsyncDisposable {
     const { databases, identity, self } = this.#options;
     const name = request.database;
     const database = await databases.wake(name);
-    const { mayGetGroup, kind } = databases.get(name).specification;
+    const { mayCreateGroup, kind } = databases.get(name).specification;
     if (kind === 'collection') {
       throw new QuorateError('WRONG_ROLE', `${name} collects the rows of other databases, so it cannot have a group`, {
         hint: `Collect them on another server, too, and use that one after a failure: quorate subscription create ${name} --source NAME …`,
       });
     }
-    if (!mayGetGroup) {
+    if (!mayCreateGroup) {
       throw new QuorateError('WRONG_ROLE', `on this node, ${name} is not a primary, or already belongs to a group`, {
         hint: 'Create the group on the primary, then join it from the other nodes.',
       });
     }
     const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
-    return await this.#createAndLead(newConfig(request, own, database));
+    return await this.#createAndLead(newGroupConfig(request, own, database));
   }
 
   /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
-  async checkNew(name: string): Promise<void> {
+  async checkCanCreateGroup(name: string): Promise<void> {
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
     await (systemGroup?.newDatabases ? requireNoGroup(this.#options, name) : undefined);
   }
@@ -480,12 +487,12 @@ export class Groups implements AsyncDisposable {
    * for acknowledgements, or after a time limit.
    * @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE …
    */
-  async include(name: string): Promise<void> {
+  async createInheritedGroup(name: string): Promise<void> {
     const { databases, identity, runtime } = this.#options;
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
     const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const database = await databases.wake(name);
-    if (systemGroup?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayGetGroup) {
+    if (systemGroup?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayCreateGroup) {
       return;
     }
     if (!countsForAcks(own)) {
@@ -508,19 +515,19 @@ export class Groups implements AsyncDisposable {
     const acquiredRevision = await createGroup(this.#options, config);
     // From here on, the group decides who is primary: this node, in a term of the group.
     await databases.get(name).update((current) => ({ ...current, role: 'replica', group: { id: name } }));
-    await this.#startMembership(name).begin(acquiredRevision, sinceMs);
+    await this.#startMembership(name).startAsFirstPrimary(acquiredRevision, sinceMs);
     return this.#describeLoadedGroup(name);
   }
 
   /** Adds this node to a group on request of a user. @throws QuorateError as `enterGroup` does; OVERLOADED, PERMISSION_DENIED */
   async join(request: wire.JoinGroupRequest, { isSysadmin }: { readonly isSysadmin: boolean }): Promise<wire.Group> {
     await this.#coordination.announce();
-    const checkLeader = (leader: GroupMember) =>
+    const checkCopyPermission = (leader: GroupMember) =>
       isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
-    const context = { ...this.#options, checkLeader, isAlive: (nodeId: string) => this.isAlive(nodeId) };
+    const context = { ...this.#options, checkCopyPermission, isAlive: (nodeId: string) => this.isAlive(nodeId) };
     // `GroupReconciler` would otherwise start the same copy as soon as the map lists this node.
     const group = await this.#reconciler.runExclusive(request.database, () => enterGroup(context, request));
-    this.#startMembership(request.database).reload();
+    this.#startMembership(request.database).reloadGroup();
     return group;
   }
 
@@ -532,22 +539,24 @@ export class Groups implements AsyncDisposable {
   async leave(name: string, member: string): Promise<wire.Group> {
     const { identity, coordinator } = this.#options;
     const leaving = member === '' ? identity.nodeId : member;
-    if (await new GroupStore(coordinator, name).forget((one) => [one.nodeId, one.name].includes(leaving))) {
-      return wireGroup(noGroup(name), undefined);
+    if (
+      await new GroupStore(coordinator, name).removeFromDeletedGroup((one) => [one.nodeId, one.name].includes(leaving))
+    ) {
+      return toWireGroup(emptyGroupConfig(name), undefined);
     }
-    const membership = await this.lead(name);
+    const membership = await this.wakeAndAwaitPrimary(name);
     const isSelf = leaving === identity.nodeId || leaving === identity.nodeName;
     const { config } = await new GroupStore(coordinator, name).read();
     const isMember = config?.members.some(({ nodeId }) => nodeId === identity.nodeId) === true;
     const isLast = isSelf && isMember && config.members.length === 1;
     if (isLast) {
       await this.#dissolveGroup(name, membership);
-      return wireGroup(noGroup(name), undefined);
+      return toWireGroup(emptyGroupConfig(name), undefined);
     }
     const group =
       isMember || !isSelf
         ? await this.change({ database: name, remove: leaving })
-        : wireGroup(config ?? noGroup(name), membership.leader);
+        : toWireGroup(config ?? emptyGroupConfig(name), membership.leader);
     if (isSelf) {
       await this.#leaveOnce(name, membership, { becomesPrimary: false });
     }
@@ -563,7 +572,7 @@ export class Groups implements AsyncDisposable {
     this.#groupsBeingLeft.add(name);
     try {
       await this.#leaveOnce(name, membership, { becomesPrimary: true });
-      await new GroupStore(this.#options.coordinator, name).remove(acquiredRevision);
+      await new GroupStore(this.#options.coordinator, name).deleteGroup(acquiredRevision);
     } finally {
       this.#groupsBeingLeft.delete(name);
       this.#reconciler.recheck(name);
@@ -590,16 +599,16 @@ export class Groups implements AsyncDisposable {
     await database?.update(withoutGroup);
     if (becomesPrimary) {
       await database?.update((current) => ({ ...current, role: 'primary' }));
-    } else if (database?.opened?.merging.part()?.kind === 'member') {
+    } else if (database?.openDatabase?.merging.part()?.kind === 'member') {
       await databases.deleteHubReplica(name);
     }
   }
 
   /** Changes a group; forwards the change to its primary. */
   async change(change: Partial<wire.ChangeGroupRequest> & { readonly database: string }): Promise<wire.Group> {
-    const membership = await this.lead(change.database);
+    const membership = await this.wakeAndAwaitPrimary(change.database);
     const local = () => this.#localMemberOf(change.database);
-    return await changeGroup({ ...this.#options, membership, local }, { ...noChange, ...change });
+    return await changeGroup({ ...this.#options, membership, local }, { ...emptyChangeRequest, ...change });
   }
 
   /** The group of a database or, if the name is empty, all that are not idle. */
@@ -624,7 +633,7 @@ export class Groups implements AsyncDisposable {
   }
 
   /** The other nodes in the groups of this one. */
-  others(): readonly GroupMember[] {
+  otherNodes(): readonly GroupMember[] {
     const members = this.#activeMemberships.flatMap(([, { config }]) => config?.members ?? []);
     const { nodeId: own } = this.#options.identity;
     return [...new Map(members.map((one) => [one.nodeId, one])).values()].filter(({ nodeId }) => nodeId !== own);
@@ -632,7 +641,7 @@ export class Groups implements AsyncDisposable {
 
   /** Lets another node run a method for a user of this one. @throws QuorateError INVALID_ARGUMENT, and those of the method */
   async relay(nodeId: string, request: Parameters<GrpcGroupPeers['relay']>[1]): Promise<wire.RelayResponse> {
-    const member = this.others().find((one) => one.nodeId === nodeId);
+    const member = this.otherNodes().find((one) => one.nodeId === nodeId);
     if (member === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `no group in use here has a member with the id ${nodeId}`, {
         hint: 'The ids are in: quorate group list --json',
@@ -650,7 +659,7 @@ export class Groups implements AsyncDisposable {
     const { map } = this.#coordination;
     await map.catchUp();
     return map
-      .databases()
+      .databaseNames()
       .sort()
       .flatMap((name) => {
         const { config } = map.group(name);
@@ -664,11 +673,11 @@ export class Groups implements AsyncDisposable {
     const { leader } = this.#coordination.map.group(config.database);
     const isIdle = membership?.isIdle ?? leader?.idleAt !== undefined;
     if (!isIdle) {
-      return wireGroup(config, membership?.leader);
+      return toWireGroup(config, membership?.leader);
     }
     const last = leader === undefined ? membership?.leader : { member: leader, term: leader.term };
     const vacant = membership?.leader === undefined && leader?.idleAt === undefined;
-    return { ...wireGroup(config, last, { idle: true }), vacant };
+    return { ...toWireGroup(config, last, { idle: true }), vacant };
   }
 
   #describeLoadedGroup(name: string): wire.Group {
@@ -713,7 +722,7 @@ export interface GroupsReport {
   readonly coordinator: CoordinatorUsage;
 }
 
-type GroupCreationContext = Pick<OwnGroupsOptions, 'coordinator' | 'identity'>;
+type GroupCreationContext = Pick<GroupReconcilerOptions, 'coordinator' | 'identity'>;
 
 /**
  * Checks that no live group has this name, and returns the coordinator's state for it. That may be the group of a deleted database that

@@ -6,7 +6,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { GroupMember } from '../../proto/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { noGroup } from './group-changes.ts';
+import { emptyGroupConfig } from './group-changes.ts';
 import { LeftBehindWrites } from './left-behind-writes.ts';
 
 test('a removed node waits for the survivor however long that is off, also if it returns at another address', async () => {
@@ -18,7 +18,10 @@ test('a removed node waits for the survivor however long that is off, also if it
   const runtime = { ...real, clock: { ...real.clock, monotonicMs: () => nowMs }, timers: { ...real.timers, sleep } };
   const config = (): GroupConfig => {
     const host = nowMs < 3_600_000 ? 'old' : 'new';
-    return { ...noGroup('shop'), members: [{ ...GroupMember.decode(new Uint8Array()), nodeId: 'survivor', host }] };
+    return {
+      ...emptyGroupConfig('shop'),
+      members: [{ ...GroupMember.decode(new Uint8Array()), nodeId: 'survivor', host }],
+    };
   };
   const saveDivergence = async ({ host }: Upstream) => {
     if (host === 'old') {

@@ -15,17 +15,17 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { ReplicaQuorum } from '../../proto/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { replicaQuorum } from '../following/follow-settings.ts';
-import { hexId } from './group-changes.ts';
+import { hexDatabaseId } from './group-changes.ts';
 
 /** The part of a database of this node that its group uses. */
 export type GroupedDatabase = Pick<
   ManagedDatabase,
   | 'name'
-  | 'opened'
-  | 'idle'
+  | 'openDatabase'
+  | 'idleSummary'
   | 'keepsTerm'
   | 'wake'
-  | 'updateIdle'
+  | 'updateIdleSettings'
   | 'specification'
   | 'replicatorStatus'
   | 'attachedReplicas'
@@ -63,15 +63,15 @@ export class LocalMember implements MemberDatabase {
   }
 
   get role(): 'primary' | 'replica' {
-    return this.#managed.opened?.settings.role ?? (this.#managed.keepsTerm ? 'primary' : 'replica');
+    return this.#managed.openDatabase?.settings.role ?? (this.#managed.keepsTerm ? 'primary' : 'replica');
   }
 
   get isOpen(): boolean {
-    return this.#managed.opened !== undefined;
+    return this.#managed.openDatabase !== undefined;
   }
 
   get isIdle(): boolean {
-    return this.#managed.idle !== undefined;
+    return this.#managed.idleSummary !== undefined;
   }
 
   async wake(): Promise<void> {
@@ -84,8 +84,8 @@ export class LocalMember implements MemberDatabase {
 
   /** Replicas that writes wait for. */
   get quorum(): ReplicaQuorum | undefined {
-    const { opened } = this.#managed;
-    return replicaQuorum(opened?.settings, opened?.ackReport().connected);
+    const { openDatabase } = this.#managed;
+    return replicaQuorum(openDatabase?.settings, openDatabase?.ackReport().connected);
   }
 
   /** Undefined on a primary, and while it does not replicate. */
@@ -98,11 +98,11 @@ export class LocalMember implements MemberDatabase {
   }
 
   position(): MemberPosition | undefined {
-    const { opened, idle } = this.#managed;
-    if (idle !== undefined) {
+    const { openDatabase, idleSummary } = this.#managed;
+    if (idleSummary !== undefined) {
       // The term of the last transaction stands in for the promised term, which is on disk. Elections do not rely on it: a member opens the
       // database before it answers a candidate.
-      const { shown, positions } = idle;
+      const { shown, positions } = idleSummary;
       return {
         promisedTerm: shown.term,
         durable: shown,
@@ -110,30 +110,30 @@ export class LocalMember implements MemberDatabase {
         appliedTxId: positions.applied,
       };
     }
-    if (opened === undefined || opened.failure() !== undefined) {
+    if (openDatabase === undefined || openDatabase.failure() !== undefined) {
       return undefined;
     }
-    const { durable, commit, applied, term } = opened.positions();
+    const { durable, commit, applied, term } = openDatabase.positions();
     return {
-      promisedTerm: opened.leadership.promisedTerm,
+      promisedTerm: openDatabase.leadership.promisedTerm,
       durable: { term, txId: durable },
       committedTxId: commit,
       appliedTxId: applied,
     };
   }
 
-  heard(): { term: number; ageMs: number } | undefined {
-    const { replicatorStatus, opened } = this.#managed;
-    if (replicatorStatus?.state !== 'streaming' || opened === undefined) {
+  lastPrimaryContact(): { term: number; ageMs: number } | undefined {
+    const { replicatorStatus, openDatabase } = this.#managed;
+    if (replicatorStatus?.state !== 'streaming' || openDatabase === undefined) {
       return undefined;
     }
-    const { term } = opened.positions();
+    const { term } = openDatabase.positions();
     // After a failed election, a candidate may still stream from a member that has promised it a term. That member is no primary.
-    return term < opened.leadership.promisedTerm ? undefined : { term, ageMs: replicatorStatus.silenceMs };
+    return term < openDatabase.leadership.promisedTerm ? undefined : { term, ageMs: replicatorStatus.silenceMs };
   }
 
-  silentMs(): number {
-    return this.#managed.opened?.writerStalledMs() ?? 0;
+  writerStalledMs(): number {
+    return this.#managed.openDatabase?.writerStalledMs() ?? 0;
   }
 
   unusedMs(): number | undefined {
@@ -154,7 +154,7 @@ export class LocalMember implements MemberDatabase {
 
   setLease(untilMs: number): void {
     this.#leaseUntilMs = untilMs;
-    this.#managed.opened?.leadership.setLease(untilMs);
+    this.#managed.openDatabase?.leadership.setLease(untilMs);
   }
 
   async configureAcks(acks: AckSettings): Promise<void> {
@@ -162,7 +162,7 @@ export class LocalMember implements MemberDatabase {
   }
 
   async stepDown(): Promise<void> {
-    if (!(await this.#managed.updateIdle((current) => current))) {
+    if (!(await this.#managed.updateIdleSettings((current) => current))) {
       await this.#managed.reconfigure((database) => database.leadership.stepDown());
     }
   }
@@ -183,7 +183,7 @@ export class LocalMember implements MemberDatabase {
       ...current,
       replication: { ...current.replication, enabled: true, upstream },
     });
-    if (!(await this.#managed.updateIdle((current) => ({ ...withUpstream(current), role: 'replica' })))) {
+    if (!(await this.#managed.updateIdleSettings((current) => ({ ...withUpstream(current), role: 'replica' })))) {
       await this.#managed.update(withUpstream);
     }
   }
@@ -193,7 +193,7 @@ export class LocalMember implements MemberDatabase {
       ...current,
       replication: { ...current.replication, enabled: false, upstream: undefined },
     });
-    const wasIdle = await this.#managed.updateIdle(withoutUpstream);
+    const wasIdle = await this.#managed.updateIdleSettings(withoutUpstream);
     if (!wasIdle && this.isOpen && this.#managed.specification.upstream !== undefined) {
       await this.#managed.update(withoutUpstream);
     }
@@ -208,25 +208,25 @@ export class LocalMember implements MemberDatabase {
     await this.#managed.require().leadership.resumeWrites();
   }
 
-  heldBy(nodeId: string): number {
+  replicaDurableTxId(nodeId: string): number {
     const replicaId = replicaIdOf(nodeId, this.#managed.name);
     const attached = this.#managed.attachedReplicas.filter((one) => one.isNode && one.replicaId === replicaId);
     return Math.max(0, ...attached.map(({ durableTxId }) => durableTxId));
   }
 
   get hasDiverged(): boolean {
-    const { replicatorStatus, opened } = this.#managed;
+    const { replicatorStatus, openDatabase } = this.#managed;
     // A member whose content differs may have the only copy of some rows, so it waits for `quorate repair`.
-    return replicatorStatus?.state === 'diverged' && opened?.differences.own === undefined;
+    return replicatorStatus?.state === 'diverged' && openDatabase?.differences.ownReport === undefined;
   }
 
   get #isRefusedAsWrongDatabase(): boolean {
     return this.#managed.replicatorStatus?.lastError?.code === 'WRONG_DATABASE';
   }
 
-  isFormer(databaseId: string): boolean {
-    const { opened } = this.#managed;
-    return this.#isRefusedAsWrongDatabase && opened !== undefined && hexId(opened) !== databaseId;
+  isOfReplacedDatabase(databaseId: string): boolean {
+    const { openDatabase } = this.#managed;
+    return this.#isRefusedAsWrongDatabase && openDatabase !== undefined && hexDatabaseId(openDatabase) !== databaseId;
   }
 
   async rejoin(): Promise<{ transactions: number; file: string | undefined }> {

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Position } from '../../database/interface.ts';
-import type { Creation } from '../node-directory.ts';
+import type { CreationState } from '../node-directory.ts';
 
 /** The desired state of a database on this node, from the coordinator, and its actual state. */
 export interface MemberPlanInput {
@@ -20,7 +20,7 @@ export interface MemberPlanInput {
   /** Undefined if this node has no database of that name. */
   readonly local: LocalCopy | undefined;
   /** Whether the creation of the local database is running or was interrupted; undefined if it is complete. */
-  readonly creation: Creation | undefined;
+  readonly creation: CreationState | undefined;
   /** Whether this node takes part in the group, or is leaving it. */
   readonly takesPart: boolean;
 }

@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 import * as v from 'valibot';
-import { configSchema, type GroupConfig } from '../../cluster/interface.ts';
+import { type GroupConfig, groupConfigSchema } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
 
@@ -17,7 +17,7 @@ function fileOf(directory: string): string {
 
 /** By database. Empty if the file is missing or damaged. */
 export function readRememberedGroups(directory: string, runtime: Runtime): Map<string, GroupConfig> {
-  const parse = (value: unknown): readonly GroupConfig[] => v.parse(v.array(configSchema), value);
+  const parse = (value: unknown): readonly GroupConfig[] => v.parse(v.array(groupConfigSchema), value);
   const configs = new OptionalFile({ runtime, path: fileOf(directory), subject: 'the last groups', parse }).read();
   return new Map(configs?.map((config) => [config.database, config]));
 }

@@ -7,7 +7,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { MemberView } from '../../proto/interface.ts';
 
 /** Maximum number of databases in one call of `Membership.Views`. */
-export const maxViews = 1_000;
+export const maxViewsPerCall = 1_000;
 
 interface Batch {
   readonly databases: string[];
@@ -38,7 +38,7 @@ export class ViewBatches {
   #batchFor(node: NodeContact): Batch {
     const key = `${node.nodeId} ${node.host} ${node.port}`;
     const openBatch = this.#unsentBatches.get(key);
-    if (openBatch !== undefined && openBatch.databases.length < maxViews) {
+    if (openBatch !== undefined && openBatch.databases.length < maxViewsPerCall) {
       return openBatch;
     }
     const databases: string[] = [];

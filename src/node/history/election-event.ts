@@ -1,7 +1,7 @@
 /** Turns the outcome of an election of a primary into a readable event for the history of the node. */
 import type { Decision } from '../../cluster/interface.ts';
 import type { NewEvent } from './node-history.ts';
-import { spanText } from './span-text.ts';
+import { shortDurationText } from './short-duration-text.ts';
 
 /**
  * Describes an election for the node's history. Returns undefined if it is not worth an entry: the same member continues after an idle
@@ -30,7 +30,7 @@ export function electionEvent(decision: Decision): NewEvent | undefined {
       previousPrimary === undefined
         ? `${candidate} became primary`
         : `${candidate} replaced ${previousPrimary} as primary`,
-    detail: `${causeText(decision, previousPrimary)} The election took ${spanText(tookMs)}. ${lossText(decision)}`,
+    detail: `${causeText(decision, previousPrimary)} The election took ${shortDurationText(tookMs)}. ${lossText(decision)}`,
     databases,
   };
 }
@@ -47,7 +47,7 @@ function causeText({ kind, silentMs, resigned, reason }: Decision, previousPrima
     return `${reason}.`;
   }
   if (kind === 'automatic') {
-    return `${previousPrimary} ${resigned === true ? 'gave up the role, as when it is stopped' : `was silent for ${spanText(silentMs)}`}.`;
+    return `${previousPrimary} ${resigned === true ? 'gave up the role, as when it is stopped' : `was silent for ${shortDurationText(silentMs)}`}.`;
   }
   return `Somebody asked for it${kind === 'forced' ? ', and forced it' : ''}.`;
 }

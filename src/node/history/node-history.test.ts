@@ -5,8 +5,8 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createNodeRuntime, type Runtime } from '../../runtime/interface.ts';
 import { electionEvent } from './election-event.ts';
-import { LastingProblems, type Problem } from './lasting-problems.ts';
 import { NodeHistory } from './node-history.ts';
+import { type Problem, ProblemRecorder } from './problem-recorder.ts';
 
 /** A runtime whose clock and timers move only when the test says so. */
 function controlled(t: TestContext) {
@@ -81,12 +81,12 @@ test('a problem is noted when it begins and when it ends', (t) => {
   const { runtime, file } = controlled(t);
   using history = new NodeHistory(runtime, file);
   let problems: readonly Problem[] = [];
-  using _lasting = new LastingProblems(runtime, history, () => problems);
+  using _lasting = new ProblemRecorder(runtime, history, () => problems);
   problems = ['shop', 'stock'].map((database) => ({
     id: 'DIVERGED',
     text: 'it has diverged',
     hint: 'Repair it.',
-    over: 'replicates again',
+    resolvedText: 'replicates again',
     database,
   }));
   for (let look = 0; look < 3; look += 1) {
@@ -106,8 +106,8 @@ test('a problem is noted when it begins and when it ends', (t) => {
 test('a look for problems that fails ends none of them, and the next look follows', (t) => {
   const { runtime, file } = controlled(t);
   using history = new NodeHistory(runtime, file);
-  let look = (): Problem[] => [{ id: 'DISK_FULL', text: 'the disk is full', hint: '', over: 'it has room' }];
-  using _lasting = new LastingProblems(runtime, history, () => look());
+  let look = (): Problem[] => [{ id: 'DISK_FULL', text: 'the disk is full', hint: '', resolvedText: 'it has room' }];
+  using _lasting = new ProblemRecorder(runtime, history, () => look());
   const kindsAfterLook = () => {
     t.mock.timers.tick(10_000);
     return history.list().map(({ kind }) => kind);

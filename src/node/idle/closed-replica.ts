@@ -2,21 +2,21 @@ import type { Upstream } from '../../database/interface.ts';
 import type { ReplicaIdentity, ReplicatorStatus } from '../../replication/interface.ts';
 import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
 import type { IdleDatabase } from './idle-database.ts';
-import type { ChangesOfUpstreams, UpstreamChanges } from './upstream-changes.ts';
+import type { UpstreamChanges, UpstreamChangesPool } from './upstream-changes.ts';
 
 /** How long a replica may hold a catch-up slot, and how often its progress is checked, in milliseconds. */
 const catchUpPolling = { limitMs: 5_000, tickMs: 10 };
 
 interface ClosedReplicaOptions {
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
-  readonly upstreamChanges: Pick<ChangesOfUpstreams, 'of' | 'catchUps'>;
+  readonly upstreamChanges: Pick<UpstreamChangesPool, 'streamTo' | 'catchUpSlots'>;
   readonly upstream: Upstream;
-  readonly idle: Pick<IdleDatabase, 'databaseId' | 'shown' | 'isSync'>;
+  readonly idleSummary: Pick<IdleDatabase, 'databaseId' | 'shown' | 'isSync'>;
   readonly identity: ReplicaIdentity;
   /** Begins to open the database. */
   readonly open: () => void;
   /** Whether the opened replica has everything, or cannot get it now. */
-  readonly isDone: () => boolean;
+  readonly isCatchUpOver: () => boolean;
 }
 
 /**
@@ -35,12 +35,12 @@ export class ClosedReplica {
   #isWoken = false;
 
   constructor(options: ClosedReplicaOptions) {
-    const { upstream, idle, identity } = options;
+    const { upstream, idleSummary, identity } = options;
     this.#options = options;
     this.#closedAtMs = options.runtime.clock.monotonicMs();
-    this.#upstreamChanges = options.upstreamChanges.of(upstream);
-    this.#stopWaiting = this.#upstreamChanges.add(
-      { database: upstream.database, databaseId: idle.databaseId, shown: idle.shown, identity },
+    this.#upstreamChanges = options.upstreamChanges.streamTo(upstream);
+    this.#stopWaiting = this.#upstreamChanges.register(
+      { database: upstream.database, databaseId: idleSummary.databaseId, position: idleSummary.shown, identity },
       () => this.#open(),
       () => void this.#catchUp(),
     );
@@ -52,13 +52,13 @@ export class ClosedReplica {
   }
 
   status(): ReplicatorStatus {
-    const { upstream, idle, runtime } = this.#options;
+    const { upstream, idleSummary, runtime } = this.#options;
     const status: ReplicatorStatus = {
-      ...this.#upstreamChanges.status(idle.shown),
+      ...this.#upstreamChanges.status(idleSummary.shown),
       state: 'idle',
       upstream: `${upstream.host}:${upstream.port}/${upstream.database}`,
       retries: 0,
-      isSync: idle.isSync ?? false,
+      isSync: idleSummary.isSync ?? false,
     };
     if (!this.#isOutdated) {
       return status;
@@ -78,21 +78,21 @@ export class ClosedReplica {
     if (this.#catchUpQueueAbort !== undefined) {
       return;
     }
-    const { runtime, upstreamChanges, isDone } = this.#options;
+    const { runtime, upstreamChanges, isCatchUpOver } = this.#options;
     this.#isOutdated = true;
     this.#catchUpQueueAbort = new AbortController();
     const { signal } = this.#catchUpQueueAbort;
-    using _slot = await upstreamChanges.catchUps.take(signal).catch(() => undefined);
+    using _slot = await upstreamChanges.catchUpSlots.take(signal).catch(() => undefined);
     this.#catchUpQueueAbort = undefined;
     // If the upstream is gone, stay closed: it reports the replica as outdated again when it returns.
     if (!signal.aborted && this.#upstreamChanges.isConnected) {
       this.#open();
-      await holdsInTime(runtime, catchUpPolling, isDone);
+      await holdsInTime(runtime, catchUpPolling, isCatchUpOver);
     }
   }
 
   /** Call this when the database is open or gone. */
-  end(): void {
+  stopWaiting(): void {
     this.#catchUpQueueAbort?.abort();
     this.#stopWaiting();
   }

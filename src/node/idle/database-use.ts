@@ -34,7 +34,7 @@ export class DatabaseUse {
    * Time of the last use by the monotonic clock; undefined while a use is running. A new transaction in the log also counts as a use,
    * because those from an upstream or another thread do not call `touch`.
    */
-  lastMs({ tip }: DatabasePositions): number | undefined {
+  lastUsedAtMs({ tip }: DatabasePositions): number | undefined {
     if (tip !== this.#tipTxId) {
       this.#tipTxId = tip;
       this.touch();

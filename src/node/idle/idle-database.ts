@@ -41,7 +41,7 @@ export interface IdleDatabase {
 type ReplicationSummary = Pick<IdleDatabase, 'upstreamPath' | 'backups' | 'isSync'>;
 
 /** Describes a database that is being closed. */
-export function idleDatabase(database: Database, replicationSummary: ReplicationSummary): IdleDatabase {
+export function summarizeIdleDatabase(database: Database, replicationSummary: ReplicationSummary): IdleDatabase {
   const { settings, databaseId, source, gauges } = database;
   return {
     settings,

@@ -10,7 +10,7 @@ import type { GroupConfig } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime, type FileSystem } from '../../runtime/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { checkReplica } from '../group/group-joining.ts';
+import { checkCanCreateReplica } from '../group/group-joining.ts';
 import { mergePushed } from '../multi-primary/hub.ts';
 import { Node } from '../node.ts';
 import { standalonePrimary } from '../node-options.ts';
@@ -31,7 +31,7 @@ async function start(directory: string, maxOpenDatabases: number, given: Surroun
     limits: { ...nodeDefaults.limits, maxOpenDatabases },
     backup: { backupTo: given.backupTo },
   };
-  const node = await Node.open(options, { ...runtime, files: given.files ?? files });
+  const node = await Node.openDatabases(options, { ...runtime, files: given.files ?? files });
   await node.start(undefined);
   return node;
 }
@@ -43,7 +43,7 @@ function folder(t: TestContext): string {
 }
 
 async function untilOpen(node: Node, count: number): Promise<void> {
-  await until(`at most ${count} databases are open`, () => node.open.size <= count);
+  await until(`at most ${count} databases are open`, () => node.openDatabases.size <= count);
 }
 
 /** Closes a database as soon as nothing needs it. */
@@ -66,7 +66,7 @@ test('the databases that were not used for the longest time close, and open agai
     let release = () => {};
     for (const name of names) {
       const database = await node.databases.create(name, standalonePrimary);
-      release = name === 'one' ? database.hold() : release;
+      release = name === 'one' ? database.keepOpen() : release;
       await database.use(({ writer }) => writer.transact([{ sql: 'CREATE TABLE t (a)' }]));
     }
     await untilOpen(node, 3);
@@ -94,7 +94,7 @@ test('the databases that were not used for the longest time close, and open agai
       ['idle', 1],
     ],
   );
-  assert.equal(node.open.size, 2);
+  assert.equal(node.openDatabases.size, 2);
 });
 
 test('a database stays open if it was used after it was chosen, and opens later if that fails at first', async (t) => {
@@ -156,7 +156,7 @@ test('members of a hub and groups reach an idle database', async (t) => {
   assert.deepEqual([mergedTxId, mergedTerm], [0, 0]);
   await rest(database);
   const config = { database: 'one', databaseId: '' } as GroupConfig;
-  await assert.rejects(checkReplica(node.databases, 'one', config), { code: 'WRONG_DATABASE' });
+  await assert.rejects(checkCanCreateReplica(node.databases, 'one', config), { code: 'WRONG_DATABASE' });
 });
 
 test('an idle database can be read while the disk refuses writes', async (t) => {

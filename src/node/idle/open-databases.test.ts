@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Database } from '../../database/interface.ts';
 import { ManualTimers } from '../../database/testing/manual-timers.ts';
 import { createNodeRuntime, type Runtime } from '../../runtime/interface.ts';
-import { type Closable, OpenDatabases, openLimits } from './open-databases.ts';
+import { type EvictableDatabase, OpenDatabases, openLimits } from './open-databases.ts';
 
 const minuteMs = 60_000;
 
@@ -23,13 +23,13 @@ function simulated(): { readonly runtime: Runtime; pass: (ms: number) => Promise
 
 /** A database that nobody needs. */
 const specification = { isInGroup: false, sources: [] };
-const unused = { opened: undefined, specification, hasHeartbeat: false, scrubber: undefined, unusedMs: minuteMs };
+const unused = { openDatabase: undefined, specification, hasHeartbeat: false, scrubber: undefined, unusedMs: minuteMs };
 
 test('databases close soon while too many are open, and others after a minute without use', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 6, least: 2, mostInGroups: 6 });
+  using open = new OpenDatabases(runtime, { maxOpen: 6, minOpen: 2, maxOpenInGroups: 6 });
   const add = (index: number, unusedSinceMs: number | undefined) => {
-    const database: Closable = {
+    const database: EvictableDatabase = {
       ...unused,
       name: String(index),
       unusedSinceMs: () => unusedSinceMs,
@@ -53,12 +53,12 @@ test('databases close soon while too many are open, and others after a minute wi
 
 test('databases whose groups have heartbeats close soon while they are more than half of max-groups', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 100, least: 100, mostInGroups: 2 });
+  using open = new OpenDatabases(runtime, { maxOpen: 100, minOpen: 100, maxOpenInGroups: 2 });
   const inGroup = {} as Database;
   for (const [index, opened] of [undefined, inGroup, inGroup, inGroup].entries()) {
-    const database: Closable = {
+    const database: EvictableDatabase = {
       ...unused,
-      opened,
+      openDatabase: opened,
       hasHeartbeat: opened !== undefined,
       name: String(index),
       unusedSinceMs: () => index,
@@ -80,7 +80,7 @@ test('groups with a node lease count only for a max-groups below its default', (
 
 test('replicas that have changed are compared with their upstream before they close', async () => {
   const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { most: 100, least: 1, mostInGroups: 100 });
+  using open = new OpenDatabases(runtime, { maxOpen: 100, minOpen: 1, maxOpenInGroups: 100 });
   const done: string[] = [];
   for (const name of ['one', 'two', 'three']) {
     // The upstream of the second is gone.
@@ -91,7 +91,7 @@ test('replicas that have changed are compared with their upstream before they cl
         done.push(`compare ${name}`);
       },
     };
-    const database: Closable = {
+    const database: EvictableDatabase = {
       ...unused,
       name,
       unusedSinceMs: () => 0,

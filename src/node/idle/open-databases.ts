@@ -35,11 +35,11 @@ const evictionIntervalPerDatabaseMs = 1;
 
 export interface OpenLimits {
   /** Maximum number of open databases; beyond it, the least recently used ones are closed. */
-  readonly most: number;
+  readonly maxOpen: number;
   /** Number of databases that stay open, however long they are unused. */
-  readonly least: number;
+  readonly minOpen: number;
   /** The same as `maxOpen`, for databases whose groups have heartbeats of their own, which take processor time. */
-  readonly mostInGroups: number;
+  readonly maxOpenInGroups: number;
   /** Whether groups with a node lease count against `maxOpenInGroups`, too. */
   readonly countsAllGroups?: boolean;
 }
@@ -51,16 +51,16 @@ export function openLimits({ maxOpenDatabases, minOpenDatabases, maxGroups }: Li
   const halfOfMaxGroups = Math.floor(maxGroups / 2);
   // An operator who has lowered `maxGroups` wants fewer open databases, so all groups count then.
   return {
-    most: maxOpenDatabases,
-    least: minOpenDatabases,
-    mostInGroups: halfOfMaxGroups,
+    maxOpen: maxOpenDatabases,
+    minOpen: minOpenDatabases,
+    maxOpenInGroups: halfOfMaxGroups,
     countsAllGroups: maxGroups < defaultMaxGroups,
   };
 }
 
 /** What eviction needs from an open database. */
-export interface Closable {
-  readonly opened: Database | undefined;
+export interface EvictableDatabase {
+  readonly openDatabase: Database | undefined;
   readonly name: string;
   readonly specification: Pick<DatabaseSpecification, 'isInGroup' | 'sources'>;
   /** Whether its group has a heartbeat of its own instead of a node lease. */
@@ -76,7 +76,7 @@ export interface Closable {
 }
 
 interface EvictionCandidate {
-  readonly database: Closable;
+  readonly database: EvictableDatabase;
   readonly sinceMs: number;
 }
 
@@ -88,12 +88,12 @@ export class OpenDatabases implements Disposable {
   readonly #runtime: Runtime;
   readonly limits: OpenLimits;
   readonly #schedule: Schedule;
-  readonly #open = new Set<Closable>();
+  readonly #open = new Set<EvictableDatabase>();
   readonly #openSlots = new Slots(maxConcurrency);
 
   constructor(runtime: Runtime, limits: OpenLimits) {
     this.#runtime = runtime;
-    this.limits = { ...limits, least: Math.min(limits.most, limits.least) };
+    this.limits = { ...limits, minOpen: Math.min(limits.maxOpen, limits.minOpen) };
     this.#schedule = new Schedule(runtime.timers);
   }
 
@@ -102,19 +102,19 @@ export class OpenDatabases implements Disposable {
   }
 
   *[Symbol.iterator](): Generator<Database, void, undefined> {
-    for (const { opened } of this.#open) {
-      if (opened !== undefined) {
-        yield opened;
+    for (const { openDatabase } of this.#open) {
+      if (openDatabase !== undefined) {
+        yield openDatabase;
       }
     }
   }
 
-  add(database: Closable): void {
+  add(database: EvictableDatabase): void {
     this.#open.add(database);
     this.#scheduleEviction();
   }
 
-  delete(database: Closable): void {
+  delete(database: EvictableDatabase): void {
     this.#open.delete(database);
     noteClosedDatabase();
   }
@@ -133,11 +133,11 @@ export class OpenDatabases implements Disposable {
 
   #scheduleEviction(): void {
     const { size } = this.#open;
-    const { least } = this.limits;
+    const { minOpen } = this.limits;
     const close = () => void this.#evict().then(() => this.#scheduleEviction());
     if (this.#countOverLimit > 0 || this.#groupCountOverLimit > 0) {
       this.#schedule.within(Math.max(minEvictionIntervalMs, size * evictionIntervalPerDatabaseMs), close, 'soon');
-    } else if (size > least) {
+    } else if (size > minOpen) {
       const work = () => {
         this.#scrubUnused();
         close();
@@ -148,7 +148,7 @@ export class OpenDatabases implements Disposable {
 
   /** Scrubs changed replicas before they are evicted, because a closed replica is never compared with its upstream. */
   #scrubUnused(): void {
-    const isDue = (database: Closable) =>
+    const isDue = (database: EvictableDatabase) =>
       database.scrubber?.needsFirstScrub && (database.unusedMs ?? 0) >= scrubAfterUnusedMs;
     for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxScrubStarts)) {
       scrubber?.startFirstScrub();
@@ -156,20 +156,20 @@ export class OpenDatabases implements Disposable {
   }
 
   get #countOverLimit(): number {
-    return this.#open.size - this.limits.most;
+    return this.#open.size - this.limits.maxOpen;
   }
 
   get #groupCountOverLimit(): number {
-    return [...this.#open].filter((database) => this.#countsAsGroup(database)).length - this.limits.mostInGroups;
+    return [...this.#open].filter((database) => this.#countsAsGroup(database)).length - this.limits.maxOpenInGroups;
   }
 
-  #countsAsGroup(database: Closable): boolean {
+  #countsAsGroup(database: EvictableDatabase): boolean {
     return this.limits.countsAllGroups ? database.specification.isInGroup : database.hasHeartbeat;
   }
 
   async #evict(): Promise<void> {
     const { size } = this.#open;
-    const { least } = this.limits;
+    const { minOpen } = this.limits;
     const nowMs = this.#runtime.clock.monotonicMs();
     const isExpired = ({ database, sinceMs }: EvictionCandidate) =>
       nowMs - sinceMs >= (database.scrubber?.needsFirstScrub ? maxScrubWaitMs : idleTimeoutMs);
@@ -178,7 +178,7 @@ export class OpenDatabases implements Disposable {
     const overGroupLimit = candidates
       .filter(({ database }) => this.#countsAsGroup(database))
       .slice(0, Math.max(0, this.#groupCountOverLimit));
-    const longUnused = candidates.filter(isExpired).slice(0, Math.max(0, size - least));
+    const longUnused = candidates.filter(isExpired).slice(0, Math.max(0, size - minOpen));
     const toClose = [...new Set([...longUnused, ...overLimit, ...overGroupLimit])];
     await mapConcurrently(toClose, maxConcurrency, async ({ database, sinceMs }) => {
       if (!this.#schedule.hasEnded) {

@@ -5,7 +5,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { AwaitChangesRequest, AwaitChangesResponse } from '../../proto/interface.ts';
 import type { ChannelListener } from '../../replication/interface.ts';
 import { createNodeRuntime, Slots } from '../../runtime/interface.ts';
-import { maxReconnects } from '../following/shared-streams.ts';
+import { maxConcurrentReconnects } from '../following/shared-streams.ts';
 import { ClosedReplica } from './closed-replica.ts';
 import { maxCatchUps, UpstreamChanges } from './upstream-changes.ts';
 
@@ -33,14 +33,14 @@ function followedNode(backoffMaxMs = 1) {
 
 function replica(database: string) {
   const identity = { replicaId: `two/${database}`, replicaName: 'two' };
-  return { database, databaseId: undefined, shown: { txId: 1, term: 1 }, identity };
+  return { database, databaseId: undefined, position: { txId: 1, term: 1 }, identity };
 }
 
 test('each waiting replica is called once, and the others are named again after a lost connection', async () => {
   const { streams, changes, peer } = followedNode();
   using _ = changes;
   const called: string[] = [];
-  const add = (name: string) => changes.add(replica(name), () => called.push(name));
+  const add = (name: string) => changes.register(replica(name), () => called.push(name));
   add('shop');
   const end = add('blog');
   add('wiki');
@@ -63,7 +63,7 @@ test('replicas of a server of an earlier version connect at once', () => {
   const { changes, peer } = followedNode();
   using _ = changes;
   let isCalled = false;
-  changes.add(replica('shop'), () => {
+  changes.register(replica('shop'), () => {
     isCalled = true;
   });
   peer().onEnd(new QuorateError('NOT_IMPLEMENTED', 'unknown method'));
@@ -77,15 +77,24 @@ test('outdated replicas open a few at a time, and one that a write needs does no
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { changes, peer } = followedNode();
   using _ = changes;
-  const upstreamChanges = { of: () => changes, catchUps: new Slots(maxCatchUps) };
+  const upstreamChanges = { streamTo: () => changes, catchUpSlots: new Slots(maxCatchUps) };
   const opened: number[] = [];
   const done = new Set<number>();
   const numbers = Array.from({ length: 100 }, (_, i) => i + 1);
   const replicas = numbers.map((number) => {
-    const { identity, ...idle } = replica(`tenant-${number}`);
+    const { identity, databaseId, position } = replica(`tenant-${number}`);
+    const idle = { databaseId, shown: position };
     const open = () => void opened.push(number);
     const isDone = () => done.has(number);
-    return new ClosedReplica({ runtime: createNodeRuntime(), upstreamChanges, upstream, idle, identity, open, isDone });
+    return new ClosedReplica({
+      runtime: createNodeRuntime(),
+      upstreamChanges,
+      upstream,
+      idleSummary: idle,
+      identity,
+      open,
+      isCatchUpOver: isDone,
+    });
   });
   peer().onMessage({ ...nothing, outdated: numbers });
   await settled();
@@ -94,7 +103,7 @@ test('outdated replicas open a few at a time, and one that a write needs does no
   assert.deepEqual([reason, staleMs], ['waits for its turn to catch up', Infinity]);
   peer().onMessage({ ...nothing, changed: [4, 90] });
   assert.deepEqual(opened, [1, 2, 3, 4, 90]);
-  replicas[4]?.end();
+  replicas[4]?.stopWaiting();
   done.add(2);
   t.mock.timers.tick(10);
   await settled();
@@ -105,25 +114,25 @@ test('replicas of an unreachable node wait until it answers, and then reconnect 
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { changes, streams, peer } = followedNode(10_000);
   using _ = changes;
-  const places = Array.from({ length: 100 }, () => changes.streams.join());
+  const places = Array.from({ length: 100 }, () => changes.sharedStreams.registerReplica());
   assert.equal(places.filter(({ isShared }) => !isShared).length, limits.dedicatedStreams);
   peer().onEnd(new QuorateError('UNAVAILABLE', 'connection refused'));
   const turns: (() => void)[] = [];
   for (const _place of places) {
-    void changes.streams.awaitTurn(new AbortController().signal).then((end) => turns.push(end));
+    void changes.sharedStreams.acquireReconnectSlot(new AbortController().signal).then((end) => turns.push(end));
   }
   t.mock.timers.tick(10_000);
   await settled();
   assert.deepEqual([turns.length, streams.length], [0, 2]);
   peer().onMessage(nothing);
   await settled();
-  assert.equal(turns.length, maxReconnects);
+  assert.equal(turns.length, maxConcurrentReconnects);
   turns[0]?.();
   turns[0]?.();
   await settled();
-  assert.equal(turns.length, maxReconnects + 1);
+  assert.equal(turns.length, maxConcurrentReconnects + 1);
   // Those that hang make room for others.
   t.mock.timers.tick(1_000);
   await settled();
-  assert.equal(turns.length, 2 * maxReconnects + 1);
+  assert.equal(turns.length, 2 * maxConcurrentReconnects + 1);
 });

@@ -5,7 +5,7 @@
  * up register their positions on one stream for each upstream node, which tells them when to connect again.
  */
 import type { ReplicationLimits } from '../../config/interface.ts';
-import { checkedVersions, type Position, type Upstream } from '../../database/interface.ts';
+import { type Position, sanitizeVersions, type Upstream } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { AwaitChangesRequest, AwaitChangesResponse, NodeVersions, WaitingReplica } from '../../proto/interface.ts';
 import type {
@@ -32,16 +32,16 @@ const repeatedReasonMs = 60_000;
 export const maxCatchUps = 3;
 
 /** A replica that has all transactions of its upstream, as far as known. */
-export interface CurrentReplica {
+export interface CaughtUpReplica {
   /** Name of the database on the upstream. */
   readonly database: string;
   readonly databaseId: Uint8Array | undefined;
-  readonly shown: Position;
+  readonly position: Position;
   readonly identity: ReplicaIdentity;
 }
 
 interface Registration {
-  readonly replica: CurrentReplica;
+  readonly replica: CaughtUpReplica;
   readonly onChanged: () => void;
   readonly onOutdated: (() => void) | undefined;
 }
@@ -55,7 +55,7 @@ export interface UpstreamChangesOptions {
 /** The AwaitChanges stream to one upstream node. After a lost connection, all waiting replicas are registered again. */
 export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, Disposable {
   /** Heartbeats and reconnects of those replicas of the same upstream node that have a replication stream. */
-  readonly streams: SharedStreams;
+  readonly sharedStreams: SharedStreams;
   readonly #upstream: Upstream;
   readonly #options: UpstreamChangesOptions;
   readonly #schedule: Schedule;
@@ -82,7 +82,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#schedule = new Schedule(runtime.timers);
     this.#backoff = createBackoff(runtime.random, limits.backoffInitialMs, limits.backoffMaxMs);
     this.#lastMessageAtMs = runtime.clock.monotonicMs();
-    this.streams = new SharedStreams({
+    this.sharedStreams = new SharedStreams({
       runtime,
       limits,
       connect: () => this.#connect(),
@@ -100,7 +100,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
    * Calls `onChanged` once when the replica should connect, unless the returned function is called before.
    * @param onOutdated called instead while no write needs the replica, which continues to wait; again after each lost connection
    */
-  add(replica: CurrentReplica, onChanged: () => void, onOutdated?: () => void): () => void {
+  register(replica: CaughtUpReplica, onChanged: () => void, onOutdated?: () => void): () => void {
     this.#lastRegistrationNumber += 1;
     const number = this.#lastRegistrationNumber;
     this.#registrations.set(number, { replica, onChanged, onOutdated });
@@ -115,9 +115,9 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   /** Resolves when the replica should connect, or the signal aborts. */
-  async wait(replica: CurrentReplica, signal: AbortSignal): Promise<void> {
+  async wait(replica: CaughtUpReplica, signal: AbortSignal): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const end = this.add(replica, resolve);
+    const end = this.register(replica, resolve);
     const stop = () => resolve();
     signal.addEventListener('abort', stop);
     await (signal.aborted ? undefined : promise);
@@ -146,7 +146,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   /** Whether no replica here has lost its connection to this upstream for the same reason in the last minute. */
-  isNewReason(reason: string): boolean {
+  isNewDisconnectReason(reason: string): boolean {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     for (const [earlierReason, atMs] of this.#disconnectReasons) {
       if (nowMs - atMs >= repeatedReasonMs) {
@@ -166,7 +166,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
       this.#channel = this.#options.transport.openChanges(this.#upstream, this);
       this.#sendRegistrations();
       // Send this after the registrations: the upstream answers it at once, and each answer confirms that the waiting replicas are current.
-      this.#channel.send({ replicas: [], ended: [], streamId: this.streams.streamId });
+      this.#channel.send({ replicas: [], ended: [], streamId: this.sharedStreams.streamId });
       this.#startWatchdog();
     }
   }
@@ -199,12 +199,12 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
   }
 
   onMessage({ changed, outdated, quiet, versions }: AwaitChangesResponse): void {
-    this.#upstreamVersions = checkedVersions(versions);
+    this.#upstreamVersions = sanitizeVersions(versions);
     this.#lastMessageAtMs = this.#options.runtime.clock.monotonicMs();
     this.#isConnected = true;
     this.#backoff.reset();
-    this.streams.markReachable();
-    this.streams.receive(quiet);
+    this.sharedStreams.markReachable();
+    this.sharedStreams.dispatchHeartbeats(quiet);
     for (const number of outdated) {
       this.#registrations.get(number)?.onOutdated?.();
     }
@@ -229,9 +229,9 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#error = error ?? new QuorateError('UNAVAILABLE', 'the upstream closed the stream');
     this.#isBackingOff = true;
     if (this.#error.code === 'UNAVAILABLE') {
-      this.streams.markUnreachable();
+      this.sharedStreams.markUnreachable();
     } else {
-      this.streams.markReachable();
+      this.sharedStreams.markReachable();
     }
     const delayMs = isUnsupported ? refusedRetryMs : this.#backoff.nextDelayMs();
     this.#schedule.after(delayMs, () => this.#retry(), 'connect');
@@ -245,7 +245,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 
   #retry(): void {
     this.#isBackingOff = false;
-    if (this.#registrations.size > 0 || this.streams.isUsed) {
+    if (this.#registrations.size > 0 || this.sharedStreams.isUsed) {
       this.#connect();
     }
   }
@@ -259,17 +259,17 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 }
 
 function toWaitingReplicaMessage(number: number, { replica, onOutdated }: Registration): WaitingReplica {
-  const { database, databaseId, shown, identity } = replica;
+  const { database, databaseId, position, identity } = replica;
   const mayDefer = onOutdated !== undefined;
   const { replicaId, replicaName, httpUrl = '', versions } = identity;
   const id = Buffer.from(databaseId ?? []);
-  return { number, database, databaseId: id, ...shown, replicaId, replicaName, httpUrl, versions, mayDefer };
+  return { number, database, databaseId: id, ...position, replicaId, replicaName, httpUrl, versions, mayDefer };
 }
 
 /** The streams to all upstreams of a node. */
-export class ChangesOfUpstreams implements Disposable {
+export class UpstreamChangesPool implements Disposable {
   /** Taken by idle replicas while they catch up in the background. */
-  readonly catchUps = new Slots(maxCatchUps);
+  readonly catchUpSlots = new Slots(maxCatchUps);
   readonly #options: UpstreamChangesOptions;
   readonly #streams = new Map<string, UpstreamChanges>();
 
@@ -278,7 +278,7 @@ export class ChangesOfUpstreams implements Disposable {
   }
 
   /** The stream to the node of this upstream. */
-  of(upstream: Upstream): UpstreamChanges {
+  streamTo(upstream: Upstream): UpstreamChanges {
     const { host, port, username, password } = upstream;
     const key = JSON.stringify([host, port, username, password]);
     const stream = this.#streams.get(key) ?? new UpstreamChanges(upstream, this.#options);

@@ -16,7 +16,13 @@ function idlePrimary(t: TestContext) {
   const membership = { config: { members: [{ nodeId: 'member' }] } as unknown as GroupConfig, isLeading: true };
   const waiting = new WaitingReplicas({
     timers: createNodeRuntime().timers,
-    find: (name) => ({ name, state: 'idle', opened: undefined, idle, countReplicas: () => {} }),
+    find: (name) => ({
+      name,
+      state: 'idle',
+      openDatabase: undefined,
+      idleSummary: idle,
+      reportConnectedReplicas: () => {},
+    }),
     membership: () => membership,
   });
   const news: string[] = [];
@@ -40,10 +46,10 @@ test('an outdated replica waits until a write needs it, and counts only for tran
   add('forked', { txId: 9, term: 1 });
   add('earlier', { txId: 5, mayDefer: undefined });
   add('foreign', { databaseId: Buffer.alloc(16, 2) });
-  waiting.check('shop');
+  waiting.recheckWaiters('shop');
   assert.deepEqual(news.splice(0), ['behind outdated', 'forked outdated', 'earlier changed', 'foreign changed']);
   assert.deepEqual(
-    waiting.of('shop').map(({ durableTxId }) => durableTxId),
+    waiting.attachedReplicasOf('shop').map(({ durableTxId }) => durableTxId),
     [5, 0],
   );
   waiting.wakeAll('shop');

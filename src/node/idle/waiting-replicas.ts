@@ -4,7 +4,7 @@
  * acknowledgement.
  */
 import type { Membership } from '../../cluster/interface.ts';
-import { checkedVersions, type Database, type Position, replicaIdOf } from '../../database/interface.ts';
+import { type Database, type Position, replicaIdOf, sanitizeVersions } from '../../database/interface.ts';
 import type { QuorateError } from '../../errors/interface.ts';
 import type { WaitingReplica } from '../../proto/interface.ts';
 import type { AttachedReplica } from '../../replication/interface.ts';
@@ -21,10 +21,10 @@ const leaseCheckMs = 500;
 interface FollowedDatabase {
   readonly name: string;
   readonly state: DatabaseState;
-  readonly opened: Database | undefined;
-  readonly idle: IdleDatabase | undefined;
+  readonly openDatabase: Database | undefined;
+  readonly idleSummary: IdleDatabase | undefined;
   /** Tells an open database which replicas it can count on. */
-  countReplicas(): void;
+  reportConnectedReplicas(): void;
 }
 
 /** A replica on another node that waits here, with the functions that notify it. */
@@ -78,7 +78,7 @@ export class WaitingReplicas {
   }
 
   /** Registers the stream of another node, and returns a function that removes it. @param end called when this node stops */
-  join(end: (reason: QuorateError) => void): () => void {
+  addStream(end: (reason: QuorateError) => void): () => void {
     this.#streamEnders.add(end);
     return () => this.#streamEnders.delete(end);
   }
@@ -96,7 +96,7 @@ export class WaitingReplicas {
     this.#waiters.set(database, waiters.add(waiter));
     this.#waiterCount += 1;
     const followed = this.#findDatabase(database);
-    this.#subscribe(followed?.opened);
+    this.#subscribe(followed?.openDatabase);
     recordVersions(waiter.replica, followed);
     if (this.#waiterCount > maxWaitingReplicas) {
       this.#wake(waiter);
@@ -105,14 +105,14 @@ export class WaitingReplicas {
     } else {
       this.#watchLease(waiter, followed);
     }
-    followed?.countReplicas();
+    followed?.reportConnectedReplicas();
     return () => void this.#remove(waiter);
   }
 
   #watchLease(waiter: Waiter, database: FollowedDatabase | undefined): void {
     const { database: name, replicaId } = waiter.replica;
     const { config, isLeading = false } = this.#membership(name) ?? {};
-    const isPrimary = isLeading || (database?.opened ?? database?.idle)?.settings.role === 'primary';
+    const isPrimary = isLeading || (database?.openDatabase ?? database?.idleSummary)?.settings.role === 'primary';
     const isMember = config?.members.some(({ nodeId }) => replicaIdOf(nodeId, name) === replicaId);
     if (isPrimary && isMember === false && !this.#deferredTxIds.has(waiter)) {
       this.#waitersOutsideGroup.add(waiter);
@@ -139,7 +139,7 @@ export class WaitingReplicas {
     const { replica } = waiter;
     const database = this.#findDatabase(replica.database);
     const last = lastPosition(database);
-    const isAwaitedByWrite = database?.opened?.source.awaited() !== undefined;
+    const isAwaitedByWrite = database?.openDatabase?.source.awaitedAcks() !== undefined;
     if (replica.mayDefer !== true || isAwaitedByWrite || last === undefined || !hasSameDatabaseId(replica, database)) {
       this.#wake(waiter);
       return;
@@ -159,7 +159,7 @@ export class WaitingReplicas {
       this.#waiters.delete(database);
     }
     if (isFound) {
-      this.#findDatabase(database)?.countReplicas();
+      this.#findDatabase(database)?.reportConnectedReplicas();
     }
     return isFound;
   }
@@ -178,18 +178,18 @@ export class WaitingReplicas {
   }
 
   /** Call this when a database was opened, has failed, or is gone. */
-  check(name: string): void {
+  recheckWaiters(name: string): void {
     const waiters = this.#waiters.get(name);
     if (waiters === undefined) {
       return;
     }
     const database = this.#findDatabase(name);
-    this.#subscribe(database?.opened);
+    this.#subscribe(database?.openDatabase);
     for (const waiter of waiters) {
       recordVersions(waiter.replica, database);
       if (!isOutdated(waiter.replica, database)) {
         this.#watchLease(waiter, database);
-      } else if (!this.#deferredTxIds.has(waiter) || database?.idle === undefined) {
+      } else if (!this.#deferredTxIds.has(waiter) || database?.idleSummary === undefined) {
         this.#wake(waiter);
       }
     }
@@ -199,36 +199,38 @@ export class WaitingReplicas {
   #subscribe(opened: Database | undefined): void {
     if (opened !== undefined && !this.#subscribed.has(opened)) {
       this.#subscribed.add(opened);
-      opened.source.subscribe(() => this.check(opened.name), { readsAtOnce: false });
+      opened.source.subscribe(() => this.recheckWaiters(opened.name), { readsAtOnce: false });
     }
   }
 
   /** The waiting replicas of a database, for status. */
-  of(database: string): AttachedReplica[] {
+  attachedReplicasOf(database: string): AttachedReplica[] {
     return [...(this.#waiters.get(database) ?? [])].map((waiter) => {
       const { replica, address, isNode, sinceMs } = waiter;
       const { replicaId, replicaName, httpUrl } = replica;
       const txId = this.#deferredTxIds.get(waiter) ?? replica.txId;
       const positions = { sentTxId: txId, durableTxId: txId, appliedTxId: txId };
-      const versions = checkedVersions(replica.versions);
+      const versions = sanitizeVersions(replica.versions);
       return { replicaId, replicaName, httpUrl, address, isNode, versions, ...positions, acknowledgedAtMs: sinceMs };
     });
   }
 }
 
 function recordVersions({ replicaId, versions }: WaitingReplica, database: FollowedDatabase | undefined): void {
-  database?.opened?.knownReplicas.updateVersions(replicaId, checkedVersions(versions));
+  database?.openDatabase?.knownReplicas.updateVersions(replicaId, sanitizeVersions(versions));
 }
 
 /** The end of the log; undefined if the database is neither open nor idle. */
 function lastPosition(database: FollowedDatabase | undefined): Position | undefined {
-  const { opened, idle } = database ?? {};
+  const { openDatabase, idleSummary } = database ?? {};
   // Use the end of the log, not the applied position: a delayed replica has logged more than it has applied.
-  return opened?.visiblePosition(opened.positions().tip) ?? idle?.shown;
+  return openDatabase?.visiblePosition(openDatabase.positions().tip) ?? idleSummary?.shown;
 }
 
 function hasSameDatabaseId({ databaseId }: WaitingReplica, database: FollowedDatabase | undefined): boolean {
-  return Buffer.compare(databaseId, (database?.opened ?? database?.idle)?.databaseId ?? new Uint8Array()) === 0;
+  return (
+    Buffer.compare(databaseId, (database?.openDatabase ?? database?.idleSummary)?.databaseId ?? new Uint8Array()) === 0
+  );
 }
 
 /**
@@ -242,6 +244,6 @@ function isOutdated(replica: WaitingReplica, database: FollowedDatabase | undefi
   }
   const last = lastPosition(database);
   const isAtSamePosition = last?.txId === replica.txId && last.term === replica.term;
-  const needsAcks = database?.opened?.source.asksForAcks() === true;
+  const needsAcks = database?.openDatabase?.source.requiresAcks() === true;
   return !isAtSamePosition || needsAcks || !hasSameDatabaseId(replica, database);
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Database } from '../../database/interface.ts';
 import type { PushResponse, PushStart } from '../../proto/interface.ts';
-import { certainOffsetMs, noTransaction } from '../../sqlite/interface.ts';
+import { noTransaction, provenClockOffsetMs } from '../../sqlite/interface.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
 import { HubConnection } from './hub-connection.ts';
 
@@ -44,7 +44,7 @@ class Line {
   #answer({ sentAtMs, minClockOffsetMs: minMs }: PushStart): PushResponse {
     this.calls += 1;
     this.wait(this.toHubMs);
-    this.#correctionMs = certainOffsetMs({ minMs, maxMs: this.#hubMs - sentAtMs });
+    this.#correctionMs = provenClockOffsetMs({ minMs, maxMs: this.#hubMs - sentAtMs });
     const response = { mergedTxId: 0, mergedTerm: 0, mergedFingerprint: 0, sentAtMs: this.tellsTime ? this.#hubMs : 0 };
     this.wait(this.toMemberMs);
     return response;

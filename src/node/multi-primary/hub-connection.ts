@@ -8,7 +8,7 @@ import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import type { MergedTransaction } from '../../sqlite/interface.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
-import { mergeInto, type Pushed } from './merge-into.ts';
+import { type MemberPush, mergeIntoHub } from './merge-into.ts';
 
 type Connection = Awaited<ReturnType<UpstreamClients['connect']>>;
 
@@ -52,10 +52,10 @@ export class HubConnection implements Disposable {
    * Sends records to the hub, and returns the last transaction of the member that the hub has merged.
    * @throws QuorateError UNAVAILABLE, PERMISSION_DENIED …
    */
-  async push(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+  async push(hub: Database, pushed: MemberPush, signal: AbortSignal): Promise<MergedTransaction> {
     if (hub.settings.role === 'primary') {
       // The local replica was promoted to replace a lost hub, so the records are merged on this node.
-      return await mergeInto(hub, pushed);
+      return await mergeIntoHub(hub, pushed);
     }
     try {
       return await this.#pushOnce(hub, pushed, signal);
@@ -68,7 +68,7 @@ export class HubConnection implements Disposable {
     }
   }
 
-  async #pushOnce(hub: Database, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+  async #pushOnce(hub: Database, pushed: MemberPush, signal: AbortSignal): Promise<MergedTransaction> {
     const connection = await this.#connect(hub);
     try {
       const ageMs = this.#clock.monotonicMs() - (this.#clockSample?.receivedAtMs ?? Number.NEGATIVE_INFINITY);
@@ -85,7 +85,11 @@ export class HubConnection implements Disposable {
     }
   }
 
-  async #sendPush({ client, database }: Connection, pushed: Pushed, signal: AbortSignal): Promise<MergedTransaction> {
+  async #sendPush(
+    { client, database }: Connection,
+    pushed: MemberPush,
+    signal: AbortSignal,
+  ): Promise<MergedTransaction> {
     const { databaseId, merged, records, seen = [], isDiverged } = pushed;
     const sentAtMs = Math.floor(this.#clock.nowMs());
     const start = {

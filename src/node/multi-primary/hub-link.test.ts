@@ -5,9 +5,14 @@ import { QuorateError } from '../../errors/interface.ts';
 import { decodeRecord, decodeRecords, type LogRecord } from '../../log/interface.ts';
 import { encodeRecord } from '../../log/testing/sample-log.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
-import { type MergedTransaction, noTransaction, requireOwnTransaction, transactionOf } from '../../sqlite/interface.ts';
-import { HubLink, type MemberLinkOptions } from './hub-link.ts';
-import { mergeInto } from './merge-into.ts';
+import {
+  type MergedTransaction,
+  noTransaction,
+  requireOwnTransaction,
+  toMergedTransaction,
+} from '../../sqlite/interface.ts';
+import { HubLink, type HubLinkOptions } from './hub-link.ts';
+import { mergeIntoHub } from './merge-into.ts';
 
 const none = noTransaction;
 
@@ -18,7 +23,7 @@ function recordAt(txId: number, copy = 0): LogRecord & { readonly bytes: Uint8Ar
   return { ...decodeRecord(bytes), bytes };
 }
 
-const at = (txId: number, copy = 0): MergedTransaction => transactionOf(recordAt(txId, copy));
+const at = (txId: number, copy = 0): MergedTransaction => toMergedTransaction(recordAt(txId, copy));
 
 /** The log of a member: local transactions, and rows taken from the hub, which are not pushed. */
 class Member {
@@ -60,7 +65,7 @@ class Member {
       },
       localRecords: ({ txId }: Position) => Promise.resolve(this.#recordsAfter(txId)),
     },
-  } as unknown as MemberLinkOptions['database'];
+  } as unknown as HubLinkOptions['database'];
 
   #recordsAfter(txId: number) {
     const next = txId + 1;
@@ -95,12 +100,12 @@ class Hub {
     },
   } as unknown as Database;
 
-  readonly connection: MemberLinkOptions['connection'] = {
+  readonly connection: HubLinkOptions['connection'] = {
     push: async (_hub, pushed) => {
       if (this.isDown) {
         throw new QuorateError('UNAVAILABLE', 'the hub is down');
       }
-      const merged = await mergeInto(this.#database, pushed);
+      const merged = await mergeIntoHub(this.#database, pushed);
       if (this.losesAnswers) {
         this.losesAnswers = false;
         throw new QuorateError('UNAVAILABLE', 'the connection was lost');
@@ -156,10 +161,10 @@ function linked(t: TestContext) {
     runtime: createNodeRuntime(),
     hubName: 'shop-hub',
     hub: () => ({
-      opened: replica,
+      openDatabase: replica,
       databaseId: undefined,
       replicatorStatus: undefined,
-      rejoins: 0,
+      rejoinCount: 0,
       update: () => Promise.resolve(),
     }),
     nodes: { check: () => Promise.resolve(), changed: () => {} },

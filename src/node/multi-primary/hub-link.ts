@@ -4,21 +4,26 @@
  * publication, which is a subset of the hub.
  */
 import type { ReplicationLimits } from '../../config/interface.ts';
-import type { Database, LocalRecords, Position, TakeReport } from '../../database/interface.ts';
+import type { Database, LocalRecords, Position, PullReport } from '../../database/interface.ts';
 import { errorCodes, QuorateError } from '../../errors/interface.ts';
 import { decodeRecord } from '../../log/interface.ts';
 import { laterPosition } from '../../position/interface.ts';
-import { hasContact } from '../../replication/interface.ts';
+import { isInContactWithUpstream } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { isOtherCopy, isSameTransaction, type MergedTransaction, noTransaction } from '../../sqlite/interface.ts';
+import {
+  isForkedMemberError,
+  isSameTransaction,
+  type MergedTransaction,
+  noTransaction,
+} from '../../sqlite/interface.ts';
 import type { OtherDatabase } from '../node-services.ts';
+import { CoalescingTask } from './coalescing-task.ts';
 import type { HubConnection } from './hub-connection.ts';
 import type { HubNodes } from './hub-nodes.ts';
 import type { HubSharing } from './hub-sharing.ts';
-import type { Pushed } from './merge-into.ts';
+import type { MemberPush } from './merge-into.ts';
 import { PendingCount } from './pending-count.ts';
 import { SeenPositions } from './seen-positions.ts';
-import { WokenTask } from './woken-task.ts';
 
 /**
  * Minimum time between two pushes, and between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows.
@@ -36,7 +41,7 @@ const retentionName = 'multi-primary';
 
 const zeroPosition: Position = { txId: 0, term: 0 };
 
-export interface MemberLinkOptions {
+export interface HubLinkOptions {
   readonly database: Pick<Database, 'databaseId' | 'merging' | 'positions' | 'source'>;
   readonly hubName: string;
   /** The replica of the hub on this node. */
@@ -76,14 +81,14 @@ export interface MemberStatus {
  * member have forked. The link then stops exchanging rows and reports DIVERGED, instead of silently skipping writes (I6).
  */
 export class HubLink implements AsyncDisposable {
-  readonly #options: MemberLinkOptions;
-  readonly #pushTask: WokenTask;
-  readonly #pullTask: WokenTask;
-  readonly #checkTask: WokenTask;
+  readonly #options: HubLinkOptions;
+  readonly #pushTask: CoalescingTask;
+  readonly #pullTask: CoalescingTask;
+  readonly #checkTask: CoalescingTask;
   readonly #unsubscribe: () => void;
   /** The replica whose changes wake this link. */
   #subscription: { readonly hub: Database; readonly unsubscribe: () => void } | undefined;
-  #lastPull: TakeReport | undefined;
+  #lastPull: PullReport | undefined;
   /** The last transaction of this member that the hub has merged, according to the hub's last answer. */
   #lastMerged = noTransaction;
   /** For a subscriber: its last merged transaction according to the local replica of the publication. */
@@ -107,18 +112,28 @@ export class HubLink implements AsyncDisposable {
   readonly #pendingCount: PendingCount;
   readonly #seenPositions: SeenPositions;
 
-  constructor(options: MemberLinkOptions) {
+  constructor(options: HubLinkOptions) {
     const { runtime, limits, database } = options;
     this.#options = options;
-    this.#rejoinsAtLastPull = options.hub()?.rejoins ?? 0;
+    this.#rejoinsAtLastPull = options.hub()?.rejoinCount ?? 0;
     this.#pendingCount = new PendingCount(database);
     this.#seenPositions = new SeenPositions(database);
-    this.#pushTask = new WokenTask({ runtime, pauseMs: minIntervalMs, ...limits, run: (signal) => this.#push(signal) });
-    this.#pullTask = new WokenTask({ runtime, pauseMs: minIntervalMs, ...limits, run: () => this.#pullUnlessForked() });
-    this.#unsubscribe = database.source.subscribe(() => this.#pushTask.wake(), { readsAtOnce: false });
-    this.#checkTask = new WokenTask({
+    this.#pushTask = new CoalescingTask({
       runtime,
-      pauseMs: checkIntervalMs,
+      minIntervalMs: minIntervalMs,
+      ...limits,
+      run: (signal) => this.#push(signal),
+    });
+    this.#pullTask = new CoalescingTask({
+      runtime,
+      minIntervalMs: minIntervalMs,
+      ...limits,
+      run: () => this.#pullUnlessForked(),
+    });
+    this.#unsubscribe = database.source.subscribe(() => this.#pushTask.wake(), { readsAtOnce: false });
+    this.#checkTask = new CoalescingTask({
+      runtime,
+      minIntervalMs: checkIntervalMs,
       ...limits,
       run: (signal) => this.#runPeriodicCheck(signal),
     });
@@ -135,7 +150,7 @@ export class HubLink implements AsyncDisposable {
       state: isRefused ? 'refused' : isConnected ? 'connected' : 'unreachable',
       error: error ?? this.#pullTask.error,
       pendingTransactions: this.#pendingCount.transactions,
-      pendingSinceMs: this.#pendingCount.sinceMs,
+      pendingSinceMs: this.#pendingCount.oldestAtMs,
       takenTxId: this.#lastPull?.hub.txId ?? 0,
       mergedTxId: this.#pushCursor.txId,
     };
@@ -143,15 +158,18 @@ export class HubLink implements AsyncDisposable {
 
   /** Whether the replica follows the hub now, or has replaced it. */
   get #isHubReachable(): boolean {
-    const { opened, replicatorStatus } = this.#options.hub() ?? {};
-    return (replicatorStatus !== undefined && hasContact(replicatorStatus)) || opened?.settings.role === 'primary';
+    const { openDatabase, replicatorStatus } = this.#options.hub() ?? {};
+    return (
+      (replicatorStatus !== undefined && isInContactWithUpstream(replicatorStatus)) ||
+      openDatabase?.settings.role === 'primary'
+    );
   }
 
   /** @throws QuorateError UNAVAILABLE */
   #requireHub(): Database {
     const { hub, hubName } = this.#options;
     const found = hub();
-    if (found?.opened === undefined) {
+    if (found?.openDatabase === undefined) {
       const state = found === undefined ? 'is missing' : 'is not open';
       throw new QuorateError('UNAVAILABLE', `${hubName}, the replica of the hub on this server, ${state}`, {
         hint:
@@ -160,7 +178,7 @@ export class HubLink implements AsyncDisposable {
             : `Check: quorate status ${hubName}`,
       });
     }
-    return found.opened;
+    return found.openDatabase;
   }
 
   async #runPeriodicCheck(signal: AbortSignal): Promise<void> {
@@ -195,7 +213,7 @@ export class HubLink implements AsyncDisposable {
     try {
       await this.#pushAll(signal);
     } catch (error) {
-      this.#forkError ??= isOtherCopy(error) ? error : undefined;
+      this.#forkError ??= isForkedMemberError(error) ? error : undefined;
       await this.#pendingCount.update(this.#pushCursor);
       throw error;
     }
@@ -210,7 +228,8 @@ export class HubLink implements AsyncDisposable {
         return;
       }
       const { records = new Uint8Array() } = batch ?? {};
-      const seen = await (batch && this.#seenPositions.of(batch, this.#pushCursor, hub.databaseId ?? new Uint8Array()));
+      const seen = await (batch &&
+        this.#seenPositions.positionsForBatch(batch, this.#pushCursor, hub.databaseId ?? new Uint8Array()));
       await this.#movePushCursor(await this.#send(hub, { records, seen }, signal), batch);
     }
   }
@@ -222,13 +241,13 @@ export class HubLink implements AsyncDisposable {
   async #movePushCursor(merged: MergedTransaction, batch: LocalRecords | undefined): Promise<void> {
     const { last = noTransaction, count = 0, end = this.#pushCursor } = batch ?? {};
     if (!isSameTransaction(merged, last)) {
-      await this.#options.database.merging.requireOwn(merged);
+      await this.#options.database.merging.requireOwnTransaction(merged);
     }
     // A hub that has lost merged transactions in a failover gets them again.
     const isBehind = laterPosition(merged, this.#lastMerged) !== merged;
     // The hub merges nothing if this member has expected another transaction.
     const isMerged = laterPosition(merged, last) === merged;
-    this.#pendingCount.merged(isMerged ? count : 0);
+    this.#pendingCount.subtractMerged(isMerged ? count : 0);
     this.#pushCursor = isBehind ? merged : laterPosition(isMerged ? end : this.#pushCursor, merged);
     this.#lastMerged = merged;
     this.#mustQueryHub = false;
@@ -236,7 +255,7 @@ export class HubLink implements AsyncDisposable {
 
   #send(
     hub: Database,
-    pushed: Pick<Pushed, 'records' | 'seen' | 'isDiverged'>,
+    pushed: Pick<MemberPush, 'records' | 'seen' | 'isDiverged'>,
     signal: AbortSignal,
   ): Promise<MergedTransaction> {
     const { database, connection } = this.#options;
@@ -254,10 +273,10 @@ export class HubLink implements AsyncDisposable {
         return undefined;
       }
       if (batch.records.length > 0) {
-        this.#pendingCount.sinceMs = decodeRecord(batch.records).timeMs;
+        this.#pendingCount.oldestAtMs = decodeRecord(batch.records).timeMs;
         return batch;
       }
-      this.#seenPositions.skip(batch, this.#pushCursor);
+      this.#seenPositions.skipBatch(batch, this.#pushCursor);
       this.#pushCursor = batch.end;
     }
   }
@@ -273,38 +292,40 @@ export class HubLink implements AsyncDisposable {
         await this.#pull(hub);
       }
     } catch (error) {
-      if (!isOtherCopy(error)) {
+      if (!isForkedMemberError(error)) {
         throw error;
       }
-      const { own } = await this.#options.database.merging.taken(hub.databaseId ?? new Uint8Array());
+      const { own } = await this.#options.database.merging.pulledPosition(hub.databaseId ?? new Uint8Array());
       const { sharedTxId = own.txId, sharedTerm = own.term } = error.details ?? {};
       this.#pushCursor = laterPosition(this.#pushCursor, { txId: Number(sharedTxId), term: Number(sharedTerm) });
       this.#forkError = error;
       this.#forkPoint = 'found';
-      this.#pushTask.retry();
+      this.#pushTask.retryNow();
     }
   }
 
   async #replicaShowsFork(hub: Database): Promise<boolean> {
     const { merging, databaseId = new Uint8Array() } = this.#options.database;
-    return await merging.requireOwn(await hub.merging.merged(databaseId)).then(() => false, isOtherCopy);
+    return await merging
+      .requireOwnTransaction(await hub.merging.lastMergedOf(databaseId))
+      .then(() => false, isForkedMemberError);
   }
 
   async #pull(hub: Database): Promise<void> {
     const { database } = this.#options;
     this.#subscribeTo(hub);
-    const { rejoins = 0 } = this.#options.hub() ?? {};
-    const isRewound = rejoins !== this.#rejoinsAtLastPull;
+    const { rejoinCount = 0 } = this.#options.hub() ?? {};
+    const isRewound = rejoinCount !== this.#rejoinsAtLastPull;
     const { txId, term } = hub.visiblePosition();
     // Until a replica that rejoins follows the hub again, it may still show the transactions that it discards.
     if (isRewound ? !this.#isHubReachable : txId === this.#lastPull?.hub.txId && term === this.#lastPull.hub.term) {
       return;
     }
-    const report = await database.merging.take(hub, { isRewound });
-    this.#rejoinsAtLastPull = rejoins;
+    const report = await database.merging.pullChanges(hub, { isRewound });
+    this.#rejoinsAtLastPull = rejoinCount;
     if (this.#lastPull === undefined) {
-      const mergedInReplica = await hub.merging.merged(database.databaseId ?? new Uint8Array());
-      await database.merging.requireOwn(mergedInReplica);
+      const mergedInReplica = await hub.merging.lastMergedOf(database.databaseId ?? new Uint8Array());
+      await database.merging.requireOwnTransaction(mergedInReplica);
       this.#pushCursor = laterPosition(this.#pushCursor, report.merged);
       this.#lastMerged = laterPosition(this.#lastMerged, mergedInReplica);
     }
@@ -332,7 +353,7 @@ export class HubLink implements AsyncDisposable {
       return false;
     }
     const before = this.#mergedInPublication;
-    this.#mergedInPublication = await hub.merging.merged(this.#options.database.databaseId ?? new Uint8Array());
+    this.#mergedInPublication = await hub.merging.lastMergedOf(this.#options.database.databaseId ?? new Uint8Array());
     return laterPosition(this.#mergedInPublication, before) !== this.#mergedInPublication;
   }
 
@@ -348,7 +369,7 @@ export class HubLink implements AsyncDisposable {
     this.#subscription?.unsubscribe();
     await Promise.all([this.#pushTask, this.#pullTask, this.#checkTask].map((task) => task[Symbol.asyncDispose]()));
     // Release the log of the hub's replica: another node may be the member's primary now, and nothing here reads that log any more.
-    this.#options.hub()?.opened?.source.keep(retentionName, undefined);
+    this.#options.hub()?.openDatabase?.source.keep(retentionName, undefined);
     this.#options.connection[Symbol.dispose]();
   }
 }

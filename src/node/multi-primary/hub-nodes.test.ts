@@ -9,7 +9,7 @@ test('a new primary of a member that has never reached the hub tries the nodes t
   const upstream: Upstream = { host: 'first', port: 3322, database: 'shop', username: 'admin', password: 'secret' };
   let settings = { role: 'replica', replication: { enabled: true, upstream } };
   const hub = () => ({
-    opened: { settings },
+    openDatabase: { settings },
     replicatorStatus: { state: 'backing-off', lastError: { code: 'UNAVAILABLE' } },
     update: async (change: (current: typeof settings) => typeof settings) => {
       settings = change(settings);

@@ -6,7 +6,7 @@
 import path from 'node:path';
 import * as v from 'valibot';
 import type { Database } from '../../database/interface.ts';
-import { hasContact } from '../../replication/interface.ts';
+import { isInContactWithUpstream } from '../../replication/interface.ts';
 import { type Backoff, createBackoff, OptionalFile, type Runtime } from '../../runtime/interface.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
@@ -39,7 +39,7 @@ export interface HubNodesOptions {
   readonly runtime: Runtime;
   readonly file: ReturnType<typeof hubNodesFile>;
   /** How long its node must be unreachable before another one is tried, in milliseconds. Default 3000. */
-  readonly patienceMs?: number | undefined;
+  readonly switchDelayMs?: number | undefined;
 }
 
 /**
@@ -55,14 +55,14 @@ export class HubNodes {
   #switchAtMs: number | undefined;
 
   constructor(options: HubNodesOptions) {
-    const { runtime, file, patienceMs = defaultSwitchDelayMs } = options;
+    const { runtime, file, switchDelayMs = defaultSwitchDelayMs } = options;
     this.#options = options;
     this.#addresses = file.read() ?? [];
-    this.#backoff = createBackoff(runtime.random, patienceMs, maxSwitchDelayMs);
+    this.#backoff = createBackoff(runtime.random, switchDelayMs, maxSwitchDelayMs);
   }
 
   /** The addresses of the hub's nodes; empty unless the hub has a failover group. */
-  get known(): readonly NodeAddress[] {
+  get addresses(): readonly NodeAddress[] {
     return this.#addresses;
   }
 
@@ -75,13 +75,13 @@ export class HubNodes {
   async check(): Promise<void> {
     const hub = this.#options.hub();
     const status = hub?.replicatorStatus;
-    if (hub?.opened === undefined || status === undefined) {
+    if (hub?.openDatabase === undefined || status === undefined) {
       return;
     }
-    if (hasContact(status)) {
+    if (isInContactWithUpstream(status)) {
       this.#switchAtMs = undefined;
       this.#backoff.reset();
-      await (this.#areAddressesCurrent ? undefined : this.#discoverNodes(hub.opened));
+      await (this.#areAddressesCurrent ? undefined : this.#discoverNodes(hub.openDatabase));
     } else if (status.state === 'backing-off' && status.lastError?.code === 'UNAVAILABLE') {
       await this.#switchUpstream(hub);
     }
@@ -108,7 +108,7 @@ export class HubNodes {
   async #switchUpstream(hub: OtherDatabase): Promise<void> {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     this.#switchAtMs ??= nowMs + this.#backoff.nextDelayMs();
-    const { upstream } = hub.opened?.settings.replication ?? {};
+    const { upstream } = hub.openDatabase?.settings.replication ?? {};
     if (nowMs < this.#switchAtMs || upstream === undefined || this.#addresses.length < 2) {
       return;
     }

@@ -31,9 +31,9 @@ test('each node of the group follows the hub and knows its nodes, also if two pr
   const sharing = new HubSharing({
     database: 'shop',
     hubName: 'shop-hub',
-    hub: () => ({ opened: { settings } }) as unknown as OtherDatabase,
-    nodes: () => nodes,
-    others: () => [{ nodeId: 'two', upstream }],
+    hub: () => ({ openDatabase: { settings } }) as unknown as OtherDatabase,
+    hubAddresses: () => nodes,
+    otherNodes: () => [{ nodeId: 'two', upstream }],
     upstreams: { connectTo: async () => ({ client }), resolve: (one: Upstream) => one },
     logger: { warn: (fields: unknown) => void warnings.push(fields) },
   } as unknown as HubSharingOptions);

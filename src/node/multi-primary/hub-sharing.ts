@@ -19,9 +19,9 @@ export interface HubSharingOptions {
   /** The replica of the hub on this node. */
   readonly hub: () => OtherDatabase | undefined;
   /** Nodes of the hub's failover group. */
-  readonly nodes: () => readonly NodeAddress[];
+  readonly hubAddresses: () => readonly NodeAddress[];
   /** The other nodes of the member's failover group. */
-  readonly others: () => readonly OtherNode[];
+  readonly otherNodes: () => readonly OtherNode[];
   readonly upstreams: Pick<UpstreamClients, 'connectTo' | 'resolve'>;
   readonly logger: Logger;
 }
@@ -47,14 +47,14 @@ export class HubSharing {
 
   /** Sends the hub's upstream and addresses to each node that lacks the current ones. Call this regularly. */
   async check(): Promise<void> {
-    const { hub, nodes, others, upstreams } = this.#options;
-    const { upstream } = hub()?.opened?.settings.replication ?? {};
+    const { hub, hubAddresses, otherNodes, upstreams } = this.#options;
+    const { upstream } = hub()?.openDatabase?.settings.replication ?? {};
     // The replica has no upstream if it was promoted to replace a lost hub.
     if (upstream === undefined) {
       return;
     }
-    const wanted = { upstream: upstreams.resolve(upstream), nodes: nodes() };
-    for (const node of others()) {
+    const wanted = { upstream: upstreams.resolve(upstream), nodes: hubAddresses() };
+    for (const node of otherNodes()) {
       if (!isDeepStrictEqual(this.#sentByNodeId.get(node.nodeId), wanted)) {
         await this.#sendHubSettings(node, wanted);
       }
@@ -66,7 +66,7 @@ export class HubSharing {
     try {
       using client = (await upstreams.connectTo(node)).client;
       if (!isDeepStrictEqual(this.#sentByNodeId.get(nodeId)?.upstream, wanted.upstream)) {
-        await ensureHubReplica(client, { name: hubName, databaseId: hub()?.opened?.databaseId }, wanted.upstream);
+        await ensureHubReplica(client, { name: hubName, databaseId: hub()?.openDatabase?.databaseId }, wanted.upstream);
         this.#sentByNodeId.set(nodeId, { ...wanted, nodes: [] });
       }
       if (!isDeepStrictEqual(this.#sentByNodeId.get(nodeId), wanted)) {
@@ -132,11 +132,11 @@ async function hasReplica(client: NodeClient, { name, databaseId }: HubReplica):
 }
 
 /** Deletes the replicas of the hub on other nodes, when the member has left it. Those that are unreachable keep it. */
-export async function endSharing(
-  { others, upstreams, logger }: DeleteHubReplicasOptions,
+export async function deleteHubReplicasOnOtherNodes(
+  { otherNodes, upstreams, logger }: DeleteHubReplicasOptions,
   replica: HubReplica,
 ): Promise<void> {
-  for (const { upstream } of others) {
+  for (const { upstream } of otherNodes) {
     try {
       using client = (await upstreams.connectTo(upstream)).client;
       await ((await hasReplica(client, replica)) ? client.deleteDatabase(replica.name) : undefined);
@@ -149,5 +149,5 @@ export async function endSharing(
 }
 
 interface DeleteHubReplicasOptions extends Pick<HubSharingOptions, 'upstreams' | 'logger'> {
-  readonly others: readonly OtherNode[];
+  readonly otherNodes: readonly OtherNode[];
 }

@@ -7,11 +7,11 @@ import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { PushResponse, PushStart } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import { certainOffsetMs } from '../../sqlite/interface.ts';
+import { provenClockOffsetMs } from '../../sqlite/interface.ts';
 import type { Node } from '../node.ts';
-import { mergeInto } from './merge-into.ts';
-import { seenThrough } from './seen-positions.ts';
-import { publishedHub } from './subscriptions.ts';
+import { mergeIntoHub } from './merge-into.ts';
+import { translateSeenToHub } from './seen-positions.ts';
+import { hubOfPublication } from './subscriptions.ts';
 
 /**
  * Merges transactions of a member and returns its last merged one. A replica passes them on to its upstream, so that members can
@@ -28,10 +28,10 @@ export async function mergePushed(
   { isForwarded }: { readonly isForwarded: boolean },
 ): Promise<PushResponse> {
   const database = await node.databases.wake(start.database);
-  const hub = publishedHub(node, start.database);
+  const hub = hubOfPublication(node, start.database);
   if (hub !== undefined) {
-    const scope = JSON.stringify(database.merging.scope(records));
-    const seen = await seenThrough(database, start.seen, hub.databaseId ?? new Uint8Array());
+    const scope = JSON.stringify(database.merging.subscriberScope(records));
+    const seen = await translateSeenToHub(database, start.seen, hub.databaseId ?? new Uint8Array());
     return await mergePushed(node, { ...start, database: hub.name, scope, seen }, records, { isForwarded: false });
   }
   if (node.databases.get(start.database).specification.kind === 'member') {
@@ -59,8 +59,8 @@ async function mergeOnPrimary(
 ): Promise<PushResponse> {
   const { databaseId, scope, seen, sentAtMs, isDiverged, minClockOffsetMs: minMs } = start;
   const merged = { txId: start.mergedTxId, term: start.mergedTerm, fingerprint: start.mergedFingerprint };
-  const clockOffsetMs = sentAtMs === 0 ? 0 : certainOffsetMs({ minMs, maxMs: clock.nowMs() - sentAtMs });
+  const clockOffsetMs = sentAtMs === 0 ? 0 : provenClockOffsetMs({ minMs, maxMs: clock.nowMs() - sentAtMs });
   const pushed = { databaseId, merged, records, scope: scope || undefined, seen, clockOffsetMs, isDiverged };
-  const { txId, term, fingerprint } = await mergeInto(hub, pushed);
+  const { txId, term, fingerprint } = await mergeIntoHub(hub, pushed);
   return { mergedTxId: txId, mergedTerm: term, mergedFingerprint: fingerprint, sentAtMs: Math.floor(clock.nowMs()) };
 }

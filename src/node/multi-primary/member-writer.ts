@@ -13,7 +13,7 @@ import type {
 } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
-  classify,
+  classifyStatement,
   type Statement,
   type StatementDescription,
   type StatementKind,
@@ -69,12 +69,14 @@ export class MemberWriter implements Writer {
    */
   async #withForwardedKey<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
     const { merging } = this.#options.database;
-    await (key === undefined ? undefined : merging.noteHubKey(key, { mayCommit: true }));
+    await (key === undefined ? undefined : merging.markForwardedKey(key, { mayCommit: true }));
     try {
       return await action();
     } catch (error) {
       const isCertainlyNotCommitted = errorCodes[asQuorateError(error).code].outcome !== 'unknown';
-      await (key !== undefined && isCertainlyNotCommitted ? merging.noteHubKey(key, { mayCommit: false }) : undefined);
+      await (key !== undefined && isCertainlyNotCommitted
+        ? merging.markForwardedKey(key, { mayCommit: false })
+        : undefined);
       throw error;
     }
   }
@@ -117,7 +119,7 @@ export class MemberWriter implements Writer {
     const { database, waitMs } = this.#options;
     try {
       await hub.waitFor(position, waitMs);
-      await database.merging.take(hub);
+      await database.merging.pullChanges(hub);
     } catch (cause) {
       const { txId, term } = position;
       throw new QuorateError(
@@ -180,7 +182,7 @@ class MemberTransaction implements InteractiveTransaction {
   }
 
   async run(statement: Statement, options?: TransactOptions): Promise<StatementResult> {
-    const kind = classify(statement.sql);
+    const kind = classifyStatement(statement.sql);
     try {
       const result = await this.#transaction.run(statement, options);
       this.#canMoveToHub &&= kind === 'read' || replayableKinds.has(kind);

@@ -8,7 +8,7 @@ import { decodeRecords } from '../../log/interface.ts';
 import { laterPosition } from '../../position/interface.ts';
 import { isSameTransaction, type MergedTransaction, requireSameRecords } from '../../sqlite/interface.ts';
 
-export interface Pushed extends Omit<MergeContext, 'after'> {
+export interface MemberPush extends Omit<MergeContext, 'after'> {
   /** Id of the member's database. */
   readonly databaseId: Uint8Array;
   /** Last transaction that the hub has merged, as far as the member knows. Members of earlier versions send no fingerprint. */
@@ -24,12 +24,12 @@ export interface Pushed extends Omit<MergeContext, 'after'> {
  * expects, nothing is merged: the member first checks that it has that transaction, and then continues after it.
  * @throws QuorateError PERMISSION_DENIED if the member was removed; WRONG_ROLE if the database is no hub …
  */
-export async function mergeInto(
+export async function mergeIntoHub(
   { merging, writer }: Pick<Database, 'merging' | 'writer'>,
-  { databaseId, merged: expected, records, isDiverged, ...context }: Pushed,
+  { databaseId, merged: expected, records, isDiverged, ...context }: MemberPush,
 ): Promise<MergedTransaction> {
-  const merged = await merging.merged(databaseId);
-  const diverged = isDiverged ? await memberName({ databaseId, writer }) : undefined;
+  const merged = await merging.lastMergedOf(databaseId);
+  const diverged = isDiverged ? await readMemberName({ databaseId, writer }) : undefined;
   if (diverged !== undefined) {
     merging.reportDiverged(diverged);
   }
@@ -53,7 +53,7 @@ export async function mergeInto(
 }
 
 /** The name of a member in the content of a hub or of a member; undefined if the hub has removed it. */
-export async function memberName({
+export async function readMemberName({
   databaseId = new Uint8Array(),
   writer,
 }: Pick<Database, 'databaseId' | 'writer'>): Promise<string | undefined> {

@@ -11,25 +11,25 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { JoinMultiRequest, LastKey, LeaveMultiRequest } from '../../proto/interface.ts';
 import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
 import {
-  addWritersSql,
+  addWritersColumnSql,
   conflictsTableSql,
-  hubNameOf,
+  hubReplicaNameOf,
   initializeMemberFile,
-  isOtherCopy,
+  isForkedMemberError,
   membersTableSql,
   noTransaction,
-  requireReaders,
+  requireReplicaSupport,
   resolversTableSql,
 } from '../../sqlite/interface.ts';
 import { addCopy, refuseIfDependedOn } from '../databases/database-catalog.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
 import type { Node } from '../node.ts';
-import { exchangesRows } from '../publications/source-check.ts';
+import { hasMultiPrimaryRole } from '../publications/source-check.ts';
 import { HubConnection } from './hub-connection.ts';
 import { hubNodesFile } from './hub-nodes.ts';
-import { endSharing } from './hub-sharing.ts';
+import { deleteHubReplicasOnOtherNodes } from './hub-sharing.ts';
 import { checkNewMember, type NewMember, registerMember, unregisterMember } from './membership-table.ts';
-import { memberName } from './merge-into.ts';
+import { readMemberName } from './merge-into.ts';
 import { PendingCount } from './pending-count.ts';
 
 /** How long a new member may wait for its own registration to arrive in the replica of the hub, in milliseconds. */
@@ -69,10 +69,10 @@ export class MultiAdministration {
       });
     }
     // Every known replica must run a version that can read the records of a hub.
-    requireReaders('multi-primary replication', database.gauges.knownReplicas());
+    requireReplicaSupport('multi-primary replication', database.gauges.knownReplicas());
     await this.#refuseVirtualTables(database);
     // Remove the tables that an interrupted earlier attempt may have left.
-    await database.merging.end();
+    await database.merging.endMultiPrimary();
     await database.writer.transact([membersTableSql, conflictsTableSql, resolversTableSql].map((sql) => ({ sql })));
     await this.#reopen(name);
   }
@@ -81,7 +81,7 @@ export class MultiAdministration {
     const sql = "SELECT 1 FROM pragma_table_info('quorate_conflicts') WHERE name = 'writers'";
     const { results } = await writer.transact([{ sql }]);
     if (results[0]?.rows.length === 0) {
-      await writer.transact([{ sql: addWritersSql }]);
+      await writer.transact([{ sql: addWritersColumnSql }]);
     }
   }
 
@@ -104,7 +104,7 @@ export class MultiAdministration {
    */
   async join(request: JoinMultiRequest): Promise<void> {
     const { databases } = this.#node;
-    databases.checkNew(request.database);
+    databases.checkNewName(request.database);
     if (this.#joiningNames.has(request.database)) {
       throw new QuorateError('OVERLOADED', `this server is already joining the hub of ${request.database}`, {
         hint: 'Wait until the other command has ended.',
@@ -112,7 +112,7 @@ export class MultiAdministration {
     }
     this.#joiningNames.add(request.database);
     try {
-      await databases.get(hubNameOf(request.database)).use((hub) => this.#join(hub, request));
+      await databases.get(hubReplicaNameOf(request.database)).use((hub) => this.#join(hub, request));
     } finally {
       this.#joiningNames.delete(request.database);
     }
@@ -212,7 +212,7 @@ export class MultiAdministration {
     if (isSubscriber) {
       refuseIfDependedOn(name, databases.list());
       // Although it is a primary now, the subscriber refuses writes until its definition is removed below.
-      await databases.change(name, (_name, current) => ({
+      await databases.changeSettings(name, (_name, current) => ({
         ...current,
         role: 'primary',
         replication: { enabled: false },
@@ -245,24 +245,27 @@ export class MultiAdministration {
           hint: `Run this on the primary. Check: quorate status ${name}`,
         });
     }
-    await database.merging.end();
+    await database.merging.endMultiPrimary();
     await this.#reopen(name);
     await (part?.kind === 'member' ? this.#deleteHubReplicas(name) : undefined);
   }
 
   /** Whether a primary was a member until an interrupted `leave`, which has not deleted the replica of the hub. */
   async #hasUnfinishedLeave(name: string): Promise<boolean> {
-    const replica = this.#node.databases.find(hubNameOf(name));
-    return replica?.specification.kind === 'replica' && exchangesRows(await replica.wake());
+    const replica = this.#node.databases.find(hubReplicaNameOf(name));
+    return replica?.specification.kind === 'replica' && hasMultiPrimaryRole(await replica.wake());
   }
 
   /** Deletes the replica of the hub on all nodes of a former member. */
   async #deleteHubReplicas(name: string): Promise<void> {
     const { databases, groups, upstreams, runtime } = this.#node;
-    const hubName = hubNameOf(name);
-    const replica = { name: hubName, databaseId: databases.find(hubName)?.opened?.databaseId };
+    const hubName = hubReplicaNameOf(name);
+    const replica = { name: hubName, databaseId: databases.find(hubName)?.openDatabase?.databaseId };
     await databases.deleteHubReplica(name);
-    await endSharing({ others: groups?.commands.others(name) ?? [], upstreams, logger: runtime.logger }, replica);
+    await deleteHubReplicasOnOtherNodes(
+      { otherNodes: groups?.commands.otherDataMembers(name) ?? [], upstreams, logger: runtime.logger },
+      replica,
+    );
   }
 
   /** Stores where the hub can be reached, for when this node becomes primary of the member. @throws QuorateError DATABASE_NOT_FOUND … */
@@ -290,7 +293,7 @@ export class MultiAdministration {
   /** Unregisters the member from the hub. A failure is only logged, because a member must be able to leave a hub that is gone. */
   async #leaveHub({ name, databaseId = new Uint8Array() }: Database, hubName: string): Promise<void> {
     const { databases, runtime } = this.#node;
-    if (isOtherCopy(databases.get(name).following.member?.error)) {
+    if (isForkedMemberError(databases.get(name).following.multiPrimaryStatus?.error)) {
       // Both copies of a forked member have the same id. Unregistering it would lock out the other copy, which may still be running.
       return;
     }
@@ -322,15 +325,15 @@ async function requireMerged(node: Node, database: Database, hubName: string): P
   using connection = new HubConnection(upstreams, runtime.clock);
   const deadlineMs = runtime.clock.nowMs() + mergeTimeoutMs;
   for (;;) {
-    const member = await memberName(database);
+    const member = await readMemberName(database);
     if (member === undefined) {
       return;
     }
     const count = await countPending(database, () => databases.require(hubName), connection).catch((error: unknown) => {
-      if (isOtherCopy(error)) {
+      if (isForkedMemberError(error)) {
         throw error;
       }
-      const pending = databases.get(database.name).following.member?.pendingTransactions ?? 0;
+      const pending = databases.get(database.name).following.multiPrimaryStatus?.pendingTransactions ?? 0;
       throw leaveRefusedError(node, database.name, hubName, { member, pending, cause: asQuorateError(error) });
     });
     if (count === 0) {
@@ -348,7 +351,7 @@ async function countPending(database: Database, hub: () => Database, connection:
   const { databaseId = new Uint8Array() } = database;
   const positionQuery = { databaseId, merged: noTransaction, records: new Uint8Array() };
   const merged = await connection.push(hub(), positionQuery, new AbortController().signal);
-  await database.merging.requireOwn(merged);
+  await database.merging.requireOwnTransaction(merged);
   const pending = new PendingCount(database);
   await pending.update(merged);
   return pending.transactions;

@@ -16,7 +16,7 @@ export class PendingCount {
   readonly #database: Pick<Database, 'merging' | 'positions'>;
   #count = 0;
   /** Time of the oldest one in milliseconds since 1970; 0 if there are none. */
-  sinceMs = 0;
+  oldestAtMs = 0;
   /** The last counted transaction. */
   #lastCounted: Position = { txId: 0, term: 0 };
 
@@ -43,8 +43,8 @@ export class PendingCount {
       batch !== undefined;
       batch = await merging.localRecords(this.#lastCounted, readChunkBytes)
     ) {
-      if (this.sinceMs === 0 && batch.count > 0) {
-        this.sinceMs = decodeRecord(batch.records).timeMs;
+      if (this.oldestAtMs === 0 && batch.count > 0) {
+        this.oldestAtMs = decodeRecord(batch.records).timeMs;
       }
       this.#count += batch.count;
       this.#lastCounted = batch.end;
@@ -52,13 +52,13 @@ export class PendingCount {
   }
 
   /** Subtracts transactions that the hub has merged. */
-  merged(count: number): void {
+  subtractMerged(count: number): void {
     this.#count = Math.max(0, this.#count - count);
   }
 
   /** Resets the count when the hub has merged everything. Subtracting is not enough: the hub may have had more than this node knew. */
   clear(): void {
     this.#count = 0;
-    this.sinceMs = 0;
+    this.oldestAtMs = 0;
   }
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Database, LocalRecords, Position } from '../../database/interface.ts';
-import { SeenPositions, seenThrough } from './seen-positions.ts';
+import { SeenPositions, translateSeenToHub } from './seen-positions.ts';
 
 const at = (txId: number): Position => ({ txId, term: 1 });
 const hubId = new Uint8Array(16);
@@ -37,7 +37,7 @@ class Log {
     const end = at(after + some.length);
     return some.length === 0
       ? undefined
-      : { records: new Uint8Array(), count: some.length, last: undefined, end, taken };
+      : { records: new Uint8Array(), count: some.length, last: undefined, end, pulls: taken };
   }
 }
 
@@ -46,7 +46,7 @@ test('each transaction of a member is sent with what it had seen of the hub', as
   log.records.push(undefined, 7, undefined, undefined, undefined, undefined, undefined, 9, undefined);
   const seen = new SeenPositions(log.database);
   const next = async (after: number, count: number) => {
-    const found = await seen.of(log.batch(after, count) as LocalRecords, at(after), hubId);
+    const found = await seen.positionsForBatch(log.batch(after, count) as LocalRecords, at(after), hubId);
     return found.map(({ fromTxId, txId }) => [fromTxId, txId]);
   };
   assert.deepEqual(await next(0, 3), [
@@ -60,7 +60,7 @@ test('each transaction of a member is sent with what it had seen of the hub', as
   // After a restart, the next transaction that takes rows says what was seen before; without one, the database does.
   const again = new SeenPositions(log.database);
   const found = async (after: number) =>
-    (await again.of(log.batch(after, 1) as LocalRecords, at(after), hubId))[0]?.txId;
+    (await again.positionsForBatch(log.batch(after, 1) as LocalRecords, at(after), hubId))[0]?.txId;
   assert.deepEqual([await found(3), await found(8)], [7, 9]);
 });
 
@@ -69,7 +69,7 @@ test('what a subscriber had seen of a publication is translated to its hub, unle
   publication.records.push(10, 20, 30, undefined);
   const through = async () => {
     const seen = [1, 2, 3, 4].map((txId) => ({ fromTxId: txId * 100, ...at(txId) }));
-    return (await seenThrough(publication.database, seen, hubId)).map(({ txId }) => txId);
+    return (await translateSeenToHub(publication.database, seen, hubId)).map(({ txId }) => txId);
   };
   assert.deepEqual(await through(), [10, 20, 30, 30]);
   publication.firstTxId = 3;

@@ -29,17 +29,17 @@ export class SeenPositions {
    * @param after the transaction before the batch
    * @param hubId id of the hub's database
    */
-  async of(batch: LocalRecords, after: Position, hubId: Uint8Array): Promise<SeenHub[]> {
-    const known = batch.taken[0]?.before ?? this.#cachedSeenAt(after);
+  async positionsForBatch(batch: LocalRecords, after: Position, hubId: Uint8Array): Promise<SeenHub[]> {
+    const known = batch.pulls[0]?.before ?? this.#cachedSeenAt(after);
     const first = known ?? (await findSeenPosition(this.#member, batch.end, hubId)).seen;
     this.#lastBatch = { end: after, seen: first };
-    this.skip(batch, after);
-    return [{ fromTxId: 0, ...first }, ...batch.taken.map(({ txId, after: next }) => ({ fromTxId: txId, ...next }))];
+    this.skipBatch(batch, after);
+    return [{ fromTxId: 0, ...first }, ...batch.pulls.map(({ txId, after: next }) => ({ fromTxId: txId, ...next }))];
   }
 
   /** Advances past a batch that is not sent. */
-  skip({ taken, end }: LocalRecords, after: Position): void {
-    const seen = taken.at(-1)?.after ?? this.#cachedSeenAt(after);
+  skipBatch({ pulls, end }: LocalRecords, after: Position): void {
+    const seen = pulls.at(-1)?.after ?? this.#cachedSeenAt(after);
     this.#lastBatch = seen && { end, seen };
   }
 
@@ -62,10 +62,10 @@ async function findSeenPosition(
   hubId: Uint8Array,
 ): Promise<SeenPosition> {
   // Read the current position before the log. If a pull moves it in between, the record of that pull has the earlier value.
-  const { merged: current } = await merging.taken(hubId);
+  const { merged: current } = await merging.pulledPosition(hubId);
   for (let after = localPosition; ; ) {
     const batch = await merging.localRecords(after, readChunkBytes);
-    const [next] = batch?.taken ?? [];
+    const [next] = batch?.pulls ?? [];
     if (batch === undefined || next !== undefined) {
       return { seen: next?.before ?? current, untilTxId: next?.txId ?? Number.POSITIVE_INFINITY };
     }
@@ -77,7 +77,7 @@ async function findSeenPosition(
  * A subscriber is a member that pulls from a publication, which is a subset of the hub with a log of its own. This translates the positions
  * of the publication that it had seen into positions of the hub. A position that the publication's log no longer covers becomes 0.
  */
-export async function seenThrough(
+export async function translateSeenToHub(
   publication: Pick<Database, 'merging' | 'source'>,
   seen: readonly SeenHub[],
   hubId: Uint8Array,

@@ -7,7 +7,7 @@ import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { databaseIdBytes } from '../../log/interface.ts';
 import type { LastKey, SubscribeRequest, SubscribeResponse } from '../../proto/interface.ts';
-import { hasSubscribers, quoteIdentifier, withSubscribers } from '../../sqlite/interface.ts';
+import { hasSubscriberTables, quoteIdentifier, withSubscriberTables } from '../../sqlite/interface.ts';
 import type { Node } from '../node.ts';
 import { registerMember, unregisterMember } from './membership-table.ts';
 
@@ -22,7 +22,7 @@ const rowidTablesSql = `SELECT t.name FROM pragma_table_list t JOIN quorate_publ
  * The hub that a publication on this node contains a part of; undefined for other databases.
  * @throws QuorateError WRONG_ROLE if its source accepts no writes of others
  */
-export function publishedHub({ databases }: Node, name: string): Database | undefined {
+export function hubOfPublication({ databases }: Node, name: string): Database | undefined {
   const { part, sources } = databases.get(name).specification;
   if (part?.kind === 'collection') {
     throw new QuorateError('WRONG_ROLE', `${name} collects the rows of other databases, so nobody can write to it`, {
@@ -46,7 +46,7 @@ export function publishedHub({ databases }: Node, name: string): Database | unde
  * @param options.isForwarded whether another node has passed this on; it is not passed on again
  * @throws QuorateError WRONG_ROLE, INVALID_ARGUMENT, UNAVAILABLE …
  */
-export async function subscribe(
+export async function handleSubscribeRequest(
   node: Node,
   request: SubscribeRequest,
   { isForwarded }: { readonly isForwarded: boolean },
@@ -54,7 +54,7 @@ export async function subscribe(
   const { databases, upstreams, runtime } = node;
   const { database: name, databaseId, member } = request;
   const publication = await databases.wake(name);
-  const hub = publishedHub(node, name);
+  const hub = hubOfPublication(node, name);
   if (hub === undefined) {
     if (isForwarded || publication.settings.role === 'primary') {
       throw new QuorateError('WRONG_ROLE', `${name} on this server is not a publication`, {
@@ -72,11 +72,11 @@ export async function subscribe(
       : await registerMember(writer, { name: member, databaseId, nowMs, publication: name });
   await hub.waitFor(position, registrationTimeoutMs);
   // Changes of the definition of a publication run one at a time.
-  await databases.get(name).definitions.run(async () => {
-    const { publication: current } = publication.merging.scope(new Uint8Array());
-    await publication.merging.take(hub, {
-      isPublished: true,
-      ...(!hasSubscribers(current) && { publication: withSubscribers(name, current) }),
+  await databases.get(name).publicationChangeQueue.run(async () => {
+    const { publication: current } = publication.merging.subscriberScope(new Uint8Array());
+    await publication.merging.pullChanges(hub, {
+      isPublicationOrCollection: true,
+      ...(!hasSubscriberTables(current) && { publication: withSubscriberTables(name, current) }),
     });
   });
   const lastKeys = member === '' ? [] : await findLargestKeys(publication, writer);

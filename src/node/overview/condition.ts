@@ -6,9 +6,15 @@
  * rows of another database, and a consumer is a named reader of the change stream.
  */
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
-import { countedAbsence } from '../group/group-health.ts';
-import { absenceAdvice, type GroupWithForecast, groupAdvice, writesAdvice } from './group-advice.ts';
-import { backupProblem, bytesText, copiedText, copyingText, differingCopyName } from './status-words.ts';
+import { findUnreachableQuorumMembers } from '../group/group-health.ts';
+import { failoverAdvice, type GroupWithForecast, unreachableNodesAdvice, writesAdvice } from './group-advice.ts';
+import {
+  backupProblem,
+  bytesText,
+  differingCopyName,
+  rowCopyProgressText,
+  snapshotTransferText,
+} from './status-words.ts';
 
 /** Databases with a higher severity are listed first. */
 export const severities = { broken: 3, atRisk: 2, busy: 1, fine: 0 } as const;
@@ -28,7 +34,7 @@ interface Problem {
 }
 
 /** States that a replica cannot leave without an administrator. */
-export const stuck: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
+export const stuckReplicaStates: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
 
 /** States of a replica that replicates as it should. */
 const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
@@ -51,10 +57,10 @@ export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): 
   if (replicator?.snapshot !== undefined) {
     const { receivedBytes, sizeBytes } = replicator.snapshot;
     const percent = Math.floor((100 * receivedBytes) / Math.max(1, sizeBytes));
-    return busy(`${copyingText(replicator)}: ${percent} %`);
+    return busy(`${snapshotTransferText(replicator)}: ${percent} %`);
   }
   if (status.publication?.progress !== undefined) {
-    return busy(copiedText(status.publication.progress));
+    return busy(rowCopyProgressText(status.publication.progress));
   }
   const text = state === 'open' ? 'ok' : state;
   return state === 'opening' || state === 'importing' ? busy(text) : { severity: severities.fine, text, hint: '' };
@@ -87,7 +93,7 @@ function failureOf(status: DatabaseStatus, group: GroupWithForecast | undefined)
   if (multi?.state === 'refused' && multi.lastError !== undefined) {
     return problemOf(multi.lastError);
   }
-  if (replicator !== undefined && stuck.has(replicator.state)) {
+  if (replicator !== undefined && stuckReplicaStates.has(replicator.state)) {
     return replicator.lastError === undefined ? { text: replicator.state, hint: '' } : problemOf(replicator.lastError);
   }
   if (differences !== undefined) {
@@ -156,15 +162,15 @@ function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorSta
 function groupRiskOf(group: GroupWithForecast): Problem | undefined {
   const problem = group.forecast.failoverProblem;
   if (problem !== '') {
-    return { text: `NO FAILOVER: ${problem}`, hint: groupAdvice(group) };
+    return { text: `NO FAILOVER: ${problem}`, hint: failoverAdvice(group) };
   }
-  const { names = [], holders, dataMembers } = countedAbsence(group) ?? {};
+  const { names = [], holders, dataMembers } = findUnreachableQuorumMembers(group) ?? {};
   const verb = names.length === 1 ? 'counts' : 'count';
   return names.length === 0
     ? undefined
     : {
         text: `writes need ${holders} of ${dataMembers} members: ${names.join(', ')} still ${verb}`,
-        hint: absenceAdvice(names, group.removal),
+        hint: unreachableNodesAdvice(names, group.removal),
       };
 }
 

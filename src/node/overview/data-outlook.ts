@@ -4,10 +4,17 @@
  * have yet.
  */
 import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
-import { differingBackup, failedTest } from '../backup/late-backup.ts';
+import { backupWithFailedTest, differingBackup } from '../backup/late-backup.ts';
 import { finding } from './findings.ts';
 import type { GroupWithForecast } from './group-advice.ts';
-import { askHint, hasUnknownGroup, isDerived, isFollowing, type Scope, type Subject } from './outlook.ts';
+import {
+  askNodeHint,
+  hasUnknownGroup,
+  isDerivedDatabase,
+  isFollowing,
+  type OutlookDatabase,
+  type OutlookScope,
+} from './outlook.ts';
 import { namesText } from './status-words.ts';
 
 /** A backup is reported as late when its oldest missing transaction is older than this, in milliseconds. */
@@ -16,7 +23,7 @@ const lateBackupMs = 60_000;
 /** How many acknowledged transactions would be lost with one disk; `all` if no other copy can be reached. */
 type Loss = number | 'all' | 'unknown';
 
-function lossOf(subject: Subject, scope: Scope): Loss {
+function lossOf(subject: OutlookDatabase, scope: OutlookScope): Loss {
   const { status, group } = subject;
   if (group !== undefined) {
     return groupLoss(group, status);
@@ -24,18 +31,18 @@ function lossOf(subject: Subject, scope: Scope): Loss {
   if (status === undefined || hasUnknownGroup(subject, scope) || !['open', 'idle'].includes(status.state)) {
     return 'unknown';
   }
-  if (isDerived(status)) {
+  if (isDerivedDatabase(status)) {
     return 0;
   }
   return status.role === 'primary' ? primaryLoss(status) : replicaLoss(status);
 }
 
 function groupLoss({ forecast, holders, health, leader }: GroupWithForecast, status: DatabaseStatus | undefined): Loss {
-  const { copies } = forecast;
-  if (copies === undefined) {
+  const { reachableCopies } = forecast;
+  if (reachableCopies === undefined) {
     return 'unknown';
   }
-  if (copies.length < 2) {
+  if (reachableCopies.length < 2) {
     return status?.role === 'primary' ? (backupLoss(status) ?? 'all') : 'unknown';
   }
   if (holders > 1) {
@@ -79,8 +86,8 @@ function backupLoss({ backups }: DatabaseStatus): number | undefined {
   return usable.length === 0 ? undefined : Math.min(...usable.map((one) => one.exposureTransactions));
 }
 
-export function lossOutlook(scope: Scope): Finding {
-  const { databases, others } = scope;
+export function lossOutlook(scope: OutlookScope): Finding {
+  const { databases, otherNodes } = scope;
   if (databases.some(({ status }) => status?.differences !== undefined)) {
     return finding('at-risk', 'rows that only one copy has would be lost');
   }
@@ -98,9 +105,9 @@ export function lossOutlook(scope: Scope): Finding {
           'Add a replica, or start the server with --backup-to: see docs/backups.md',
         );
   }
-  const other = others.find(mayHaveUnknownDatabases);
+  const other = otherNodes.find(mayHaveUnknownDatabases);
   if (other !== undefined) {
-    return finding('note', `it is unknown what would be lost with the disk of ${other.name}`, askHint(other.name));
+    return finding('note', `it is unknown what would be lost with the disk of ${other.name}`, askNodeHint(other.name));
   }
   if (losses.includes('unknown')) {
     return finding('note', 'it is unknown what would be lost');
@@ -113,15 +120,15 @@ export function lossOutlook(scope: Scope): Finding {
 }
 
 /** Whether another node has, or may have, databases that this one does not know. */
-function mayHaveUnknownDatabases({ unshared }: Scope['others'][number]): boolean {
+function mayHaveUnknownDatabases({ unshared }: OutlookScope['otherNodes'][number]): boolean {
   return unshared === undefined || unshared.ungrouped.length + unshared.inOtherGroups.length > 0;
 }
 
-export function backupOutlook(scope: Scope): Finding {
+export function backupOutlook(scope: OutlookScope): Finding {
   const all = scope.databases.flatMap(({ status }) => status ?? []);
   const backups = all.flatMap((status) => status.backups);
   // Only this node's own settings are known. The primary of a replica and other members of a group can make backups, too.
-  const isOnlyNode = scope.others.length === 0 && all.every(({ role, inGroup }) => role === 'primary' && !inGroup);
+  const isOnlyNode = scope.otherNodes.length === 0 && all.every(({ role, inGroup }) => role === 'primary' && !inGroup);
   if (backups.length === 0) {
     return isOnlyNode
       ? finding('note', 'there is no backup', 'Start the server with --backup-to: see docs/backups.md')
@@ -137,7 +144,7 @@ export function backupOutlook(scope: Scope): Finding {
   }
   // An empty database needs no backup. The content of one that is not loaded is unknown.
   const nonEmpty = all.filter(
-    (one) => !isDerived(one) && (one.commitTxId > 0 || !['open', 'idle'].includes(one.state)),
+    (one) => !isDerivedDatabase(one) && (one.commitTxId > 0 || !['open', 'idle'].includes(one.state)),
   );
   const omitted = nonEmpty.filter((status) => status.backups.length === 0).map(({ database }) => database);
   if (omitted.length > 0) {
@@ -154,7 +161,7 @@ function backupRisk(all: readonly DatabaseStatus[], backups: readonly BackupStat
   if (all.some((status) => status.differences !== undefined && status.backups.length > 0)) {
     return finding('at-risk', 'the backup may differ from the database');
   }
-  if (failedTest(backups) !== undefined) {
+  if (backupWithFailedTest(backups) !== undefined) {
     return atRisk('the backup has failed its test restore');
   }
   const exposureMs = largestExposureMs(backups);
@@ -172,7 +179,7 @@ function largestExposureMs(backups: readonly BackupStatus[]): number {
 }
 
 /** @param nonEmpty databases with data, all of which have a backup that works */
-function backupProgress(nonEmpty: readonly DatabaseStatus[], { others }: Scope): Finding {
+function backupProgress(nonEmpty: readonly DatabaseStatus[], { otherNodes }: OutlookScope): Finding {
   const uploaded = nonEmpty.filter(({ backups }) => backups.some(({ state }) => state !== 'standby'));
   const activeBackups = uploaded.flatMap(({ backups }) => backups).filter(({ state }) => state !== 'standby');
   if (activeBackups.some(({ restorable }) => restorable === undefined)) {
@@ -191,7 +198,7 @@ function backupProgress(nonEmpty: readonly DatabaseStatus[], { others }: Scope):
   }
   const isCurrent = (status: DatabaseStatus) =>
     status.role === 'primary' || (replicaLoss(status) === 0 && status.replicator?.lagTransactions === 0);
-  return uploaded.every(isCurrent) && !others.some(mayHaveUnknownDatabases)
+  return uploaded.every(isCurrent) && !otherNodes.some(mayHaveUnknownDatabases)
     ? finding('fine', 'the backup has everything')
     : finding('note', 'the backup has what this node has');
 }

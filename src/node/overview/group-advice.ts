@@ -12,7 +12,7 @@ export interface RemovalRules {
   /** Whether the nodes run etcd, so that machines are added and removed with `quorate cluster`. */
   readonly isManaged: boolean;
   /** Names of the nodes without which some group has too few members for a safe removal. */
-  readonly forced: readonly string[];
+  readonly nodesNeedingForce: readonly string[];
 }
 
 /** A group with its forecast, which says whether it accepts writes now and after a failure. */
@@ -25,15 +25,15 @@ export interface GroupWithForecast extends Group {
 const minMembersForFailover = 3;
 
 /** The command that takes a node out of all groups and, if the nodes run etcd, out of that. */
-export function removalCommand(name: string, { isManaged, forced }: RemovalRules): string {
-  const force = forced.includes(name) ? ' --force' : '';
+export function removalCommand(name: string, { isManaged, nodesNeedingForce }: RemovalRules): string {
+  const force = nodesNeedingForce.includes(name) ? ' --force' : '';
   return isManaged ? `quorate cluster remove ${name}${force}` : `quorate group leave --all --member ${name}`;
 }
 
 /** What to do about nodes that cannot be reached. */
-export function absenceAdvice(names: readonly string[], rules: RemovalRules): string {
-  const name = names.find((one) => !rules.forced.includes(one)) ?? names[0] ?? '';
-  const loss = rules.isManaged && rules.forced.includes(name) ? ', which may lose its last writes' : '';
+export function unreachableNodesAdvice(names: readonly string[], rules: RemovalRules): string {
+  const name = names.find((one) => !rules.nodesNeedingForce.includes(one)) ?? names[0] ?? '';
+  const loss = rules.isManaged && rules.nodesNeedingForce.includes(name) ? ', which may lose its last writes' : '';
   return `Start ${namesText(names)} again. Only if lost for good${loss}: ${removalCommand(name, rules)}`;
 }
 
@@ -41,7 +41,7 @@ export function absenceAdvice(names: readonly string[], rules: RemovalRules): st
 export function writesAdvice(group: GroupWithForecast): string {
   const { database, automatic, forecast, members } = group;
   const explainHint = `To see what the members wait for: quorate explain failover ${database}`;
-  if (forecast.away.length > 0) {
+  if (forecast.unreachableMembers.length > 0) {
     return unreachableMembersAdvice(group, explainHint);
   }
   if (forecast.hasPrimary || forecast.candidate === undefined) {
@@ -57,7 +57,7 @@ export function writesAdvice(group: GroupWithForecast): string {
     return `Choose a primary: ${failover}`;
   }
   if (forecast.isPaused) {
-    return groupAdvice(group);
+    return failoverAdvice(group);
   }
   return forecast.lacksVoters ? explainHint : `Wait for the election. ${explainHint}`;
 }
@@ -67,19 +67,21 @@ function unreachableMembersAdvice(
   { database, automatic, forecast, removal }: GroupWithForecast,
   explainHint: string,
 ): string {
-  const { away, hasPrimary, isPaused, lacksVoters, candidate } = forecast;
-  const start = `Start ${namesText(away)} again.`;
+  const { unreachableMembers, hasPrimary, isPaused, lacksVoters, candidate } = forecast;
+  const start = `Start ${namesText(unreachableMembers)} again.`;
   if (!hasPrimary && !lacksVoters && (!automatic || isPaused)) {
     return `${start} Or choose a primary: quorate failover ${database} --to ${candidate}`;
   }
-  return removal.isManaged ? absenceAdvice(away, removal) : `${start} ${explainHint}`;
+  return removal.isManaged ? unreachableNodesAdvice(unreachableMembers, removal) : `${start} ${explainHint}`;
 }
 
 /** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
-export function groupAdvice(group: GroupWithForecast): string {
+export function failoverAdvice(group: GroupWithForecast): string {
   const { database, automatic, members, acks, forecast, removal, holders, dataMembers, maxLag } = group;
-  if (forecast.away.length > 0) {
-    return removal.isManaged ? absenceAdvice(forecast.away, removal) : `Start ${namesText(forecast.away)} again.`;
+  if (forecast.unreachableMembers.length > 0) {
+    return removal.isManaged
+      ? unreachableNodesAdvice(forecast.unreachableMembers, removal)
+      : `Start ${namesText(forecast.unreachableMembers)} again.`;
   }
   if (!automatic && group.vacant) {
     // Only a primary changes the rules, and whether the last one continues shows when the database is opened.

@@ -39,7 +39,7 @@ export function nodeViews(status: StatusResponse, groups: readonly Group[]): Nod
   const observe = (observation: Observation) =>
     nodes.set(observation.nodeId, mergeObservation(nodes.get(observation.nodeId), observation));
   observe({ nodeId, name: nodeName, isSelf: true, reachable: true, version, versions });
-  const copies = copiesOf(status, groups);
+  const copies = copiesByDatabase(status, groups);
   // Merge the observations of groups first, because other databases may know a member only by its address.
   groups.flatMap(({ database }) => copies.get(database) ?? []).forEach(observe);
   const grouped = new Set(groups.map(({ database }) => database));
@@ -51,7 +51,7 @@ export function nodeViews(status: StatusResponse, groups: readonly Group[]): Nod
 }
 
 /** The nodes that have each database, as one of them sees it. */
-export function copiesOf(
+export function copiesByDatabase(
   { nodeId, databases }: Pick<StatusResponse, 'nodeId' | 'databases'>,
   groups: readonly Group[],
 ): ReadonlyMap<string, readonly Observation[]> {

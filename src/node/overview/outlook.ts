@@ -7,33 +7,33 @@ import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.
 import type { Verdict } from '../group/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
-import { type GroupWithForecast, groupAdvice, writesAdvice } from './group-advice.ts';
+import { failoverAdvice, type GroupWithForecast, writesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** A database as this node knows it. A witness has only its group; a node without its coordinator may have only its status. */
-export interface Subject {
+export interface OutlookDatabase {
   readonly name: string;
   readonly status: DatabaseStatus | undefined;
   readonly group: GroupWithForecast | undefined;
 }
 
 /** The databases and nodes that an outlook covers. */
-export interface Scope {
+export interface OutlookScope {
   /** Name of this node. */
-  readonly self: string;
+  readonly selfName: string;
   /** With a coordinator, there can be nodes that share no group with this one, and of which it knows nothing. */
   readonly hasCoordinator: boolean;
-  readonly databases: readonly Subject[];
+  readonly databases: readonly OutlookDatabase[];
   /**
    * The other members of its groups, unless they are known to be unreachable. `unshared` lists their databases that are in no group with
    * this node.
    */
-  readonly others: readonly Pick<NodeReport, 'name' | 'unshared'>[];
+  readonly otherNodes: readonly Pick<NodeReport, 'name' | 'unshared'>[];
 }
 
 /** Whether a database has a group whose state this node does not know. Earlier versions list no idle groups. */
-export function hasUnknownGroup({ status, group }: Subject, { others }: Scope): boolean {
-  return group === undefined && (status?.inGroup ?? (others.length > 0 && status?.state === 'idle'));
+export function hasUnknownGroup({ status, group }: OutlookDatabase, { otherNodes }: OutlookScope): boolean {
+  return group === undefined && (status?.inGroup ?? (otherNodes.length > 0 && status?.state === 'idle'));
 }
 
 /** Whether a replica has a connection to its upstream. */
@@ -42,17 +42,17 @@ export function isFollowing({ replicator }: DatabaseStatus): boolean {
 }
 
 /** Whether a database only has rows of other databases: it is a publication (chosen rows of one) or a collection (the rows of several). */
-export function isDerived({ publication }: DatabaseStatus): boolean {
+export function isDerivedDatabase({ publication }: DatabaseStatus): boolean {
   return publication !== undefined && (publication.source !== '' || publication.sources.length > 0);
 }
 
 /** The hint for what only another node knows. */
-export function askHint(node: string): string {
+export function askNodeHint(node: string): string {
   return `Run quorate status on ${node}.`;
 }
 
 /** Whether a database accepts writes. `upstream` means a replica outside of a group, which cannot know that about its primary. */
-function acceptsWrites(subject: Subject, scope: Scope): Verdict | 'upstream' {
+function acceptsWrites(subject: OutlookDatabase, scope: OutlookScope): Verdict | 'upstream' {
   const { status, group } = subject;
   if (status !== undefined && writesProblemOf(status, group) !== '') {
     return group?.forecast.mayBeFailsafe ? 'unknown' : 'no';
@@ -66,9 +66,9 @@ function acceptsWrites(subject: Subject, scope: Scope): Verdict | 'upstream' {
   return status.state === 'open' || (status.state === 'idle' && !hasUnknownGroup(subject, scope)) ? 'yes' : 'unknown';
 }
 
-export function writesOutlook(scope: Scope): Finding {
+export function writesOutlook(scope: OutlookScope): Finding {
   const writable = scope.databases.filter(
-    ({ status }) => !status || (status.state !== 'unloaded' && !isDerived(status)),
+    ({ status }) => !status || (status.state !== 'unloaded' && !isDerivedDatabase(status)),
   );
   const all = writable.map((subject) => acceptsWrites(subject, scope));
   const count = (kind: (typeof all)[number]) => all.filter((one) => one === kind).length;
@@ -95,51 +95,54 @@ export function writesOutlook(scope: Scope): Finding {
 }
 
 /** The databases with data that take writes only on one node of the cluster, by the name of that node. */
-function ungroupedDatabasesByNode(scope: Scope): ReadonlyMap<string, readonly string[]> {
+function ungroupedDatabasesByNode(scope: OutlookScope): ReadonlyMap<string, readonly string[]> {
   const localUngrouped = scope.databases.filter((subject) => {
     const { status, group } = subject;
-    const hasWrites = status?.role === 'primary' && status.commitTxId > 0 && !isDerived(status);
+    const hasWrites = status?.role === 'primary' && status.commitTxId > 0 && !isDerivedDatabase(status);
     return hasWrites && group === undefined && !hasUnknownGroup(subject, scope);
   });
   const all = [
-    [scope.self, localUngrouped.map(({ name }) => name)] as const,
-    ...scope.others.map(({ name, unshared }) => [name, unshared?.ungrouped ?? []] as const),
+    [scope.selfName, localUngrouped.map(({ name }) => name)] as const,
+    ...scope.otherNodes.map(({ name, unshared }) => [name, unshared?.ungrouped ?? []] as const),
   ];
   return new Map(all.filter(([, names]) => names.length > 0));
 }
 
 /** The hint that says where to learn what this node does not know about groups; undefined if it knows all. */
-function unknownGroupsHint(scope: Scope): string | undefined {
-  const other = scope.others.find(({ unshared }) => unshared === undefined || unshared.inOtherGroups.length > 0);
+function unknownGroupsHint(scope: OutlookScope): string | undefined {
+  const other = scope.otherNodes.find(({ unshared }) => unshared === undefined || unshared.inOtherGroups.length > 0);
   if (other !== undefined) {
     return other.unshared === undefined
       ? 'Nodes of earlier versions do not report all their databases.'
-      : askHint(other.name);
+      : askNodeHint(other.name);
   }
   return scope.databases.some((subject) => hasUnknownGroup(subject, scope)) ? '' : undefined;
 }
 
-function groupsOf({ databases }: Scope): GroupWithForecast[] {
+function groupsOf({ databases }: OutlookScope): GroupWithForecast[] {
   return databases.flatMap(({ group }) => group ?? []);
 }
 
 /** Whether all databases accept writes after one node has failed, by its name. Empty without groups. */
-export function failuresOf(scope: Scope): ReadonlyMap<string, Verdict> {
+export function writesAfterFailureByNode(scope: OutlookScope): ReadonlyMap<string, Verdict> {
   const forecasts = [...new Set(groupsOf(scope).map(({ forecast }) => forecast))];
   const ungrouped = ungroupedDatabasesByNode(scope);
   const verdictForUnknownGroups: Verdict = unknownGroupsHint(scope) === undefined ? 'yes' : 'unknown';
   const verdictOf = (node: string): Verdict => {
-    const all = [verdictForUnknownGroups, ...forecasts.map(({ without, writes }) => without.get(node) ?? writes)];
+    const all = [
+      verdictForUnknownGroups,
+      ...forecasts.map(({ writesWithoutNode, writes }) => writesWithoutNode.get(node) ?? writes),
+    ];
     return ungrouped.has(node) || all.includes('no') ? 'no' : all.includes('unknown') ? 'unknown' : 'yes';
   };
-  const nodes = forecasts.length === 0 ? [] : [scope.self, ...scope.others.map(({ name }) => name)];
+  const nodes = forecasts.length === 0 ? [] : [scope.selfName, ...scope.otherNodes.map(({ name }) => name)];
   return new Map(nodes.sort().map((node) => [node, verdictOf(node)]));
 }
 
-export function failureOutlook(scope: Scope, failures: ReadonlyMap<string, Verdict>): Finding {
+export function failureOutlook(scope: OutlookScope, failures: ReadonlyMap<string, Verdict>): Finding {
   const unknownHint = unknownGroupsHint(scope);
   const groups = groupsOf(scope);
-  if (groups.length === 0 && unknownHint === undefined && scope.others.length === 0) {
+  if (groups.length === 0 && unknownHint === undefined && scope.otherNodes.length === 0) {
     return outlookWithoutGroups(scope);
   }
   const indispensableNodes = [...failures].filter(([, verdict]) => verdict === 'no').map(([node]) => node);
@@ -161,17 +164,17 @@ export function failureOutlook(scope: Scope, failures: ReadonlyMap<string, Verdi
  * The remedy for databases without a group, or for groups of which this node is only a witness. Other groups have findings with their own
  * hints.
  */
-function failureAdvice(scope: Scope): string {
+function failureAdvice(scope: OutlookScope): string {
   const [[node, [database] = []] = []] = ungroupedDatabasesByNode(scope);
   if (database !== undefined) {
     return `${database} has no group. On ${node}: quorate group create ${database}. Then on the others: quorate group join ${database}`;
   }
   const witnessed = scope.databases.find(({ status, group }) => !status && group?.forecast.spareNodes === 0);
-  return witnessed?.group === undefined ? '' : groupAdvice(witnessed.group);
+  return witnessed?.group === undefined ? '' : failoverAdvice(witnessed.group);
 }
 
-function outlookWithoutGroups({ databases, hasCoordinator }: Scope): Finding {
-  const isReplicated = ({ status }: Subject) =>
+function outlookWithoutGroups({ databases, hasCoordinator }: OutlookScope): Finding {
+  const isReplicated = ({ status }: OutlookDatabase) =>
     status !== undefined && (status.role === 'replica' || status.replicas.length > 0);
   return databases.some(isReplicated)
     ? finding('note', 'no replica takes over by itself', 'Automatic failover needs three nodes: see docs/failover.md')

@@ -11,7 +11,7 @@ import {
   StatusResponse,
 } from '../../proto/interface.ts';
 import { groupHealth } from '../group/group-health.ts';
-import { type ClusterDescription, predict } from './prediction.ts';
+import { assessCluster, type ClusterDescription } from './prediction.ts';
 
 const nothing = new Uint8Array();
 const three = ['one', 'two', 'three'];
@@ -89,7 +89,7 @@ function etcdOf(...roles: string[]): EtcdMember[] {
 }
 
 const sentence = (description: ClusterDescription) =>
-  predict(description)
+  assessCluster(description)
     .outlook.map(({ text }) => text)
     .join('; ');
 
@@ -98,7 +98,7 @@ const shop = cluster([group('shop')]);
 test('a group says in one sentence what works and what can happen', () => {
   const works = withDatabases(shop, database('shop', { inGroup: true, backups: [behind] }));
   assert.equal(sentence(works), 'writes work; one node may fail; nothing would be lost; the last backup is 3 s old');
-  assert.equal(predict(works).advice, '');
+  assert.equal(assessCluster(works).advice, '');
   const pair = group('stock', ['one', 'two']);
   assert.match(
     sentence(cluster([group('shop'), pair], ['two'])),
@@ -110,7 +110,7 @@ test('a group says in one sentence what works and what can happen', () => {
 
 test('with two machines, no node may fail, and there is no failover', () => {
   const pair = { ...cluster([group('shop', ['one', 'two'])]), etcd: etcdOf('leader', 'learner') };
-  const { rated, advice } = predict(pair);
+  const { rated, advice } = assessCluster(pair);
   assert.match(sentence(pair), /^writes work; no node may fail;/);
   assert.match(rated[0]?.condition.text ?? '', /^NO FAILOVER: a new primary needs 2 members for a write/);
   assert.match(advice, /third machine/);
@@ -119,7 +119,10 @@ test('with two machines, no node may fail, and there is no failover', () => {
 test('a node that etcd needs must not fail, whatever the groups could bear', () => {
   const description = { ...shop, etcd: etcdOf('leader', 'voter', 'learner') };
   assert.match(sentence(description), /; writes stop if one or two fails;/);
-  assert.match(predict(description).rated[0]?.condition.text ?? '', /^NO FAILOVER: etcd has no majority without one$/);
+  assert.match(
+    assessCluster(description).rated[0]?.condition.text ?? '',
+    /^NO FAILOVER: etcd has no majority without one$/,
+  );
   assert.match(sentence({ ...shop, etcd: etcdOf('leader', 'voter', 'voter') }), /; one node may fail;/);
   assert.match(
     sentence({ ...shop, survey: { ...shop.survey, coordinatorLost: true } }),
@@ -130,13 +133,13 @@ test('a node that etcd needs must not fail, whatever the groups could bear', () 
 test('learners are no copies', () => {
   const young = cluster([group('shop', three, {}, ['two', 'three'])]);
   assert.match(sentence(young), /; writes stop if one fails; everything could be lost with this disk/);
-  assert.equal(predict(young).advice, 'Wait for the copy on two and three.');
+  assert.equal(assessCluster(young).advice, 'Wait for the copy on two and three.');
 });
 
 test('idle databases are judged like those in use', () => {
   const idle = [group('shop', three, { idle: true })];
   assert.match(sentence(cluster(idle)), /^writes work; one node may fail; nothing would be lost;/);
-  const { rated, advice } = predict(cluster(idle, ['three']));
+  const { rated, advice } = assessCluster(cluster(idle, ['three']));
   assert.match(rated[0]?.condition.text ?? '', /^NO FAILOVER/);
   assert.match(advice, /^Start three again/);
   assert.match(sentence(cluster(idle, ['two', 'three'])), /^writes do not work; no node may fail;/);
@@ -148,7 +151,7 @@ test('a database with data and without a group is at risk, on whichever node it 
   const grouped = database('shop', { inGroup: true });
   const here = withDatabases(shop, grouped, database('notes'));
   assert.match(sentence(here), /; writes stop if one fails; 1 of 2 databases would be lost with this disk;/);
-  assert.match(predict(here).advice, /On one: quorate group create notes/);
+  assert.match(assessCluster(here).advice, /On one: quorate group create notes/);
   assert.match(sentence(withDatabases(shop, grouped, database('notes', { commitTxId: 0 }))), /; one node may fail;/);
   const unshared = { ungrouped: ['notes'], inOtherGroups: [] };
   const nodes = shop.survey.nodes.map((node) => (node.name === 'two' ? { ...node, unshared } : node));
@@ -172,7 +175,7 @@ test('what nodes of earlier versions do not report is unknown', () => {
 test('a member that cannot read its group is told to start the others, not to join again', () => {
   const etcd = etcdOf('voter', 'voter', 'voter').map((member) => ({ ...member, healthy: false, databaseBytes: 0 }));
   const description = { ...alone(database('shop', { role: 'replica', inGroup: true })), etcd };
-  const { advice, problems } = predict(description);
+  const { advice, problems } = assessCluster(description);
   assert.match(sentence(description), /^writes do not work; it is unknown whether a node may fail; it is unknown what/);
   assert.match(advice, /^Start two and three again\./);
   assert.doesNotMatch(JSON.stringify(problems), /group join/);
@@ -230,7 +233,7 @@ test('the backup has everything only if it has every transaction of every databa
 test('databases with the same problem share one entry, and the worst come first', () => {
   const lastError = { code: 'DISK_FULL', message: 'the disk is full', hint: 'Free some space.', atMs: 1 };
   const all = Array.from({ length: 40 }, (_, index) => database(`d${String(index).padStart(2, '0')}`, { lastError }));
-  const [first, ...others] = predict(alone(...all)).problems;
+  const [first, ...others] = assessCluster(alone(...all)).problems;
   assert.deepEqual(others, []);
   assert.deepEqual(
     [first?.text, first?.hint, first?.databases, first?.count],
@@ -241,7 +244,7 @@ test('databases with the same problem share one entry, and the worst come first'
 test('a removal is advised with force only for a node without which too few have all writes', () => {
   const five = ['one', 'two', 'three', 'four', 'five'];
   const adviceOf = (shop: Group, away: readonly string[]) =>
-    predict({ ...cluster([shop], away), etcd: etcdOf('leader') }).advice;
+    assessCluster({ ...cluster([shop], away), etcd: etcdOf('leader') }).advice;
   assert.match(adviceOf(group('shop', five), ['four', 'five']), /lost for good: quorate cluster remove four$/);
   assert.match(adviceOf(group('shop', five), five.slice(2)), /its last writes: quorate cluster remove three --force$/);
   // Removing the learner would leave a group that still needs three members.
@@ -250,13 +253,13 @@ test('a removal is advised with force only for a node without which too few have
 
 test('a group that elects no primary by itself needs one before a node can be removed', () => {
   const manual = group('shop', ['two', 'one', 'three'], { automatic: false, idle: true, leader: 'three' });
-  const { advice } = predict({ ...cluster([manual], ['three']), etcd: etcdOf('leader') });
+  const { advice } = assessCluster({ ...cluster([manual], ['three']), etcd: etcdOf('leader') });
   assert.equal(advice, 'Start three again. Or choose a primary: quorate failover shop --to one');
 });
 
 test('a node that its cluster has removed is told to keep its folder, and not to undo its writes', () => {
   const left = ['shop', 'systemdb'].map((name) => database(name, { role: 'replica' }));
-  const { advice } = predict({ ...alone(...left), etcd: etcdOf('leader') });
+  const { advice } = assessCluster({ ...alone(...left), etcd: etcdOf('leader') });
   assert.match(advice, /^Keep its folder.*with an empty folder: quorate cluster join$/);
 });
 

@@ -7,14 +7,14 @@
  */
 import type { DatabaseStatus, EtcdMember, Finding, Group, GroupSurvey, StatusResponse } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import { groupForecast, type MemberState, type Surroundings, type Verdict } from '../group/group-forecast.ts';
-import { agreementProblems, type KnownNode } from './agreement.ts';
+import { type ForecastContext, groupForecast, type MemberState, type Verdict } from '../group/group-forecast.ts';
 import { type Condition, conditionOf, severities } from './condition.ts';
+import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
 import { backupOutlook, lossOutlook } from './data-outlook.ts';
 import { finding, findingOf } from './findings.ts';
-import { absenceAdvice, type GroupWithForecast, type RemovalRules } from './group-advice.ts';
+import { type GroupWithForecast, type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { type NodeView, nodeViews } from './node-views.ts';
-import { failureOutlook, failuresOf, type Scope, writesOutlook } from './outlook.ts';
+import { failureOutlook, type OutlookScope, writesAfterFailureByNode, writesOutlook } from './outlook.ts';
 import { namesText } from './status-words.ts';
 
 /** A cluster as one of its nodes sees it at one moment. */
@@ -34,7 +34,7 @@ export interface ClusterDescription {
 }
 
 /** A database of the node with its condition, and its group if that is known. */
-export interface Rated {
+export interface RatedDatabase {
   readonly status: DatabaseStatus;
   readonly condition: Condition;
   readonly group: GroupWithForecast | undefined;
@@ -54,7 +54,7 @@ export interface Prediction {
   readonly removal: RemovalRules;
   readonly nodes: readonly NodeView[];
   /** The node's databases with their conditions, the worst first. */
-  readonly rated: readonly Rated[];
+  readonly rated: readonly RatedDatabase[];
 }
 
 /** Maximum number of problems of databases, and of databases that each names. */
@@ -69,10 +69,10 @@ const removedAdvice =
   'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there, unless its log says to export a database. Then stop it, and let it join with an empty folder: quorate cluster join';
 
 /** What works now, and what would happen after a failure. What the description does not show is called unknown. */
-export function predict(description: ClusterDescription): Prediction {
+export function assessCluster(description: ClusterDescription): Prediction {
   const { status, groups, survey, etcd } = description;
   const { byDatabase, removal } = forecastGroups(description);
-  const rated = status.databases.map((one): Rated => {
+  const rated = status.databases.map((one): RatedDatabase => {
     const group = byDatabase.get(one.database);
     const condition = conditionOf(one, group);
     // A removed node must join the cluster again, not single groups.
@@ -82,13 +82,13 @@ export function predict(description: ClusterDescription): Prediction {
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
   const nodes = withUnreachableNodes(nodeViews(status, groups), survey);
   const scope = scopeOf(description, byDatabase, nodes);
-  const failures = failuresOf(scope);
+  const failures = writesAfterFailureByNode(scope);
   const loss = lossOutlook(scope);
   const backup = backupOutlook(scope);
-  const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
+  const coordinator = { etcd, isUnreachable: survey?.coordinatorLost === true };
   const coordinatorProblems = isRemoved(description)
     ? [finding('broken', 'this node was removed from its cluster: its databases get no new data', removedAdvice)]
-    : agreementProblems(coordinator, withTransactionCounts(nodes, survey), removal);
+    : findCoordinatorProblems(coordinator, withTransactionCounts(nodes, survey), removal);
   const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...databaseProblems(rated)];
   // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const durabilityFindings = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
@@ -133,8 +133,8 @@ interface GroupsWithForecasts {
 /** Adds a forecast to each group. Forecasts are memoized, because thousands of idle groups have only a few different states. */
 function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const { groups, survey, etcd, nowMs } = description;
-  const coordinator = { etcd, isLost: survey?.coordinatorLost === true };
-  const surroundings: Surroundings = { nowMs, coordinator, nodes: nodeStates(description) };
+  const coordinator = { etcd, isUnreachable: survey?.coordinatorLost === true };
+  const surroundings: ForecastContext = { nowMs, coordinator, nodes: nodeStates(description) };
   const known = new Map<string, GroupWithForecast['forecast']>();
   const forecastOf = (group: Group) => {
     const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
@@ -147,7 +147,7 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const forecasts = all.map((group) => ({ ...group, forecast: forecastOf(group) }));
   const removal = {
     isManaged: etcd.length > 0,
-    forced: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
+    nodesNeedingForce: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
   };
   return { byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
 }
@@ -189,7 +189,7 @@ function scopeOf(
   { status, survey }: ClusterDescription,
   byDatabase: ReadonlyMap<string, GroupWithForecast>,
   nodes: readonly NodeView[],
-): Scope {
+): OutlookScope {
   const local = new Map(status.databases.map((one) => [one.database, one]));
   // A witness has groups without databases.
   const names = [...new Set([...local.keys(), ...byDatabase.keys()])];
@@ -206,7 +206,7 @@ function scopeOf(
   const others =
     survey?.nodes.filter(({ reachable }) => reachable) ??
     reachableMembers.map(({ name }) => ({ name, unshared: undefined }));
-  return { self: status.nodeName, hasCoordinator: survey !== undefined, databases, others };
+  return { selfName: status.nodeName, hasCoordinator: survey !== undefined, databases, otherNodes: others };
 }
 
 function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefined, removal: RemovalRules): Finding[] {
@@ -215,7 +215,7 @@ function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefine
   const members = new Set(survey?.nodes.map(idOf));
   const hint =
     removal.isManaged && unreachableNodes.every(({ nodeId }) => members.has(nodeId))
-      ? absenceAdvice(names, removal)
+      ? unreachableNodesAdvice(names, removal)
       : `Start ${namesText(names)} again, or check the network between the nodes.`;
   const missing = names.map((name) => finding('at-risk', `node ${name} cannot be reached`, hint));
   const late = nodes
@@ -231,7 +231,7 @@ function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefine
 }
 
 /** What is wrong with databases, the worst first. Databases with the same problem share one finding. */
-function databaseProblems(rated: readonly Rated[]): Finding[] {
+function databaseProblems(rated: readonly RatedDatabase[]): Finding[] {
   const found = new Map<string, Finding>();
   for (const { status, condition } of rated) {
     if (condition.severity >= severities.atRisk) {

@@ -6,7 +6,7 @@ import type {
   DifferingCopy,
   ReplicatorStatus,
 } from '../../proto/interface.ts';
-import { failedTest, lateBackup } from '../backup/late-backup.ts';
+import { backupWithFailedTest, lateBackup } from '../backup/late-backup.ts';
 
 const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
@@ -31,12 +31,12 @@ export function namesText(names: readonly string[], conjunction = 'and'): string
 }
 
 /** How far a publication, a database with chosen rows of another one, has copied those rows. */
-export function copiedText({ rows, percent }: CopyProgress): string {
+export function rowCopyProgressText({ rows, percent }: CopyProgress): string {
   return `copying rows: ${percent} %, ${rows} so far`;
 }
 
 /** What a replica does with a snapshot, and where that comes from unless it is the upstream. */
-export function copyingText({ state, snapshot }: ReplicatorStatus): string {
+export function snapshotTransferText({ state, snapshot }: ReplicatorStatus): string {
   return `${state} a snapshot${snapshot?.source ? ` from ${snapshot.source}` : ''}`;
 }
 
@@ -49,7 +49,7 @@ export function differingCopyName({ kind, nodeName }: DifferingCopy): string {
 export function backupProblem({ backups }: DatabaseStatus): string {
   const late = lateBackup(backups);
   if (late === undefined) {
-    const failure = failedTest(backups)?.lastTest?.failure;
+    const failure = backupWithFailedTest(backups)?.lastTest?.failure;
     return failure === undefined ? '' : `BACKUP IS NOT USABLE: ${failure.code}: ${failure.message}`;
   }
   const reason = late.lastError === undefined ? '' : `: ${late.lastError.code}: ${late.lastError.message}`;

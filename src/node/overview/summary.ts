@@ -19,11 +19,11 @@ import { inTime } from '../../runtime/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { Node } from '../node.ts';
-import { withoutPlaces } from '../visible-status.ts';
+import { withoutBackupLocations } from '../visible-status.ts';
 import { severities } from './condition.ts';
 import { findingOf } from './findings.ts';
-import { copiesOf, type NodeView } from './node-views.ts';
-import { type ClusterDescription, predict, type Rated } from './prediction.ts';
+import { copiesByDatabase, type NodeView } from './node-views.ts';
+import { assessCluster, type ClusterDescription, type RatedDatabase } from './prediction.ts';
 import { roleText } from './status-words.ts';
 import { versionProblems } from './version-problems.ts';
 
@@ -63,7 +63,7 @@ interface Report {
   /** The nodes that have a copy of each database, by its name. */
   readonly copies: ReadonlyMap<string, readonly Partial<NodeView>[]>;
   /** The worst first. */
-  readonly rated: readonly Rated[];
+  readonly rated: readonly RatedDatabase[];
 }
 
 /**
@@ -159,7 +159,9 @@ export class Summaries {
 /** @param reader sees only what they may read; absent: everything */
 function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reader?: Identity): Report {
   const isVisible = ({ database }: { readonly database: string }) => reader?.may(database, 'read') !== false;
-  const databases = status.databases.filter(isVisible).map((one) => (reader === undefined ? one : withoutPlaces(one)));
+  const databases = status.databases
+    .filter(isVisible)
+    .map((one) => (reader === undefined ? one : withoutBackupLocations(one)));
   const visible = { ...status, databases };
   const visibleGroups = groups.filter(isVisible);
   const description = {
@@ -169,7 +171,7 @@ function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reade
     etcd,
     nowMs,
   };
-  const { outlook, problems, nodes, rated } = predict(description);
+  const { outlook, problems, nodes, rated } = assessCluster(description);
   const systemGroup = groups.find(({ database }) => database === systemDatabaseName);
   const nodesSharingUsers = new Set(systemGroup?.members.map(({ nodeId }) => nodeId));
   return {
@@ -180,7 +182,7 @@ function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reade
       sharesUsers: node.isSelf || nodesSharingUsers.has(node.nodeId),
     })),
     counts: countsOf(rated),
-    copies: copiesOf(visible, visibleGroups),
+    copies: copiesByDatabase(visible, visibleGroups),
     rated,
   };
 }
@@ -208,7 +210,7 @@ function nodeSummary(
   return { ...node, httpUrl: isSelf ? httpUrl : node.httpUrl, vitals: isSelf ? vitals : undefined };
 }
 
-function countsOf(rated: readonly Rated[]): DatabaseCounts {
+function countsOf(rated: readonly RatedDatabase[]): DatabaseCounts {
   const count = (severity: number) => rated.filter(({ condition }) => condition.severity === severity).length;
   return {
     all: rated.length,
@@ -220,16 +222,16 @@ function countsOf(rated: readonly Rated[]): DatabaseCounts {
   };
 }
 
-function sizeOf({ status }: Rated): number {
+function sizeOf({ status }: RatedDatabase): number {
   return status.storage?.databaseSizeBytes ?? 0;
 }
 
-function lagOf({ status: { replicator, publication } }: Rated): number {
+function lagOf({ status: { replicator, publication } }: RatedDatabase): number {
   return publication?.lagTransactions || (replicator?.lagTransactions ?? 0);
 }
 
 /** @param rated the worst first */
-function sortDatabases(rated: readonly Rated[], order: string): readonly Rated[] {
+function sortDatabases(rated: readonly RatedDatabase[], order: string): readonly RatedDatabase[] {
   switch (order) {
     case 'name':
       return rated.toSorted((a, b) => (a.status.database < b.status.database ? -1 : 1));
@@ -242,7 +244,7 @@ function sortDatabases(rated: readonly Rated[], order: string): readonly Rated[]
   }
 }
 
-function databaseSummary(one: Rated, copies: Report['copies'], identity: Identity): DatabaseSummary {
+function databaseSummary(one: RatedDatabase, copies: Report['copies'], identity: Identity): DatabaseSummary {
   const { status, condition, group } = one;
   const { database, state, logSizeBytes, backups } = status;
   const activeBackups = backups.filter((backup) => backup.state !== 'standby');

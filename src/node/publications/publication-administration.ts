@@ -3,7 +3,7 @@
  * read-only database with chosen tables, columns and rows of another one on the same node, its source. A collection combines the rows of
  * several sources. Both get their rows by pulling them from a source (`Merging.pullChanges`).
  */
-import { Database, type DatabaseContext, type TakeOptions, type TakeReport } from '../../database/interface.ts';
+import { Database, type DatabaseContext, type PullOptions, type PullReport } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type {
   PublicationRequest,
@@ -14,10 +14,10 @@ import type {
 import {
   type CollectedSource,
   collectionStatements,
-  hasSubscribers,
+  hasSubscriberTables,
   type Publication,
   publicationStatements,
-  withSubscribers,
+  withSubscriberTables,
 } from '../../sqlite/interface.ts';
 import { sourceDatabaseOf } from '../databases/specification.ts';
 import { firstTerm } from '../following/follow-settings.ts';
@@ -45,7 +45,7 @@ export class PublicationAdministration {
       await database.writer.transact(statements);
       // Reopening makes the database read from its content that it is a publication.
       await database.leadership.reopen();
-      await database.merging.take(source, { isPublished: true, isPart: true });
+      await database.merging.pullChanges(source, { isPublicationOrCollection: true, yieldsDuringCopy: true });
     };
     await managed.use((source) =>
       databases.add(request.database, 'importing', (context) => createPublication(source, context)),
@@ -58,11 +58,13 @@ export class PublicationAdministration {
     const definition = publicationOf(request);
     const managed = this.#node.databases.get(database);
     // Changes of the definition of a publication run one at a time.
-    await managed.definitions.run(async () => {
-      const { publication: current } = (await this.#requirePublication(database, source)).scope(new Uint8Array());
+    await managed.publicationChangeQueue.run(async () => {
+      const { publication: current } = (await this.#requirePublication(database, source)).subscriberScope(
+        new Uint8Array(),
+      );
       // Subscribers that write need the tables of members and conflicts, so the new definition keeps them.
       await this.#pull(request, {
-        publication: hasSubscribers(current) ? withSubscribers(database, definition) : definition,
+        publication: hasSubscriberTables(current) ? withSubscriberTables(database, definition) : definition,
       });
     });
     managed.following.publication?.retry();
@@ -78,13 +80,13 @@ export class PublicationAdministration {
     await databases.wake(database);
     const { part } = databases.get(database).specification;
     if (part?.kind !== 'collection') {
-      return (await this.#pull(request, { isVerified: true })).compared;
+      return (await this.#pull(request, { comparesAllRows: true })).compared;
     }
     let rows = 0;
     let different = 0;
     for (const name of part.sources) {
       const source = sourceDatabaseOf({ database, source: name });
-      const { compared } = await this.#pull(request, { isVerified: true, source: { name } }, source);
+      const { compared } = await this.#pull(request, { comparesAllRows: true, source: { name } }, source);
       rows += compared.rows;
       different += compared.different;
     }
@@ -93,11 +95,14 @@ export class PublicationAdministration {
 
   async #pull(
     { database: name, source }: VerifyPublicationRequest,
-    options: TakeOptions,
+    options: PullOptions,
     sourceDatabase: string = source,
-  ): Promise<TakeReport> {
+  ): Promise<PullReport> {
     const merging = await this.#requirePublication(name, source);
-    return await merging.take(await this.#node.databases.wake(sourceDatabase), { ...options, isPublished: true });
+    return await merging.pullChanges(await this.#node.databases.wake(sourceDatabase), {
+      ...options,
+      isPublicationOrCollection: true,
+    });
   }
 
   /** @throws QuorateError WRONG_ROLE */
@@ -202,7 +207,10 @@ export class CollectionAdministration {
         });
       }
       // Adding or removing a source reads no rows from it, so the collection itself is passed in its place.
-      return await action((source) => database.merging.take(database, { source, isPublished: true }), part.sources);
+      return await action(
+        (source) => database.merging.pullChanges(database, { source, isPublicationOrCollection: true }),
+        part.sources,
+      );
     });
   }
 }

@@ -5,10 +5,10 @@
 import type { ReplicationLimits } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { hasContact } from '../../replication/interface.ts';
+import { isInContactWithUpstream } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type CopyProgress, maxUnstoredTransactions } from '../../sqlite/interface.ts';
-import { WokenTask } from '../multi-primary/woken-task.ts';
+import { CoalescingTask } from '../multi-primary/coalescing-task.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
 /** Minimum time between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows. */
@@ -21,9 +21,9 @@ interface PublicationLinkOptions {
   readonly database: Pick<Database, 'merging' | 'name'>;
   readonly sourceName: string;
   /** If the database collects several sources: what it calls this one. */
-  readonly collected?: string | undefined;
+  readonly nameInCollection?: string | undefined;
   /** The source on this node. */
-  readonly source: () => Pick<OtherDatabase, 'opened' | 'replicatorStatus'> | undefined;
+  readonly source: () => Pick<OtherDatabase, 'openDatabase' | 'replicatorStatus'> | undefined;
   readonly runtime: Runtime;
   readonly limits: Pick<ReplicationLimits, 'backoffInitialMs' | 'backoffMaxMs' | 'refusedRetryMs'>;
 }
@@ -51,8 +51,8 @@ export interface PublicationState {
  */
 export class PublicationLink implements AsyncDisposable {
   readonly #options: PublicationLinkOptions;
-  readonly #pullTask: WokenTask;
-  readonly #checkTask: WokenTask;
+  readonly #pullTask: CoalescingTask;
+  readonly #checkTask: CoalescingTask;
   #subscription: { readonly source: Database; readonly unsubscribe: () => void } | undefined;
   #pulledTxId = 0;
   #progress: CopyProgress | undefined;
@@ -60,10 +60,10 @@ export class PublicationLink implements AsyncDisposable {
   constructor(options: PublicationLinkOptions) {
     const { runtime, limits } = options;
     this.#options = options;
-    this.#pullTask = new WokenTask({ runtime, pauseMs, ...limits, run: () => this.#pull() });
-    this.#checkTask = new WokenTask({
+    this.#pullTask = new CoalescingTask({ runtime, minIntervalMs: pauseMs, ...limits, run: () => this.#pull() });
+    this.#checkTask = new CoalescingTask({
       runtime,
-      pauseMs: checkIntervalMs,
+      minIntervalMs: checkIntervalMs,
       ...limits,
       run: async () => this.#wakeIfBehind(),
     });
@@ -76,16 +76,19 @@ export class PublicationLink implements AsyncDisposable {
     const progress = this.#progress;
     const error = this.#pullTask.error ?? this.#upstreamError;
     const { sourceName: source } = this.#options;
-    const lagTransactions = Math.max(0, (this.#options.source()?.opened?.visiblePosition().txId ?? 0) - takenTxId);
-    return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retry() };
+    const lagTransactions = Math.max(
+      0,
+      (this.#options.source()?.openDatabase?.visiblePosition().txId ?? 0) - takenTxId,
+    );
+    return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retryNow() };
   }
 
   /** For a source of a collection: why its replica receives no changes. */
   get #upstreamError(): QuorateError | undefined {
-    const { collected, sourceName, source } = this.#options;
-    const status = collected === undefined ? undefined : source()?.replicatorStatus;
+    const { nameInCollection, sourceName, source } = this.#options;
+    const status = nameInCollection === undefined ? undefined : source()?.replicatorStatus;
     const { lastError } = status ?? {};
-    return status === undefined || lastError === undefined || hasContact(status)
+    return status === undefined || lastError === undefined || isInContactWithUpstream(status)
       ? undefined
       : new QuorateError(lastError.code, `${sourceName} receives no changes: ${lastError.message}`, {
           hint: lastError.hint,
@@ -99,15 +102,15 @@ export class PublicationLink implements AsyncDisposable {
 
   #wakeIfBehind(): void {
     this.#checkTask.wake();
-    const source = this.#options.source()?.opened;
+    const source = this.#options.source()?.openDatabase;
     if (source !== this.#subscription?.source || source?.visiblePosition().txId !== this.#pulledTxId) {
       this.#pullTask.wake();
     }
   }
 
   async #pull(): Promise<void> {
-    const { database, sourceName, collected } = this.#options;
-    const source = this.#options.source()?.opened;
+    const { database, sourceName, nameInCollection } = this.#options;
+    const source = this.#options.source()?.openDatabase;
     this.#subscribeTo(source);
     if (source === undefined) {
       throw new QuorateError(
@@ -118,18 +121,18 @@ export class PublicationLink implements AsyncDisposable {
         },
       );
     }
-    if (collected !== undefined && source.databaseId === undefined) {
+    if (nameInCollection !== undefined && source.databaseId === undefined) {
       // The replica of this source has no content yet.
       return;
     }
     const { hub, progress } = await database.merging
-      .take(source, {
-        isPublished: true,
-        isPart: true,
-        source: collected === undefined ? undefined : { name: collected },
+      .pullChanges(source, {
+        isPublicationOrCollection: true,
+        yieldsDuringCopy: true,
+        source: nameInCollection === undefined ? undefined : { name: nameInCollection },
       })
       .catch((error: unknown) => {
-        throw isQuorateError(error) && error.code === 'INVALID_ARGUMENT' && collected === undefined
+        throw isQuorateError(error) && error.code === 'INVALID_ARGUMENT' && nameInCollection === undefined
           ? this.#outdatedDefinitionError(error)
           : error;
       });

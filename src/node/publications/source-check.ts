@@ -4,11 +4,11 @@
  */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { mergedTransaction, sourceOf } from '../../sqlite/interface.ts';
+import { readMergedTransaction, sourceDatabaseNameOf } from '../../sqlite/interface.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
 /** Whether a database is a hub, member, publication or collection, or a replica of one, which would exchange rows once it is primary. */
-export function exchangesRows({ merging, gauges }: Database): boolean {
+export function hasMultiPrimaryRole({ merging, gauges }: Database): boolean {
   return merging.part() !== undefined || gauges.isPartial;
 }
 
@@ -22,13 +22,13 @@ export function lacksSource(replica: Database, find: (name: string) => OtherData
   if (part === undefined) {
     return false;
   }
-  const source = sourceOf(part) ?? name;
+  const source = sourceDatabaseNameOf(part) ?? name;
   // An unrelated database can have the name of the source, so check by its id that rows were pulled from it.
   const { databaseId } = (source !== name && find(source)) || {};
-  return databaseId === undefined || mergedTransaction(filePath, databaseId).txId === 0;
+  return databaseId === undefined || readMergedTransaction(filePath, databaseId).txId === 0;
 }
 
-export function partialCopyCannotLead(name: string): QuorateError {
+export function partialCopyCannotLeadError(name: string): QuorateError {
   return new QuorateError(
     'WRONG_ROLE',
     `${name} contains only a part of another database, so it cannot become primary`,

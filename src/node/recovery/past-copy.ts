@@ -3,7 +3,7 @@ import path from 'node:path';
 import { type RestoreProgress, restoreDatabase, withRestoreCommand } from '../../backup/interface.ts';
 import { Database, type DatabaseContext, logPath, requireFreeBytes } from '../../database/interface.ts';
 import { type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { type LogPosition, readRange } from '../../log/interface.ts';
+import { type LogPosition, readLogRange } from '../../log/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import {
   copySnapshot,
@@ -65,7 +65,11 @@ async function* copyFromLog(
   const { files } = runtime;
   using log = new PastLog(source, runtime);
   const txId =
-    point.kind === 'time' ? await log.stateAt(point.atMs) : point.kind === 'latest' ? log.end.txId : point.txId;
+    point.kind === 'time'
+      ? await log.txIdOfStateAt(point.atMs)
+      : point.kind === 'latest'
+        ? log.appliedPosition.txId
+        : point.txId;
   const position = txId === undefined ? undefined : await log.reader.positionOf(txId);
   if (position === undefined) {
     return undefined;
@@ -73,15 +77,15 @@ async function* copyFromLog(
   const file = path.join(directory, 'past.sqlite');
   const maxBytes = source.targets.length > 0 ? maxUndoneBytes : Infinity;
   const blocks = (after: LogPosition, end: LogPosition) =>
-    listBlocks(readRange(files, logPath(path.dirname(source.file)), after.txId + 1, end), { after, end, maxBytes });
+    listBlocks(readLogRange(files, logPath(path.dirname(source.file)), after.txId + 1, end), { after, end, maxBytes });
   try {
-    const blocksBeforeCopy = blocks(position, log.end);
+    const blocksBeforeCopy = blocks(position, log.appliedPosition);
     requireFreeBytes(files, directory, files.fileSizeSync(source.file), limits.minFreeBytes);
     const end = await copySnapshot(source.file, file);
-    const blocksToUndo = [...blocksBeforeCopy, ...blocks(log.end, end)].reverse();
+    const blocksToUndo = [...blocksBeforeCopy, ...blocks(log.appliedPosition, end)].reverse();
     using copy = ReplicaConnection.open(file);
     for (const [i, block] of blocksToUndo.entries()) {
-      const records = Array.from(readRange(files, logPath(path.dirname(source.file)), block.firstTxId, block.end));
+      const records = Array.from(readLogRange(files, logPath(path.dirname(source.file)), block.firstTxId, block.end));
       copy.begin();
       for (const { operations } of records.reverse()) {
         copy.undo(operations, { rowsOnly: true });
@@ -116,7 +120,7 @@ interface BlockLimits {
 }
 
 /** Divides records into blocks. @throws QuorateError SNAPSHOT_REQUIRED if they cannot be undone, or are too many */
-function listBlocks(records: ReturnType<typeof readRange>, { after, end, maxBytes }: BlockLimits): UndoBlock[] {
+function listBlocks(records: ReturnType<typeof readLogRange>, { after, end, maxBytes }: BlockLimits): UndoBlock[] {
   const blocks: UndoBlock[] = [];
   let firstTxId = after.txId + 1;
   let currentBlockBytes = 0;

@@ -12,10 +12,10 @@ test('the state at a time is refused if its last transaction was written while t
   await using database = await Database.create(folder.context('shop'), primarySettings);
   await database.writer.transact([{ sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY)' }]);
   using log = new PastLog({ file: database.filePath } as PastSource, createNodeRuntime());
-  const record = (await log.record(log.end.txId)) as LogRecord;
-  assert.equal(await log.stateAt(record.timeMs), record.txId);
+  const record = (await log.record(log.appliedPosition.txId)) as LogRecord;
+  assert.equal(await log.txIdOfStateAt(record.timeMs), record.txId);
   for (const wrong of [{ timeMs: 5_000 }, { timeCounter: firstUndatedCounter }]) {
     t.mock.method(log, 'record', async () => ({ ...record, ...wrong }));
-    await assert.rejects(log.stateAt(record.timeMs), /the clock was wrong/);
+    await assert.rejects(log.txIdOfStateAt(record.timeMs), /the clock was wrong/);
   }
 });

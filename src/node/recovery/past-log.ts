@@ -19,7 +19,7 @@ import type {
 } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type AppliedPosition, describeRecord, ReadConnection, summarizeRecord } from '../../sqlite/interface.ts';
-import { RowPage, shownJson } from './row-page.ts';
+import { RowPage, truncatedRowJson } from './row-page.ts';
 import type { PastSource } from './types.ts';
 
 /** The log is listed backwards in blocks of this many transactions. */
@@ -36,19 +36,19 @@ const defaultLimit = 50;
 export class PastLog implements Disposable {
   readonly reader: LogReader;
   /** The last transaction in the SQLite file. */
-  readonly end: AppliedPosition;
+  readonly appliedPosition: AppliedPosition;
   /** The oldest transaction kept. */
   readonly firstTxId: number;
 
   constructor({ file }: PastSource, { files }: Runtime) {
     using connection = ReadConnection.open(file);
-    this.end = connection.readPosition();
+    this.appliedPosition = connection.readPosition();
     this.reader = LogReader.open(files, logPath(path.dirname(file)));
     this.firstTxId = this.reader.firstTxId();
   }
 
   async record(txId: number): Promise<LogRecord | undefined> {
-    if (txId < this.firstTxId || txId > this.end.txId) {
+    if (txId < this.firstTxId || txId > this.appliedPosition.txId) {
       return undefined;
     }
     const [record] = decodeRecords((await this.reader.read(txId, txId, 1)).bytes);
@@ -56,9 +56,9 @@ export class PastLog implements Disposable {
   }
 
   /** The last transaction up to a time, in milliseconds since 1970; undefined if the log begins later. */
-  async lastUntil(atMs: number): Promise<number | undefined> {
+  async lastTxIdUntil(atMs: number): Promise<number | undefined> {
     let low = this.firstTxId - 1;
-    let high = this.end.txId;
+    let high = this.appliedPosition.txId;
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
       const isLater = ((await this.record(middle))?.timeMs ?? 0) > atMs;
@@ -68,8 +68,8 @@ export class PastLog implements Disposable {
   }
 
   /** Like `lastTxIdUntil`, for restoring the state at that time. @throws QuorateError BACKUP_NOT_FOUND if the clock was not set then */
-  async stateAt(atMs: number): Promise<number | undefined> {
-    const txId = await this.lastUntil(atMs);
+  async txIdOfStateAt(atMs: number): Promise<number | undefined> {
+    const txId = await this.lastTxIdUntil(atMs);
     const record = txId === undefined ? undefined : await this.record(txId);
     if (record !== undefined && isUndated(record, atMs)) {
       throw unknownTime(atMs, record.txId);
@@ -78,7 +78,7 @@ export class PastLog implements Disposable {
   }
 
   /** Yields the transactions before `txId`, newest first. */
-  async *before(txId: number): AsyncGenerator<BackupLogEntry, void, undefined> {
+  async *transactionsBefore(txId: number): AsyncGenerator<BackupLogEntry, void, undefined> {
     for (let last = txId - 1; last >= this.firstTxId; last -= blockTransactions) {
       const entries: BackupLogEntry[] = [];
       for (let next = Math.max(this.firstTxId, last - blockTransactions + 1); next <= last; ) {
@@ -151,9 +151,9 @@ export async function listTransactions(
     return transactions.length >= (limit || defaultLimit) || clock.monotonicMs() > deadlineMs;
   };
   const answer = (nextTxId: number) => ({ transactions, nextTxId, loggedTxId: log.firstTxId });
-  const lastTxId = untilMs === 0 ? log.end.txId : ((await log.lastUntil(untilMs)) ?? log.firstTxId - 1);
+  const lastTxId = untilMs === 0 ? log.appliedPosition.txId : ((await log.lastTxIdUntil(untilMs)) ?? log.firstTxId - 1);
   const listBeforeTxId = Math.min(lastTxId + 1, beforeTxId || Infinity);
-  for await (const entry of log.before(listBeforeTxId)) {
+  for await (const entry of log.transactionsBefore(listBeforeTxId)) {
     if (addIfWanted(entry)) {
       return answer(entry.txId > 1 ? entry.txId : 0);
     }
@@ -202,6 +202,6 @@ export async function listChanges(
     .filter((change) => 'table' in change)
     .filter(({ table: name }) => wantedTable === '' || name.toLowerCase() === wantedTable);
   const page = new RowPage(maxRows || defaultLimit);
-  changes.drop(skipRows).every((change) => page.add(shownJson(change, ['before', 'after'])));
-  return { transaction: entryOf(record), changesJson: page.rows, more: page.more };
+  changes.drop(skipRows).every((change) => page.add(truncatedRowJson(change, ['before', 'after'])));
+  return { transaction: entryOf(record), changesJson: page.rows, more: page.hasMore };
 }

@@ -15,7 +15,7 @@ import { rowKinds } from '../../sqlite/interface.ts';
 import { compareFiles } from '../backup/compare-rows.ts';
 import { copyRowsBack } from '../backup/row-writer.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { databaseFor, type Node } from '../node.ts';
+import { type Node, requestedDatabase } from '../node.ts';
 import { RowPage } from './row-page.ts';
 import type { PastCopy, PastSource } from './types.ts';
 
@@ -39,24 +39,24 @@ const emptyResponse: PastRowsResponse = {
  * Serves the requests for point-in-time recovery of rows: lists past transactions and their changes, compares a database with an earlier
  * state, and copies rows back.
  */
-export class Recovery {
+export class RowRecovery {
   readonly #node: Node;
 
   constructor(node: Node) {
     this.#node = node;
   }
 
-  transactions(request: TransactionsRequest, signal: AbortSignal): Promise<TransactionsResponse> {
+  listTransactions(request: TransactionsRequest, signal: AbortSignal): Promise<TransactionsResponse> {
     const limited = { ...request, limit: Math.min(request.limit, maxPageLength) };
     return this.#withSource(request.database, (source) =>
-      this.#node.past.read({ kind: 'transactions', source, request: limited }, signal),
+      this.#node.pastStates.runInChildProcess({ kind: 'transactions', source, request: limited }, signal),
     );
   }
 
-  changes(request: TransactionChangesRequest, signal: AbortSignal): Promise<TransactionChangesResponse> {
+  listChanges(request: TransactionChangesRequest, signal: AbortSignal): Promise<TransactionChangesResponse> {
     const limited = { ...request, maxRows: Math.min(request.maxRows, maxPageLength) };
     return this.#withSource(request.database, (source) =>
-      this.#node.past.read({ kind: 'changes', source, request: limited }, signal),
+      this.#node.pastStates.runInChildProcess({ kind: 'changes', source, request: limited }, signal),
     );
   }
 
@@ -65,14 +65,18 @@ export class Recovery {
    * @param begin begins a transaction of the caller, with deferred foreign keys; undefined to change nothing
    * @throws QuorateError INVALID_ARGUMENT, BACKUP_NOT_FOUND, OVERLOADED, and those of `copyRowsBack`
    */
-  rows(request: PastRowsRequest, begin: BeginTransaction | undefined, signal: AbortSignal): Promise<PastRowsResponse> {
+  compareOrRestoreRows(
+    request: PastRowsRequest,
+    begin: BeginTransaction | undefined,
+    signal: AbortSignal,
+  ): Promise<PastRowsResponse> {
     return this.#withSource(request.database, async (source, database, managedDatabase) => {
       const point = restorePointOf(request, database);
       const flushBackup = () =>
         Promise.allSettled(
-          [...managedDatabase.backup.uploads.values()].map((upload) => upload.flush(backupFlushTimeoutMs)),
+          [...managedDatabase.backup.uploadersByTarget.values()].map((upload) => upload.flush(backupFlushTimeoutMs)),
         );
-      const answer = await this.#node.past.use(source, point, flushBackup, (copy) =>
+      const answer = await this.#node.pastStates.withCopyAt(source, point, flushBackup, (copy) =>
         this.#compare(request, { source, copy, begin, signal }),
       );
       return 'progress' in answer ? { ...emptyResponse, ...answer } : answer;
@@ -83,8 +87,8 @@ export class Recovery {
     request: PastRowsRequest,
     { source, copy, begin, signal }: Comparison,
   ): Promise<PastRowsResponse & { readonly progress: undefined }> {
-    const { runtime, past } = this.#node;
-    using _slot = await past.readers.take(signal);
+    const { runtime, pastStates } = this.#node;
+    using _slot = await pastStates.readerSlots.take(signal);
     // `until` names the earlier state: by a time, by its last transaction, or by the transaction to undo (`undoneTxId`).
     const { until, tables, where, columns, skipRows, unchangedSince } = request;
     const undoneTxId = until?.$case === 'undoneTxId' ? until.value : undefined;
@@ -114,7 +118,7 @@ export class Recovery {
       past: {
         undoneTxId,
         skipRows,
-        unchangedSince: unchangedSince || undoneTxId,
+        unchangedSinceTxId: unchangedSince || undoneTxId,
         end: copy.hash && { txId: copy.txId, hash: copy.hash },
         names: copy.names,
       },
@@ -132,7 +136,7 @@ export class Recovery {
     const restored = await (begin === undefined
       ? compare(() => {})
       : copyRowsBack(compare, { begin, clock: runtime.clock }));
-    return { ...answer, rowsJson: page.rows, more: page.more, restoredTxId: restored?.txId ?? 0 };
+    return { ...answer, rowsJson: page.rows, more: page.hasMore, restoredTxId: restored?.txId ?? 0 };
   }
 
   /** Runs an action with the files and backups of a database, and keeps the database open meanwhile. */
@@ -140,7 +144,7 @@ export class Recovery {
     name: string,
     action: (source: PastSource, database: Database, managedDatabase: ManagedDatabase) => Promise<Answer>,
   ): Promise<Answer> {
-    const managedDatabase = databaseFor(this.#node, name);
+    const managedDatabase = requestedDatabase(this.#node, name);
     return managedDatabase.use((database) => {
       const databaseId = Buffer.from(database.requireContent()).toString('hex');
       const { targets } = managedDatabase.backup;

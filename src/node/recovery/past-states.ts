@@ -3,7 +3,7 @@ import type { DatabaseLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { RestoreProgress } from '../../proto/interface.ts';
 import { type Runtime, Schedule, Slots, siblingModule } from '../../runtime/interface.ts';
-import { workResults } from '../work-process.ts';
+import { runInWorkProcess } from '../work-process.ts';
 import type { CopyStep, PastCopy, PastSource, PastWork } from './types.ts';
 
 /** Maximum number of copies on disk, for all databases together. */
@@ -48,7 +48,7 @@ interface CachedCopy {
 export class PastStates implements AsyncDisposable {
   readonly #options: PastStatesOptions;
   readonly #copies = new Map<string, CachedCopy>();
-  readonly readers = new Slots(maxReaders);
+  readonly readerSlots = new Slots(maxReaders);
   readonly #schedule: Schedule;
 
   constructor(options: PastStatesOptions) {
@@ -60,9 +60,13 @@ export class PastStates implements AsyncDisposable {
    * Runs a request in a child process once a slot is free, and returns its first answer.
    * @throws QuorateError as `listTransactions` and `listChanges` do
    */
-  async read<Answer>(work: PastWork, signal: AbortSignal): Promise<Answer> {
-    using _slot = await this.readers.take(signal);
-    const results = workResults<Answer>(childProcessModuleUrl, work, AbortSignal.any([signal, this.#schedule.signal]));
+  async runInChildProcess<Answer>(work: PastWork, signal: AbortSignal): Promise<Answer> {
+    using _slot = await this.readerSlots.take(signal);
+    const results = runInWorkProcess<Answer>(
+      childProcessModuleUrl,
+      work,
+      AbortSignal.any([signal, this.#schedule.signal]),
+    );
     try {
       return (await results.next()).value as Answer;
     } finally {
@@ -76,7 +80,7 @@ export class PastStates implements AsyncDisposable {
    * @returns the progress if the copy is not ready yet: ask again
    * @throws QuorateError OVERLOADED if others use all copies; those of `makePastCopy`
    */
-  async use<Result>(
+  async withCopyAt<Result>(
     source: PastSource,
     point: RestorePoint,
     flushBackup: () => Promise<unknown>,
@@ -119,7 +123,7 @@ export class PastStates implements AsyncDisposable {
     const abortController = new AbortController();
     const work: PastWork = { kind: 'copy', ...wanted, directory, limits };
     const copy = async () => {
-      for await (const step of workResults<CopyStep>(childProcessModuleUrl, work, abortController.signal)) {
+      for await (const step of runInWorkProcess<CopyStep>(childProcessModuleUrl, work, abortController.signal)) {
         if (step.kind === 'done') {
           cached.isReady = true;
           return step.copy;
@@ -175,7 +179,7 @@ export class PastStates implements AsyncDisposable {
     const { directory } = cached;
     const remove = async () => {
       await cached.ready.catch(() => {});
-      await this.read({ kind: 'remove', directory }, this.#schedule.signal);
+      await this.runInChildProcess({ kind: 'remove', directory }, this.#schedule.signal);
     };
     remove().catch(() => this.#options.runtime.files.removeSync(directory));
   }

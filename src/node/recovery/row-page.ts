@@ -12,7 +12,7 @@ export class RowPage {
   readonly #maxRows: number;
   #totalCharacters = 0;
   /** Whether there are more rows. */
-  more = false;
+  hasMore = false;
 
   constructor(maxRows: number) {
     this.#maxRows = maxRows;
@@ -20,17 +20,17 @@ export class RowPage {
 
   /** Returns false if there is no room for the row. */
   add(json: string): boolean {
-    this.more ||= this.rows.length >= this.#maxRows || this.#totalCharacters > maxPageCharacters;
-    if (!this.more) {
+    this.hasMore ||= this.rows.length >= this.#maxRows || this.#totalCharacters > maxPageCharacters;
+    if (!this.hasMore) {
       this.rows.push(json);
       this.#totalCharacters += json.length;
     }
-    return !this.more;
+    return !this.hasMore;
   }
 }
 
 /** A row as JSON, with only the start of long values. @param valueFields the fields with column values; keys stay complete */
-export function shownJson<Row extends object>(row: Row, valueFields: readonly (keyof Row)[]): string {
+export function truncatedRowJson<Row extends object>(row: Row, valueFields: readonly (keyof Row)[]): string {
   return JSON.stringify({
     ...row,
     ...Object.fromEntries(valueFields.map((field) => [field, truncateStrings(row[field])])),

@@ -8,7 +8,7 @@ import type { Clock } from '../../runtime/interface.ts';
 export const maxDirectConnections = 32;
 
 /** A database that is not busy gets an offer only while the node has fewer connections than this. */
-export const freeDirectConnections = 4;
+export const maxConnectionsWhenNotBusy = 4;
 
 /** A connection that has carried no record for this long, in milliseconds, is evicted when a busy database needs its slot. */
 const evictAfterUnusedMs = 10_000;
@@ -22,7 +22,7 @@ export interface BudgetedConnection {
 }
 
 /** Decides which databases of a node get a direct connection. */
-export class DirectBudget {
+export class DirectConnectionBudget {
   readonly #clock: Clock;
   readonly #connections = new Set<BudgetedConnection>();
 
@@ -41,7 +41,7 @@ export class DirectBudget {
         this.#connections.delete(existing);
       }
     }
-    const hasRoom = this.#connections.size < (isBusy ? maxDirectConnections : freeDirectConnections);
+    const hasRoom = this.#connections.size < (isBusy ? maxDirectConnections : maxConnectionsWhenNotBusy);
     if (hasRoom) {
       this.#connections.add(connection);
     }

@@ -5,8 +5,8 @@ import {
   decodeDirectAck,
   encodeDirectRecords,
   type FrameListener,
-  proofBytes,
   type ReplicationSink,
+  secretHalfBytes,
 } from '../../database/interface.ts';
 import { genesisHash, RecordEncoder } from '../../log/interface.ts';
 import type { ExportTxRequest, ExportTxResponse } from '../../proto/interface.ts';
@@ -15,7 +15,7 @@ import { ReplicaSession } from '../replica-session.ts';
 
 const databaseId = Buffer.alloc(16, 1);
 const hash = Buffer.from(genesisHash(databaseId));
-const secret = Buffer.from(Array.from({ length: 2 * proofBytes }, (_, i) => i));
+const secret = Buffer.from(Array.from({ length: 2 * secretHalfBytes }, (_, i) => i));
 const settled = () => new Promise((resolve) => setImmediate(resolve));
 
 /** Consecutive records; their hashes are wrong. */
@@ -53,7 +53,7 @@ class Replica {
       unappliedBytes: () => 0,
       promisedTerm: () => this.promisedTerm,
       commitTo: () => {},
-      ends: async () => ({ durable: nothing, committed: nothing, between: [] }),
+      logEnds: async () => ({ durable: nothing, committed: nothing, between: [] }),
       initialize: async () => {},
       append: async (records: Uint8Array) => {
         const view = Buffer.from(records);
@@ -149,11 +149,11 @@ class Replica {
   }
 }
 
-const proof = secret.subarray(proofBytes);
+const proof = secret.subarray(secretHalfBytes);
 
 test('a replica acknowledges directly what has arrived directly, once it is durable', async () => {
   const replica = await Replica.follow();
-  assert.deepEqual(replica.proofs, [secret.subarray(0, proofBytes)]);
+  assert.deepEqual(replica.proofs, [secret.subarray(0, secretHalfBytes)]);
   await replica.directly(proof);
   await replica.records(1);
   assert.deepEqual(replica.direct, []);
@@ -206,7 +206,7 @@ test('what is durable after the connection was cut is acknowledged over gRPC at 
 });
 
 test('a replica takes nothing from a stranger at the port of its upstream', async () => {
-  for (const frame of [secret.subarray(0, proofBytes), Buffer.alloc(0)]) {
+  for (const frame of [secret.subarray(0, secretHalfBytes), Buffer.alloc(0)]) {
     const replica = await Replica.follow();
     await replica.directly(frame);
     assert.ok(!replica.isConnected);

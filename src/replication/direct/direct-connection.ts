@@ -10,9 +10,9 @@ import {
   encodeDirectAck,
   type FrameChannel,
   type FrameListener,
-  maxContentBytes,
-  proofBytes,
+  maxFrameContentBytes,
   SocketFrames,
+  secretHalfBytes,
   type Upstream,
 } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -36,7 +36,7 @@ export function connectDirectly(
   socket.setNoDelay(true);
   socket.setTimeout(connectTimeoutMs, () => socket.destroy());
   socket.once(tlsOptions === undefined ? 'connect' : 'secureConnect', () => socket.setTimeout(0));
-  return new SocketFrames(socket, maxContentBytes, () => listener);
+  return new SocketFrames(socket, maxFrameContentBytes, () => listener);
 }
 
 interface DirectConnectionOptions {
@@ -72,12 +72,12 @@ export class DirectConnection {
         }
       },
     });
-    this.#channel.send(options.offer.secret.subarray(0, proofBytes));
+    this.#channel.send(options.offer.secret.subarray(0, secretHalfBytes));
   }
 
   /** Authenticates the upstream: only it knows the second half of the secret. */
   #authenticateUpstream(proof: Uint8Array): void {
-    const expected = this.#options.offer.secret.subarray(proofBytes);
+    const expected = this.#options.offer.secret.subarray(secretHalfBytes);
     if (proof.length !== expected.length || !timingSafeEqual(proof, expected)) {
       throw new QuorateError('UNAUTHENTICATED', 'the port belongs to another program than the upstream');
     }

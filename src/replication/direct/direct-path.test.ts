@@ -35,7 +35,7 @@ class Upstream {
       exportableTxId: () => this.#tip,
       awaitedCount: () => this.#awaited,
       positions: () => ({ tip: this.#tip, durable: this.#tip, commit: this.#tip, applied: this.#tip, term: 3 }),
-      awaited: () => (this.#awaited > 0 ? { durable: true, applied: false } : undefined),
+      awaitedAcks: () => (this.#awaited > 0 ? { durable: true, applied: false } : undefined),
       read: async (firstTxId) => ({ bytes: Buffer.from([firstTxId]), firstTxId, lastTxId: this.#tip }),
       subscribe: (listener) => {
         this.#wakes.push(listener);
@@ -47,12 +47,12 @@ class Upstream {
       firstTxId: () => 1,
       acknowledge: () => {},
       connected: () => {},
-      hold: () => {},
+      retainLogForReplica: () => {},
       logBytes: () => 0,
       databaseBytes: () => 0,
       ackMembers: () => [],
       countsNodesOnly: () => false,
-      asksForAcks: () => true,
+      requiresAcks: () => true,
       isPartial: () => false,
       traces: () => [],
       positionOf: async () => nothing,
@@ -192,12 +192,12 @@ test('gRPC waits until everything that was sent directly is acknowledged', async
 
 test('a connection ends before other replicas can count, and is offered again later', async () => {
   const { upstream, link } = await connected();
-  upstream.exporter.uncount();
+  upstream.exporter.suspendCountingAcks();
   assert.ok(link.hasEnded);
   await upstream.write();
   await upstream.wake(60_000);
   assert.equal(upstream.offers.length, 1);
-  upstream.exporter.count();
+  upstream.exporter.resumeCountingAcks();
   await upstream.write();
   assert.equal(upstream.offers.length, 2);
   upstream.end();

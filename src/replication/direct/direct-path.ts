@@ -5,7 +5,7 @@
 import { type DirectAddress, DirectPositions, type ReplicationSource } from '../../database/interface.ts';
 import type { DirectOffer } from '../../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime } from '../../runtime/interface.ts';
-import type { BudgetedConnection, DirectBudget } from './direct-budget.ts';
+import type { BudgetedConnection, DirectConnectionBudget } from './direct-budget.ts';
 
 /** First and longest delay before another offer to the same replica, in milliseconds: it may never reach the port. */
 const initialOfferBackoffMs = 1_000;
@@ -15,16 +15,16 @@ const maxOfferBackoffMs = 10 * 60_000;
 const stableConnectionMs = 60_000;
 
 /** A database is busy if it logs this many transactions within this time, in milliseconds. */
-export const busyTransactions = 20;
+export const minBusyTransactions = 20;
 const busyWindowMs = 1_000;
 
 interface DirectPathOptions {
   readonly source: ReplicationSource;
   readonly runtime: Pick<Runtime, 'clock' | 'random'>;
   readonly address: () => DirectAddress;
-  readonly budget?: DirectBudget | undefined;
+  readonly budget?: DirectConnectionBudget | undefined;
   /** Sends an offer to the replica. */
-  readonly offer: (offer: DirectOffer) => void;
+  readonly sendOffer: (offer: DirectOffer) => void;
 }
 
 /**
@@ -81,7 +81,7 @@ export class DirectPath implements BudgetedConnection {
    * What the writer has sent directly, so that gRPC need not; undefined after the end of the connection. The writer stores `txId` last, so
    * it is read first.
    */
-  get sent(): { readonly txId: number; readonly bytes: number; readonly commitTxId: number } | undefined {
+  get sentPosition(): { readonly txId: number; readonly bytes: number; readonly commitTxId: number } | undefined {
     const txId = this.#sharedPositions.get('sent');
     const bytes = this.#sharedPositions.get('sentBytes');
     const commitTxId = this.#sharedPositions.get('sentCommit');
@@ -94,7 +94,7 @@ export class DirectPath implements BudgetedConnection {
   }
 
   /** Call this when the replica has acknowledged a record over gRPC. */
-  confirmed(txId: number): void {
+  recordGrpcAck(txId: number): void {
     this.#sharedPositions.set('confirmed', txId);
   }
 
@@ -106,23 +106,23 @@ export class DirectPath implements BudgetedConnection {
       this.#sentByEarlierConnectionsTxId = this.sentTxId;
       this.#isDisconnected = false;
       this.#sharedPositions = new DirectPositions();
-      this.confirmed(durableTxId);
+      this.recordGrpcAck(durableTxId);
       void this.#openPortAndSendOffer(this.#sharedPositions);
     }
   }
 
   #tryAdmitToBudget(): boolean {
-    const isBusy = this.#tipTxId - this.#busyWindow.txId >= busyTransactions;
+    const isBusy = this.#tipTxId - this.#busyWindow.txId >= minBusyTransactions;
     return this.#options.budget?.admit(this, { isBusy }) ?? true;
   }
 
   async #openPortAndSendOffer(positions: DirectPositions): Promise<void> {
-    const { source, address, offer } = this.#options;
+    const { source, address, sendOffer } = this.#options;
     try {
       const invitation = await source.offerDirect?.({ address: address(), positions: positions.buffer });
       if (invitation !== undefined && !positions.hasEnded) {
         const { port, secret } = invitation;
-        offer({ port, secret: Buffer.from(secret), term: source.positions().term });
+        sendOffer({ port, secret: Buffer.from(secret), term: source.positions().term });
       }
     } catch {
       // The port is in use, or the database is not a primary any more. The replica still gets all records over gRPC.
@@ -152,7 +152,7 @@ export class DirectPath implements BudgetedConnection {
   }
 
   /** Whether records that were sent directly are still on their way. gRPC must not overtake them. */
-  isAhead(durableTxId: number): boolean {
+  hasRecordsInFlight(durableTxId: number): boolean {
     return this.isOpen && this.#sharedPositions.get('sent') > durableTxId;
   }
 }

@@ -14,18 +14,18 @@ export function activityService(context: RpcContext): Methods<ActivityServer> {
     },
     statements: {
       may: anyUser,
-      run: (request, { identity }) => visibleTo(identity).statements(request),
+      run: (request, { identity }) => visibleTo(identity).costliestStatements(request),
     },
     series: {
       // As for metrics of databases.
       may: (identity) => identity.require(everyDatabase, 'read'),
-      run: () => node.series.read(),
+      run: () => node.timeSeries.read(),
     },
     events: { may: anyUser, run: (request, caller) => allEvents(context, request, caller) },
     stop: {
       may: anyUser,
       audit: 'activity.stop',
-      run: ({ statement }, { identity }) => ({ outcome: visibleTo(identity).stop(statement) }),
+      run: ({ statement }, { identity }) => ({ outcome: visibleTo(identity).stopStatement(statement) }),
     },
     endTransaction: {
       may: anyUser,

@@ -13,7 +13,7 @@ export async function allEvents(
   const { node } = context;
   const own = { events: visibleEvents(node, caller.identity, database), missing: [] };
   const request = { database, everywhere: false };
-  const others = everywhere ? (node.groups?.others() ?? []) : [];
+  const others = everywhere ? (node.groups?.otherNodes() ?? []) : [];
   const answers = await Promise.all(
     others.map(async ({ nodeId, name }): Promise<EventsResponse> => {
       try {

@@ -6,12 +6,12 @@ import { type Methods, type RpcContext, sysadminOnly } from './rpc.ts';
 /** The Backups service: what can be restored, and restores. */
 export function backupsService(context: RpcContext): Methods<BackupsServer> {
   const { backups, backupTester, backupPeers, databases } = context.node;
-  const archive = new LocalArchive(backups, { settingOf: (name) => databases.find(name)?.settings?.backupTo });
+  const archive = new LocalArchive(backups, { targetsOf: (name) => databases.find(name)?.settings?.backupTo });
   const create = async (name: string, restore: () => Promise<void>) => {
-    await context.node.groups?.checkNew(name);
+    await context.node.groups?.checkCanCreateGroup(name);
     await createInGroup(context, name, restore);
   };
-  const restorer = new LocalRestorer({ archive, node: context.node, create, inGroups: true });
+  const restorer = new LocalRestorer({ archive, node: context.node, create, participatesInGroups: true });
   const may = sysadminOnly;
   return {
     list: { may, run: (request) => archive.list(request) },
@@ -34,7 +34,7 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
       may,
       run: ({ nodeId, reports }) => ({
         assignments: reports.flatMap(
-          (report) => databases.find(report.database)?.backup.duty.assign(nodeId, report) ?? [],
+          (report) => databases.find(report.database)?.backup.uploadDuty.answerReport(nodeId, report) ?? [],
         ),
       }),
     },

@@ -72,9 +72,9 @@ export function admitCalls(context: RpcContext, grpc: Server): void {
 /** Marks the connection as authenticated. */
 function acceptPeer({ peers, unread }: RpcContext, session: Http2Session | undefined, user?: string): void {
   if (session !== undefined && !session.destroyed) {
-    peers.accept(session.socket);
+    peers.markAuthenticated(session.socket);
     if (user !== undefined) {
-      unread.connections.use(session.socket, user);
+      unread.connections.recordUser(session.socket, user);
     }
   }
 }

@@ -1,5 +1,5 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import { reportedReplicas } from '../../database/interface.ts';
+import { indirectReplicasToReport } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { InboundStream, ManagedDatabase } from '../../node/interface.ts';
 import type {
@@ -40,7 +40,7 @@ export function replicateTx(context: RpcContext): ReplicationServer['replicateTx
       channel.require(database, 'admin');
       const managed = context.node.databases.get(database);
       const start = () => relayed(startSession(context, channel, managed, peerAddress(call)));
-      return managed.idle === undefined ? start() : managed.wake().then(start);
+      return managed.idleSummary === undefined ? start() : managed.wake().then(start);
     };
     serveStream(call, channel, new LateSession(channel, begin));
   };
@@ -90,7 +90,7 @@ function startSession(
     identity: managed.following.identity,
     runtime: node.runtime,
     limits: node.options.replicationLimits,
-    indirectReplicas: reportedReplicas(managed.require().gauges.knownReplicas()),
+    indirectReplicas: indirectReplicasToReport(managed.require().gauges.knownReplicas()),
     onUpstreamPath: (path, versions) => managed.following.setUpstreamPath(path, versions),
     onStreaming: () => {
       state = 'streaming';

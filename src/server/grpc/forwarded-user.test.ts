@@ -8,7 +8,7 @@ import { patienceMs } from '../../../test/until.ts';
 import { NodeClient, RemoteWriter } from '../../grpc-client/interface.ts';
 import { Node } from '../../node/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
-import { ownedKey } from '../../sqlite/interface.ts';
+import { keyWithOwner } from '../../sqlite/interface.ts';
 import { GrpcServer } from './grpc-server.ts';
 import { rpcContext } from './rpc.ts';
 
@@ -20,7 +20,7 @@ const clusterSecret = 'the secret that all nodes of this test share';
 /** A primary in this process, and connections of its users. */
 async function primary(t: TestContext) {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-forwarded-'));
-  const node = await Node.open(
+  const node = await Node.openDatabases(
     {
       ...nodeDefaults,
       directory,
@@ -66,7 +66,7 @@ test('a forwarded write counts for its user if a member of the cluster forwards 
   const transact = t.mock.method(writer, 'transact');
   const begin = t.mock.method(writer, 'begin');
   const insert = [{ sql: 'INSERT INTO t DEFAULT VALUES' }];
-  const keyOf = (user: string) => ({ user, key: ownedKey('order-1', user) });
+  const keyOf = (user: string) => ({ user, key: keyWithOwner('order-1', user) });
 
   const { txId } = await ada.execute(database, insert, { key: 'order-1' });
   assert.equal((await member.transact(insert, keyOf('ada'))).position.txId, txId);
@@ -81,7 +81,7 @@ test('a forwarded write counts for its user if a member of the cluster forwards 
   for (const forwarding of [member, eve]) {
     const transaction = await forwarding.begin({ user: 'bob' });
     await transaction.run({ sql: 'INSERT INTO t DEFAULT VALUES' });
-    const commit = transaction.commit(ownedKey('order-1', 'bob'));
+    const commit = transaction.commit(keyWithOwner('order-1', 'bob'));
     await (forwarding === member ? assert.rejects(commit, { code: 'TRANSACTION_CLOSED' }) : commit);
   }
   assert.deepEqual(

@@ -14,13 +14,13 @@ export async function createInGroup(context: Context, name: string, create: () =
     await includeInGroup(context, name);
   };
   const { databases, groups } = node;
-  await (groups === undefined ? createAll() : databases.createMarked(name, createAll));
+  await (groups === undefined ? createAll() : databases.createWithCrashMarker(name, createAll));
 }
 
 /** Adds a new database to a group if there is one for all databases; deletes the database if that fails. */
 export async function includeInGroup({ node }: Context, name: string): Promise<void> {
   try {
-    await node.groups?.include(name);
+    await node.groups?.createInheritedGroup(name);
   } catch (error) {
     if (!node.databases.isInGroup(name)) {
       await node.databases.delete(name);
@@ -35,7 +35,7 @@ export async function includeInGroup({ node }: Context, name: string): Promise<v
  */
 export async function deleteEverywhere({ node }: Context, name: string): Promise<readonly string[]> {
   const { databases, groups, security } = node;
-  databases.creations.requireDone(name);
+  databases.creations.requireNotRunning(name);
   // A member may lack the database, but not the group.
   if (groups !== undefined && (!databases.has(name) || databases.isInGroup(name))) {
     return await groups.delete(name);

@@ -1,5 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { checkMember, everyDatabase, wirePosition } from '../../node/interface.ts';
+import { checkNodeId, everyDatabase, toWirePosition } from '../../node/interface.ts';
 import type { ChangeGroupRequest, GroupsServer, MembershipServer } from '../../proto/interface.ts';
 import { type Methods, onDatabase, type RpcContext, sysadminOnly } from './rpc.ts';
 
@@ -29,7 +29,7 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
           return await all.surveyor.survey(etcd());
         }
         const groups = everywhere ? await all.listAll() : await all.list(database);
-        return { groups: health ? await all.surveyor.examine(groups, etcd()) : groups, survey: undefined };
+        return { groups: health ? await all.surveyor.addHealth(groups, etcd()) : groups, survey: undefined };
       },
     },
     switchover: {
@@ -46,7 +46,7 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
       may: onDatabase('read'),
       async run({ database }) {
         const { store } = node.requireGroups().get(database);
-        const decisions = await store.decisions();
+        const decisions = await store.readDecisions();
         return { decisions: decisions.map((decision) => JSON.stringify(decision)) };
       },
     },
@@ -70,14 +70,14 @@ function withoutMember(request: ChangeGroupRequest): ChangeGroupRequest {
 export function membershipService({ node }: RpcContext): Omit<Methods<MembershipServer>, 'relay'> {
   const may = sysadminOnly;
   /** Older nodes do not send the id of the member that they call. */
-  const checkTarget = (member: string) => member === '' || checkMember(member, node.identity.nodeId);
+  const checkTarget = (member: string) => member === '' || checkNodeId(member, node.identity.nodeId);
   const wake = (database: string) => node.requireGroups().wake(database);
   return {
     ask: {
       may,
       async run({ database, isCandidate }) {
         const membership = await wake(database);
-        isCandidate && membership.askedByCandidate();
+        isCandidate && membership.onAskedByCandidate();
         return await node.requireGroups().commands.view(database);
       },
     },
@@ -95,14 +95,14 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
       may,
       async run({ database, term, candidate, member }) {
         checkTarget(member);
-        return wirePosition(await (await wake(database)).promise(term, candidate));
+        return toWirePosition(await (await wake(database)).promise(term, candidate));
       },
     },
     confirm: {
       may,
       async run({ database, term, forMs, member }) {
         checkTarget(member);
-        (await wake(database)).confirm(term, forMs);
+        (await wake(database)).confirmPrimary(term, forMs);
         return {};
       },
     },

@@ -5,7 +5,7 @@ import {
   type NodeAddress,
   type NodeLimits,
   type UnauthenticatedPeers,
-  unauthenticatedTimeMs,
+  unauthenticatedTimeoutMs,
 } from '../../node/interface.ts';
 import { checkListening, type LoadedCertificate, type ServerCertificate } from '../../tls/interface.ts';
 import { admitCalls } from './call-admission.ts';
@@ -134,7 +134,7 @@ class GrpcListener {
     const listener = new GrpcListener(server, host);
     server.on('connection', (socket) => {
       accept(socket);
-      peers.add(socket, unauthenticatedTimeMs);
+      peers.add(socket, unauthenticatedTimeoutMs);
     });
     return listener;
   }

@@ -1,9 +1,14 @@
 import type { ServerReadableStream } from '@grpc/grpc-js';
 import { QuorateError } from '../../errors/interface.ts';
-import { MultiAdministration, mergePushed, type ReceivedRequest, subscribe } from '../../node/interface.ts';
+import {
+  handleSubscribeRequest,
+  MultiAdministration,
+  mergePushed,
+  type ReceivedRequest,
+} from '../../node/interface.ts';
 import type { MultiServer, PushRequest, PushResponse, PushStart } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import { hubNameOf } from '../../sqlite/interface.ts';
+import { hubReplicaNameOf } from '../../sqlite/interface.ts';
 import { includeInGroup } from './grouped-databases.ts';
 import {
   authenticate,
@@ -31,7 +36,7 @@ export function multiService(context: RpcContext): Methods<MultiServer> {
       may(identity, { database }) {
         identity.require(database, 'admin');
         // It gets the content of the hub's replica.
-        identity.require(hubNameOf(database), 'admin');
+        identity.require(hubReplicaNameOf(database), 'admin');
       },
       audit: 'multi.join',
       async run(request) {
@@ -48,7 +53,7 @@ export function multiService(context: RpcContext): Methods<MultiServer> {
     subscribe: {
       may: onDatabase('write'),
       audit: 'multi.subscribe',
-      run: (request, { identity }) => subscribe(node, request, { isForwarded: identity.isNode }),
+      run: (request, { identity }) => handleSubscribeRequest(node, request, { isForwarded: identity.isNode }),
     },
     push: push(context),
     setHubNodes: {

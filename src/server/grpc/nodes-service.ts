@@ -18,7 +18,7 @@ export function nodesService({ node }: RpcContext): Methods<NodesServer> {
     remove: {
       may: sysadminOnly,
       audit: 'node.remove',
-      run: ({ name, force }) => node.requireAdmission().remove(name, { force }),
+      run: ({ name, force }) => node.requireAdmission().removeLostNode(name, { force }),
     },
     listEtcd: {
       may: (identity) => identity.require(everyDatabase, 'read'),

@@ -2,7 +2,7 @@ import type { ServerDuplexStream } from '@grpc/grpc-js';
 import type { ClientTransaction, Position, TransactOptions } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { fromWirePragmas, fromWireStatement, toWireResult } from '../../grpc-client/interface.ts';
-import { ackLevelOf, DatabaseAccess, executeSql } from '../../node/interface.ts';
+import { DatabaseAccess, decodeAckLevel, executeSql } from '../../node/interface.ts';
 import type { QueryServer, TransactionBegin, TransactionRequest, TransactionResponse } from '../../proto/interface.ts';
 import { type Span, tracing } from '../../tracing/interface.ts';
 import { type Methods, noteFailure, onDatabase, type RpcContext, rpcSpan } from './rpc.ts';
@@ -23,8 +23,8 @@ export function queryService(context: RpcContext): Methods<QueryServer> {
           waitFor: { txId: Number(request.waitForTxId), term: Number(request.waitForTerm ?? 0) },
           timeoutMs: request.timeoutMs,
           signal,
-          longWork: context.longWork,
-          acks: ackLevelOf(request.acks),
+          scheduler: context.longWork,
+          acks: decodeAckLevel(request.acks),
           key: request.idempotencyKey || undefined,
           keepsResults: request.keepResults,
           pragmas: fromWirePragmas(request),
@@ -79,7 +79,7 @@ class TransactionStream {
       this.#channel.require(database, deferred ? 'read' : 'write');
       this.#span?.set({ 'db.namespace': database });
     }
-    const endReceived = this.#context.received.hold(this.#channel.identity.user, sizeBytes);
+    const endReceived = this.#context.received.reserve(this.#channel.identity.user, sizeBytes);
     this.#waiting += 1;
     const answer = () => this.#answer(request, { bigint: !integersAsReals }).finally(endReceived);
     this.#tail = this.#tail.then(() => this.#span?.run(answer) ?? answer());
@@ -140,7 +140,7 @@ class TransactionStream {
     const access = new DatabaseAccess(this.#context.sql, database, this.#channel.identity, this.#channel.client);
     const options = { ...fromWirePragmas(wire), lockTimeoutMs, staysOpen };
     if (deferred) {
-      this.#transaction = access.defer(options);
+      this.#transaction = access.beginDeferred(options);
       return undefined;
     }
     const transaction = await access.begin(options);

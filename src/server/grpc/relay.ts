@@ -1,5 +1,5 @@
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { checkMember } from '../../node/interface.ts';
+import { checkNodeId } from '../../node/interface.ts';
 import {
   ActivityService,
   AdminService,
@@ -76,13 +76,13 @@ export function relayedMethod(context: RpcContext, services: object): Operation<
   return {
     may: sysadminOnly,
     async run({ member, service, method, request, user, address }, { signal }) {
-      checkMember(member, node.identity.nodeId);
+      checkNodeId(member, node.identity.nodeId);
       const { requestDeserialize, responseSerialize } = definitionOf(service, method);
       const operation = (services as Record<string, Record<string, object>>)[service]?.[method] ?? {};
       if (user === undefined || !('run' in operation)) {
         throw new QuorateError('PROTOCOL_ERROR', `${service}/${method} cannot be relayed`);
       }
-      const caller = { identity: node.security.relayed(user), address, signal };
+      const caller = { identity: node.security.identityOfRelayedUser(user), address, signal };
       const answer = await perform(
         context,
         operation as Operation<object, object>,

@@ -66,7 +66,7 @@ function exportTx(context: RpcContext): ReplicationServer['exportTx'] {
         session.onMessage(first);
         return session;
       };
-      return managed.idle === undefined ? accept() : managed.wake().then(accept);
+      return managed.idleSummary === undefined ? accept() : managed.wake().then(accept);
     };
     serveStream(call, channel, new LateSession(channel, begin));
   };
@@ -112,7 +112,7 @@ async function sendSnapshot(context: RpcContext, call: SnapshotCall): Promise<vo
   for (const event of ['cancelled', 'close', 'error']) {
     call.on(event, () => gone.abort());
   }
-  const unwatch = context.node.security.streams.add({ check, end: (error) => gone.abort(error) });
+  const unwatch = context.node.security.permissionWatch.add({ check, end: (error) => gone.abort(error) });
   try {
     const send = (message: NonNullable<ExportSnapshotResponse['message']>) =>
       sendMessage(call, { message }, gone.signal);
@@ -192,7 +192,7 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
     this.#address = address;
     this.#schedule = new Schedule(node.runtime.timers);
     this.#schedule.every(node.options.replicationLimits.heartbeatIntervalMs, () => this.#send(), 'heartbeat');
-    this.#leave = node.waiting.join((reason) => channel.end(reason));
+    this.#leave = node.waitingReplicas.addStream((reason) => channel.end(reason));
   }
 
   onMessage({ replicas, ended, streamId }: AwaitChangesRequest): void {
@@ -213,7 +213,7 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
       throw new QuorateError('PROTOCOL_ERROR', `expected one stream_id of at most ${maxStreamIdLength} characters`);
     }
     const receiver = { user: this.#channel.identity.user, streamId };
-    this.#disconnect = this.#context.node.heartbeats.connect(receiver, (quiet) => {
+    this.#disconnect = this.#context.node.heartbeats.registerReceiver(receiver, (quiet) => {
       const isWritable = this.#isWritable;
       if (isWritable) {
         this.#send(quiet);
@@ -259,7 +259,7 @@ class WaitingNode implements ChannelListener<AwaitChangesRequest> {
       };
       const waiter: Waiter = { replica, address: this.#address, isNode, sinceMs, onChanged: changed, onOutdated };
       this.#waiting.set(number, () => {});
-      const end = node.waiting.add(waiter);
+      const end = node.waitingReplicas.add(waiter);
       if (this.#waiting.has(number)) {
         this.#waiting.set(number, end);
       }

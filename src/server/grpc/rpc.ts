@@ -2,8 +2,8 @@ import type { handleServerStreamingCall, handleUnaryCall, Metadata, UntypedServi
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import { forwardedUserHeader, writeMessage } from '../../grpc-client/interface.ts';
 import {
+  CooperativeScheduler,
   type Identity,
-  LongWork,
   maxUnauthenticatedPeers,
   type Node,
   type Permission,
@@ -11,7 +11,7 @@ import {
   type SqlEndpoint,
   UnauthenticatedPeers,
   UnreadAnswers,
-  withoutFolder,
+  withoutDataFolderPath,
 } from '../../node/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { errorToGrpc } from '../../replication/interface.ts';
@@ -26,7 +26,7 @@ export interface RpcContext {
   readonly unread: UnreadAnswers;
   /** For `DatabaseAccess`, which runs the SQL of all clients. */
   readonly sql: SqlEndpoint;
-  readonly longWork: LongWork;
+  readonly longWork: CooperativeScheduler;
   readonly received: ReceivedRequests;
   /** Address that gRPC listens on. */
   readonly host?: string | undefined;
@@ -42,7 +42,7 @@ export function rpcContext(node: Node): RpcContext {
     peers: new UnauthenticatedPeers(runtime, maxUnauthenticatedPeers),
     unread,
     sql: { node, admit: (user) => unread.admit(user), positionWaitMs: options.databaseLimits.queryTimeoutMs },
-    longWork: new LongWork(runtime.timers),
+    longWork: new CooperativeScheduler(runtime.timers),
     received: new ReceivedRequests(options.limits),
   };
 }
@@ -174,7 +174,7 @@ export function noteFailure(context: RpcContext, thrown: unknown): QuorateError 
 /** Removes the path of the data folder from an error for callers. */
 export function publicError({ node }: RpcContext, error: QuorateError): QuorateError {
   const { code, message, hint, details, cause } = error;
-  const shown = withoutFolder(message, node.options);
+  const shown = withoutDataFolderPath(message, node.options);
   return shown === message ? error : new QuorateError(code, shown, { hint, details, cause });
 }
 

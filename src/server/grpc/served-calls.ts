@@ -161,7 +161,7 @@ class SentMessages {
 
   begin(bytes: number): void {
     this.#peer ??= this.#newPeer();
-    this.#remove = this.#unread.add(this.#peer, bytes);
+    this.#remove = this.#unread.trackResponse(this.#peer, bytes);
   }
 
   end(): void {
@@ -174,7 +174,7 @@ class SentMessages {
     const { remoteAddress = '' } = connection;
     const user = (this.request && this.#unread.ownerOf(this.request)) ?? remoteAddress;
     const owner = replicationPaths.has(this.#path) ? `${user} at ${remoteAddress} (replication)` : user;
-    return this.#unread.peer(owner, connection);
+    return this.#unread.peerOf(owner, connection);
   }
 }
 

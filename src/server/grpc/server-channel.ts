@@ -1,6 +1,6 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { asQuorateError, assertInvariant, type QuorateError } from '../../errors/interface.ts';
-import type { ConnectionEnds, Identity, Permission } from '../../node/interface.ts';
+import type { ConnectionAddresses, Identity, Permission } from '../../node/interface.ts';
 import type { ChannelListener, MessageChannel } from '../../replication/interface.ts';
 import { authenticate, failure, peerOf, type RpcContext } from './rpc.ts';
 import { MalformedRequest } from './served-calls.ts';
@@ -40,7 +40,7 @@ export class ServerChannel<Out, Wire> implements MessageChannel<Out> {
   }
 
   /** Where the caller connects from. */
-  get client(): ConnectionEnds {
+  get client(): ConnectionAddresses {
     const { address: remoteAddress, port: remotePort } = peerOf(this.#call);
     return { remoteAddress, remotePort };
   }
@@ -54,7 +54,7 @@ export class ServerChannel<Out, Wire> implements MessageChannel<Out> {
     const check = () => identity.require(database, permission);
     check();
     this.#unwatch();
-    this.#unwatch = this.#context.node.security.streams.add({ check, end: (error) => this.end(error) });
+    this.#unwatch = this.#context.node.security.permissionWatch.add({ check, end: (error) => this.end(error) });
   }
 
   send(message: Out): boolean {

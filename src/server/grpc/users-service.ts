@@ -17,7 +17,7 @@ const sysadmin = 'sysadmin';
 
 /** The Users service: users, permissions and tokens. */
 export function usersService({ node }: RpcContext): Methods<UsersServer> {
-  const { users, authenticator, streams } = node.security;
+  const { users, authenticator, permissionWatch } = node.security;
   return {
     createUser: {
       may: sysadminOnly,
@@ -41,7 +41,7 @@ export function usersService({ node }: RpcContext): Methods<UsersServer> {
         }
         const here = () => users.setPassword(user, password);
         await changeUsers(node, { identity, here, there: (primary) => primary.setPassword(request) });
-        streams.checkAll();
+        permissionWatch.checkAll();
         return {};
       },
     },
@@ -52,7 +52,7 @@ export function usersService({ node }: RpcContext): Methods<UsersServer> {
         const here = async () => wireUser(await users.setActive(user, active));
         const there = (primary: NodeClient['users']) => primary.setActive(user, active);
         const changed = await changeUsers(node, { identity, here, there });
-        streams.checkAll();
+        permissionWatch.checkAll();
         return changed;
       },
     },
@@ -61,7 +61,7 @@ export function usersService({ node }: RpcContext): Methods<UsersServer> {
       audit: 'user.delete',
       async run({ user }, { identity }) {
         await changeUsers(node, { identity, here: () => users.delete(user), there: (primary) => primary.delete(user) });
-        streams.checkAll();
+        permissionWatch.checkAll();
         return {};
       },
     },
@@ -79,7 +79,7 @@ export function usersService({ node }: RpcContext): Methods<UsersServer> {
       async run(request, { identity }) {
         const here = () => changePermission(users, request, false);
         const changed = await changeUsers(node, { identity, here, there: (primary) => primary.revoke(request) });
-        streams.checkAll();
+        permissionWatch.checkAll();
         return changed;
       },
     },
@@ -94,7 +94,7 @@ type TokenMethods = Pick<
 
 function tokenMethods(node: Node): TokenMethods {
   const { security } = node;
-  const { users, streams } = security;
+  const { users, permissionWatch } = security;
   const createToken = async (request: CreateTokenRequest, identity: Identity): Promise<CreateTokenResponse> => {
     const { scope, ttlMs, name } = request;
     const user = request.user || identity.user;
@@ -118,7 +118,7 @@ function tokenMethods(node: Node): TokenMethods {
         return { ...security.loginCodes.create(user || identity.user, login), httpUrl: node.httpUrl ?? '' };
       },
     },
-    listTokens: { may: anyUser, run: (_, { identity }) => ({ tokens: security.tokens(identity) }) },
+    listTokens: { may: anyUser, run: (_, { identity }) => ({ tokens: security.listTokens(identity) }) },
     revokeToken: {
       may(identity, { id }) {
         // Any caller may revoke the token that it uses.
@@ -130,7 +130,7 @@ function tokenMethods(node: Node): TokenMethods {
       async run({ id }, { identity }) {
         const here = () => security.revokeToken(id, { isSysadmin: identity.isSysadmin });
         await changeUsers(node, { identity, here, there: (primary) => primary.revokeToken(id) });
-        streams.checkAll();
+        permissionWatch.checkAll();
         return {};
       },
     },
@@ -141,7 +141,7 @@ function tokenMethods(node: Node): TokenMethods {
         const user = request.user || identity.user;
         const here = () => users.revokeTokens(user);
         await changeUsers(node, { identity, here, there: (primary) => primary.revokeTokens(user) });
-        streams.checkAll();
+        permissionWatch.checkAll();
         return {};
       },
     },
@@ -208,7 +208,7 @@ async function changeUsers<T>(node: Node, { identity, here, there }: UserChange<
   const untilMs = runtime.clock.monotonicMs() + options.limits.groupWriteWaitMs;
   for (;;) {
     const managed = node.databases.find(systemDatabaseName);
-    const database = managed?.opened;
+    const database = managed?.openDatabase;
     if (database === undefined || managed?.specification.upstream === undefined || identity.isNode) {
       return await here();
     }

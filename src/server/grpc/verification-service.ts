@@ -1,7 +1,7 @@
 import type { Database, RepairPhase } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { pageLimits, rangeLimits } from '../../grpc-client/interface.ts';
-import { LocalNode, type Node } from '../../node/interface.ts';
+import { LocalComparedNode, type Node } from '../../node/interface.ts';
 import type {
   KeyRange,
   MarkerRequest,
@@ -37,7 +37,7 @@ function comparisonMethods(node: Node): ComparisonMethods {
   const may = onDatabase('admin');
   const local = async ({ database }: { readonly database: string }) => {
     const managed = databases.get(database);
-    return new LocalNode(
+    return new LocalComparedNode(
       await managed.wake(),
       () => managed.replicatorStatus,
       node.upstreams,
@@ -152,7 +152,7 @@ function copyMethods(context: RpcContext): CopyMethods {
         identity.require(database, replicaId === '' ? 'admin' : 'replication'),
       async run(request, { identity }) {
         const { copyRepair } = databases.get(request.database);
-        return { repairGeneration: await copyRepair.receive(request, replicaUser(context, identity, request)) };
+        return { repairGeneration: await copyRepair.receiveReports(request, replicaUser(context, identity, request)) };
       },
     },
     checkIntegrity: {
@@ -173,7 +173,7 @@ function copyMethods(context: RpcContext): CopyMethods {
         if (step !== 'begin' && step !== 'copy') {
           throw new QuorateError('INVALID_ARGUMENT', `invalid repair step: ${JSON.stringify(step)}`);
         }
-        await (step === 'begin' ? copyRepair.begin() : copyRepair.copyTo(replicaId));
+        await (step === 'begin' ? copyRepair.begin() : copyRepair.recopyReplica(replicaId));
         return { backups: 0 };
       },
     },
@@ -206,7 +206,7 @@ async function positions(opening: Promise<Database>, txIds: readonly number[]): 
 }
 
 /** Copies the bytes: sending a view to another thread would copy the whole message. */
-function ownBytes({ key, found, row }: RowRepair): stored.WantedRow {
+function ownBytes({ key, found, row }: RowRepair): stored.RowCorrection {
   return { key: Uint8Array.from(key), found: Uint8Array.from(found), row: Uint8Array.from(row) };
 }
 

@@ -111,7 +111,7 @@ export class HranaEndpoint {
     try {
       const database = route.database ?? unnamedDatabase(this.#context.node, request.headers.host);
       const access = new DatabaseAccess(this.#context.sql, database, identity, request.socket);
-      access.check('read');
+      access.checkAccess('read');
       const body = await this.#read(request, received);
       await this.#run(route, access, body, response);
     } finally {
@@ -294,7 +294,7 @@ async function answerCursor(
     let lines = await entries.next(entriesAtOnce);
     while (lines.length > 0 && !response.destroyed) {
       if (!response.write(`${lines.join('\n')}\n`)) {
-        const isRead = unread.add(reader, response.writableLength + entries.heldBytes);
+        const isRead = unread.trackResponse(reader, response.writableLength + entries.heldBytes);
         await Promise.race([once(response, 'drain'), once(response, 'close')]);
         isRead();
       }

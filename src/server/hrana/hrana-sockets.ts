@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { type RawData, type WebSocket, WebSocketServer } from 'ws';
 import { requestOf } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { type Identity, type Peer, UnauthenticatedPeers, unauthenticatedTimeMs } from '../../node/interface.ts';
+import { type Identity, type Peer, UnauthenticatedPeers, unauthenticatedTimeoutMs } from '../../node/interface.ts';
 import {
   countUsers,
   exceedsShare,
@@ -68,9 +68,9 @@ export class HranaSockets {
           trace: traceHeaders(request.headers),
           onGreeted: (user) => {
             this.#admit(user);
-            this.#peers.accept(request.socket);
-            this.#context.peers.accept(request.socket);
-            this.#context.unread.connections.use(request.socket, user);
+            this.#peers.markAuthenticated(request.socket);
+            this.#context.peers.markAuthenticated(request.socket);
+            this.#context.unread.connections.recordUser(request.socket, user);
           },
         });
         this.#connections.add(connection);
@@ -221,7 +221,7 @@ export class SocketConnection {
     this.#schedule = new Schedule(context.node.runtime.timers);
     this.#schedule.every(pingIntervalMs, () => this.#ping());
     const refuse = () => this.#disconnect(closeCodes.policy, 'no hello message received');
-    this.#schedule.after(unauthenticatedTimeMs, refuse, 'end');
+    this.#schedule.after(unauthenticatedTimeoutMs, refuse, 'end');
     this.#limitHello();
   }
 
@@ -360,7 +360,7 @@ export class SocketConnection {
     if (this.#identity === undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'the first message must be hello');
     }
-    const endReceived = this.#context.received.hold(this.#identity.user, sizeBytes);
+    const endReceived = this.#context.received.reserve(this.#identity.user, sizeBytes);
     this.#begin();
     const { requestId, request } = message;
     const respond = async () => {
@@ -448,9 +448,9 @@ export class SocketConnection {
     this.#socket.write(content);
     if (this.#client.bufferedAmount > 0) {
       const { unread } = this.#context;
-      this.#peer ??= unread.peer(this.#identity?.user ?? '', this.#socket);
+      this.#peer ??= unread.peerOf(this.#identity?.user ?? '', this.#socket);
       // Writes end in their order.
-      this.#socket.write('', unread.add(this.#peer, content.length));
+      this.#socket.write('', unread.trackResponse(this.#peer, content.length));
     }
     if (this.#client.bufferedAmount > maxUnreadAnswers * this.#context.limits.hranaMaxResponseBytes) {
       this.#client.terminate();

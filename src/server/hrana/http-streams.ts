@@ -98,7 +98,7 @@ export class HttpStreams {
       throw new QuorateError('PROTOCOL_ERROR', 'invalid baton');
     }
     const kept = this.#kept.get(baton);
-    if (kept === undefined || !access.covers(kept.stream.session.access)) {
+    if (kept === undefined || !access.hasPermissionsOf(kept.stream.session.access)) {
       throw streamExpired();
     }
     this.#kept.delete(baton);
@@ -217,7 +217,7 @@ class PastRequests {
    */
   async answerAgain(baton: string, { access, body }: BatonRequest, hasSql: boolean): Promise<string> {
     const past = this.#past.get(baton);
-    if (past !== undefined && (past.digest !== digestOf(body) || !access.covers(past.access))) {
+    if (past !== undefined && (past.digest !== digestOf(body) || !access.hasPermissionsOf(past.access))) {
       throw streamExpired();
     }
     const answer = await past?.answer;

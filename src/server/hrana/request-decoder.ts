@@ -1,7 +1,7 @@
 import { decodeRead } from '../../api/interface.ts';
 import type { HranaLimits } from '../../config/interface.ts';
 import { type AckLevel, decodePosition, type Position } from '../../database/interface.ts';
-import { ackLevelOf, type ReadConsistency } from '../../node/interface.ts';
+import { decodeAckLevel, type ReadConsistency } from '../../node/interface.ts';
 import type { SqlValue } from '../../sqlite/interface.ts';
 import {
   checkCount,
@@ -336,7 +336,7 @@ function extensionOf(json: unknown): WireExtension | undefined {
 }
 
 function acksOf({ level, acks }: JsonObject): WireExtension['acks'] {
-  return ackLevelOf({ level: textOf(level, 'level'), acks: optionalCount(acks, 'acks') ?? 0 });
+  return decodeAckLevel({ level: textOf(level, 'level'), acks: optionalCount(acks, 'acks') ?? 0 });
 }
 
 function consistencyOf(consistency: JsonObject): ReadConsistency {

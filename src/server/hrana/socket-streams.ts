@@ -1,5 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { type ConnectionEnds, DatabaseAccess, type Identity } from '../../node/interface.ts';
+import { type ConnectionAddresses, DatabaseAccess, type Identity } from '../../node/interface.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { ConnectionRequest, StreamRequest, WireBatch, WireRead } from './request-decoder.ts';
 import { CursorEntries, SqlStore, SqlStream } from './sql-stream.ts';
@@ -23,14 +23,14 @@ interface OpenCursor {
 export class SocketStreams {
   readonly #context: HranaContext;
   readonly #database: string;
-  readonly #client: ConnectionEnds;
+  readonly #client: ConnectionAddresses;
   readonly #disconnect: () => void;
   readonly #store: SqlStore;
   readonly #streams = new Map<number, OpenStream>();
   readonly #cursors = new Map<number, OpenCursor>();
 
   /** @param disconnect closes the connection */
-  constructor(context: HranaContext, database: string, client: ConnectionEnds, disconnect: () => void) {
+  constructor(context: HranaContext, database: string, client: ConnectionAddresses, disconnect: () => void) {
     this.#context = context;
     this.#client = client;
     this.#disconnect = disconnect;
@@ -155,7 +155,7 @@ export class SocketStreams {
     cursor.uncount();
     if (this.#cursors.get(cursorId) === cursor) {
       const peer = { owner: cursor.owner.stream.session.access.identity.user, disconnect: this.#disconnect };
-      cursor.uncount = this.#context.unread.add(peer, cursor.entries.heldBytes);
+      cursor.uncount = this.#context.unread.trackResponse(peer, cursor.entries.heldBytes);
     }
   }
 

@@ -1,6 +1,6 @@
 import type { Position } from '../../database/interface.ts';
 import { asQuorateError, assertInvariant, errorCodes, QuorateError } from '../../errors/interface.ts';
-import type { DatabaseAccess, OpenTransaction, Receipt, SqlResults } from '../../node/interface.ts';
+import type { DatabaseAccess, ExecutionReceipt, OpenTransaction, SqlResults } from '../../node/interface.ts';
 import {
   ConnectionSettings,
   countersAfter,
@@ -103,7 +103,7 @@ export class SqlSession {
 
   /** Runs one statement; calls must not overlap. @throws QuorateError */
   async execute(ready: ReadyStatement, extension?: WireExtension): Promise<Execution> {
-    const { command, setting } = ready.text;
+    const { command, clientScopedPragma } = ready.text;
     this.#checkExtension(extension, command);
     this.#isPooled ||= extension !== undefined;
     if (command !== undefined) {
@@ -112,13 +112,13 @@ export class SqlSession {
     if (this.#state.kind === 'lost') {
       throw this.#state.error;
     }
-    if (setting !== undefined) {
+    if (clientScopedPragma !== undefined) {
       if (extension !== undefined && this.isAutocommit) {
-        this.#refuseForPool(setting);
+        this.#refuseForPool(clientScopedPragma);
       }
-      this.#settings.set(setting, { inTransaction: this.#state.kind !== 'autocommit' });
+      this.#settings.set(clientScopedPragma, { inTransaction: this.#state.kind !== 'autocommit' });
       if (this.#state.kind !== 'open') {
-        return { result: this.#settings.answer(setting), txId: undefined };
+        return { result: this.#settings.resultOfPragma(clientScopedPragma), txId: undefined };
       }
     }
     return await (extension === undefined ? this.#runCounted(ready) : this.#run(ready, extension));
@@ -165,7 +165,7 @@ export class SqlSession {
   }
 
   /** Runs all statements as one transaction, with one message to the writer. @throws QuorateError */
-  async transact(statements: readonly Statement[], { key, acks }: WireExtension): Promise<Receipt> {
+  async transact(statements: readonly Statement[], { key, acks }: WireExtension): Promise<ExecutionReceipt> {
     if (!this.isAutocommit) {
       throw new QuorateError('INVALID_ARGUMENT', 'a sequence with the field "quorate" cannot run inside a transaction');
     }
@@ -276,7 +276,7 @@ export class SqlSession {
 
   /** Starts a transaction that takes the write lock at its first write. */
   #defer(readonly: boolean, savepoints?: readonly string[]): void {
-    const transaction = this.#access.defer({ ...this.#takePragmas(), readonly, staysOpen: true }, this.signal);
+    const transaction = this.#access.beginDeferred({ ...this.#takePragmas(), readonly, staysOpen: true }, this.signal);
     this.#state = { kind: 'open', transaction, savepoints };
   }
 

@@ -1,7 +1,7 @@
 import { binarySize, encodeRows } from '../../api/interface.ts';
 import type { HranaLimits } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { DatabaseAccess, Receipt, SqlResults } from '../../node/interface.ts';
+import type { DatabaseAccess, ExecutionReceipt, SqlResults } from '../../node/interface.ts';
 import { rowBytes, type StatementResult, type StatementText } from '../../sqlite/interface.ts';
 import { noteFailure } from '../grpc/rpc.ts';
 import type { HranaContext } from './hrana-context.ts';
@@ -103,8 +103,8 @@ export class SqlStream {
     const steps = await this.#read(batch);
     return steps.some((step) => {
       try {
-        const { command, setting } = step.ready().text;
-        return command !== undefined || setting !== undefined;
+        const { command, clientScopedPragma } = step.ready().text;
+        return command !== undefined || clientScopedPragma !== undefined;
       } catch {
         // An invalid statement does not run.
         return false;
@@ -169,7 +169,7 @@ export class SqlStream {
   }
 
   /** Stops at the first error. */
-  async #sequence(request: Extract<StreamRequest, { type: 'sequence' }>): Promise<Receipt | undefined> {
+  async #sequence(request: Extract<StreamRequest, { type: 'sequence' }>): Promise<ExecutionReceipt | undefined> {
     const { sql, waitForTxId, extension } = request;
     await this.#waitFor(waitForTxId, extension);
     const texts = await this.#context.texts.all(this.store.textOf(sql), this.#context.limits.hranaMaxBatchSteps);
@@ -193,7 +193,7 @@ export class SqlStream {
 
   async #waitFor(txId: number, extension?: WireExtension): Promise<void> {
     const position = extension?.position ?? { txId, term: 0 };
-    await this.session.access.waitFor(position, this.session.signal, extension?.waitMs);
+    await this.session.access.waitForPosition(position, this.session.signal, extension?.waitMs);
   }
 
   /** Closes the stream and rolls back an open transaction. */
@@ -353,7 +353,9 @@ function wholeTransaction(steps: readonly BatchStep[], withPragmas: boolean): Wh
     return undefined;
   }
   const isReadOnly = mode !== 'immediate' && rest.every(({ text }) => text.kind === 'read');
-  const isPlain = rest.every(({ text }) => text.command === undefined && (withPragmas || text.setting === undefined));
+  const isPlain = rest.every(
+    ({ text }) => text.command === undefined && (withPragmas || text.clientScopedPragma === undefined),
+  );
   return isPlain && (isReadOnly || mode !== 'readonly') ? { statements: rest, isReadOnly } : undefined;
 }
 

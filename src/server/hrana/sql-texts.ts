@@ -1,8 +1,8 @@
 import { QuorateError } from '../../errors/interface.ts';
-import type { LongWork } from '../../node/interface.ts';
+import type { CooperativeScheduler } from '../../node/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
 import {
-  acceptsValues,
+  acceptsValueCount,
   readStatement,
   type SqlValue,
   type Statement,
@@ -21,26 +21,26 @@ const maxKnownLength = 8 * 1024 * 1024;
 /** Analyses SQL texts, with a cache for frequent ones. */
 export class SqlTexts {
   readonly #maxSqlBytes: number;
-  readonly #longWork: LongWork;
+  readonly #longWork: CooperativeScheduler;
   readonly #known = new BoundedCache<string, StatementText>(maxKnownTexts, (_statement, sql) => {
     this.#knownLength -= sql.length;
   });
   #knownLength = 0;
 
-  constructor(maxSqlBytes: number, longWork: LongWork) {
+  constructor(maxSqlBytes: number, longWork: CooperativeScheduler) {
     this.#maxSqlBytes = maxSqlBytes;
     this.#longWork = longWork;
   }
 
   /** Returns a function to call before `one`, for each text of a request: long texts wait for their turn. */
   reading(): (sql: string) => Promise<void> | undefined {
-    const reading = this.#longWork.reading();
+    const reading = this.#longWork.newParseThrottle();
     return (sql) => (this.#known.has(sql) ? undefined : reading(sql));
   }
 
   /** The same for the only text of a request. */
   read(sql: string): Promise<void> | undefined {
-    return this.#known.has(sql) ? undefined : this.#longWork.reading()(sql);
+    return this.#known.has(sql) ? undefined : this.#longWork.newParseThrottle()(sql);
   }
 
   /** Analyses a text with exactly one statement. @throws QuorateError SQL_NO_STATEMENT, SQL_MANY_STATEMENTS, MESSAGE_TOO_LARGE */
@@ -68,7 +68,10 @@ export class SqlTexts {
   /** Analyses a text with several statements. @throws QuorateError MESSAGE_TOO_LARGE */
   async all(sql: string, maxStatements: number): Promise<readonly StatementText[]> {
     refuseNul(sql);
-    const statements = await splitCooperatively(sql, { maxStatements, turn: () => this.#longWork.turn() });
+    const statements = await splitCooperatively(sql, {
+      maxStatements,
+      yieldToOtherWork: () => this.#longWork.yieldToEventLoop(),
+    });
     if (statements.length > maxStatements) {
       throw new QuorateError('MESSAGE_TOO_LARGE', `the text exceeds the limit of ${maxStatements} statements`, {
         hint: 'Split it into several requests, or raise hrana-max-batch-steps.',
@@ -76,7 +79,7 @@ export class SqlTexts {
       });
     }
     const texts: StatementText[] = [];
-    const reading = this.#longWork.reading();
+    const reading = this.#longWork.newParseThrottle();
     for (const statement of statements) {
       this.#checkLength(statement);
       await reading(statement);
@@ -117,16 +120,20 @@ function refuseNul(sql: string): void {
  * @throws QuorateError ARGS_INVALID, ARGS_BOTH_POSITIONAL_AND_NAMED
  */
 export function bound(text: StatementText, { values, namedValues }: WireStatement): Statement {
-  const { names, optional } = text.parameters;
+  const { names, allowsMissingValues } = text.parameters;
   if (values.length > 0 && namedValues.length > 0) {
     throw new QuorateError('ARGS_BOTH_POSITIONAL_AND_NAMED', 'the statement has both positional and named values');
   }
   if (namedValues.length > 0) {
     // If a name occurs twice, the first value counts.
     const byName = new Map(namedValues.toReversed().map(({ name, value }) => [name, value]));
-    return { sql: text.sql, parameters: names.map((name) => namedValueOf(name, byName, optional)), exactNumbers: true };
+    return {
+      sql: text.sql,
+      parameters: names.map((name) => namedValueOf(name, byName, allowsMissingValues)),
+      exactNumbers: true,
+    };
   }
-  if (!acceptsValues(text.parameters, values.length)) {
+  if (!acceptsValueCount(text.parameters, values.length)) {
     throw new QuorateError(
       'ARGS_INVALID',
       `the statement has ${names.length} parameters, but the request has ${values.length} values`,

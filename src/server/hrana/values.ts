@@ -1,6 +1,6 @@
 import { encodePosition } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import type { Receipt } from '../../node/interface.ts';
+import type { ExecutionReceipt } from '../../node/interface.ts';
 import type { SqlValue, StatementDescription, StatementResult, StatementText } from '../../sqlite/interface.ts';
 import { type JsonObject, malformed, objectOf, textOf } from '../http/http-messages.ts';
 
@@ -9,7 +9,7 @@ export interface Execution {
   /** The last transaction that the result shows; undefined inside a transaction. */
   readonly txId: number | undefined;
   /** Only for clients that request it. */
-  readonly receipt?: Receipt | undefined;
+  readonly receipt?: ExecutionReceipt | undefined;
 }
 
 const integerDigits = /^[+-]?\d{1,19}$/;
@@ -148,7 +148,7 @@ export class ResponseBudget {
 /** Encodes the number of changed rows and, for inserts, the last rowid. */
 export function encodeChanges({ result }: Execution, text: StatementText): string {
   const { changes, lastInsertRowid } = result;
-  const rowid = text.inserts && changes > 0 ? `"${lastInsertRowid}"` : 'null';
+  const rowid = text.isInsert && changes > 0 ? `"${lastInsertRowid}"` : 'null';
   return `"affected_row_count":${changes},"last_insert_rowid":${rowid}`;
 }
 
@@ -157,7 +157,7 @@ function encodeIndex({ txId }: Execution): string {
 }
 
 /** Only if the request had the field `quorate`. */
-export function encodeReceipt(receipt: Receipt | undefined): string {
+export function encodeReceipt(receipt: ExecutionReceipt | undefined): string {
   if (receipt === undefined) {
     return '';
   }

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ChangeMessage } from '../../changes/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { openChanges, type SubscriptionRequest, storeProcessed } from '../../node/interface.ts';
+import { openChangeStream, type SubscriptionRequest, storeConsumerPosition } from '../../node/interface.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import { anyOrigin, authenticateRequest, type JsonObject, requesterOf, sendJson, textOf } from './http-messages.ts';
 
@@ -28,11 +28,11 @@ export async function answerChanges(
   context.unread.admit(identity.user);
   const { database, request: wanted, isCloudEvents } = changeQuery(request);
   if (request.method === 'POST') {
-    await storeProcessed(context.node, database, identity, wanted);
+    await storeConsumerPosition(context.node, database, identity, wanted);
     sendJson(response, 200, '{}');
     return;
   }
-  await using subscription = await openChanges(context.node, database, identity, wanted);
+  await using subscription = await openChangeStream(context.node, database, identity, wanted);
   if (response.destroyed) {
     // The client has disconnected meanwhile.
     return;
@@ -78,7 +78,7 @@ function eventsOf(messages: readonly ChangeMessage[], dataOf: (message: ChangeMe
 /** Waits for a slow client, however long that takes. Only if memory runs short is it disconnected. */
 async function drained({ unread }: RpcContext, response: ServerResponse): Promise<void> {
   const owner = requesterOf(unread, response.req);
-  const isRead = unread.add({ owner, disconnect: () => response.destroy() }, response.writableLength);
+  const isRead = unread.trackResponse({ owner, disconnect: () => response.destroy() }, response.writableLength);
   const waiting = new AbortController();
   const { signal } = waiting;
   await Promise.race([once(response, 'drain', { signal }), once(response, 'close', { signal })]);

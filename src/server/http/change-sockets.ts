@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { type WebSocket, WebSocketServer } from 'ws';
 import type { ChangeMessage } from '../../changes/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { type ChangeSubscription, openChanges, unauthenticatedTimeMs } from '../../node/interface.ts';
+import { type ChangeSubscription, openChangeStream, unauthenticatedTimeoutMs } from '../../node/interface.ts';
 import { inTime } from '../../runtime/interface.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import { changeQuery, cloudEvent } from './change-events.ts';
@@ -53,9 +53,9 @@ export class ChangeSockets {
     const { database, request: wanted, isCloudEvents } = changeQuery(request);
     const authorization = request.headers.authorization ?? (await this.#token(client));
     const identity = node.authenticator.authenticate(authorization, undefined, originOf(request));
-    peers.accept(request.socket);
+    peers.markAuthenticated(request.socket);
     unread.admit(identity.user);
-    await using subscription = await openChanges(node, database, identity, wanted);
+    await using subscription = await openChangeStream(node, database, identity, wanted);
     if (client.readyState !== client.OPEN) {
       // The client has disconnected meanwhile.
       return;
@@ -69,7 +69,7 @@ export class ChangeSockets {
       request.socket.cork();
       const isSent = send(client, messages, jsonOf);
       request.socket.uncork();
-      const isRead = unread.add(peer, client.bufferedAmount);
+      const isRead = unread.trackResponse(peer, client.bufferedAmount);
       await isSent.finally(isRead);
     }
   }
@@ -81,7 +81,7 @@ export class ChangeSockets {
         hint: 'Send the header authorization: Bearer TOKEN, or {"token":"TOKEN"} as the first message.',
       });
     const { timers } = this.#context.node.runtime;
-    const [data] = (await inTime(timers, unauthenticatedTimeMs, once(client, 'message'), late)) as [Buffer];
+    const [data] = (await inTime(timers, unauthenticatedTimeoutMs, once(client, 'message'), late)) as [Buffer];
     return `Bearer ${textOf(objectOf(parseJson(data.toString(), 'the message'), 'the message')['token'], 'token')}`;
   }
 }
@@ -103,7 +103,7 @@ function receive(subscription: ChangeSubscription, text: string): void {
   try {
     const { ack, end } = objectOf(parseJson(text, 'the message'), 'the message');
     if (ack !== undefined) {
-      subscription.processed(textOf(ack, 'ack'));
+      subscription.markProcessed(textOf(ack, 'ack'));
     }
     if (end === true) {
       void subscription[Symbol.asyncDispose]();

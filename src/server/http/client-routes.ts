@@ -2,11 +2,11 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import * as v from 'valibot';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
-  admissionRequest,
+  admissionRequestSchema,
   type Identity,
   type Node,
   refuseSystemDatabase,
-  unauthenticatedTimeMs,
+  unauthenticatedTimeoutMs,
 } from '../../node/interface.ts';
 import type { ImportDatabaseRequest } from '../../proto/interface.ts';
 import { runImport } from '../grpc/import-export.ts';
@@ -96,7 +96,7 @@ export function callerOf(context: HttpContext, request: IncomingMessage, respons
 
 /** Lets another node join the cluster, with a token for that. @throws QuorateError as `Admission.admit` does, PROTOCOL_ERROR */
 export async function joinAnswer({ node }: HttpContext, request: IncomingMessage): Promise<Answer> {
-  const body = v.safeParse(admissionRequest, await readUnauthenticated(node, request));
+  const body = v.safeParse(admissionRequestSchema, await readUnauthenticated(node, request));
   if (!body.success) {
     return malformed(`the body is not a request to join: ${body.issues[0].message}`);
   }
@@ -108,7 +108,7 @@ export async function joinAnswer({ node }: HttpContext, request: IncomingMessage
 
 /** Reads a body for which nobody has logged in. */
 async function readUnauthenticated(node: Node, request: IncomingMessage): Promise<unknown> {
-  const timer = node.runtime.timers.after(unauthenticatedTimeMs, () => request.destroy());
+  const timer = node.runtime.timers.after(unauthenticatedTimeoutMs, () => request.destroy());
   return await readJson(request, maxBodyBytes).finally(() => timer.cancel());
 }
 

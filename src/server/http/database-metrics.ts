@@ -254,25 +254,30 @@ function scrubMetrics(metrics: MetricsText, labels: Labels, scrub: ScrubStatus):
 
 /** Metrics of the writer of one database. */
 function writerMetrics(metrics: MetricsText, { node }: HttpContext, database: string): void {
-  const { opened, idle, writerRestarts } = node.databases.get(database);
-  if (idle !== undefined) {
+  const { openDatabase, idleSummary, writerRestarts } = node.databases.get(database);
+  if (idleSummary !== undefined) {
     return;
   }
   const restarts = 'Times that the writer crashed and was restarted.';
-  metrics.counter('quorate_writer_restarts_total', restarts, writerRestarts.count, { database });
-  if (opened === undefined) {
+  metrics.counter('quorate_writer_restarts_total', restarts, writerRestarts.crashCount, { database });
+  if (openDatabase === undefined) {
     return;
   }
   const labels = { database };
-  timingMetrics(metrics, opened.gauges.timings, labels);
-  countMetrics(metrics, opened, labels);
+  timingMetrics(metrics, openDatabase.gauges.timings, labels);
+  countMetrics(metrics, openDatabase, labels);
   const { writerStallTimeoutMs } = node.options.limits;
   const silent = 'Time that the writer has spent in the current statement or fsync.';
-  metrics.gauge('quorate_writer_silent_seconds', silent, opened.writerStalledMs() / millisecondsPerSecond, labels);
+  metrics.gauge(
+    'quorate_writer_silent_seconds',
+    silent,
+    openDatabase.writerStalledMs() / millisecondsPerSecond,
+    labels,
+  );
   const stallLimit = writerStallTimeoutMs / millisecondsPerSecond;
   metrics.gauge('quorate_writer_silent_seconds_limit', 'Option writer-stall-timeout.', stallLimit, labels);
   const stalls = 'Times that the writer exceeded writer-stall-timeout.';
-  metrics.counter('quorate_writer_stalls_total', stalls, node.writers.count(database), labels);
+  metrics.counter('quorate_writer_stalls_total', stalls, node.writerWatch.stallCount(database), labels);
   const { maxReplicas } = node.options.limits;
   metrics.gauge('quorate_attached_replicas_limit', 'Option max-replicas.', maxReplicas, labels);
 }
@@ -307,13 +312,13 @@ function countMetrics(metrics: MetricsText, { gauges }: Pick<Database, 'gauges'>
 
 /** Usage of the queues and buffers of one database. */
 function databaseUsage(metrics: MetricsText, { options }: { options: NodeOptions }, managed: ManagedDatabase): void {
-  const { opened, exports } = managed;
-  if (opened === undefined || exports === undefined) {
+  const { openDatabase, exporterUsage } = managed;
+  if (openDatabase === undefined || exporterUsage === undefined) {
     return;
   }
   const labels = { database: managed.name };
-  usageMetrics(metrics, databaseUsages(opened.gauges.usage(), options), labels);
-  const { snapshots, slowReplicas, snapshotBytes } = exports;
+  usageMetrics(metrics, databaseUsages(openDatabase.gauges.usage(), options), labels);
+  const { snapshots, slowReplicas, snapshotBytes } = exporterUsage;
   metrics.gauge('quorate_snapshots_sending', 'Replicas currently receiving a snapshot.', snapshots, labels);
   metrics.counter('quorate_snapshot_sent_bytes_total', 'Bytes of snapshots sent.', snapshotBytes, labels);
   const slow = 'Replicas that read too slowly, so that sending to them is paused.';

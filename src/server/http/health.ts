@@ -1,7 +1,7 @@
 import { parseBytes, parseDurationMs } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Node } from '../../node/interface.ts';
-import { defaultDatabaseName, failedTest, lateBackup } from '../../node/interface.ts';
+import { backupWithFailedTest, defaultDatabaseName, lateBackup } from '../../node/interface.ts';
 import type { DatabaseStatus, ReplicatorStatus } from '../../proto/interface.ts';
 import { type Answer, json } from './answer.ts';
 
@@ -66,7 +66,7 @@ function backedUp(node: Node, parameters: URLSearchParams): Answer {
   }
   const databases = node.databases.list().map(({ name, backups }) => ({ name, backups }));
   const late = databases.find(({ backups }) => lateBackup(backups, lag?.ms) !== undefined);
-  const failed = databases.find(({ backups }) => failedTest(backups) !== undefined);
+  const failed = databases.find(({ backups }) => backupWithFailedTest(backups) !== undefined);
   return verdict(
     (late && `the backup of ${late.name} is behind`) ??
       (failed && `the last test restore of ${failed.name} has failed`),
@@ -81,8 +81,10 @@ function unready(node: Node): string | undefined {
   return node.isReady ? undefined : 'the server is starting or stopping';
 }
 
-function stalled({ writers }: Node): string | undefined {
-  return writers.stalled.length === 0 ? undefined : `stalled writer: ${writers.stalled.join(', ')}`;
+function stalled({ writerWatch }: Node): string | undefined {
+  return writerWatch.stalledDatabases.length === 0
+    ? undefined
+    : `stalled writer: ${writerWatch.stalledDatabases.join(', ')}`;
 }
 
 function databaseStatus(node: Node, name: string): DatabaseStatus | undefined {
@@ -104,7 +106,7 @@ function unusable(status: DatabaseStatus | undefined): string | undefined {
 function leaderless(node: Node, name: string, status: DatabaseStatus | undefined): string | undefined {
   const membership = node.groups?.find(name);
   const mayLead =
-    membership === undefined || membership.isLeading || membership.mayContinue || status?.role !== 'primary';
+    membership === undefined || membership.isLeading || membership.canResumeAsPrimary || status?.role !== 'primary';
   return mayLead ? undefined : 'the lease of this primary has expired';
 }
 

@@ -20,9 +20,9 @@ export const anyOrigin = {
 /** Authenticates a request and its connection. @throws QuorateError UNAUTHENTICATED, UNAVAILABLE */
 export function authenticateRequest({ node, peers, unread }: RpcContext, request: IncomingMessage): Identity {
   const identity = node.authenticator.authenticate(request.headers.authorization, undefined, originOf(request));
-  peers.accept(request.socket);
+  peers.markAuthenticated(request.socket);
   unread.setOwner(request, identity.user);
-  unread.connections.use(request.socket, identity.user);
+  unread.connections.recordUser(request.socket, identity.user);
   return identity;
 }
 
@@ -125,14 +125,14 @@ export function requesterOf(unread: UnreadAnswers, request: IncomingMessage): st
 
 /** Returns the client that reads a response. */
 export function readerOf(unread: UnreadAnswers, { req }: ServerResponse): Peer {
-  return unread.peer(requesterOf(unread, req), req.socket);
+  return unread.peerOf(requesterOf(unread, req), req.socket);
 }
 
 /** Counts the unsent part of a completed response. */
 export function countUnread(unread: UnreadAnswers, response: ServerResponse): void {
   const bytes = response.writableLength;
   if (bytes > 0 && response.writableEnded && !response.destroyed) {
-    response.once('close', unread.add(readerOf(unread, response), bytes));
+    response.once('close', unread.trackResponse(readerOf(unread, response), bytes));
   }
 }
 

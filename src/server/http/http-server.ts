@@ -9,7 +9,7 @@ import {
   type Node,
   type NodeAddress,
   statusJson,
-  unauthenticatedTimeMs,
+  unauthenticatedTimeoutMs,
   version,
   visibleStatus,
 } from '../../node/interface.ts';
@@ -121,7 +121,7 @@ function newServer({ certificate, options }: Node, listener: RequestListener): S
   const times = {
     keepAliveTimeout: keepAliveTimeoutMs,
     requestTimeout: requestTimeoutMs,
-    headersTimeout: unauthenticatedTimeMs,
+    headersTimeout: unauthenticatedTimeoutMs,
     connectionsCheckingInterval: connectionsCheckingIntervalMs,
   };
   if (certificate === undefined) {
@@ -130,7 +130,7 @@ function newServer({ certificate, options }: Node, listener: RequestListener): S
   const { cert, key, ca } = certificate.current;
   const requestCert = options.tls.tlsClientAuth === 'all';
   const server = createSecureServer(
-    { ...times, handshakeTimeout: unauthenticatedTimeMs, cert, key, ca, requestCert },
+    { ...times, handshakeTimeout: unauthenticatedTimeoutMs, cert, key, ca, requestCert },
     listener,
   );
   const unsubscribe = certificate.subscribe((replaced) =>

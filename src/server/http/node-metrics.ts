@@ -101,7 +101,7 @@ function nodeMetrics(metrics: MetricsText, { node, errors }: HttpContext, status
 
 function securityMetrics(metrics: MetricsText, { node }: HttpContext): void {
   const help = 'Audit log entries that could not be written.';
-  metrics.counter('quorate_audit_failures_total', help, node.security.audit.failures);
+  metrics.counter('quorate_audit_failures_total', help, node.security.audit.failedEntries);
 }
 
 function readerMetrics(metrics: MetricsText, { node }: HttpContext): void {
@@ -146,23 +146,29 @@ function securityUsage(metrics: MetricsText, { node, peers }: HttpContext): void
     ['audit_file_bytes', 'Size of the newest audit log file.', fileBytes, limits.auditFileBytes, 'audit-file-bytes'],
   ]);
   const closed = 'Unauthenticated connections closed because of the limit or a timeout.';
-  metrics.counter('quorate_unauthenticated_connections_closed_total', closed, peers.closed);
+  metrics.counter('quorate_unauthenticated_connections_closed_total', closed, peers.closedCount);
 }
 
 /** Which databases need memory and threads. */
 function openUsage(metrics: MetricsText, { node }: HttpContext): void {
-  const { open, waiting, copies } = node;
+  const { openDatabases, waitingReplicas, snapshotCopySlots } = node;
   const idle = 'Replicas on other nodes that have everything and wait for changes of an idle database.';
   usageMetrics(metrics, [
     [
       'open_databases',
       'Open databases; others are idle, unloaded or failed.',
-      open.size,
-      open.limits.most,
+      openDatabases.size,
+      openDatabases.limits.maxOpen,
       'max-open-databases',
     ],
-    ['waiting_replicas', idle, waiting.size, maxWaitingReplicas],
-    ['snapshot_copies', 'Replicas here that copy a snapshot now.', copies.size, copies.limit, 'max-snapshot-copies'],
+    ['waiting_replicas', idle, waitingReplicas.size, maxWaitingReplicas],
+    [
+      'snapshot_copies',
+      'Replicas here that copy a snapshot now.',
+      snapshotCopySlots.size,
+      snapshotCopySlots.limit,
+      'max-snapshot-copies',
+    ],
   ]);
 }
 
@@ -204,7 +210,7 @@ function readerUsage(metrics: MetricsText, { node }: HttpContext): void {
 
 /** Usage of unanswered requests and unread responses. */
 function unreadUsage(metrics: MetricsText, { node, received, unread }: HttpContext): void {
-  const { bytes, mostBytes, disconnected } = unread.usage();
+  const { bytes, largestOwnerBytes, disconnected } = unread.usage();
   const { maxChangeStreams, maxUnreadBytes, maxUserUnreadBytes, maxUserRequestBytes } = node.options.limits;
   const most = 'Unread bytes of the user with the most.';
   usageMetrics(metrics, [
@@ -216,11 +222,11 @@ function unreadUsage(metrics: MetricsText, { node, received, unread }: HttpConte
       maxUnreadBytes,
       'max-unread-bytes',
     ],
-    ['user_unread_bytes', most, mostBytes, maxUserUnreadBytes, 'max-user-unread-bytes'],
+    ['user_unread_bytes', most, largestOwnerBytes, maxUserUnreadBytes, 'max-user-unread-bytes'],
     [
       'user_request_bytes',
       'Unanswered requests of the user with the most, in bytes.',
-      received.mostBytes,
+      received.largestUserBytes,
       maxUserRequestBytes,
       'max-user-request-bytes',
     ],
@@ -374,7 +380,7 @@ export function groupMetrics(metrics: MetricsText, maxGroups: number, report: Gr
 
 function coordinatorMetrics(
   metrics: MetricsText,
-  { calls, pending, pendingLimit, watches, watchesLimit, news }: CoordinatorUsage,
+  { calls, pendingCalls, pendingCallsLimit, watches, watchesLimit, mirrorUpdates }: CoordinatorUsage,
 ): void {
   for (const { name: call, seconds, errors } of calls) {
     metrics.histogram('quorate_coordinator_seconds', 'Duration of calls to the coordinator.', seconds, { call });
@@ -382,10 +388,10 @@ function coordinatorMetrics(
       metrics.counter('quorate_coordinator_errors_total', 'Failed calls to the coordinator.', count, { call, code });
     }
   }
-  metrics.gauge('quorate_coordinator_calls', 'Running calls to the coordinator.', pending);
-  metrics.gauge('quorate_coordinator_calls_limit', 'Maximum of quorate_coordinator_calls.', pendingLimit);
+  metrics.gauge('quorate_coordinator_calls', 'Running calls to the coordinator.', pendingCalls);
+  metrics.gauge('quorate_coordinator_calls_limit', 'Maximum of quorate_coordinator_calls.', pendingCallsLimit);
   metrics.gauge('quorate_coordinator_watches', 'Open watches on the coordinator.', watches);
   metrics.gauge('quorate_coordinator_watches_limit', 'Maximum of quorate_coordinator_watches.', watchesLimit);
   const help = 'Change notifications from watches on the coordinator.';
-  metrics.counter('quorate_coordinator_watch_news_total', help, news);
+  metrics.counter('quorate_coordinator_watch_news_total', help, mirrorUpdates);
 }

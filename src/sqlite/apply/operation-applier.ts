@@ -7,9 +7,9 @@ import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
-import { decodeKey, IdempotencyKeys } from '../idempotency-keys.ts';
+import { decodeKeyedTransaction, IdempotencyKeys } from '../idempotency-keys.ts';
 import { decodeMerge, encodeMerge, MergePositions } from '../merge/merge-positions.ts';
-import { ByteReader, malformed, RawText, type StoredValue } from '../operations/byte-reader.ts';
+import { ByteReader, malformedRecordError, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import {
   changeFlags,
   markerIdBytes,
@@ -27,15 +27,15 @@ import {
   type TableReference,
 } from '../operations/row-changes.ts';
 import { hasTable } from '../schema/internal-schema.ts';
-import { LoggedStatements, SchemaHistory } from '../schema/schema-history.ts';
-import { droppedObject } from '../schema/schema-statements.ts';
-import { isSequencesSql, isStatisticsSql, renewSchemaVersion } from '../schema/sqlite-tables.ts';
+import { LoggedStatementRunner, SchemaHistory } from '../schema/schema-history.ts';
+import { parseDrop } from '../schema/schema-statements.ts';
+import { incrementSchemaVersion, isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import { firstKeyword } from '../sql/tokenizer.ts';
 import { mapSqliteError, newerSqliteHint } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
-import { RowApplier, type Tolerate } from './row-applier.ts';
-import { type RepairOutcome, repairRows, type WantedRow } from './row-repair.ts';
+import { type DivergedRowHandler, RowApplier } from './row-applier.ts';
+import { type RepairOutcome, type RowCorrection, repairRows } from './row-repair.ts';
 import { dropSuspendedTriggers, restoreTriggers, suspendTriggers } from './suspended-triggers.ts';
 
 export interface UndoOptions {
@@ -52,7 +52,7 @@ export class OperationApplier {
   /** How far this database has merged the log of each other primary, in multi-primary replication. */
   readonly #mergePositions: MergePositions;
   readonly #schemaHistory: SchemaHistory;
-  readonly #statements: LoggedStatements;
+  readonly #statements: LoggedStatementRunner;
   /** Whether the suspended triggers are restored for a schema statement such as ALTER TABLE. `#finishSchemaChange` suspends them again. */
   #areTriggersRestored = false;
   #isCompactionDue = false;
@@ -64,7 +64,7 @@ export class OperationApplier {
     this.#idempotencyKeys = new IdempotencyKeys(db);
     this.#mergePositions = new MergePositions(db);
     this.#schemaHistory = new SchemaHistory(db);
-    this.#statements = new LoggedStatements(db);
+    this.#statements = new LoggedStatementRunner(db);
   }
 
   get schemaHash(): bigint {
@@ -75,15 +75,15 @@ export class OperationApplier {
    * @param onDivergedRow called for each row that differs from the primary's and is overwritten; without it, such a row is a divergence
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite
    */
-  apply(operations: Uint8Array, onDivergedRow?: Tolerate): void {
+  apply(operations: Uint8Array, onDivergedRow?: DivergedRowHandler): void {
     const schema = this.#catalogue.current;
     const reader = new ByteReader(operations);
-    while (!reader.done) {
+    while (!reader.isAtEnd) {
       const kind = reader.byte();
       const length = reader.varint();
       const operationEnd = reader.offset + length;
       if (operationEnd > operations.length) {
-        throw malformed('an operation ends too early');
+        throw malformedRecordError('an operation ends too early');
       }
       reader.end = operationEnd;
       this.#applyOperation(kind, reader, onDivergedRow);
@@ -92,7 +92,7 @@ export class OperationApplier {
     }
     this.#finishSchemaChange();
     if (this.#catalogue.current !== schema) {
-      this.#schemaHistory.add(schema, this.#catalogue.current, operations);
+      this.#schemaHistory.recordChange(schema, this.#catalogue.current, operations);
     }
   }
 
@@ -110,7 +110,7 @@ export class OperationApplier {
     this.apply(inverse);
     for (const { kind, payload } of listOperations(operations)) {
       if (kind === operationKinds.key) {
-        this.#idempotencyKeys.remove(decodeKey(new ByteReader(payload)).key);
+        this.#idempotencyKeys.remove(decodeKeyedTransaction(new ByteReader(payload)).key);
       }
     }
   }
@@ -123,11 +123,11 @@ export class OperationApplier {
   }
 
   /** Overwrites rows without logging. */
-  repair(table: string, corrections: readonly WantedRow[]): RepairOutcome {
+  repair(table: string, corrections: readonly RowCorrection[]): RepairOutcome {
     return repairRows(this.#db, this.#catalogue, table, corrections);
   }
 
-  describer(schemaHash: bigint | undefined): RecordDescriber {
+  createRecordDescriber(schemaHash: bigint | undefined): RecordDescriber {
     return new RecordDescriber(this.#schemaHistory, this.#catalogue, schemaHash);
   }
 
@@ -138,7 +138,7 @@ export class OperationApplier {
     this.#rowApplier.evictStaleWriters();
   }
 
-  #applyOperation(kind: number, payload: ByteReader, onDivergedRow: Tolerate | undefined): void {
+  #applyOperation(kind: number, payload: ByteReader, onDivergedRow: DivergedRowHandler | undefined): void {
     switch (kind) {
       case operationKinds.rows:
         this.#finishSchemaChange();
@@ -157,13 +157,13 @@ export class OperationApplier {
         this.#isCompactionDue ||= payload.view(markerIdBytes).equals(compactionMarker);
         return;
       case operationKinds.key:
-        return this.#idempotencyKeys.add(decodeKey(payload));
+        return this.#idempotencyKeys.add(decodeKeyedTransaction(payload));
       case operationKinds.merge: {
         const { source, after } = decodeMerge(payload);
         return this.#mergePositions.set(source, after);
       }
       default:
-        throw malformed(`unknown operation kind ${kind}`);
+        throw malformedRecordError(`unknown operation kind ${kind}`);
     }
   }
 
@@ -178,7 +178,7 @@ export class OperationApplier {
     }
     if (isStatisticsSql(sql)) {
       this.#statements.run(sql);
-      return renewSchemaVersion(this.#db);
+      return incrementSchemaVersion(this.#db);
     }
     if (isSequencesSql(sql)) {
       return this.#statements.run(sql);
@@ -192,7 +192,7 @@ export class OperationApplier {
       this.#runSchemaStatement(sql);
       return;
     }
-    const dropped = keyword === 'DROP' ? droppedObject(sql) : undefined;
+    const dropped = keyword === 'DROP' ? parseDrop(sql) : undefined;
     if (dropped?.type !== 'trigger') {
       this.#runSchemaStatement(sql);
     }
@@ -222,7 +222,7 @@ export class OperationApplier {
     if (this.#areTriggersRestored) {
       suspendTriggers(this.#db);
       // The statement may have written to the schema directly, which does not change its version.
-      renewSchemaVersion(this.#db);
+      incrementSchemaVersion(this.#db);
       this.reset();
     }
   }
@@ -263,7 +263,7 @@ export class OperationApplier {
     const code = payload.byte();
     const name = code === pragmaCodes.userVersion ? 'user_version' : 'application_id';
     if (code !== pragmaCodes.userVersion && code !== pragmaCodes.applicationId) {
-      throw malformed(`unknown pragma ${code}`);
+      throw malformedRecordError(`unknown pragma ${code}`);
     }
     this.#db.exec(`PRAGMA main.${name} = ${BigInt(requireBindable(payload.value()) as bigint)}`);
   }
@@ -271,7 +271,7 @@ export class OperationApplier {
 
 function requireBindable(value: StoredValue): SqlValue {
   if (value !== null && typeof value === 'object' && !(value instanceof Uint8Array)) {
-    throw malformed('a text is not UTF-8');
+    throw malformedRecordError('a text is not UTF-8');
   }
   return value;
 }
@@ -311,7 +311,7 @@ export function inverseOperations(operations: Uint8Array, options: UndoOptions =
       return undefined;
     }
   }
-  return inverse.take();
+  return inverse.finishOperations();
 }
 
 function changesContent(kind: number, payload: Uint8Array, { rowsOnly }: UndoOptions): boolean {
@@ -322,7 +322,7 @@ function changesContent(kind: number, payload: Uint8Array, { rowsOnly }: UndoOpt
   return sql !== compactionSql && !isStatisticsSql(sql) && !(rowsOnly && isSequencesSql(sql));
 }
 
-type ChangeWithOldValues = Omit<RowChange, 'changedKey'> & { readonly table: TableReference };
+type ChangeWithOldValues = Omit<RowChange, 'changedColumnsCacheKey'> & { readonly table: TableReference };
 
 /** Adds the inverse of row changes. False if they do not contain all old values. */
 function addInverse(target: CaptureBuffer, payload: Uint8Array): boolean {
@@ -334,7 +334,7 @@ function addInverse(target: CaptureBuffer, payload: Uint8Array): boolean {
   for (const change of changes.reverse()) {
     addInverseChange(target, tables.indexOf(change.table), change);
   }
-  target.closeRows();
+  target.closeRowsOperation();
   return true;
 }
 
@@ -348,9 +348,9 @@ function addInverseChange(target: CaptureBuffer, tableNumber: number, change: Ch
     keyColumns: { length: keyCount },
     valueColumns: { length: valueCount },
   } as const;
-  const { kind, key, newKey, changed, before, after } = change;
+  const { kind, key, newKey, changedColumns, before, after } = change;
   if (kind === rowItems.update) {
-    const values = changed.map((column, i) => ({ column, before: after[i] ?? null, after: before[i] ?? null }));
+    const values = changedColumns.map((column, i) => ({ column, before: after[i] ?? null, after: before[i] ?? null }));
     target.addUpdate(table, isRekeyed(change) ? newKey : key, values, isRekeyed(change) ? key : []);
   } else {
     const isInsert = kind === rowItems.insert;
@@ -364,11 +364,11 @@ function readChangesWithOldValues(payload: Uint8Array): ChangeWithOldValues[] | 
   const reader = new RowChangeReader();
   reader.open(new ByteReader(payload));
   while (reader.next()) {
-    if ((reader.flags & (changeFlags.replace | changeFlags.unverified)) !== 0) {
+    if ((reader.flags & (changeFlags.replace | changeFlags.staleOldValues)) !== 0) {
       return undefined;
     }
-    const { kind, flags, key, newKey, changed, before, after } = reader;
-    const change = { kind, flags, key: [...key], newKey: [...newKey], changed: [...changed] };
+    const { kind, flags, key, newKey, changedColumns, before, after } = reader;
+    const change = { kind, flags, key: [...key], newKey: [...newKey], changedColumns: [...changedColumns] };
     changes.push({ ...change, table: reader.table as TableReference, before: [...before], after: [...after] });
   }
   return changes;

@@ -1,14 +1,14 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { readRow, readRowWith, type StoredRow } from '../digest/stored-rows.ts';
+import { readRow, readRowWhere, type StoredRow } from '../digest/stored-rows.ts';
 import { type ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange, RowChangeReader, type TableReference } from '../operations/row-changes.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
-import { type RepairedRow, repairedRow } from './row-repair.ts';
-import { TableWriter, wholeRow } from './table-writer.ts';
+import { describeRepairedRow, type RepairedRow } from './row-repair.ts';
+import { TableWriter, wholeRowChange } from './table-writer.ts';
 
 /** A change that could not be applied yet. */
 interface ParkedChange {
@@ -48,16 +48,16 @@ export class RowApplier {
    * divergence
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite
    */
-  apply(payload: ByteReader, onDivergedRow?: Tolerate): void {
+  apply(payload: ByteReader, onDivergedRow?: DivergedRowHandler): void {
     const change = this.#changeReader;
     change.open(payload);
     this.#parked.length = 0;
     while (change.next()) {
       const table = change.table as TableReference;
-      const { start } = change;
+      const { changeOffset } = change;
       const outcome = this.#tryApply(table, change);
       if (outcome !== true) {
-        this.#park({ table, start, cause: outcome === false ? undefined : outcome }, onDivergedRow);
+        this.#park({ table, start: changeOffset, cause: outcome === false ? undefined : outcome }, onDivergedRow);
       } else if (this.#parked.length > 0) {
         this.#retryParkedChanges(change);
       }
@@ -66,7 +66,7 @@ export class RowApplier {
   }
 
   /** Resolves the changes that are still parked: they are a divergence, or with `onDivergedRow` they overwrite the rows. */
-  #resolveParkedChanges(onDivergedRow: Tolerate | undefined): void {
+  #resolveParkedChanges(onDivergedRow: DivergedRowHandler | undefined): void {
     const change = this.#changeReader;
     for (let first = this.#parked.shift(); first !== undefined; first = this.#parked.shift()) {
       if (onDivergedRow === undefined) {
@@ -107,7 +107,7 @@ export class RowApplier {
     }
   }
 
-  #park(parked: ParkedChange, onDivergedRow: Tolerate | undefined): void {
+  #park(parked: ParkedChange, onDivergedRow: DivergedRowHandler | undefined): void {
     if (this.#parked.length >= maxParkedChanges) {
       this.#resolveParkedChanges(onDivergedRow);
     }
@@ -179,12 +179,12 @@ function divergenceError({ table, start, cause }: ParkedChange, change: RowChang
 }
 
 /** A row that differed from the primary's when a record changed it. */
-export interface ToleratedRow extends RepairedRow {
+export interface OverwrittenRow extends RepairedRow {
   readonly table: string;
 }
 
 /** Called for each row that differs from the primary's and is overwritten. */
-export type Tolerate = (row: ToleratedRow) => void;
+export type DivergedRowHandler = (row: OverwrittenRow) => void;
 
 /**
  * Applies a change although rows differ from the primary's. Afterwards the row has the values that the change contains, and
@@ -192,22 +192,22 @@ export type Tolerate = (row: ToleratedRow) => void;
  * still wrong then.
  * @throws QuorateError CONSTRAINT_VIOLATION when a conflicting row cannot be found
  */
-function forceChange(db: DatabaseSync, table: TableShape, writer: TableWriter, change: RowChange): ToleratedRow[] {
+function forceChange(db: DatabaseSync, table: TableShape, writer: TableWriter, change: RowChange): OverwrittenRow[] {
   const storedRow = readRow(db, table, change.key);
   const after = rowAfterChange(table, change, storedRow);
   const conflicting = isRekeyed(change) ? readRow(db, table, change.newKey) : undefined;
   const deletedRows = conflicting === undefined ? [] : [conflicting];
   for (const row of [storedRow, conflicting]) {
     if (row !== undefined) {
-      writer.apply(wholeRow(rowItems.delete, row));
+      writer.apply(wholeRowChange(rowItems.delete, row));
     }
   }
   if (after !== undefined) {
     deletedRows.push(...insertReplacing(db, table, writer, after));
   }
   const repaired = [
-    repairedRow(table, change.key, storedRow, after),
-    ...deletedRows.map((row) => repairedRow(table, row.key, row, undefined)),
+    describeRepairedRow(table, change.key, storedRow, after),
+    ...deletedRows.map((row) => describeRepairedRow(table, row.key, row, undefined)),
   ];
   return repaired.map((row) => ({ table: table.name, ...row }));
 }
@@ -217,12 +217,12 @@ function rowAfterChange(table: TableShape, change: RowChange, storedRow: StoredR
   if (change.kind === rowItems.insert) {
     return { key: [...change.key], values: [...change.after] };
   }
-  const hasAllColumns = change.changed.length === table.valueColumns.length;
+  const hasAllColumns = change.changedColumns.length === table.valueColumns.length;
   if (change.kind === rowItems.delete || (storedRow === undefined && !hasAllColumns)) {
     return undefined;
   }
   const values: StoredValue[] = [...(storedRow?.values ?? change.after)];
-  for (const [i, column] of change.changed.entries()) {
+  for (const [i, column] of change.changedColumns.entries()) {
     values[column] = change.after[i] as StoredValue;
   }
   return { key: isRekeyed(change) ? [...change.newKey] : [...change.key], values };
@@ -232,14 +232,14 @@ function rowAfterChange(table: TableShape, change: RowChange, storedRow: StoredR
 function insertReplacing(db: DatabaseSync, table: TableShape, writer: TableWriter, row: StoredRow): StoredRow[] {
   for (const removed: StoredRow[] = []; ; ) {
     try {
-      writer.apply(wholeRow(rowItems.insert, row));
+      writer.apply(wholeRowChange(rowItems.insert, row));
       return removed;
     } catch (error) {
       const conflicting = conflictingRow(db, table, row, mapSqliteError(error).message);
       if (conflicting === undefined) {
         throw error;
       }
-      writer.apply(wholeRow(rowItems.delete, conflicting));
+      writer.apply(wholeRowChange(rowItems.delete, conflicting));
       removed.push(conflicting);
     }
   }
@@ -264,7 +264,7 @@ export function conflictingRow(
     return undefined;
   }
   const where = indexes.flatMap((index) => columns[index] ?? []);
-  return readRowWith(
+  return readRowWhere(
     db,
     table,
     where,

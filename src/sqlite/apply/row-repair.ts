@@ -8,15 +8,15 @@ import type { ReadableValue } from '../../formats/interface.ts';
 import { isSameRow, RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { decodeValues, isSame, readableValues } from '../operations/row-image.ts';
+import { decodeValues, isSameStoredValue, readableValues } from '../operations/row-image.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { TableWriter, wholeRow } from './table-writer.ts';
+import { TableWriter, wholeRowChange } from './table-writer.ts';
 
-export { isSame } from '../operations/row-image.ts';
+export { isSameStoredValue } from '../operations/row-image.ts';
 
 /** The intended content of a row. Encoded as in docs/operations-format.md. */
-export interface WantedRow {
+export interface RowCorrection {
   readonly key: Uint8Array;
   /** The whole wrong row that the comparison found; empty if the row was missing. */
   readonly found: Uint8Array;
@@ -33,7 +33,7 @@ export interface RepairedRow {
   readonly after: Readonly<Record<string, ReadableValue>> | null;
 }
 
-export function repairedRow(
+export function describeRepairedRow(
   { keyColumns, valueColumns }: TableShape,
   key: readonly StoredValue[],
   before: StoredRow | undefined,
@@ -58,7 +58,7 @@ export function repairRows(
   db: DatabaseSync,
   catalogue: TableCatalogue,
   name: string,
-  requested: readonly WantedRow[],
+  requested: readonly RowCorrection[],
 ): RepairOutcome {
   const table = catalogue.current.tables.get(name);
   if (table === undefined || table.kind === 'virtual') {
@@ -76,7 +76,7 @@ function repairTable(
   db: DatabaseSync,
   table: TableShape,
   writer: TableWriter,
-  requested: readonly WantedRow[],
+  requested: readonly RowCorrection[],
 ): RepairOutcome {
   const corrections: Correction[] = [];
   for (const row of requested) {
@@ -87,14 +87,14 @@ function repairTable(
   }
   for (const { before } of corrections) {
     if (before !== undefined) {
-      writer.apply(wholeRow(rowItems.delete, before));
+      writer.apply(wholeRowChange(rowItems.delete, before));
     }
   }
   const repaired = corrections.map(({ key, before, after }) => {
     if (after !== undefined) {
-      writer.apply(wholeRow(rowItems.insert, after));
+      writer.apply(wholeRowChange(rowItems.insert, after));
     }
-    return repairedRow(table, decodeValues(key, table.keyColumns.length), before, after);
+    return describeRepairedRow(table, decodeValues(key, table.keyColumns.length), before, after);
   });
   return { repaired, skipped: requested.length - corrections.length };
 }
@@ -110,7 +110,7 @@ interface Correction {
  * Corrects columns only if they still have the wrong value that was found, and keeps later writes to other columns. Undefined if
  * the row must be left alone.
  */
-function correctionOf(db: DatabaseSync, table: TableShape, { key, found, row }: WantedRow): Correction | undefined {
+function correctionOf(db: DatabaseSync, table: TableShape, { key, found, row }: RowCorrection): Correction | undefined {
   const before = new RowReader(db, table).read(decodeValues(key, table.keyColumns.length));
   const wrong = found.length === 0 ? undefined : decodeRow(found, table);
   const right = row.length === 0 ? undefined : decodeRow(row, table);
@@ -119,8 +119,8 @@ function correctionOf(db: DatabaseSync, table: TableShape, { key, found, row }: 
   }
   const values: StoredValue[] = [...before.values];
   for (const [i, value] of right.values.entries()) {
-    if (!isSame(value, wrong.values[i])) {
-      if (!isSame(before.values[i], wrong.values[i])) {
+    if (!isSameStoredValue(value, wrong.values[i])) {
+      if (!isSameStoredValue(before.values[i], wrong.values[i])) {
         return undefined;
       }
       values[i] = value;

@@ -5,7 +5,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { DroppedObject } from '../schema/schema-statements.ts';
-import { renewSchemaVersion } from '../schema/sqlite-tables.ts';
+import { incrementSchemaVersion } from '../schema/sqlite-tables.ts';
 
 /**
  * Removes all triggers from the schema and stores their definitions, in the order of their creation. A replica gets the effects
@@ -43,7 +43,7 @@ function rewriteSchema(db: DatabaseSync, sql: string): void {
   db.exec('PRAGMA writable_schema = ON');
   try {
     db.exec(sql);
-    renewSchemaVersion(db);
+    incrementSchemaVersion(db);
   } finally {
     db.exec('PRAGMA writable_schema = RESET');
   }

@@ -49,7 +49,7 @@ export class TableWriter {
   apply(change: RowChange): boolean {
     this.#parameters.length = 0;
     this.#rawTextPositions.clear();
-    const checksOldValues = (change.flags & changeFlags.unverified) === 0;
+    const checksOldValues = (change.flags & changeFlags.staleOldValues) === 0;
     switch (change.kind) {
       case rowItems.insert:
         this.#bindAll(change.key);
@@ -89,7 +89,7 @@ export class TableWriter {
   }
 
   #statementFor(change: RowChange): StatementSync {
-    const columns = change.kind === rowItems.update ? change.changedKey : '';
+    const columns = change.kind === rowItems.update ? change.changedColumnsCacheKey : '';
     const shape = `${change.kind}.${change.flags}.${columns}`;
     const key = this.#rawTextPositions.size === 0 ? shape : `${shape}.${[...this.#rawTextPositions].join(',')}`;
     const cached = this.#statements.get(key);
@@ -121,7 +121,7 @@ export class TableWriter {
   }
 
   #updateSql(change: RowChange, resolution: string, nextPlaceholder: () => string): string {
-    const changed = change.changed.map((i) => this.#table.valueColumns[i] as ColumnShape);
+    const changed = change.changedColumns.map((i) => this.#table.valueColumns[i] as ColumnShape);
     const rekeyed = isRekeyed(change) ? this.#table.keyColumns : [];
     const assignments = [...rekeyed, ...changed].map(
       (column) => `${quoteIdentifier(column.name)} = ${nextPlaceholder()}`,
@@ -135,16 +135,19 @@ export class TableWriter {
       const keyMatches = `${quoteIdentifier(column.name)} = ${parameter}${collateClause(column)}`;
       return this.#table.keyedByPrimaryKey ? `${keyMatches} AND ${exactMatchSql(column, parameter)}` : keyMatches;
     });
-    const checksOldValues = (change.flags & changeFlags.unverified) === 0;
+    const checksOldValues = (change.flags & changeFlags.staleOldValues) === 0;
     const values = checksOldValues ? columns.map((column) => exactMatchSql(column, nextPlaceholder())) : [];
     return conjunction([...keys, ...values]);
   }
 }
 
 /** The change that inserts or deletes a whole row. */
-export function wholeRow(kind: typeof rowItems.insert | typeof rowItems.delete, { key, values }: StoredRow): RowChange {
+export function wholeRowChange(
+  kind: typeof rowItems.insert | typeof rowItems.delete,
+  { key, values }: StoredRow,
+): RowChange {
   const image = kind === rowItems.insert ? { before: [], after: values } : { before: values, after: [] };
-  return { kind, flags: 0, key, newKey: [], changed: [], changedKey: '', ...image };
+  return { kind, flags: 0, key, newKey: [], changedColumns: [], changedColumnsCacheKey: '', ...image };
 }
 
 /** Maximum number of terms in a chain: SQLite's expression depth is limited to 1000, and each AND adds one level. */

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { patch } from '../../../test/simulation/mutation-tools.ts';
-import { wholeRow } from '../apply/table-writer.ts';
+import { wholeRowChange } from '../apply/table-writer.ts';
 import { importDatabase } from '../import/import.ts';
 import { CapturedRows } from '../merge/captured-rows.ts';
 import { operationKinds, rowItems } from '../operations/operation-format.ts';
@@ -29,7 +29,7 @@ const schema = [
 
 /** Drops the capture triggers of a table without telling anybody, as a forgotten rollback would. */
 function loseTriggers({ primary }: ReplicatedPair, table: string): void {
-  const { db } = primary.merging;
+  const { db } = primary.mergeConnection;
   const triggers = db.prepare("SELECT name FROM temp.sqlite_schema WHERE type = 'trigger' AND tbl_name = ?").all(table);
   assert.ok(triggers.length > 0);
   for (const { name } of triggers) {
@@ -98,14 +98,14 @@ test('a merged row that is not captured fails the transaction', () => {
   using pair = new ReplicatedPair({ multi: { kind: 'hub', slot: 0 } });
   pair.run(...schema.filter((sql) => !sql.includes('VIRTUAL')));
   const { primary } = pair;
-  const rows = new CapturedRows(primary.merging);
-  const parent = primary.merging.catalogue.current.tables.get('parent') as TableShape;
+  const rows = new CapturedRows(primary.mergeConnection);
+  const parent = primary.mergeConnection.catalogue.current.tables.get('parent') as TableShape;
   for (const table of ['parent', 'child']) {
     pair.run('UPDATE parent SET id = id', 'UPDATE child SET id = id');
     loseTriggers(pair, table);
     primary.begin();
     primary.beginClient();
-    assert.throws(() => rows.attempt(parent, wholeRow(rowItems.delete, { key: [1n], values: [] })), shortfall);
+    assert.throws(() => rows.tryApply(parent, wholeRowChange(rowItems.delete, { key: [1n], values: [] })), shortfall);
     assert.throws(() => primary.endClient(), shortfall);
     primary.rollback();
   }
@@ -166,7 +166,7 @@ test('a record with an operation that was only partly written cannot be committe
   using pair = new ReplicatedPair({ maxTransactionBytes: 10_000 });
   pair.run('CREATE TABLE t (a UNIQUE)', 'INSERT INTO t VALUES (1)');
   const { primary } = pair;
-  const { capture, catalogue } = primary.merging;
+  const { capture, catalogue } = primary.mergeConnection;
   for (const write of failingWrites) {
     primary.begin();
     primary.beginClient();

@@ -62,11 +62,11 @@ export class CaptureAudit {
   }
 
   /** By how much the statement has raised `total_changes()`; undefined if another counter is checked. */
-  get total(): number | undefined {
+  get totalChangedRows(): number | undefined {
     return this.#counter === 'total' ? this.#changedRows : undefined;
   }
 
-  rowCaptured({ name }: TableShape): void {
+  countCapturedRow({ name }: TableShape): void {
     if (this.#counter !== 'own' || name === this.#tables[0]) {
       this.#capturedRows++;
     }
@@ -83,7 +83,7 @@ export class CaptureAudit {
   }
 
   /** Subtracts the rows that capture triggers have spilled to a TEMP table to save memory, which `total_changes()` counts, too. */
-  rowsSpilled(count: number): void {
+  subtractSpilledRows(count: number): void {
     this.#changedRows -= this.#usesTotalChanges ? count : 0;
   }
 
@@ -103,7 +103,7 @@ export class CaptureAudit {
   }
 
   /** Call this for the changes of ordinary tables while a session is open. */
-  tableCaptured(name: string): void {
+  markTableCaptured(name: string): void {
     this.#capturedTables.add(name);
   }
 

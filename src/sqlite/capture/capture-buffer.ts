@@ -43,7 +43,7 @@ interface CapturedTable extends Pick<TableShape, 'number' | 'name' | 'keyedByPri
 export class CaptureBuffer {
   readonly writer: ByteWriter;
   /** Names of the tables whose updates contain the whole row, not only the changed values. */
-  fullRows: ReadonlySet<string> = new Set();
+  fullRowTables: ReadonlySet<string> = new Set();
   /** Whether updates contain the primary key even if the rowid identifies the row. Multi-primary replication merges rows by that key. */
   logsPrimaryKeys = false;
   /** Start of the open rows operation. */
@@ -144,7 +144,7 @@ export class CaptureBuffer {
     newKey: readonly StoredValue[] = [],
   ): void {
     this.beginChange(table);
-    this.writer.byte(rowItems.update | (newKey.length > 0 ? changeFlags.rekeyed : 0));
+    this.writer.byte(rowItems.update | (newKey.length > 0 ? changeFlags.keyChanged : 0));
     this.#writeValues(key);
     this.#writeValues(newKey);
     const bitmap = new Uint8Array((table.valueColumns.length + 7) >> 3);
@@ -157,7 +157,7 @@ export class CaptureBuffer {
   }
 
   /** Ends the open rows operation by writing its length. Marks taken while it was open are no longer valid. */
-  closeRows(): void {
+  closeRowsOperation(): void {
     const start = this.#rowsStartOffset;
     if (start === noRows) {
       return;
@@ -176,7 +176,7 @@ export class CaptureBuffer {
 
   /** Appends an operation other than a rows operation. */
   append(kind: number, payload: Uint8Array): void {
-    this.closeRows();
+    this.closeRowsOperation();
     this.#unfinishedItems++;
     this.writer.byte(kind);
     this.writer.sizedBytes(payload);
@@ -184,10 +184,10 @@ export class CaptureBuffer {
   }
 
   /** Returns all operations and clears the buffer. @throws QuorateError INTERNAL if one of them is incomplete */
-  take(): Uint8Array {
+  finishOperations(): Uint8Array {
     assertInvariant(this.#unfinishedItems === 0, 'the record of a transaction is complete');
-    this.closeRows();
-    return this.writer.take();
+    this.closeRowsOperation();
+    return this.writer.finish();
   }
 
   #writeValues(values: readonly StoredValue[]): void {
@@ -304,15 +304,15 @@ export class RowEncoder {
     if (rekeyed === undefined) {
       return false;
     }
-    this.#buffer.writer.byte(rowItems.update | flags | (rekeyed ? changeFlags.rekeyed : 0));
+    this.#buffer.writer.byte(rowItems.update | flags | (rekeyed ? changeFlags.keyChanged : 0));
     if (
       !this.#writeKey(this.#oldKey, this.#oldKeyTextBytes) ||
       (rekeyed && !this.#writeKey(this.#newKey, this.#newKeyTextBytes))
     ) {
       return false;
     }
-    const needsAllColumns = rekeyed || (flags & changeFlags.unverified) !== 0;
-    const selection = needsAllColumns || this.#buffer.fullRows.has(table.name) ? 'all' : 'changed';
+    const needsAllColumns = rekeyed || (flags & changeFlags.staleOldValues) !== 0;
+    const selection = needsAllColumns || this.#buffer.fullRowTables.has(table.name) ? 'all' : 'changed';
     const changed = this.#writeChangedColumns(table.valueColumns, selection);
     this.#needsRawForm = changed === undefined;
     // With stale old values, an update that seems to change nothing may still do so, but it needs a column to set.

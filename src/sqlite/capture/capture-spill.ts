@@ -2,9 +2,15 @@ import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { resultCodeOf } from '../sqlite-errors.ts';
-import { stepped } from '../statements/sqlite-statement.ts';
+import { iterateStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
-import { type CaptureTrigger, spillColumns, spillDeletedSql, spillTriggers, spillWidth } from './capture-triggers.ts';
+import {
+  type CaptureTrigger,
+  spillColumnCount,
+  spillColumns,
+  spillDeletedSql,
+  spillTriggers,
+} from './capture-triggers.ts';
 import { replacedRowsTrigger } from './conflict-triggers.ts';
 import type { TriggerInstaller } from './trigger-installer.ts';
 
@@ -58,7 +64,7 @@ export class CaptureSpill {
    * @throws QuorateError TRANSACTION_TOO_LARGE
    */
   run<Result>(tables: readonly TableShape[], { fullRows, replacedTables }: SpillOptions, action: () => Result): Result {
-    const columnCount = Math.max(...tables.map((table) => spillWidth(table) ?? 0));
+    const columnCount = Math.max(...tables.map((table) => spillColumnCount(table) ?? 0));
     const maxPages = Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
     this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(columnCount).join(', ')})`);
     this.#db.exec(`PRAGMA temp.max_page_count = ${maxPages}`);
@@ -100,7 +106,7 @@ export class CaptureSpill {
       readBigInts: true,
       returnArrays: true,
     });
-    for (const values of stepped(rows, [])) {
+    for (const values of iterateStatement(rows, [])) {
       capture(values as readonly SqlValue[]);
     }
     return Number(this.#db.prepare(`DELETE FROM temp.${spillTable}`).run().changes);

@@ -4,12 +4,12 @@
  * captures virtual tables.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { droppedObject } from '../schema/schema-statements.ts';
+import { parseDrop } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { parsePragma } from '../sql/pragmas.ts';
-import { firstKeyword, foldCase, keywordsOf, outerTokens, tokenize } from '../sql/tokenizer.ts';
-import { stabilityOf } from '../statements/built-in-functions.ts';
+import { firstKeyword, foldCase, keywordsOf, tokenize, topLevelTokenIndexes } from '../sql/tokenizer.ts';
+import { resultStabilityOf } from '../statements/built-in-functions.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
 import type { StatementKind } from '../types.ts';
 import type { ChangeCounter } from './capture-audit.ts';
@@ -24,18 +24,18 @@ export interface WriteSet {
    * The virtual tables, which need a session; undefined if it writes to none. It is empty for `optimize()` and for direct writes to shadow
    * tables.
    */
-  readonly virtual: readonly string[] | undefined;
+  readonly virtualTables: readonly string[] | undefined;
   /** Whether it may replace rows, which fires no delete triggers. */
-  readonly replaces: boolean;
+  readonly mayReplaceRows: boolean;
   /** The tables in which triggers cannot predict the replaced rows; see `ReplacedRows`. */
-  readonly unpredictable: readonly TableShape[];
+  readonly tablesWithUnpredictableReplace: readonly TableShape[];
   /**
    * What undoes the statement after an error. SQLite alone keeps some changes after `OR FAIL`, and all of them if the error occurs after
    * the statement has ended, so such statements need a savepoint.
    */
   readonly undoneBy: 'sqlite' | 'savepoint';
   /** Which of SQLite's change counters the number of captured rows is checked against. */
-  readonly counter: ChangeCounter;
+  readonly auditCounter: ChangeCounter;
 }
 
 export type CaptureStrategy =
@@ -73,9 +73,9 @@ export type CaptureStrategy =
    */
   | { readonly kind: 'schema'; readonly writes: WriteSet };
 
-export type ScanOrder = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
+export type ScanOrderStrategy = Extract<CaptureStrategy, { readonly kind: 'scan-order' }>;
 
-export type RowByRow = Extract<CaptureStrategy, { readonly kind: 'row-by-row' }>;
+export type RowByRowStrategy = Extract<CaptureStrategy, { readonly kind: 'row-by-row' }>;
 
 /** State that no trigger can capture. If a statement may change it, its value is logged at the end of the transaction. */
 export interface FinalState {
@@ -96,7 +96,7 @@ export interface StatementAnalysis {
 }
 
 /** The strategy for a statement. It stays valid until the schema changes. */
-export function captureStrategy(
+export function chooseCaptureStrategy(
   db: DatabaseSync,
   schema: SchemaSnapshot,
   analysis: StatementAnalysis,
@@ -105,7 +105,7 @@ export function captureStrategy(
   if (kind === 'transaction-control') {
     return { kind: 'savepoint' };
   }
-  if (kind === 'pragma' || (kind === 'read' && !effects.optimizes)) {
+  if (kind === 'pragma' || (kind === 'read' && !effects.callsFtsOptimize)) {
     return { kind: 'none' };
   }
   const keywords = keywordsOf(kind === 'write' ? sql : '');
@@ -119,7 +119,9 @@ export function captureStrategy(
     return { kind: 'rows', writes };
   }
   const resolvesConflicts =
-    ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => keywords.has(word)) || table.fails || table.ignores;
+    ['IGNORE', 'FAIL', 'ROLLBACK'].some((word) => keywords.has(word)) ||
+    table.failsOnConflict ||
+    table.ignoresOrRollsBackOnConflict;
   if (insertTable !== undefined) {
     return { kind: 'row-by-row', writes, table, resolvesConflicts };
   }
@@ -128,7 +130,7 @@ export function captureStrategy(
     writes,
     table,
     resolvesConflicts,
-    isRepeatable: stabilityOf(effects.functions) === 'always',
+    isRepeatable: resultStabilityOf(effects.functions) === 'always',
   };
 }
 
@@ -145,9 +147,9 @@ function tableOfDependentRows(
     return undefined;
   }
   const tokens = tokenize(sql);
-  const hasSeveralRows = outerTokens(tokens).some((i) => /^(?:SELECT|,)$/.test(tokens[i]?.text ?? ''));
+  const hasSeveralRows = topLevelTokenIndexes(tokens).some((i) => /^(?:SELECT|,)$/.test(tokens[i]?.text ?? ''));
   const changesOthers =
-    writtenByTriggers.size > 0 || table.replaces || keywords.has('REPLACE') || keywords.has('UPDATE');
+    writtenByTriggers.size > 0 || table.replacesOnConflict || keywords.has('REPLACE') || keywords.has('UPDATE');
   return hasSeveralRows && !changesOthers ? table : undefined;
 }
 
@@ -170,22 +172,26 @@ function computeWriteSet(
   const keepsChangesOnFailure =
     (kind === 'write' && returnsRows) ||
     keywords.has('FAIL') ||
-    (schema.triggersFail && effects.firesTriggers) ||
-    tables.some((table) => table.fails || schema.netTables.has(table.name));
+    (schema.hasTriggerUsingFail && effects.firesTriggers) ||
+    tables.some((table) => table.failsOnConflict || schema.netTables.has(table.name));
   // A schema statement that names a virtual table creates, renames or drops it, and replicas repeat that.
   const mayWriteVirtual = kind !== 'schema' || effects.firesTriggers;
-  const writesVirtual = effects.optimizes || (mayWriteVirtual && tables.some((table) => table.kind !== 'ordinary'));
+  const writesVirtual =
+    effects.callsFtsOptimize || (mayWriteVirtual && tables.some((table) => table.kind !== 'ordinary'));
   const namesOf = (wanted: TableShape['kind']) =>
     tables.filter((table) => table.kind === wanted).map(({ name }) => name);
-  const replaces = keywords.has('REPLACE') || (schema.triggersReplace && effects.firesTriggers);
-  const replaced = tables.filter((table) => (replaces || table.replaces) && schema.netTables.has(table.name));
+  const replaces = keywords.has('REPLACE') || (schema.hasTriggerUsingReplace && effects.firesTriggers);
+  const replaced = tables.filter((table) => (replaces || table.replacesOnConflict) && schema.netTables.has(table.name));
   return {
     tables: namesOf('ordinary'),
-    virtual: writesVirtual ? namesOf('virtual') : undefined,
-    replaces,
-    unpredictable: effects.inserts ? replaced.filter((table) => hasUnpredictableReplacements(db, table, effects)) : [],
+    virtualTables: writesVirtual ? namesOf('virtual') : undefined,
+    mayReplaceRows: replaces,
+    tablesWithUnpredictableReplace: effects.mayInsert
+      ? replaced.filter((table) => hasUnpredictableReplacements(db, table, effects))
+      : [],
     undoneBy: keepsChangesOnFailure ? 'savepoint' : 'sqlite',
-    counter: kind === 'schema' ? counterForSchemaStatement(schema, analysis) : counterForRowStatement(schema, effects),
+    auditCounter:
+      kind === 'schema' ? counterForSchemaStatement(schema, analysis) : counterForRowStatement(schema, effects),
   };
 }
 
@@ -195,7 +201,7 @@ function computeWriteSet(
  */
 function hasUnpredictableReplacements(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
   const isRowidKey = !table.keyedByPrimaryKey && table.primaryKey[0] === table.keyColumns[0]?.name;
-  return isRowidKey && (stabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
+  return isRowidKey && (resultStabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
 }
 
 function counterForRowStatement(schema: SchemaSnapshot, effects: StatementEffects): ChangeCounter {
@@ -208,13 +214,13 @@ function counterForRowStatement(schema: SchemaSnapshot, effects: StatementEffect
     return 'none';
   }
   const hasIndirectChanges =
-    effects.firesTriggers || otherTables.length > 0 || table?.foreignKeys.some((key) => key.acts);
+    effects.firesTriggers || otherTables.length > 0 || table?.foreignKeys.some((key) => key.hasChildChangingAction);
   return hasIndirectChanges && !writesSqliteTables(effects) ? 'total' : 'own';
 }
 
 /** The counter that audits a schema statement. Only DROP TABLE needs one, for the rows that its foreign-key actions change. */
 function counterForSchemaStatement(schema: SchemaSnapshot, { sql, effects }: StatementAnalysis): ChangeCounter {
-  const dropsTable = firstKeyword(sql) === 'DROP' && droppedObject(sql).type === 'table';
+  const dropsTable = firstKeyword(sql) === 'DROP' && parseDrop(sql).type === 'table';
   const dropped = dropsTable ? schema.tables.get([...effects.alteredTables][0] ?? '') : undefined;
   if (dropped === undefined || writesSqliteTables(effects)) {
     return 'none';
@@ -223,7 +229,7 @@ function counterForSchemaStatement(schema: SchemaSnapshot, { sql, effects }: Sta
   const written = new Set([...effects.writtenTables].map((name) => foldCase(name)));
   const isChangedAgain =
     effects.writtenByTriggers.has(dropped.name) ||
-    dropped.foreignKeys.some((key) => key.acts && written.has(foldCase(key.parent)));
+    dropped.foreignKeys.some((key) => key.hasChildChangingAction && written.has(foldCase(key.parent)));
   return isChangedAgain ? 'none' : 'indirect';
 }
 
@@ -236,17 +242,21 @@ function writesSqliteTables({ writtenByTriggers }: StatementEffects): boolean {
  * The write set of a statement of Quorate itself, such as a merge or an import, which fires no triggers of the schema.
  * @param dependents the tables that actions of foreign keys can change with it
  */
-export function directWrite(schema: SchemaSnapshot, table: TableShape, dependents: readonly TableShape[]): WriteSet {
+export function internalWriteSet(
+  schema: SchemaSnapshot,
+  table: TableShape,
+  dependents: readonly TableShape[],
+): WriteSet {
   const isOrdinary = table.kind === 'ordinary';
   const tables = [...new Set(isOrdinary ? [table, ...dependents] : [])].map(({ name }) => name);
   const ownOrTotal = dependents.length > 0 ? 'total' : 'own';
   return {
     tables,
-    virtual: isOrdinary ? undefined : [],
-    replaces: false,
-    unpredictable: [],
+    virtualTables: isOrdinary ? undefined : [],
+    mayReplaceRows: false,
+    tablesWithUnpredictableReplace: [],
     undoneBy: tables.some((name) => schema.netTables.has(name)) ? 'savepoint' : 'sqlite',
-    counter: isOrdinary ? ownOrTotal : 'none',
+    auditCounter: isOrdinary ? ownOrTotal : 'none',
   };
 }
 

@@ -10,28 +10,28 @@ import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 
 /** Captures a change in plain form; returns 1 if it needs the raw form. */
-export const captureFunction = '_quorate_capture';
+export const captureFunctionName = '_quorate_capture';
 /** Captures a change in raw form. */
-export const captureRawFunction = '_quorate_capture_raw';
+export const captureRawFunctionName = '_quorate_capture_raw';
 /** Captures a part of a change in raw form, for tables with many columns; the first argument is the number of the part. */
-export const capturePartFunction = '_quorate_capture_part';
+export const storeChunkFunctionName = '_quorate_capture_part';
 /** Completes a change whose values were passed as parts; the further arguments are the results of those calls. */
-export const capturePartsFunction = '_quorate_capture_parts';
+export const captureChunksFunctionName = '_quorate_capture_parts';
 
 /** Whether the running statement may replace rows. */
-export const replacingFunction = '_quorate_replacing';
+export const mayReplaceFunctionName = '_quorate_replacing';
 
 /** SQLite calls this while it counts violations of deferred foreign keys; see `DeferredForeignKeys`. */
-export const deferredFunction = '_quorate_deferred';
+export const deferredProbeFunctionName = '_quorate_deferred';
 
 /** Internal functions, which clients' statements may not call. */
-export const captureFunctions: ReadonlySet<string> = new Set([
-  replacingFunction,
-  captureFunction,
-  captureRawFunction,
-  capturePartFunction,
-  capturePartsFunction,
-  deferredFunction,
+export const internalFunctionNames: ReadonlySet<string> = new Set([
+  mayReplaceFunctionName,
+  captureFunctionName,
+  captureRawFunctionName,
+  storeChunkFunctionName,
+  captureChunksFunctionName,
+  deferredProbeFunctionName,
 ]);
 
 /** SQLite passes at most this many arguments to a function; an update passes up to four for each column. */
@@ -97,12 +97,12 @@ export function captureSql(
   const change = [table.number, changeKind];
   const raw = valueArguments(table, images, 'raw');
   if (change.length + raw.length > maximumArguments) {
-    return `SELECT ${callSql(capturePartsFunction, change, chunkCallsSql(raw))} ${source} WHERE ${condition}`;
+    return `SELECT ${callSql(captureChunksFunctionName, change, chunkCallsSql(raw))} ${source} WHERE ${condition}`;
   }
-  const plain = callSql(captureFunction, change, valueArguments(table, images, 'plain'));
+  const plain = callSql(captureFunctionName, change, valueArguments(table, images, 'plain'));
   // SQLite may evaluate the terms of an AND in any order, but those of iif() only as needed.
   const needsRaw = condition === 'true' ? plain : `${condition} AND iif(${condition}, ${plain}, 0)`;
-  return `SELECT ${callSql(captureRawFunction, change, raw)} ${source} WHERE ${needsRaw}`;
+  return `SELECT ${callSql(captureRawFunctionName, change, raw)} ${source} WHERE ${needsRaw}`;
 }
 
 /** Splits the values of a wide row into several calls. They become arguments of the final call, so SQLite evaluates them before it. */
@@ -110,7 +110,7 @@ function chunkCallsSql(values: readonly string[]): string[] {
   const parts: string[] = [];
   const partLength = maximumArguments - 1;
   for (let start = 0; start < values.length; start += partLength) {
-    parts.push(callSql(capturePartFunction, [parts.length], values.slice(start, start + partLength)));
+    parts.push(callSql(storeChunkFunctionName, [parts.length], values.slice(start, start + partLength)));
   }
   return parts;
 }
@@ -185,7 +185,7 @@ export function spillDeletedSql(
 }
 
 /** Number of columns that `spillTriggers` needs for a table; undefined if they exceed the limit. */
-export function spillWidth(table: TableShape): number | undefined {
+export function spillColumnCount(table: TableShape): number | undefined {
   const width = 2 + valueArguments(table, ['old', 'new'], 'raw').length;
   return width > maximumArguments ? undefined : width;
 }
@@ -205,7 +205,7 @@ export interface CaptureTrigger {
 }
 
 /** Triggers that capture each change as it happens. */
-export function plainTriggers(table: TableShape): CaptureTrigger[] {
+export function afterTriggers(table: TableShape): CaptureTrigger[] {
   return triggerEvents.map(({ name, changeKind, images }) => ({
     name,
     event: `AFTER ${name}`,
@@ -245,7 +245,7 @@ export function captureAllRowsSql(table: TableShape, changeKind: number): string
 }
 
 /** Captures the rows that an UPDATE would change, and prevents the changes. */
-export function reportingTrigger(table: TableShape): CaptureTrigger {
+export function dryRunUpdateTrigger(table: TableShape): CaptureTrigger {
   const capture = captureSql(table, rowItems.update, ['old', 'new']);
   return { name: 'update', event: 'BEFORE UPDATE', statements: [capture, 'SELECT RAISE(IGNORE)'] };
 }

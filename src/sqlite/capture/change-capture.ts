@@ -32,27 +32,27 @@ import { defaultMaxHeldBytes, defaultMaxTransactionBytes, type PrimaryOptions } 
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
-import { requireTransaction } from '../sqlite-errors.ts';
-import { stepped } from '../statements/sqlite-statement.ts';
+import { rethrowIfTransactionEnded } from '../sqlite-errors.ts';
+import { iterateStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue, StatementResult } from '../types.ts';
 import { AutomaticMerges } from './automatic-merges.ts';
 import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
 import { CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
 import { CaptureSpill } from './capture-spill.ts';
-import { directWrite, type ScanOrder, type WriteSet } from './capture-strategy.ts';
+import { internalWriteSet, type ScanOrderStrategy, type WriteSet } from './capture-strategy.ts';
 import {
   captureAllRowsSql,
-  captureFunction,
-  capturePartFunction,
-  capturePartsFunction,
-  captureRawFunction,
+  captureChunksFunctionName,
+  captureFunctionName,
+  captureRawFunctionName,
   captureRowSql,
-  replacingFunction,
-  reportingTrigger,
-  spillWidth,
+  dryRunUpdateTrigger,
+  mayReplaceFunctionName,
+  spillColumnCount,
+  storeChunkFunctionName,
   type ValueForm,
 } from './capture-triggers.ts';
-import { NetCapture } from './net-capture.ts';
+import { NetEffectCapture } from './net-capture.ts';
 import { ReplacedRows } from './replaced-rows.ts';
 import { ShadowCapture } from './shadow-capture.ts';
 import { TriggerInstaller } from './trigger-installer.ts';
@@ -95,7 +95,7 @@ export type WriteResult = Pick<StatementResult, 'changes' | 'lastInsertRowid'>;
  * Aborts a REPLACE whose new row has the explicit rowid -1. In a BEFORE trigger, -1 also means that SQLite will choose the rowid, so
  * `replacedRowsTrigger` has not looked for a row with it. The statement must run again, captured as net effect.
  */
-export class AmbiguousRowid extends Error {
+export class AmbiguousRowidError extends Error {
   readonly table: TableShape;
 
   constructor(table: TableShape) {
@@ -108,14 +108,14 @@ export class AmbiguousRowid extends Error {
 export class ChangeCapture {
   readonly buffer: CaptureBuffer;
   readonly triggers: TriggerInstaller;
-  readonly shadow: ShadowCapture;
+  readonly shadowTables: ShadowCapture;
   readonly automaticMerges: AutomaticMerges;
   /** Allocates automatic keys in a database with several primaries; undefined in others. */
-  readonly keys: KeyBlocks | undefined;
+  readonly keyBlocks: KeyBlocks | undefined;
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #encoder: RowEncoder;
-  readonly #netCapture: NetCapture;
+  readonly #netCapture: NetEffectCapture;
   readonly #spill: CaptureSpill;
   readonly #audit: CaptureAudit;
   readonly #maxArgumentMemoryBytes: number;
@@ -142,27 +142,31 @@ export class ChangeCapture {
   constructor(db: DatabaseSync, catalogue: TableCatalogue, keys: KeyBlocks | undefined, options: PrimaryOptions) {
     const limitBytes = options.maxTransactionBytes ?? defaultMaxTransactionBytes;
     this.#db = db;
-    this.keys = keys;
+    this.keyBlocks = keys;
     this.#maxArgumentMemoryBytes = options.maxHeldBytes ?? defaultMaxHeldBytes;
     this.#onUncapturedChanges = options.onShortfall;
     this.#catalogue = catalogue;
     this.buffer = new CaptureBuffer(limitBytes);
     this.buffer.logsPrimaryKeys = keys !== undefined;
     this.#encoder = new RowEncoder(this.buffer);
-    this.#netCapture = new NetCapture(db, catalogue, limitBytes);
+    this.#netCapture = new NetEffectCapture(db, catalogue, limitBytes);
     this.triggers = new TriggerInstaller(db, catalogue);
-    this.shadow = new ShadowCapture(db, catalogue, this.buffer);
+    this.shadowTables = new ShadowCapture(db, catalogue, this.buffer);
     this.automaticMerges = new AutomaticMerges(db, catalogue);
     this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
     this.#audit = new CaptureAudit(db);
     const functionOptions = { useBigIntArguments: true, varargs: true };
-    db.function(captureFunction, functionOptions, (...values) => this.#chargeAndCapture(values as SqlValue[], 'plain'));
-    db.function(captureRawFunction, functionOptions, (...values) =>
+    db.function(captureFunctionName, functionOptions, (...values) =>
+      this.#chargeAndCapture(values as SqlValue[], 'plain'),
+    );
+    db.function(captureRawFunctionName, functionOptions, (...values) =>
       this.#chargeAndCapture(values as SqlValue[], 'raw'),
     );
-    db.function(capturePartFunction, functionOptions, (...values) => this.#storeChunk(values as SqlValue[]));
-    db.function(capturePartsFunction, functionOptions, (...values) => this.#captureChunkedRow(values as SqlValue[]));
-    db.function(replacingFunction, (table) => Number(this.#mayReplace(catalogue.shape(table as number))));
+    db.function(storeChunkFunctionName, functionOptions, (...values) => this.#storeChunk(values as SqlValue[]));
+    db.function(captureChunksFunctionName, functionOptions, (...values) =>
+      this.#captureChunkedRow(values as SqlValue[]),
+    );
+    db.function(mayReplaceFunctionName, (table) => Number(this.#mayReplace(catalogue.shapeByNumber(table as number))));
   }
 
   /**
@@ -172,15 +176,18 @@ export class ChangeCapture {
    */
   run<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
     this.#beginStatement();
-    this.#statementMayReplace = writes.replaces;
-    const replaced = writes.unpredictable.length > 0 ? new ReplacedRows(this.#db, writes.unpredictable) : undefined;
+    this.#statementMayReplace = writes.mayReplaceRows;
+    const replaced =
+      writes.tablesWithUnpredictableReplace.length > 0
+        ? new ReplacedRows(this.#db, writes.tablesWithUnpredictableReplace)
+        : undefined;
     try {
       this.#readDiffedRows(rowItems.delete);
-      this.#audit.begin(this.#usableCounter(writes.counter), writes.tables);
+      this.#audit.begin(this.#usableCounter(writes.auditCounter), writes.tables);
       const result = statement();
       this.#audit.end(result.changes);
       this.#spilledRows = this.#spill.drain((values) => this.#captureChange(values, 'raw'));
-      this.#audit.rowsSpilled(this.#spilledRows);
+      this.#audit.subtractSpilledRows(this.#spilledRows);
       this.#readBackInsertedRow(result);
       this.#readDiffedRows(rowItems.insert);
       this.#netCapture.writeNetEffect(this.buffer, replaced?.read());
@@ -188,8 +195,8 @@ export class ChangeCapture {
       return result;
     } catch (error) {
       // A session may have recorded the row at which the statement has failed, before any trigger saw it.
-      for (const name of this.shadow.recording === undefined ? [] : writes.tables) {
-        this.#audit.tableCaptured(name);
+      for (const name of this.shadowTables.recording === undefined ? [] : writes.tables) {
+        this.#audit.markTableCaptured(name);
       }
       throw error;
     } finally {
@@ -201,7 +208,7 @@ export class ChangeCapture {
     this.#argumentMemoryBytes = 0;
     this.#spilledRows = 0;
     this.#audit.resetStatement();
-    this.keys?.begin();
+    this.keyBlocks?.beginStatement();
   }
 
   /** Call this after internal writes that precede a statement inside `run`, so that they do not count as its changes. */
@@ -213,8 +220,8 @@ export class ChangeCapture {
    * The number of rows that the last statement has changed, including those of triggers and foreign keys. Undefined if the audit does not
    * use `total_changes()` for it, which is already known while it runs.
    */
-  get auditedTotal(): number | undefined {
-    return this.#audit.total;
+  get auditedTotalChanges(): number | undefined {
+    return this.#audit.totalChangedRows;
   }
 
   /** The rows that the last statement has written to the table of `CaptureSpill`. SQLite counts them as changes. */
@@ -245,7 +252,7 @@ export class ChangeCapture {
     if (this.#diffedTables.size > 0) {
       return 'none';
     }
-    if (this.shadow.recording === undefined) {
+    if (this.shadowTables.recording === undefined) {
       return counter;
     }
     return counter === 'own' || counter === 'total' ? 'own' : 'none';
@@ -259,7 +266,7 @@ export class ChangeCapture {
 
   /** Captures all rows of a new table as if they had just been inserted. @param condition for the rows `t`, if only some are new */
   captureAllRows(table: TableShape, condition = 'true'): void {
-    this.run(directWrite(this.#catalogue.current, table, []), () => {
+    this.run(internalWriteSet(this.#catalogue.current, table, []), () => {
       this.#readAllRows(table, rowItems.insert, condition);
       return { changes: this.#countRows(table, condition), lastInsertRowid: 0n };
     });
@@ -277,7 +284,7 @@ export class ChangeCapture {
    * must then roll back
    */
   insertRowByRow(table: TableShape, insert: () => StatementResult): StatementResult | undefined {
-    if (this.keys !== undefined) {
+    if (this.keyBlocks !== undefined) {
       return undefined;
     }
     const rowid = `t.${quoteIdentifier(table.keyColumns[0]?.name ?? '')}`;
@@ -293,7 +300,10 @@ export class ChangeCapture {
   }
 
   #readAllRows(table: TableShape, changeKind: number, condition = 'true'): void {
-    for (const _ of stepped(this.#db.prepare(`${captureAllRowsSql(table, changeKind)} WHERE ${condition}`), [])) {
+    for (const _ of iterateStatement(
+      this.#db.prepare(`${captureAllRowsSql(table, changeKind)} WHERE ${condition}`),
+      [],
+    )) {
       // SQLite releases the values of each row.
       this.#argumentMemoryBytes = this.#netCapture.reportedRows * netEffectRowBytes;
     }
@@ -315,12 +325,12 @@ export class ChangeCapture {
    * @throws QuorateError TRANSACTION_TOO_LARGE; nothing is lost then, and a later call tries again
    */
   flush(): void {
-    if (this.shadow.recording !== undefined) {
-      const missed = this.#audit.checkTables(this.shadow.flush());
+    if (this.shadowTables.recording !== undefined) {
+      const missed = this.#audit.checkTables(this.shadowTables.flush());
       this.#audit.resetTables();
       this.#failIfUncaptured(missed);
     }
-    this.buffer.closeRows();
+    this.buffer.closeRowsOperation();
   }
 
   /** Returns the operations of the transaction. @throws QuorateError if they are not complete */
@@ -328,9 +338,9 @@ export class ChangeCapture {
     if (this.#commitRefusal !== undefined) {
       throw this.#commitRefusal;
     }
-    const isFlushed = this.#netCapture.reportedRows === 0 && this.shadow.recording === undefined;
+    const isFlushed = this.#netCapture.reportedRows === 0 && this.shadowTables.recording === undefined;
     assertInvariant(isFlushed, 'all captured changes are in the record of their transaction');
-    return this.buffer.take();
+    return this.buffer.finishOperations();
   }
 
   /** Prevents the commit of the transaction, because a change that SQLite keeps could not be captured. */
@@ -347,7 +357,7 @@ export class ChangeCapture {
   }
 
   /** Call this after a transaction was rolled back. Returns whether its commit was refused. */
-  clearFailure(): boolean {
+  clearCommitRefusal(): boolean {
     const hasFailed = this.#commitRefusal !== undefined;
     this.#commitRefusal = undefined;
     return hasFailed;
@@ -355,15 +365,15 @@ export class ChangeCapture {
 
   /** For `SavepointStack`. */
   state(): CaptureState {
-    return { buffer: this.buffer.mark(), recording: this.shadow.recording };
+    return { buffer: this.buffer.mark(), recording: this.shadowTables.recording };
   }
 
   /** For `SavepointStack`: drops what was captured since `state`. A session that was open then follows the rollback by itself. */
   restore(state: CaptureState): void {
     this.buffer.rewind(state.buffer);
     this.#netCapture.clear();
-    if (state.recording !== this.shadow.recording) {
-      this.shadow.discard();
+    if (state.recording !== this.shadowTables.recording) {
+      this.shadowTables.discard();
       this.#audit.resetTables();
       if (state.recording !== undefined) {
         this.refuseCommit(new QuorateError('INTERNAL', 'a rollback has dropped earlier changes of a virtual table'));
@@ -391,7 +401,7 @@ export class ChangeCapture {
     const { tables, netTables } = this.#catalogue.current;
     const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.isDiffed(table);
     const isSupported = (table: TableShape) =>
-      !netTables.has(table.name) && hasTriggers(table) && spillWidth(table) !== undefined;
+      !netTables.has(table.name) && hasTriggers(table) && spillColumnCount(table) !== undefined;
     return this.#spill.isOpen ? [] : names.flatMap((name) => tables.get(name) ?? []).filter(isSupported);
   }
 
@@ -401,7 +411,7 @@ export class ChangeCapture {
    */
   withSpill<Result>(tables: readonly TableShape[], statement: () => Result): Result {
     const { replacedTables } = this.#catalogue.current;
-    return this.#spill.run(tables, { fullRows: this.buffer.fullRows, replacedTables }, statement);
+    return this.#spill.run(tables, { fullRows: this.buffer.fullRowTables, replacedTables }, statement);
   }
 
   /**
@@ -413,11 +423,14 @@ export class ChangeCapture {
    *
    * @returns undefined when it may have changed rows that were not reported; the caller must then undo it
    */
-  updateInScanOrder({ table, isRepeatable }: ScanOrder, update: () => StatementResult): StatementResult | undefined {
+  updateInScanOrder(
+    { table, isRepeatable }: ScanOrderStrategy,
+    update: () => StatementResult,
+  ): StatementResult | undefined {
     this.#beginStatement();
     this.#scannedTable = table;
     try {
-      const isComplete = this.triggers.withSwappedTriggers(table, [reportingTrigger(table)], () =>
+      const isComplete = this.triggers.withSwappedTriggers(table, [dryRunUpdateTrigger(table)], () =>
         this.#succeeds(update),
       );
       const { reportedRows } = this.#netCapture;
@@ -444,7 +457,7 @@ export class ChangeCapture {
       action();
       return true;
     } catch (error) {
-      requireTransaction(this.#db, error);
+      rethrowIfTransactionEnded(this.#db, error);
       return false;
     }
   }
@@ -505,10 +518,10 @@ export class ChangeCapture {
 
   /** Called for every changed row. Returns 1 to be called again with the raw form. */
   #captureChange(values: readonly SqlValue[], form: ValueForm): 0 | 1 {
-    const table = this.#catalogue.shape(values[0] as number);
+    const table = this.#catalogue.shapeByNumber(values[0] as number);
     const changeKind = values[1] as number;
-    if (this.keys !== undefined && !table.keyedByPrimaryKey) {
-      trackRowid(this.keys, table, changeKind, values);
+    if (this.keyBlocks !== undefined && !table.keyedByPrimaryKey) {
+      trackRowid(this.keyBlocks, table, changeKind, values);
     }
     this.#hasInserted ||= changeKind === rowItems.insert && table === this.#watchedTable;
     const usesNetEffect = this.#usesNetEffect(table);
@@ -519,7 +532,7 @@ export class ChangeCapture {
       !table.keyedByPrimaryKey &&
       values[2] === -1n
     ) {
-      throw new AmbiguousRowid(table);
+      throw new AmbiguousRowidError(table);
     }
     this.#argumentMemoryBytes += usesNetEffect ? netEffectRowBytes : 0;
     const encoded = usesNetEffect
@@ -528,9 +541,9 @@ export class ChangeCapture {
     if (!encoded) {
       return 1;
     }
-    this.#audit.rowCaptured(table);
-    if (this.shadow.recording !== undefined) {
-      this.#audit.tableCaptured(table.name);
+    this.#audit.countCapturedRow(table);
+    if (this.shadowTables.recording !== undefined) {
+      this.#audit.markTableCaptured(table.name);
     }
     return 0;
   }
@@ -544,7 +557,7 @@ export class ChangeCapture {
   }
 
   #mayReplace(table: TableShape): boolean {
-    return this.#statementMayReplace || this.#catalogue.current.triggersReplace || table.replaces;
+    return this.#statementMayReplace || this.#catalogue.current.hasTriggerUsingReplace || table.replacesOnConflict;
   }
 }
 
@@ -560,8 +573,8 @@ function diffTooLargeError({ name }: TableShape, reason: DiffReason, cause: unkn
  */
 function trackRowid(keys: KeyBlocks, table: TableShape, changeKind: number, values: readonly SqlValue[]): void {
   if (changeKind !== rowItems.delete) {
-    keys.used(table.number, values[changeKind === rowItems.update ? 3 : 2] as bigint);
+    keys.markUsed(table.number, values[changeKind === rowItems.update ? 3 : 2] as bigint);
   } else if (hasHiddenRowid(table)) {
-    keys.deleted(table.number, values[2] as bigint);
+    keys.markDeleted(table.number, values[2] as bigint);
   }
 }

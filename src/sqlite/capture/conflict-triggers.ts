@@ -9,11 +9,11 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { Affinity } from '../../formats/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { parseDefinition } from '../schema/schema-statements.ts';
+import { parseTableDefinition } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { columnNames, type TableShape } from '../schema/table-shape.ts';
 import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
-import { type CapturedRows, type CaptureTrigger, captureSql, replacingFunction } from './capture-triggers.ts';
+import { type CapturedRows, type CaptureTrigger, captureSql, mayReplaceFunctionName } from './capture-triggers.ts';
 
 /** A key column of an index. */
 interface IndexColumn {
@@ -29,7 +29,7 @@ interface IndexColumn {
  * REPLACE deletes conflicting rows without firing triggers. So if REPLACE is possible, the rows with a unique value of the new
  * row are captured, too. Capturing an extra row is harmless: rows that have not changed in the end are omitted.
  */
-export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger[] {
+export function netEffectTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger[] {
   const defaults = defaultsOf(db, table);
   const newRow = newRowSql(db, table, defaults);
   // The primary key is known before the row is stored, a rowid only afterwards.
@@ -47,7 +47,7 @@ export function netTriggers(db: DatabaseSync, table: TableShape): CaptureTrigger
   const captureRowsWhere = (condition: string, from = source) =>
     captureSql(table, rowItems.delete, ['t'], { source: `FROM ${from}`, condition });
   // CROSS JOIN enforces this order: the table is read only if the statement can replace rows.
-  const sourceIfReplacing = `(SELECT 1 WHERE ${replacingFunction}(${table.number}.0)) CROSS JOIN ${source}`;
+  const sourceIfReplacing = `(SELECT 1 WHERE ${mayReplaceFunctionName}(${table.number}.0)) CROSS JOIN ${source}`;
   const conflicts = conflictConditions(db, table, { defaults, newRow }).map(({ condition }) => condition);
   // A row that already has the new key may stay if the statement ignores conflicts.
   const beforeInsert = isKeyed
@@ -98,7 +98,12 @@ export function replacedRowsTrigger(
     const others = conditions.slice(0, i).map((other) => `NOT (${other})`);
     return capture({ source, condition: [condition, ...others].join(' AND ') });
   });
-  return { name: 'before_insert', event: 'BEFORE INSERT', when: `${replacingFunction}(${table.number}.0)`, statements };
+  return {
+    name: 'before_insert',
+    event: 'BEFORE INSERT',
+    when: `${mayReplaceFunctionName}(${table.number}.0)`,
+    statements,
+  };
 }
 
 const typeErrorPattern = /^cannot store \w+ value in \w+ column (.*)$/s;
@@ -120,7 +125,7 @@ function rowidColumnSql({ keyColumns }: TableShape): string {
 /** Whether a unique index has an expression or a generated column that depends on the rowid. */
 export function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): boolean {
   const storedColumns = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => foldCase(name)));
-  const generated = parseDefinition(table.sql).parts.filter(
+  const generated = parseTableDefinition(table.sql).parts.filter(
     ({ column }) => column !== undefined && !storedColumns.has(column),
   );
   const rowidDependent = new Set(table.keyColumns.map(({ name }) => foldCase(name)));
@@ -141,14 +146,14 @@ export function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): bo
 }
 
 /** Whether `replacedRowsTrigger` finds exactly the replaced rows: no unique index contains only some rows, or expressions. */
-export function replacesExactly(db: DatabaseSync, table: TableShape): boolean {
+export function canPredictReplacedRows(db: DatabaseSync, table: TableShape): boolean {
   const inexactIndex = db
     .prepare(
       `SELECT 1 FROM pragma_index_list(?, 'main') l WHERE l."unique" AND (l.partial OR EXISTS (
          SELECT 1 FROM pragma_index_xinfo(l.name, 'main') WHERE key AND name IS NULL))`,
     )
     .get(table.name);
-  const resolvesConflicts = table.replaces || table.ignores || table.fails;
+  const resolvesConflicts = table.replacesOnConflict || table.ignoresOrRollsBackOnConflict || table.failsOnConflict;
   return inexactIndex === undefined && !resolvesConflicts && !computesUniqueFromRowid(db, table);
 }
 
@@ -277,5 +282,5 @@ function defaultExpression(sql: string): string {
 
 /** The expressions in `CREATE UNIQUE INDEX name ON table (expression [ASC | DESC], …)`. */
 function indexExpressions(sql: string): string[] {
-  return parseDefinition(sql).parts.map((part) => part.sql.replace(/\b(ASC|DESC)$/i, ''));
+  return parseTableDefinition(sql).parts.map((part) => part.sql.replace(/\b(ASC|DESC)$/i, ''));
 }

@@ -3,16 +3,16 @@
  * which shares one COMMIT. And the TEMP triggers that capture changed rows for the log change which statements SQLite accepts.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { bound } from '../digest/stored-rows.ts';
+import { keyCondition } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
 import { verbOf } from '../sql/statement-splitter.ts';
 import { foldCase, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
-import { violatedForeignKey } from '../sqlite-errors.ts';
-import { deferredFunction } from './capture-triggers.ts';
-import { converts } from './net-tables.ts';
+import { foreignKeyViolationError } from '../sqlite-errors.ts';
+import { deferredProbeFunctionName } from './capture-triggers.ts';
+import { convertsParentKey } from './net-tables.ts';
 
 const parentTable = 'temp._quorate_parent';
 const childTable = 'temp._quorate_child';
@@ -25,7 +25,7 @@ const createProbeTablesSql = `
   CREATE TABLE ${parentTable} (id INTEGER PRIMARY KEY);
   CREATE TABLE ${childTable} (
     p REFERENCES _quorate_parent DEFERRABLE INITIALLY DEFERRED,
-    seen AS (${deferredFunction}(p)) REFERENCES _quorate_parent DEFERRABLE INITIALLY DEFERRED
+    seen AS (${deferredProbeFunctionName}(p)) REFERENCES _quorate_parent DEFERRABLE INITIALLY DEFERRED
   );
   INSERT INTO ${parentTable} VALUES (1);
   INSERT INTO ${childTable} VALUES (NULL);`;
@@ -42,7 +42,7 @@ export class DeferredForeignKeys {
   #searchCount = 0;
 
   constructor(db: DatabaseSync) {
-    db.function(deferredFunction, { deterministic: true, varargs: true }, () => {
+    db.function(deferredProbeFunctionName, { deterministic: true, varargs: true }, () => {
       this.#searchCount++;
       return null;
     });
@@ -59,7 +59,7 @@ export class DeferredForeignKeys {
     this.#searchCount = 0;
     this.#changeKey.run();
     if (this.#searchCount > 1) {
-      throw violatedForeignKey(
+      throw foreignKeyViolationError(
         'A row has no parent at the end of the transaction. To list such rows, run PRAGMA foreign_key_check in the transaction.',
       );
     }
@@ -75,7 +75,7 @@ const isEnforcedImmediatelySql =
  * Without triggers, SQLite refuses the first violation. With triggers it counts them, and a new row whose converted key another row
  * already has counts as the parent that a child seemed to lack.
  */
-export class MissingParents {
+export class MissingParentCheck {
   readonly #db: DatabaseSync;
   readonly #table: TableShape;
   readonly #checkedForeignKeys: readonly CheckedForeignKey[];
@@ -87,9 +87,11 @@ export class MissingParents {
     this.#table = table;
     const all = [...tables.values()];
     const isConverted = all.some((child) =>
-      child.foreignKeys.some((key) => foldCase(key.parent) === table.foldedName && converts(child, key, table)),
+      child.foreignKeys.some(
+        (key) => foldCase(key.parent) === table.foldedName && convertsParentKey(child, key, table),
+      ),
     );
-    this.#checkedForeignKeys = (isConverted && !table.deferredForeignKeys ? table.foreignKeys : []).map((key) => {
+    this.#checkedForeignKeys = (isConverted && !table.hasDeferredForeignKeys ? table.foreignKeys : []).map((key) => {
       const parent = all.find(({ foldedName }) => foldedName === foldCase(key.parent));
       return {
         parent: parent?.name ?? key.parent,
@@ -113,12 +115,12 @@ export class MissingParents {
       return;
     }
     if (affected.some((foreignKey) => this.#isOrphan(foreignKey, key))) {
-      throw violatedForeignKey();
+      throw foreignKeyViolationError();
     }
   }
 
   #isOrphan(foreignKey: CheckedForeignKey, key: readonly StoredValue[]): boolean {
-    const { condition, parameters } = bound(this.#table.keyColumns, '=', key);
+    const { condition, parameters } = keyCondition(this.#table.keyColumns, '=', key);
     try {
       return this.#prepareCached(`${foreignKey.orphanSql} AND ${condition}`).get(...parameters) !== undefined;
     } catch (error) {
@@ -169,7 +171,11 @@ const mismatchErrorPattern = /^foreign key mismatch - ".*" referencing "(.*)"$/s
  * A foreign key may refer to columns that are not unique yet. SQLite then still inserts single rows into the parent, but not if a
  * trigger could write more of them.
  */
-export function unkeyedParent(error: unknown, sql: string, { tables }: SchemaSnapshot): TableShape | undefined {
+export function parentWithoutUniqueKey(
+  error: unknown,
+  sql: string,
+  { tables }: SchemaSnapshot,
+): TableShape | undefined {
   const [, quoted] = mismatchErrorPattern.exec(error instanceof Error ? error.message : '') ?? [];
   if (quoted === undefined || !['INSERT', 'REPLACE'].includes(verbOf(sql))) {
     return undefined;

@@ -9,7 +9,7 @@ import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import type { SqlValue } from '../types.ts';
 import { CaptureBuffer, RowEncoder } from './capture-buffer.ts';
 import type { ValueForm } from './capture-triggers.ts';
-import { MissingParents } from './foreign-keys.ts';
+import { MissingParentCheck } from './foreign-keys.ts';
 import type { BeforeImage } from './replaced-rows.ts';
 
 /** A row that the running statement may have changed. */
@@ -25,7 +25,7 @@ interface TouchedRow {
  *
  * Triggers report each row before it changes (`capture-triggers.ts`); `writeNetEffect` reads it again when the statement has ended.
  */
-export class NetCapture {
+export class NetEffectCapture {
   readonly #db: DatabaseSync;
   /** Changes reported by triggers, with their old values. */
   readonly #reportedChanges: CaptureBuffer;
@@ -46,7 +46,7 @@ export class NetCapture {
   /** Records the arguments of a trigger's call. Returns false if a string was not exact, so that the trigger must pass texts as blobs. */
   report(table: TableShape, changeKind: number, values: readonly SqlValue[], form: ValueForm): boolean {
     // The flag `staleOldValues` makes the encoder write all columns of an update, including unchanged ones.
-    const flags = changeKind === rowItems.update ? changeFlags.unverified : 0;
+    const flags = changeKind === rowItems.update ? changeFlags.staleOldValues : 0;
     const encoded = this.#encoder.encode(table, changeKind, values, form, flags);
     this.#reportedRows += Number(encoded);
     return encoded;
@@ -110,7 +110,7 @@ export class NetCapture {
   #collectTouchedRows(): Map<TableShape, Map<string, TouchedRow>> {
     const tables = new Map<TableShape, Map<string, TouchedRow>>();
     const change = new RowChangeReader();
-    this.#reportedChanges.closeRows();
+    this.#reportedChanges.closeRowsOperation();
     const reader = new ByteReader(this.#reportedChanges.writer.bytes.subarray(0, this.#reportedChanges.length));
     // The buffer has one operation. Its kind and length are skipped.
     reader.byte();
@@ -151,7 +151,7 @@ export class NetCapture {
       access = {
         reader: new RowReader(this.#db, table),
         uniqueColumns: uniqueColumns(this.#db, table),
-        missingParents: new MissingParents(this.#db, table, this.#catalogue.current),
+        missingParents: new MissingParentCheck(this.#db, table, this.#catalogue.current),
       };
       this.#tables.set(table, access);
     }
@@ -163,7 +163,7 @@ interface TableAccess {
   readonly reader: RowReader;
   /** Positions of the value columns that a unique index may depend on. */
   readonly uniqueColumns: ReadonlySet<number>;
-  readonly missingParents: MissingParents;
+  readonly missingParents: MissingParentCheck;
 }
 
 function keyText(key: readonly StoredValue[]): string {
@@ -191,7 +191,7 @@ interface RowDifference extends TouchedRow {
 /** The values that the log gets for an update. */
 function loggedValues(target: CaptureBuffer, table: TableShape, row: RowDifference): readonly ChangedValue[] {
   const { before = [], after = [], changes } = row;
-  const logsAllColumns = target.fullRows.has(table.name);
+  const logsAllColumns = target.fullRowTables.has(table.name);
   if (!logsAllColumns && !target.logsPrimaryKeys) {
     return changes;
   }

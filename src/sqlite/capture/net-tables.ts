@@ -27,7 +27,10 @@ interface Effect {
  *
  * Their changes are captured as the net effect of each statement (`NetEffectCapture`).
  */
-export function netTables(tables: ReadonlyMap<string, TableShape>, triggers: readonly TableTrigger[]): Set<string> {
+export function findNetEffectTables(
+  tables: ReadonlyMap<string, TableShape>,
+  triggers: readonly TableTrigger[],
+): Set<string> {
   const all = [...tables.values()];
   const children = all.filter(({ foreignKeys }) => foreignKeys.length > 0);
   const effects = Map.groupBy([...actionEffects(children), ...triggerEffects(triggers)], ({ from }) => from);
@@ -40,14 +43,14 @@ export function netTables(tables: ReadonlyMap<string, TableShape>, triggers: rea
 function actionEffects(children: readonly TableShape[]): Effect[] {
   return children.flatMap(({ foldedName, foreignKeys }) =>
     foreignKeys
-      .filter((key) => key.acts)
+      .filter((key) => key.hasChildChangingAction)
       .map((key) => ({ from: foldCase(key.parent), to: foldedName, precedesAfterTriggers: true })),
   );
 }
 
 function triggerEffects(triggers: readonly TableTrigger[]): Effect[] {
-  return triggers.flatMap(({ table, targets, time }) =>
-    [...targets].map((to) => ({ from: foldCase(table), to, precedesAfterTriggers: time === 'before' })),
+  return triggers.flatMap(({ table, writtenTables, time }) =>
+    [...writtenTables].map((to) => ({ from: foldCase(table), to, precedesAfterTriggers: time === 'before' })),
   );
 }
 
@@ -74,13 +77,17 @@ function convertedParents(tables: readonly TableShape[], children: readonly Tabl
   const keys = children.flatMap((child) => child.foreignKeys.map((key) => ({ child, key })));
   const converting = keys.filter(({ child, key }) => {
     const parent = byName.get(foldCase(key.parent));
-    return parent !== undefined && converts(child, key, parent);
+    return parent !== undefined && convertsParentKey(child, key, parent);
   });
   return new Set(converting.map(({ key }) => foldCase(key.parent)));
 }
 
 /** Whether SQLite converts values of a parent while it searches for its children. */
-export function converts(child: TableShape, { columns, parentColumns }: ForeignKeyShape, parent: TableShape): boolean {
+export function convertsParentKey(
+  child: TableShape,
+  { columns, parentColumns }: ForeignKeyShape,
+  parent: TableShape,
+): boolean {
   const names = parentColumns.length > 0 ? parentColumns : parent.primaryKey;
   return columns.some((column, i) => {
     const affinity = affinityIn(child, column);

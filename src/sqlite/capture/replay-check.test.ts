@@ -47,7 +47,7 @@ test('state that the log lacks is reported', () => {
   for (const unlogged of ['UPDATE sqlite_sequence SET seq = 9', 'PRAGMA user_version = 9']) {
     const { pair, differences } = checkedPair();
     using _pair = pair;
-    pair.primary.merging.db.exec(unlogged);
+    pair.primary.mergeConnection.db.exec(unlogged);
     pair.capture('SELECT 1');
     assert.match(differences.join(), /the primary has .*9/);
   }

@@ -13,7 +13,7 @@ import { nodeFileSystem } from '../../runtime/interface.ts';
 import { OperationApplier } from '../apply/operation-applier.ts';
 import { suspendTriggers } from '../apply/suspended-triggers.ts';
 import { isSameRow, readRows, type StoredRow } from '../digest/stored-rows.ts';
-import { closeAuthorized, openDatabaseFile } from '../files/database-file.ts';
+import { clearAuthorizerAndClose, openDatabaseFile } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../primary-options.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import { sequenceTable } from '../schema/sqlite-tables.ts';
@@ -65,14 +65,18 @@ export class ReplayCheck {
   }
 
   /** Undefined if the check is off, or if this Node.js cannot copy a database into memory (before 26.1). */
-  static of(db: DatabaseSync, catalogue: TableCatalogue, { replay }: PrimaryOptions): ReplayCheck | undefined {
+  static createIfEnabled(
+    db: DatabaseSync,
+    catalogue: TableCatalogue,
+    { replay }: PrimaryOptions,
+  ): ReplayCheck | undefined {
     const report = replay === false ? undefined : (replay?.onDifference ?? reportToFolder());
     const canCopy = (db as Partial<DatabaseSync>).serialize !== undefined;
     return report && canCopy ? new ReplayCheck(db, catalogue, report) : undefined;
   }
 
   /** Call this when the primary has begun a transaction. */
-  transactionBegan(): void {
+  onBegin(): void {
     this.#records = [];
     if (this.#isTooLarge) {
       return;
@@ -96,7 +100,7 @@ export class ReplayCheck {
   }
 
   /** Call this when the primary has committed. */
-  committed(): void {
+  onCommit(): void {
     const records = this.#records;
     this.#records = [];
     this.#isLastCommitCompared = false;
@@ -174,7 +178,7 @@ export class ReplayCheck {
 
   #dropCopy(): void {
     if (this.#copy !== undefined) {
-      closeAuthorized(this.#copy.db);
+      clearAuthorizerAndClose(this.#copy.db);
     }
     this.#copy = undefined;
     this.#isLastCommitCompared = true;

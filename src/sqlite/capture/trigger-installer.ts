@@ -3,13 +3,13 @@ import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.t
 import type { TableShape } from '../schema/table-shape.ts';
 import { firstKeyword } from '../sql/tokenizer.ts';
 import {
+  afterTriggers,
   type CaptureTrigger,
   installCaptureTriggers,
-  plainTriggers,
   removeCaptureTriggers,
   requireCapturable,
 } from './capture-triggers.ts';
-import { netTriggers, replacedRowsTrigger } from './conflict-triggers.ts';
+import { netEffectTriggers, replacedRowsTrigger } from './conflict-triggers.ts';
 
 /**
  * Manages the *capture triggers*, the TEMP triggers that record changed rows for the log. A table gets them only when the first statement
@@ -100,7 +100,7 @@ export class TriggerInstaller {
    * Removes the triggers of tables that a schema change has changed or dropped, or that now need other triggers.
    * @throws QuorateError UNSUPPORTED_STATEMENT for a new table that cannot be captured
    */
-  follow(before: SchemaSnapshot): void {
+  removeOutdatedTriggers(before: SchemaSnapshot): void {
     const { tables, netTables, replacedTables } = this.#catalogue.current;
     this.#removeTriggersWhere(
       (name, table) =>
@@ -148,10 +148,10 @@ export class TriggerInstaller {
   #triggersOf(table: TableShape): CaptureTrigger[] {
     const { netTables, replacedTables } = this.#catalogue.current;
     if (netTables.has(table.name)) {
-      return netTriggers(this.#db, table);
+      return netEffectTriggers(this.#db, table);
     }
     const replaced = replacedTables.has(table.name) ? [replacedRowsTrigger(this.#db, table)] : [];
-    return [...plainTriggers(table), ...replaced];
+    return [...afterTriggers(table), ...replaced];
   }
 
   #installedTables(): Map<string, TableShape> {

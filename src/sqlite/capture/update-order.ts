@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { readRows } from '../digest/stored-rows.ts';
 import { encodeValues } from '../operations/row-image.ts';
-import { parseDefinition } from '../schema/schema-statements.ts';
+import { parseTableDefinition } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import { foldCase, tokenize } from '../sql/tokenizer.ts';
@@ -30,7 +30,7 @@ export function reorderedTable(
   { tables }: SchemaSnapshot,
   { sql, effects, returnsRows }: UpdateStatement,
 ): TableShape | undefined {
-  const { writtenTables, updatedColumns, readColumns, selects } = effects;
+  const { writtenTables, updatedColumns, readColumns, hasSelect } = effects;
   const table = tables.get([...writtenTables][0] ?? '');
   if (table?.kind !== 'ordinary' || writtenTables.size > 1 || updatedColumns.size === 0) {
     return undefined;
@@ -45,12 +45,12 @@ export function reorderedTable(
     effects.isVolatile ||
     returnsRows ||
     isUpdateOrReplace(sql) ||
-    (table.replaces && mayReplace(table.sql, sql, updated))
+    (table.replacesOnConflict && mayReplace(table.sql, sql, updated))
   ) {
     return undefined;
   }
   const mayConflict = [...uniqueColumns(db, table)].some((i) => updatedColumns.has(table.valueColumns[i]?.name ?? ''));
-  const readsUpdatedColumns = selects && [...updatedColumns].some((name) => readColumns.has(name));
+  const readsUpdatedColumns = hasSelect && [...updatedColumns].some((name) => readColumns.has(name));
   const orderMatters =
     (mayConflict || readsUpdatedColumns) && !copiesToChildren(tables, table, updatedColumns) && usesIndex(db, sql);
   return orderMatters ? table : undefined;
@@ -91,7 +91,7 @@ export function reorderedByTrigger(
 function mayReplace(tableSql: string, update: string, updated: ReadonlySet<string>): boolean {
   const words = tokenize(update).map(({ text }) => text);
   const overrides = words[words.indexOf('UPDATE') + 1] === 'OR';
-  const { parts } = parseDefinition(tableSql);
+  const { parts } = parseTableDefinition(tableSql);
   return !overrides && parts.some(({ names }) => names.includes('replace') && names.some((name) => updated.has(name)));
 }
 
@@ -100,7 +100,11 @@ function copiesToChildren(tables: SchemaSnapshot['tables'], parent: TableShape, 
   return [...tables.values()].some((child) =>
     child.foreignKeys.some((key) => {
       const columns = key.parentColumns.length > 0 ? key.parentColumns : parent.primaryKey;
-      return key.acts && foldCase(key.parent) === parent.foldedName && columns.some((column) => updated.has(column));
+      return (
+        key.hasChildChangingAction &&
+        foldCase(key.parent) === parent.foldedName &&
+        columns.some((column) => updated.has(column))
+      );
     }),
   );
 }

@@ -4,7 +4,13 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { checkRowCondition, RowExpression } from '../sql/row-condition.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { RowEvent, RowImage } from './row-event.ts';
-import { findFolded, isStreamed, restartAdvice, type StreamedTable, type StreamedTables } from './streamed-tables.ts';
+import {
+  findTableIgnoringCase,
+  isStreamed,
+  restartStreamHint,
+  type StreamedTable,
+  type StreamedTables,
+} from './streamed-tables.ts';
 
 export interface ChangeFilterOptions {
   /** Names of tables. Default: all. */
@@ -61,7 +67,7 @@ export class ChangeFilter implements Disposable {
     this.#readTables = readTables;
     this.#requestedNamesById.clear();
     this.#notYetCreated = new Set(
-      [...this.#requestedNames.keys()].filter((name) => findFolded(tables, name) === undefined),
+      [...this.#requestedNames.keys()].filter((name) => findTableIgnoringCase(tables, name) === undefined),
     );
     for (const name of this.#notYetCreated) {
       const shape = this.#findCurrentTable(name);
@@ -74,14 +80,18 @@ export class ChangeFilter implements Disposable {
       this.#cachedCondition(name, shape);
     }
     for (const table of tables.values()) {
-      if (this.includes(table)) {
+      if (this.includesTable(table)) {
         this.#conditionForTable(table);
       }
     }
   }
 
   /** Updates the filter for tables that a schema change has created, renamed or dropped. @throws QuorateError DIVERGED, INVALID_ARGUMENT */
-  follow(before: StreamedTables, after: StreamedTables, consumerMayHaveRows: (table: StreamedTable) => boolean): void {
+  applySchemaChange(
+    before: StreamedTables,
+    after: StreamedTables,
+    consumerMayHaveRows: (table: StreamedTable) => boolean,
+  ): void {
     const next = new Map([...after.values()].map(({ id, shape }) => [id, shape]));
     for (const table of before.values()) {
       const to = next.get(table.id);
@@ -89,12 +99,14 @@ export class ChangeFilter implements Disposable {
         this.#onDropOrRename(table, to, { mayHaveRows: consumerMayHaveRows(table) });
       }
     }
-    this.#notYetCreated = new Set([...this.#notYetCreated].filter((name) => findFolded(after, name) === undefined));
+    this.#notYetCreated = new Set(
+      [...this.#notYetCreated].filter((name) => findTableIgnoringCase(after, name) === undefined),
+    );
   }
 
   /** Handles a table that loses its name. @param to the table with its new name; undefined if it was dropped */
   #onDropOrRename(table: StreamedTable, to: TableShape | undefined, consumer: { readonly mayHaveRows: boolean }): void {
-    const isIncluded = this.includes(table);
+    const isIncluded = this.includesTable(table);
     if (isIncluded && consumer.mayHaveRows && !this.#ignoresDrops) {
       throw this.#dropOrRenameError(table.shape, to);
     }
@@ -126,7 +138,7 @@ export class ChangeFilter implements Disposable {
         ? 'dropped or rebuilt, and the log does not have its rows'
         : `renamed to ${to.name}, and copies have its rows under the old name`;
     return new QuorateError('DIVERGED', `table ${name} was ${what}`, {
-      hint: `If you keep no copy, continue with ignoreDrops. Otherwise: ${restartAdvice}`,
+      hint: `If you keep no copy, continue with ignoreDrops. Otherwise: ${restartStreamHint}`,
       details,
     });
   }
@@ -140,7 +152,7 @@ export class ChangeFilter implements Disposable {
     return this.#requestedNamesById.get(id) ?? shape.foldedName;
   }
 
-  includes({ id, shape }: StreamedTable): boolean {
+  includesTable({ id, shape }: StreamedTable): boolean {
     return (
       this.#requestedTables === undefined ||
       this.#requestedTables.has(shape.foldedName) ||
@@ -149,13 +161,13 @@ export class ChangeFilter implements Disposable {
   }
 
   /** Whether a table is included, or may be after later records were read. */
-  mayInclude(table: StreamedTable): boolean {
-    return this.#notYetCreated.size > 0 || this.includes(table);
+  mayIncludeTable(table: StreamedTable): boolean {
+    return this.#notYetCreated.size > 0 || this.includesTable(table);
   }
 
   /** Whether the table is included, and the row matches before or after the change, or may do so. */
-  selects({ table, before, after }: Pick<RowEvent, 'table' | 'before' | 'after'>): boolean {
-    if (!this.includes(table)) {
+  matchesChange({ table, before, after }: Pick<RowEvent, 'table' | 'before' | 'after'>): boolean {
+    if (!this.includesTable(table)) {
       return false;
     }
     const condition = this.#conditionForTable(table);

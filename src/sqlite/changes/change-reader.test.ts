@@ -2,20 +2,20 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
 import { RandomSql } from '../../../test/random-sql.ts';
-import { ReaderAtWork, StreamedDatabase } from './testing/streamed-database.ts';
+import { CheckingConsumer, StreamedDatabase } from './testing/streamed-database.ts';
 
 test('replaying the changes gives exactly the tables, from any position on', () => {
   fc.assert(
     fc.property(fc.nat(1_000_000), (seed) => {
       using database = new StreamedDatabase();
       const random = new RandomSql(seed, { virtualTables: seed % 3 === 0 });
-      const readers: ReaderAtWork[] = [];
+      const readers: CheckingConsumer[] = [];
       try {
         for (let i = 0; i < 60; i++) {
           random.settle(database.attempt(random.transaction()));
           if (i % 8 === 0) {
             // Every other one keeps most rows in its temporary file.
-            readers.push(new ReaderAtWork(database, i % 16 === 0 ? 500 : undefined));
+            readers.push(new CheckingConsumer(database, i % 16 === 0 ? 500 : undefined));
           }
           // Some readers follow closely, others read long ranges.
           for (const [number, reader] of readers.entries()) {
@@ -46,7 +46,7 @@ test('rows that REPLACE removes are in the log, whichever constraint they clash 
     'CREATE UNIQUE INDEX some ON part (u) WHERE v > 1',
     'CREATE TABLE own (id INTEGER PRIMARY KEY, u UNIQUE ON CONFLICT REPLACE)',
   );
-  using reader = new ReaderAtWork(database);
+  using reader = new CheckingConsumer(database);
   database.run("INSERT INTO t VALUES (-1, -1, 'z'), (1, 1, 'a'), (2, 2, 'b'), (3, 3, 'c'), (4, 4, NULL)");
   database.run("INSERT INTO k VALUES ('a', 1), ('b', 2), ('c', 3)", 'INSERT INTO own VALUES (1, 1), (2, 2)');
   database.run('INSERT INTO part VALUES (1, 1, 1), (2, 1, 2)');
@@ -63,7 +63,7 @@ test('the log also has the rows that a large REPLACE removes, which is captured 
   using database = new StreamedDatabase({ maxHeldBytes: 5000 });
   database.run('CREATE TABLE t (id INTEGER PRIMARY KEY, v)');
   database.run('WITH n (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM n LIMIT 200) INSERT INTO t SELECT id, id FROM n');
-  using reader = new ReaderAtWork(database);
+  using reader = new CheckingConsumer(database);
   database.run("INSERT OR REPLACE INTO t SELECT id + 50, 'new' FROM t");
   const events = reader.read();
   assert.equal(events.filter(({ after }) => after === undefined).length, 150);

@@ -2,7 +2,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { TermStart } from '../../position/interface.ts';
 import { RowReader } from '../digest/stored-rows.ts';
-import { openDatabaseFile, opened } from '../files/database-file.ts';
+import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { changesSchema } from '../operations/row-changes.ts';
@@ -13,16 +13,16 @@ import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { AppliedPosition, CapturedTransaction, SqlValue } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { ChangeFilter, type ChangeFilterOptions } from './change-filter.ts';
-import { ExistingRows, type RowsPosition } from './existing-rows.ts';
+import { ExistingRows, type ExistingRowsPosition } from './existing-rows.ts';
 import type { RowEvent } from './row-event.ts';
 import {
-  detached,
-  FollowedTables,
+  copyOutOfRecord,
   type RecordChange,
   RecordDecoder,
-  restartAdvice,
+  restartStreamHint,
   type StreamedTable,
   type StreamedTables,
+  StreamedTableTracker,
 } from './streamed-tables.ts';
 
 /** Default memory for the rows whose missing columns are being collected, in bytes. Further rows spill to a temporary file. */
@@ -42,11 +42,11 @@ export class ChangeReader implements Disposable {
   readonly #stateTable: StateTable;
   readonly #transactionControl: Readonly<Record<'begin' | 'commit', StatementSync>>;
   readonly #filter: ChangeFilter;
-  readonly #decoder = new RecordDecoder((table) => this.#filter.mayInclude(table));
+  readonly #decoder = new RecordDecoder((table) => this.#filter.mayIncludeTable(table));
   readonly #rowStates: RowStates;
   readonly #readers = new Map<string, { readonly table: StreamedTable; readonly reader: RowReader }>();
   #existingRows: ExistingRows | undefined;
-  #tables: FollowedTables | undefined;
+  #tables: StreamedTableTracker | undefined;
   /** The tables at the start of the range, and after each schema statement in it. */
   #tableVersions: StreamedTables[] = [];
 
@@ -61,7 +61,7 @@ export class ChangeReader implements Disposable {
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
   static open(file: string, filter: ChangeFilterOptions, memoryBytes = defaultMemoryBytes): ChangeReader {
     return withMappedErrors(() =>
-      opened(
+      initializeOrClose(
         openDatabaseFile(file, { readOnly: true, readBigInts: true }),
         (db) => new ChangeReader(db, new ChangeFilter(filter), memoryBytes),
       ),
@@ -91,17 +91,17 @@ export class ChangeReader implements Disposable {
    * @param rows how far the consumer has the existing rows; default: all
    * @throws QuorateError CHANGES_EXPIRED, INVALID_ARGUMENT for a filter that does not fit the tables
    */
-  start(schemaHash?: bigint, rows?: RowsPosition): void {
+  start(schemaHash?: bigint, rows?: ExistingRowsPosition): void {
     withMappedErrors(() => {
       const { current } = new TableCatalogue(this.#db);
       const definitions = new SchemaHistory(this.#db).tablesAt(schemaHash ?? current.rows.hash, current);
       if (definitions === undefined) {
         throw new QuorateError('CHANGES_EXPIRED', 'the schema of that time is no longer known', {
-          hint: restartAdvice,
+          hint: restartStreamHint,
         });
       }
       this.#tables?.[Symbol.dispose]();
-      this.#tables = new FollowedTables(definitions);
+      this.#tables = new StreamedTableTracker(definitions);
       this.#existingRows = rows && new ExistingRows(this.#db, rows);
       this.#filter.start(this.#tables.current, () => new TableCatalogue(this.#db).current.tables);
       this.endRange();
@@ -125,9 +125,13 @@ export class ChangeReader implements Disposable {
       },
       change: (sql) => {
         const before = tables.current;
-        tables.change(sql);
+        tables.applySchemaStatement(sql);
         this.#existingRows?.checkRenames(before, tables.current);
-        this.#filter.follow(before, tables.current, (table) => this.#existingRows?.mayHave(table) ?? true);
+        this.#filter.applySchemaChange(
+          before,
+          tables.current,
+          (table) => this.#existingRows?.consumerMayHaveRows(table) ?? true,
+        );
         this.#tableVersions.push(tables.current);
       },
     });
@@ -152,7 +156,7 @@ export class ChangeReader implements Disposable {
    * Reads missing values from the pinned content, to which the records have been read. Returns false if some are still missing:
    * then pin again, look ahead to the new position, and continue.
    */
-  complete(): boolean {
+  fillMissingValues(): boolean {
     const tables = new Map([...this.#requireTables().current.values()].map((table) => [table.id, table]));
     const states = this.#rowStates.incomplete();
     for (const state of states) {
@@ -171,22 +175,22 @@ export class ChangeReader implements Disposable {
   *events(changes: Iterable<RecordChange>): Generator<RowEvent> {
     for (const change of changes) {
       const event = this.#toEvent(change);
-      const needed = this.#existingRows === undefined ? event : this.#existingRows.restrict(event);
-      if (needed !== undefined && this.#filter.selects(needed)) {
+      const needed = this.#existingRows === undefined ? event : this.#existingRows.restrictToDeliveredRows(event);
+      if (needed !== undefined && this.#filter.matchesChange(needed)) {
         yield this.#filter.withRequestedName(needed);
       }
     }
   }
 
   /** The next existing rows of the pinned content, as events without `before`, and how far they go. */
-  readRows(limitBytes: number): { events: RowEvent[]; position: RowsPosition | undefined } {
+  readExistingRows(limitBytes: number): { events: RowEvent[]; position: ExistingRowsPosition | undefined } {
     assertInvariant(this.#existingRows !== undefined, 'the consumer does not have all rows');
     const existing = this.#existingRows;
-    const tables = [...this.#requireTables().current.values()].filter((table) => this.#filter.includes(table));
+    const tables = [...this.#requireTables().current.values()].filter((table) => this.#filter.includesTable(table));
     const { events, position } = withMappedErrors(() => existing.read(tables, limitBytes));
     return {
       events: events
-        .filter((event) => this.#filter.selects(event))
+        .filter((event) => this.#filter.matchesChange(event))
         .map((event) => this.#filter.withRequestedName(event)),
       position,
     };
@@ -196,12 +200,12 @@ export class ChangeReader implements Disposable {
    * Advances the position in the existing rows. Call this after the log was streamed up to the snapshot that they were read from.
    * @param position undefined after the last row
    */
-  moveRows(position: RowsPosition | undefined): void {
+  advanceExistingRows(position: ExistingRowsPosition | undefined): void {
     if (position === undefined) {
       this.#existingRows?.[Symbol.dispose]();
       this.#existingRows = undefined;
     } else {
-      this.#existingRows?.move(position);
+      this.#existingRows?.advanceTo(position);
     }
   }
 
@@ -211,7 +215,7 @@ export class ChangeReader implements Disposable {
     this.#tableVersions = [this.#requireTables().current];
   }
 
-  #requireTables(): FollowedTables {
+  #requireTables(): StreamedTableTracker {
     assertInvariant(this.#tables !== undefined, 'the reader was started');
     return this.#tables;
   }
@@ -228,7 +232,7 @@ export class ChangeReader implements Disposable {
       state.isComplete = changed === undefined;
     } else if (state === undefined && changed !== undefined) {
       const values = new Array<StoredValue | undefined>(table.width).fill(undefined);
-      const added: RowState = { table: table.id, key: key.map(detached), values, isComplete: false };
+      const added: RowState = { table: table.id, key: key.map(copyOutOfRecord), values, isComplete: false };
       addMissingValues(added, table, changed, before);
       this.#rowStates.add(id, added);
     }
@@ -289,7 +293,7 @@ function addMissingValues(
   old.forEach((value, i) => {
     const place = places[changed?.[i] ?? i] as number;
     if (values[place] === undefined) {
-      values[place] = detached(value);
+      values[place] = copyOutOfRecord(value);
     }
   });
 }
@@ -301,7 +305,7 @@ function setValues(
   values: readonly StoredValue[],
 ): void {
   for (let i = 0; state !== undefined && i < values.length; i++) {
-    state.values[places[changed?.[i] ?? i] as number] = detached(values[i] as StoredValue);
+    state.values[places[changed?.[i] ?? i] as number] = copyOutOfRecord(values[i] as StoredValue);
   }
 }
 

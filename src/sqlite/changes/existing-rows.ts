@@ -1,16 +1,16 @@
 /** The initial snapshot of a change stream: the rows that exist when a consumer starts, interleaved with the changes from the log. */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { bound, readRows } from '../digest/stored-rows.ts';
+import { keyCondition, readRows } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { decodeValues, encodeValues } from '../operations/row-image.ts';
 import { RowExpression } from '../sql/row-condition.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { RowEvent, RowImage } from './row-event.ts';
-import { restartAdvice, type StreamedTable, type StreamedTables } from './streamed-tables.ts';
+import { restartStreamHint, type StreamedTable, type StreamedTables } from './streamed-tables.ts';
 
 /** How far the existing rows were read: tables in the order of their names, rows in the order of their keys. */
-export interface RowsPosition {
+export interface ExistingRowsPosition {
   /** Tables with smaller names were read completely. Empty at the start. */
   readonly table: string;
   /** The last row that was read, encoded; undefined if the whole table was read. */
@@ -19,7 +19,7 @@ export interface RowsPosition {
   readonly only?: readonly string[] | undefined;
 }
 
-export const beforeAllRows: RowsPosition = { table: '', key: undefined };
+export const beforeAllRows: ExistingRowsPosition = { table: '', key: undefined };
 
 /** Compares the keys of one table with that of the last row that was read. */
 interface KeyComparison {
@@ -34,13 +34,13 @@ interface KeyComparison {
  */
 export class ExistingRows implements Disposable {
   readonly #db: DatabaseSync;
-  #position: RowsPosition;
+  #position: ExistingRowsPosition;
   readonly #onlyTables: ReadonlySet<string> | undefined;
   /** Whether the consumer has resumed, so that it may have received more rows than its position says. */
   readonly #hasResumed: boolean;
   #comparison: KeyComparison | undefined;
 
-  constructor(db: DatabaseSync, position: RowsPosition) {
+  constructor(db: DatabaseSync, position: ExistingRowsPosition) {
     this.#db = db;
     this.#position = position;
     this.#onlyTables = position.only && new Set(position.only.map(foldCase));
@@ -51,7 +51,7 @@ export class ExistingRows implements Disposable {
   read(
     tables: Iterable<StreamedTable>,
     limitBytes: number,
-  ): { events: RowEvent[]; position: RowsPosition | undefined } {
+  ): { events: RowEvent[]; position: ExistingRowsPosition | undefined } {
     const { table: lastTable, key, only } = this.#position;
     const events: RowEvent[] = [];
     let sizeBytes = 0;
@@ -76,13 +76,13 @@ export class ExistingRows implements Disposable {
   }
 
   /** Call this when the consumer has the rows up to a position. */
-  move(position: RowsPosition): void {
+  advanceTo(position: ExistingRowsPosition): void {
     this.#position = position;
     this.#disposeComparison();
   }
 
   /** Reduces a change to the part that concerns rows which the consumer has already; undefined if no part does. */
-  restrict(event: RowEvent): RowEvent | undefined {
+  restrictToDeliveredRows(event: RowEvent): RowEvent | undefined {
     const { table, before, after } = event;
     const hasBefore = before !== undefined && (this.#hasResumed || this.#wasRowRead(table, before));
     const hasAfter = after !== undefined && this.#wasRowRead(table, after);
@@ -95,7 +95,7 @@ export class ExistingRows implements Disposable {
   }
 
   /** Whether the consumer may have rows of a table. */
-  mayHave({ shape }: StreamedTable): boolean {
+  consumerMayHaveRows({ shape }: StreamedTable): boolean {
     return this.#hasResumed || shape.name <= this.#position.table;
   }
 
@@ -107,7 +107,7 @@ export class ExistingRows implements Disposable {
       const name = names.get(id) ?? shape.name;
       if (name !== shape.name && name >= lastTable && shape.name <= lastTable) {
         throw new QuorateError('DIVERGED', `table ${name} was renamed to ${shape.name} before its rows were read`, {
-          hint: restartAdvice,
+          hint: restartStreamHint,
         });
       }
     }
@@ -133,7 +133,7 @@ export class ExistingRows implements Disposable {
       this.#disposeComparison();
       const { keyColumns } = table.shape;
       const parameters = decodeValues(key, keyColumns.length);
-      const { condition } = bound(keyColumns, '<=', parameters);
+      const { condition } = keyCondition(keyColumns, '<=', parameters);
       this.#comparison = { table, expression: new RowExpression(table.shape, condition), parameters };
     }
     return this.#comparison as KeyComparison;

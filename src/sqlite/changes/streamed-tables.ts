@@ -9,7 +9,7 @@ import { listOperations, RowChangeReader, rowChanges, type TableReference } from
 import { encodeValues } from '../operations/row-image.ts';
 import { isInternalName } from '../schema/internal-schema.ts';
 import { PastSchema, type TableDefinitions } from '../schema/schema-history.ts';
-import { type Rename, renamed, renameIn } from '../schema/schema-statements.ts';
+import { applyColumnRenames, parseRename, type Rename } from '../schema/schema-statements.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 
@@ -44,7 +44,7 @@ function findTable(tables: StreamedTables, reference: TableReference): StreamedT
   }
   if (isStreamed({ name, kind: shadow ? 'shadow' : 'ordinary' })) {
     throw new QuorateError('DIVERGED', `the columns that table ${name} had at that time are no longer known`, {
-      hint: restartAdvice,
+      hint: restartStreamHint,
     });
   }
   return undefined;
@@ -54,11 +54,11 @@ function findTable(tables: StreamedTables, reference: TableReference): StreamedT
  * What a consumer can do if the log lacks what it needs. Errors in the middle of a stream are DIVERGED: after CHANGES_EXPIRED, clients look
  * for a node with a longer log.
  */
-export const restartAdvice =
+export const restartStreamHint =
   'Start again with all existing rows (rows) and without the token. Remove rows from your copy that do not come again.';
 
 /** Follows the tables through the schema statements of the log. */
-export class FollowedTables implements Disposable {
+export class StreamedTableTracker implements Disposable {
   readonly #schema: PastSchema;
   #nextId = 0;
   #shapes: ReadonlyMap<string, TableShape> = new Map();
@@ -76,9 +76,9 @@ export class FollowedTables implements Disposable {
   }
 
   /** Runs a schema statement of the log. */
-  change(sql: string): void {
-    this.#schema.change(sql);
-    this.#refreshTables(renameIn(sql));
+  applySchemaStatement(sql: string): void {
+    this.#schema.applySchemaStatement(sql);
+    this.#refreshTables(parseRename(sql));
   }
 
   #refreshTables(rename: Rename | undefined): void {
@@ -90,7 +90,7 @@ export class FollowedTables implements Disposable {
     const tables = new Map<string, StreamedTable>();
     for (const [name, shape] of this.#schema.tables) {
       const isRenamed = rename?.column === undefined && foldCase(rename?.to ?? '') === shape.foldedName;
-      const old = before.get(name) ?? (isRenamed ? findFolded(before, rename?.table ?? '') : undefined);
+      const old = before.get(name) ?? (isRenamed ? findTableIgnoringCase(before, rename?.table ?? '') : undefined);
       if (isStreamed(shape)) {
         tables.set(name, old?.shape === shape ? old : this.#trackTable(shape, old, rename));
       }
@@ -105,7 +105,7 @@ export class FollowedTables implements Disposable {
     }
     const renamesOwnColumn = rename?.column !== undefined && foldCase(rename.table) === shape.foldedName;
     const names = old.shape.valueColumns.map(({ name }) => name);
-    const currentNames = renamesOwnColumn ? renamed(names, [[rename.column as string, rename.to]]) : names;
+    const currentNames = renamesOwnColumn ? applyColumnRenames(names, [[rename.column as string, rename.to]]) : names;
     let { width } = old;
     const places = shape.valueColumns.map(({ name }) => {
       const place = old.places[currentNames.findIndex((one) => foldCase(one) === foldCase(name))];
@@ -120,7 +120,7 @@ export class FollowedTables implements Disposable {
 }
 
 /** The table with a name in any case. */
-export function findFolded(tables: StreamedTables, name: string): StreamedTable | undefined {
+export function findTableIgnoringCase(tables: StreamedTables, name: string): StreamedTable | undefined {
   return [...tables.values()].find(({ shape }) => shape.foldedName === foldCase(name));
 }
 
@@ -216,9 +216,9 @@ function toRecordChange(
   change: RowChangeReader,
   { order, tableOrder }: Pick<RecordChange, 'order' | 'tableOrder'>,
 ): RecordChange {
-  const { kind, flags, key, newKey, changed, before, after } = change;
-  const isPartial = kind === rowItems.update && changed.length < table.shape.valueColumns.length;
-  const isRekeyed = (flags & changeFlags.rekeyed) !== 0;
+  const { kind, flags, key, newKey, changedColumns, before, after } = change;
+  const isPartial = kind === rowItems.update && changedColumns.length < table.shape.valueColumns.length;
+  const isRekeyed = (flags & changeFlags.keyChanged) !== 0;
   return {
     table,
     kind,
@@ -226,7 +226,7 @@ function toRecordChange(
     newId: isRekeyed ? rowId(table, newKey) : undefined,
     key: [...key],
     newKey: isRekeyed ? [...newKey] : [],
-    changed: isPartial ? [...changed] : undefined,
+    changed: isPartial ? [...changedColumns] : undefined,
     before: kind === rowItems.insert ? [] : [...before],
     after: kind === rowItems.delete ? [] : [...after],
     order,
@@ -241,7 +241,7 @@ function rowId({ id }: StreamedTable, key: readonly StoredValue[]): string {
 }
 
 /** Copies a value that is a view into a record, so that it stays valid and does not retain the record. */
-export function detached(value: StoredValue): StoredValue {
+export function copyOutOfRecord(value: StoredValue): StoredValue {
   if (value instanceof RawText) {
     return new RawText(Uint8Array.from(value.bytes));
   }

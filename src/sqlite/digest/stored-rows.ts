@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { encodeValues, isSame } from '../operations/row-image.ts';
+import { encodeValues, isSameStoredValue } from '../operations/row-image.ts';
 import { type ColumnShape, collateClause, type TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { closeStatement } from '../statements/sqlite-statement.ts';
@@ -20,7 +20,8 @@ export interface StoredRow {
 export function isSameRow(one: StoredRow | undefined, other: StoredRow | undefined): boolean {
   return one === undefined || other === undefined
     ? one === other
-    : one.values.length === other.values.length && one.values.every((value, i) => isSame(value, other.values[i]));
+    : one.values.length === other.values.length &&
+        one.values.every((value, i) => isSameStoredValue(value, other.values[i]));
 }
 
 /** Properties of a table that are needed for reading rows. */
@@ -81,7 +82,7 @@ export interface KeyInterval {
 }
 
 /** An SQL condition that compares columns with a key, and the parameters that it needs. Without a key it is always true. */
-export function bound(
+export function keyCondition(
   columns: readonly ColumnShape[],
   operator: '>' | '<=' | '=',
   key: readonly StoredValue[] | undefined,
@@ -99,18 +100,18 @@ export function bound(
 
 /** The row with this key, compared with the collations of the columns. */
 export function readRow(db: DatabaseSync, table: TableShape, key: readonly StoredValue[]): StoredRow | undefined {
-  return readRowWith(db, table, table.keyColumns, key);
+  return readRowWhere(db, table, table.keyColumns, key);
 }
 
 /** A row with these values in these columns, compared with the collations of the columns. */
-export function readRowWith(
+export function readRowWhere(
   db: DatabaseSync,
   table: TableShape,
   where: readonly ColumnShape[],
   values: readonly StoredValue[],
 ): StoredRow | undefined {
   const columns = exactSelectList([...table.keyColumns, ...table.valueColumns]);
-  const { condition, parameters } = bound(where, '=', values);
+  const { condition, parameters } = keyCondition(where, '=', values);
   const sql = `SELECT ${columns} FROM ${qualifiedName(table)} WHERE ${condition}`;
   const row = db.prepare(sql, { readBigInts: true, returnArrays: true }).get(...parameters);
   return row === undefined ? undefined : decodeRow(row as unknown as readonly SqlValue[], table);
@@ -133,7 +134,7 @@ export class RowReader {
 
   /** The row with exactly this key. A collation may also match a key with other bytes, which is another row. */
   read(key: readonly StoredValue[]): StoredRow | undefined {
-    const { condition, parameters } = bound(this.#table.keyColumns, '=', key);
+    const { condition, parameters } = keyCondition(this.#table.keyColumns, '=', key);
     let statement = this.#statements.get(condition);
     if (statement === undefined) {
       statement = this.#db.prepare(`${this.#select} ${condition}`, { readBigInts: true, returnArrays: true });
@@ -161,7 +162,7 @@ function decodeRow(cells: readonly SqlValue[], table: TableColumns): StoredRow {
 }
 
 /** Prepares a query for keys of a table. @param from what it selects them from, in SQL */
-export function prepareKeys(
+export function prepareKeyQuery(
   db: DatabaseSync,
   { keyColumns }: Pick<TableShape, 'keyColumns'>,
   from: string,
@@ -195,9 +196,9 @@ function* selectInKeyOrder(db: DatabaseSync, table: TableColumns, { after, throu
   const readsAllSources = table.source === undefined;
   const keys = table.keyColumns.slice(readsAllSources ? 0 : 1);
   const order = keys.map((column) => quoteIdentifier(column.name)).join(', ');
-  const first = bound(table.keyColumns.slice(0, 1), '=', readsAllSources ? undefined : [table.source]);
-  const lower = bound(keys, '>', after?.slice(-keys.length));
-  const upper = bound(keys, '<=', through?.slice(-keys.length));
+  const first = keyCondition(table.keyColumns.slice(0, 1), '=', readsAllSources ? undefined : [table.source]);
+  const lower = keyCondition(keys, '>', after?.slice(-keys.length));
+  const upper = keyCondition(keys, '<=', through?.slice(-keys.length));
   const where = `WHERE ${first.condition} AND ${lower.condition} AND ${upper.condition}`;
   const sql = `SELECT ${columns} FROM ${qualifiedName(table)} ${where} ORDER BY ${order}`;
   const statement = db.prepare(sql, { readBigInts: true, returnArrays: true });
@@ -221,7 +222,7 @@ export function* readRows(db: DatabaseSync, table: TableColumns, interval: KeyIn
  * Like `readRows`, but with strings instead of `RawText`, which takes a third of the time. Yields undefined for a row whose text
  * may not be exact as a string.
  */
-export function* readPlainRows(
+export function* readRowsWithStrings(
   db: DatabaseSync,
   table: TableColumns,
   interval: KeyInterval,

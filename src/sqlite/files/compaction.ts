@@ -65,7 +65,7 @@ export function vacuumRefusal(sql: string): QuorateError {
 export function compactFile(db: DatabaseSync): void {
   db.exec('BEGIN IMMEDIATE');
   try {
-    dropRowidKeepers(db);
+    dropRowidPreservingIndexes(db);
     for (const [i, { name }] of db.prepare(tablesWithUnstableRowidsSql).all().entries()) {
       db.exec(`CREATE INDEX main.${rowidIndexPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
     }
@@ -75,12 +75,12 @@ export function compactFile(db: DatabaseSync): void {
     if (db.isTransaction) {
       db.exec('ROLLBACK');
     }
-    dropRowidKeepers(db);
+    dropRowidPreservingIndexes(db);
   }
 }
 
 /** Drops the indexes that keep rowids during a compaction. */
-export function dropRowidKeepers(db: DatabaseSync): void {
+export function dropRowidPreservingIndexes(db: DatabaseSync): void {
   const list = db.prepare(
     `SELECT name FROM main.sqlite_schema WHERE type = 'index' AND name GLOB '${rowidIndexPrefix}*'`,
   );
@@ -93,7 +93,7 @@ export function dropRowidKeepers(db: DatabaseSync): void {
 }
 
 /** Bytes of the pages that are in use. */
-export function contentBytes(db: DatabaseSync): number {
+export function usedPageBytes(db: DatabaseSync): number {
   const [pages, free, size] = ['page_count', 'freelist_count', 'page_size'].map((name) =>
     Number(db.prepare(`PRAGMA main.${name}`).get()?.[name]),
   );

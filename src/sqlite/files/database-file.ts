@@ -33,17 +33,17 @@ export function useFullFsync(db: DatabaseSync): void {
 }
 
 /** Closes a connection with an authorizer. If that refers to a prepared statement, node:sqlite would never free the connection. */
-export function closeAuthorized(db: DatabaseSync): void {
+export function clearAuthorizerAndClose(db: DatabaseSync): void {
   db.setAuthorizer(null);
   db.close();
 }
 
 /** Runs `initialize` on a connection that was just opened, and closes the connection if that fails. */
-export function opened<Result>(db: DatabaseSync, initialize: (db: DatabaseSync) => Result): Result {
+export function initializeOrClose<Result>(db: DatabaseSync, initialize: (db: DatabaseSync) => Result): Result {
   try {
     return initialize(db);
   } catch (error) {
-    closeAuthorized(db);
+    clearAuthorizerAndClose(db);
     throw error;
   }
 }
@@ -59,7 +59,7 @@ export function requireNodeFeatures(): void {
 }
 
 /** Makes SQLite refuse larger texts, blobs and rows before it allocates memory for them. */
-export function valueLimit(maxValueBytes: number | undefined): Pick<DatabaseSyncOptions, 'limits'> {
+export function valueSizeLimitOption(maxValueBytes: number | undefined): Pick<DatabaseSyncOptions, 'limits'> {
   return maxValueBytes === undefined ? {} : { limits: { length: maxValueBytes } };
 }
 
@@ -69,7 +69,7 @@ export function valueLimit(maxValueBytes: number | undefined): Pick<DatabaseSync
  */
 export interface FallbackAccess {
   /** @throws QuorateError UNAVAILABLE when the file may have been changed since it was opened */
-  check(): void;
+  requireFileUnchanged(): void;
 }
 
 /**
@@ -93,13 +93,13 @@ export function openReadable<T>(path: string, open: (location: string, access?: 
 function openWithoutSharedMemory<T>(path: string, open: (location: string, access: FallbackAccess) => T): T {
   const url = pathToFileURL(path).href;
   try {
-    return open(`${url}?readonly_shm=1`, { check: () => {} });
+    return open(`${url}?readonly_shm=1`, { requireFileUnchanged: () => {} });
   } catch (error) {
     if (!lacksSharedMemory(error)) {
       throw error;
     }
-    const access = { check: () => requireNoWal(path) };
-    access.check();
+    const access = { requireFileUnchanged: () => requireNoWal(path) };
+    access.requireFileUnchanged();
     return open(`${url}?immutable=1`, access);
   }
 }
@@ -147,7 +147,7 @@ const maxUnusedFraction = 1 / 8;
  * Truncates the unused end of the WAL when the disk is nearly full. SQLite would keep the space of rolled-back pages for reuse; it is freed
  * so that a transaction that did not fit leaves room for others. Call this on the only connection that writes, outside a transaction.
  */
-export function freeUndonePages(db: DatabaseSync): void {
+export function truncateUnusedWal(db: DatabaseSync): void {
   const file = db.location();
   if (file === null) {
     return;
@@ -182,9 +182,9 @@ export function checkpointFile(path: string): void {
  * Keeps the WAL of a file while its other connections are closed and opened again. The last connection to close would checkpoint and
  * delete it, and the next one would create it, with several fsyncs. Returns undefined if the file cannot be read; opening it tells why.
  */
-export function keepWal(path: string): Disposable | undefined {
+export function holdWalOpen(path: string): Disposable | undefined {
   try {
-    return opened(openDatabaseFile(path), (db) => {
+    return initializeOrClose(openDatabaseFile(path), (db) => {
       db.exec('PRAGMA schema_version');
       return db;
     });

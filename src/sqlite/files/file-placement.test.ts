@@ -5,7 +5,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { abandonedFile, committedRows } from '../testing/abandoned-file.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
-import { placeDatabaseFile } from './file-placement.ts';
+import { moveDatabaseFile } from './file-placement.ts';
 import { exportDatabase } from './snapshot.ts';
 
 const countSql = 'SELECT count(*) AS n FROM t';
@@ -26,7 +26,7 @@ for (const mode of ['wal', 'delete'] as const) {
     fs.renameSync(moved, target);
     const exported = path.join(pair.directory, 'exported.db');
     await exportDatabase(pair.primaryFile, exported);
-    placeDatabaseFile(exported, target);
+    moveDatabaseFile(exported, target);
     assert.equal(countIn(target), 1);
     assert.deepEqual(
       fs.readdirSync(pair.directory).filter((name) => name.startsWith('app.db')),
@@ -41,7 +41,7 @@ test('a database that another program has open is not replaced', () => {
   const other = abandonedFile(path.join(pair.directory, 'other.db'), 'wal');
   using app = new DatabaseSync(target);
   assert.equal(app.prepare(countSql).get()?.['n'], committedRows);
-  assert.throws(() => placeDatabaseFile(other, target), { code: 'DATABASE_LOCKED' });
+  assert.throws(() => moveDatabaseFile(other, target), { code: 'DATABASE_LOCKED' });
   app.exec('INSERT INTO t (a) VALUES (1)');
   app.close();
   assert.equal(countIn(target), committedRows + 1);

@@ -43,7 +43,7 @@ export function requireFreePath(filePath: string): void {
  * Durably moves a finished database file to its final name. An existing file is replaced, with its journal and WAL.
  * @throws QuorateError DATABASE_LOCKED when another program has the old file open, as far as SQLite can tell; IO_ERROR
  */
-export function placeDatabaseFile(from: string, to: string): void {
+export function moveDatabaseFile(from: string, to: string): void {
   if (nodeFileSystem.existsSync(to)) {
     requireUnused(to);
   }

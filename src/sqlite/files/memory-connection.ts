@@ -45,7 +45,7 @@ export class MemoryConnection implements Disposable {
   }
 
   /** Registers SQL functions that the application has written in JavaScript. */
-  define(functions: Iterable<ProgramFunction>): void {
+  registerFunctions(functions: Iterable<ProgramFunction>): void {
     for (const sqlFunction of functions) {
       sqlFunction.register(this.#db);
     }

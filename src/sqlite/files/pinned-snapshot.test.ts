@@ -39,23 +39,23 @@ test('equal files have equal ranges, whatever their role', () => {
   using two = PinnedSnapshot.open(pair.replicaFile);
   assert.deepEqual(two.overview(), one.overview());
   for (const table of ['items', 'tags']) {
-    const ranges = one.ranges(table, nothing, limits);
+    const ranges = one.splitIntoRanges(table, nothing, limits);
     assert.equal(
       ranges.reduce((sum, { rows }) => sum + rows, 0),
       table === 'items' ? 450 : 250,
     );
     assert.equal(ranges.length, table === 'items' ? 5 : 3);
-    assert.deepEqual(digests(two.measure(table, ranges)), digests(ranges));
+    assert.deepEqual(digests(two.digestRanges(table, ranges)), digests(ranges));
   }
 });
 
 test('ranges that are cut in several answers are the same as in one', () => {
   using pair = filledPair();
   using snapshot = PinnedSnapshot.open(pair.primaryFile);
-  const whole = snapshot.ranges('tags', nothing, limits);
+  const whole = snapshot.splitIntoRanges('tags', nothing, limits);
   const pieces: RangeDigest[] = [];
   do {
-    pieces.push(...snapshot.ranges('tags', pieces.at(-1)?.through ?? nothing, { ...limits, answerBytes: 1 }));
+    pieces.push(...snapshot.splitIntoRanges('tags', pieces.at(-1)?.through ?? nothing, { ...limits, answerBytes: 1 }));
   } while (hex(pieces.at(-1)?.through ?? nothing) !== '');
   assert.deepEqual(digests(pieces), digests(whole));
 });
@@ -67,8 +67,8 @@ test('an edited, a missing and an added row each change the digest of their rang
   edit(pair.replicaFile, 'INSERT INTO items (id) VALUES (5000)');
   using one = PinnedSnapshot.open(pair.primaryFile);
   using two = PinnedSnapshot.open(pair.replicaFile);
-  const ranges = one.ranges('items', nothing, limits);
-  const theirs = two.measure('items', ranges);
+  const ranges = one.splitIntoRanges('items', nothing, limits);
+  const theirs = two.digestRanges('items', ranges);
   const different = ranges.flatMap((range, i) => (hex(range.digest) === hex(theirs[i]!.digest) ? [] : [i]));
   assert.deepEqual(different, [0, 2, 4]);
 });
@@ -76,7 +76,7 @@ test('an edited, a missing and an added row each change the digest of their rang
 test('the rows of a range come in pages, each once, with keys for people', () => {
   using pair = filledPair();
   using snapshot = PinnedSnapshot.open(pair.primaryFile);
-  const first = snapshot.ranges('tags', nothing, limits)[0] as KeyRange;
+  const first = snapshot.splitIntoRanges('tags', nothing, limits)[0] as KeyRange;
   const seen: unknown[] = [];
   let range = first;
   for (let done = false; !done; ) {
@@ -93,9 +93,9 @@ test('the rows of a range come in pages, each once, with keys for people', () =>
 test('a pinned snapshot does not see what is written after it', () => {
   using pair = filledPair();
   using snapshot = PinnedSnapshot.open(pair.primaryFile);
-  const before = snapshot.ranges('items', nothing, limits);
+  const before = snapshot.splitIntoRanges('items', nothing, limits);
   pair.run("UPDATE items SET name = 'changed'", 'CREATE TABLE later (x)');
-  assert.deepEqual(digests(snapshot.ranges('items', nothing, limits)), digests(before));
+  assert.deepEqual(digests(snapshot.splitIntoRanges('items', nothing, limits)), digests(before));
   assert.ok(!snapshot.overview().tables.some(({ name }) => name === 'later'));
 });
 
@@ -104,9 +104,9 @@ test('text that is no UTF-8 and values that JavaScript cannot tell apart have di
   pair.run('CREATE TABLE t (k ANY, v ANY, PRIMARY KEY (k)) STRICT, WITHOUT ROWID');
   pair.run("INSERT INTO t VALUES (CAST(x'ff' AS TEXT), 1), (CAST(x'fe' AS TEXT), 1.0), (x'ff', '1'), (3, x'31')");
   using snapshot = PinnedSnapshot.open(pair.replicaFile);
-  const ranges = snapshot.ranges('t', nothing, { ...limits, rangeRows: 1 });
+  const ranges = snapshot.splitIntoRanges('t', nothing, { ...limits, rangeRows: 1 });
   assert.equal(ranges.length, 4);
-  assert.deepEqual(digests(snapshot.measure('t', ranges)), digests(ranges));
+  assert.deepEqual(digests(snapshot.digestRanges('t', ranges)), digests(ranges));
   const values = ranges.map(
     (range) => snapshot.rows('t', range, { maxRows: 9, maxBytes: 1 << 20, content: true }).rows,
   );
@@ -119,7 +119,7 @@ test('text that is no UTF-8 and values that JavaScript cannot tell apart have di
 test('a marker changes nothing where it is applied, and is known for what it is', () => {
   using pair = filledPair();
   const id = Uint8Array.from({ length: 16 }, (_, i) => i);
-  const captured = pair.primary.marker(id);
+  const captured = pair.primary.markerRecord(id);
   pair.apply(captured);
   pair.assertEqual();
   assert.deepEqual(markerOf(captured.operations), id);

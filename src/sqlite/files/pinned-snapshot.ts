@@ -18,7 +18,7 @@ import { storedGeneratedColumns, type TableShape } from '../schema/table-shape.t
 import { isCannotOpen } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
-import { openDatabaseFile, opened } from './database-file.ts';
+import { initializeOrClose, openDatabaseFile } from './database-file.ts';
 
 /** Digests of the parts of a database, which are compared first. */
 export interface SnapshotOverview {
@@ -118,7 +118,7 @@ export class SnapshotConnection implements Disposable {
   static open(path: string): SnapshotConnection {
     return withMappedErrors(() => {
       try {
-        return opened(openDatabaseFile(path, { readOnly: true }), (db) => new SnapshotConnection(db));
+        return initializeOrClose(openDatabaseFile(path, { readOnly: true }), (db) => new SnapshotConnection(db));
       } catch (error) {
         throw isCannotOpen(error) ? reopeningError(error) : error;
       }
@@ -187,7 +187,7 @@ export class PinnedSnapshot implements Disposable {
   }
 
   /** Runs the next step of `logicalDigest`. Returns undefined until the digest is complete. */
-  digest(): Uint8Array | undefined {
+  continueDigest(): Uint8Array | undefined {
     return withMappedErrors(() => {
       this.#digestSteps ??= digestSteps(this.#db);
       return this.#digestSteps.next().value ?? undefined;
@@ -195,7 +195,7 @@ export class PinnedSnapshot implements Disposable {
   }
 
   /** Splits the table into ranges, starting after `after`. The last range of the table has an empty `through`. */
-  ranges(name: string, after: Uint8Array, limits: RangeLimits): RangeDigest[] {
+  splitIntoRanges(name: string, after: Uint8Array, limits: RangeLimits): RangeDigest[] {
     return withMappedErrors(() => {
       const table = this.#requireTable(name);
       const ranges: RangeDigest[] = [];
@@ -218,7 +218,7 @@ export class PinnedSnapshot implements Disposable {
   }
 
   /** Digests of this snapshot's rows in the ranges of another snapshot. */
-  measure(name: string, keyRanges: readonly KeyRange[]): RangeDigest[] {
+  digestRanges(name: string, keyRanges: readonly KeyRange[]): RangeDigest[] {
     return withMappedErrors(() => {
       const table = this.#requireTable(name);
       return keyRanges.map((keyRange) => {

@@ -7,7 +7,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage } from '../../runtime/interface.ts';
 import type { SqlValue } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
-import { opened, useFullFsync } from './database-file.ts';
+import { initializeOrClose, useFullFsync } from './database-file.ts';
 
 /** Number of pages in the WAL (4 KiB each) at which a commit runs a checkpoint, which costs two fsyncs. */
 const checkpointPages = 100;
@@ -33,7 +33,7 @@ export class SharedFile implements Disposable {
    */
   static open(filePath: string, schema?: string): SharedFile {
     return withMappedErrors(() =>
-      opened(new DatabaseSync(filePath, { timeout: 0 }), (db) => {
+      initializeOrClose(new DatabaseSync(filePath, { timeout: 0 }), (db) => {
         useFullFsync(db);
         db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
         const file = new SharedFile(db);

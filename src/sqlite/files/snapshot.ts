@@ -2,15 +2,15 @@
 import { backup, type DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { restoreTriggers } from '../apply/suspended-triggers.ts';
-import { partTables } from '../merge/part.ts';
+import { multiPrimaryTables } from '../merge/part.ts';
 import { defaultBusyTimeoutMs } from '../primary-options.ts';
 import { internalPrefix, StateTable } from '../schema/internal-schema.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { AppliedPosition } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
-import { compactFile, dropRowidKeepers } from './compaction.ts';
-import { findDamage, openDatabaseFile, opened } from './database-file.ts';
-import { placeDatabaseFile, removeDatabaseFile, requireFreePath } from './file-placement.ts';
+import { compactFile, dropRowidPreservingIndexes } from './compaction.ts';
+import { findDamage, initializeOrClose, openDatabaseFile } from './database-file.ts';
+import { moveDatabaseFile, removeDatabaseFile, requireFreePath } from './file-placement.ts';
 
 /** Pages copied per step; writers are not blocked in any case. */
 const pagesPerStep = 2048;
@@ -96,7 +96,7 @@ export class FrozenFile implements Disposable {
    */
   static open(path: string): FrozenFile {
     return withMappedErrors(() =>
-      opened(openDatabaseFile(path, { readOnly: true }), (db) => {
+      initializeOrClose(openDatabaseFile(path, { readOnly: true }), (db) => {
         db.exec('BEGIN');
         return new FrozenFile(db);
       }),
@@ -125,7 +125,7 @@ export async function exportDatabase(sourcePath: string, targetPath: string): Pr
     convertToPlainSqlite(temporaryPath);
     // Another process may have created the file during the copy.
     requireFreePath(targetPath);
-    placeDatabaseFile(temporaryPath, targetPath);
+    moveDatabaseFile(temporaryPath, targetPath);
     return txId;
   } catch (error) {
     removeDatabaseFile(temporaryPath);
@@ -137,9 +137,9 @@ function convertToPlainSqlite(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false, enableForeignKeyConstraints: false });
   db.exec('BEGIN IMMEDIATE');
   restoreTriggers(db);
-  dropRowidKeepers(db);
+  dropRowidPreservingIndexes(db);
   const internal = db.prepare(`SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '${internalPrefix}*'`);
-  for (const name of [...partTables(db), ...internal.all().map((row) => row['name'])]) {
+  for (const name of [...multiPrimaryTables(db), ...internal.all().map((row) => row['name'])]) {
     db.exec(`DROP TABLE ${name}`);
   }
   db.exec('COMMIT; PRAGMA journal_mode = DELETE');

@@ -2,8 +2,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import { foldCase, identifierOf, keywordsOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
-import { mapSqliteError, violatedForeignKey } from '../sqlite-errors.ts';
-import { type DumpStatement, dumpStatementOf, isSqliteTable, ownerOfShadow } from './dump-statements.ts';
+import { foreignKeyViolationError, mapSqliteError } from '../sqlite-errors.ts';
+import { type DumpStatement, isSqliteTable, parseDumpStatement, virtualTableOfShadow } from './dump-statements.ts';
 
 /** Virtual tables that only show the index of another one. */
 const readOnlyModulePattern = /\bUSING\s+["'`[]?(?:fts5vocab|fts4aux)\b/i;
@@ -62,8 +62,8 @@ export class DumpAdapter {
    * Call this before each statement. Returns whether it must still be run.
    * @throws QuorateError UNSUPPORTED_STATEMENT if its effect on a virtual table would be lost
    */
-  prepare(sql: string): boolean {
-    const statement = dumpStatementOf(sql);
+  beforeStatement(sql: string): boolean {
+    const statement = parseDumpStatement(sql);
     if (statement?.kind === 'insert' && statement.table === this.#justDeclaredVirtualTable) {
       this.#skippedTables.add(statement.table);
       return false;
@@ -122,7 +122,7 @@ export class DumpAdapter {
       case 'insert':
         this.#tablesWithInserts.add(table);
         if (this.#stagedTables.has(table)) {
-          this.#replacedTables.add(ownerOfShadow(table));
+          this.#replacedTables.add(virtualTableOfShadow(table));
         }
         return !this.#virtualTables.has(table) || !this.#isReadOnly(table);
       case 'create virtual table':
@@ -145,7 +145,7 @@ export class DumpAdapter {
 
   #isShadow(table: string): boolean {
     const select = "SELECT 1 FROM pragma_table_list(?) WHERE schema = 'main' AND type = 'shadow'";
-    return this.#virtualTables.has(ownerOfShadow(table)) && this.#db.prepare(select).get(table) !== undefined;
+    return this.#virtualTables.has(virtualTableOfShadow(table)) && this.#db.prepare(select).get(table) !== undefined;
   }
 
   /**
@@ -188,7 +188,7 @@ export class DumpAdapter {
     // Full-text tables write what they have in memory now, which must not end up in the rows of the dump.
     this.#db.exec('COMMIT');
     for (const table of this.#stagedTables) {
-      if (this.#replacedTables.has(ownerOfShadow(table))) {
+      if (this.#replacedTables.has(virtualTableOfShadow(table))) {
         const name = quoteIdentifier(table);
         this.#db.exec(`DELETE FROM main.${name}; INSERT INTO main.${name} SELECT * FROM temp.${name}`);
       }
@@ -201,7 +201,7 @@ export class DumpAdapter {
     for (const { name } of this.#db.prepare(select, { returnArrays: false }).all()) {
       const orphan = this.#firstOrphan(String(name));
       if (orphan !== undefined) {
-        const { code, message, details } = violatedForeignKey();
+        const { code, message, details } = foreignKeyViolationError();
         const row = orphan.rowid === null ? 'a row' : `row ${orphan.rowid}`;
         throw new QuorateError(code, `${message}: ${row} of ${name} has no parent in ${orphan.parent}`, {
           hint: foreignKeysOffHint,
@@ -233,7 +233,7 @@ export class DumpAdapter {
  * not the part of the index that is still in memory. Damage that remains is reported by the import.
  * @param db a connection that was opened after the shadow tables were filled
  */
-export function rebuildIfDamaged(db: DatabaseSync, table: string): void {
+export function rebuildFullTextIndexIfDamaged(db: DatabaseSync, table: string): void {
   const name = quoteIdentifier(table);
   try {
     if (db.prepare(`PRAGMA integrity_check(${name})`).get()?.['integrity_check'] !== 'ok') {

@@ -26,7 +26,7 @@ const tablelessStatementPattern =
 const maxLeadingTokens = 8;
 
 /** Undefined for a statement that dumps do not have, such as a query or an update. */
-export function dumpStatementOf(sql: string): DumpStatement | undefined {
+export function parseDumpStatement(sql: string): DumpStatement | undefined {
   const head = leadingTokens(sql);
   const words = `${head.map(({ kind, text }) => (kind === 'word' ? text : '?')).join(' ')} `;
   for (const [prefixPattern, kind] of kindsByPrefix) {
@@ -84,15 +84,15 @@ const dumpHint =
   'If this is a dump, load it into an empty database: quorate query DATABASE - < FILE. If that fails, use the SQLite file instead of its dump: quorate database import DATABASE FILE';
 
 /** Reads the statements of a script one by one, and decides whether the script looks like a dump. The caller omits BEGIN and COMMIT. */
-export class DumpWatch {
+export class DumpDetector {
   readonly #virtualTables = new Set<string>();
   #canBeDump = true;
   #hasTables = false;
   #hasInternalTables = false;
 
   /** Takes the next statement. Returns whether the script can be a dump up to here. */
-  note(sql: string): boolean {
-    const statement = this.#canBeDump ? dumpStatementOf(sql) : undefined;
+  observeStatement(sql: string): boolean {
+    const statement = this.#canBeDump ? parseDumpStatement(sql) : undefined;
     if (statement === undefined) {
       this.#canBeDump = false;
       return false;
@@ -107,8 +107,8 @@ export class DumpWatch {
   }
 
   /** Whether the script may load into a temporary SQLite file (`DumpLoader`), although a server has refused this statement of it. */
-  needsFile(sql: string, error: QuorateError): boolean {
-    const statement = dumpStatementOf(sql);
+  needsTemporaryFile(sql: string, error: QuorateError): boolean {
+    const statement = parseDumpStatement(sql);
     if (statement === undefined || !statementErrorCodes.has(error.code)) {
       return false;
     }
@@ -119,11 +119,11 @@ export class DumpWatch {
 
   /** Whether a table belongs to SQLite, or may be a shadow table. */
   #isInternal(table: string): boolean {
-    return isSqliteTable(table) || this.#virtualTables.has(ownerOfShadow(table));
+    return isSqliteTable(table) || this.#virtualTables.has(virtualTableOfShadow(table));
   }
 
   /** Adds what to use instead to the error of a script that looks like a dump, unless the error has a better hint. */
-  explain(error: QuorateError): QuorateError {
+  withDumpHint(error: QuorateError): QuorateError {
     const { code, message, hint, details } = error;
     // A damaged full-text index shows only when the loaded file is checked.
     const lacksRemedy = code === 'DATABASE_CORRUPT' || (statementErrorCodes.has(code) && hint === undefined);
@@ -140,7 +140,7 @@ export class DumpWatch {
 }
 
 /** The virtual table to which a shadow table with this name would belong: https://www.sqlite.org/vtab.html#xshadowname */
-export function ownerOfShadow(table: string): string {
+export function virtualTableOfShadow(table: string): string {
   return table.slice(0, Math.max(0, table.lastIndexOf('_')));
 }
 

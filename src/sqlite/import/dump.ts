@@ -13,16 +13,16 @@ import { sqlLiteral } from '../sql/sql-literal.ts';
 import { firstKeyword, identifierOf, quoteIdentifier, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import { withLimitAsSubquery } from '../statements/limited-write.ts';
-import { withCopiedColumns } from '../statements/rewritten-statement.ts';
+import { withCopiedColumnsBackquoted } from '../statements/rewritten-statement.ts';
 import { descriptionOf } from '../statements/sqlite-statement.ts';
 import { bindParameters, listParameters } from '../statements/value-binding.ts';
 import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
-import { DumpAdapter, rebuildIfDamaged } from './dump-adapter.ts';
-import { ImportSource, moduleOf } from './import-source.ts';
+import { DumpAdapter, rebuildFullTextIndexIfDamaged } from './dump-adapter.ts';
+import { ImportSource, virtualTableModule } from './import-source.ts';
 
 /** Length in characters after which a new statement for rows starts. */
-export const insertLength = 16 * 1024;
+export const maxInsertLength = 16 * 1024;
 
 /**
  * The statements, each with its semicolon, that rebuild the content of a SQLite file, in an empty Quorate database or in the
@@ -37,7 +37,7 @@ export function* dumpStatements(filePath: string): Generator<string> {
   using source = ImportSource.open(filePath);
   yield 'PRAGMA foreign_keys=OFF;';
   yield 'BEGIN TRANSACTION;';
-  for (const { sql } of [...source.ordinaryTables, ...source.virtualTables, ...source.schema('index')]) {
+  for (const { sql } of [...source.ordinaryTables, ...source.virtualTables, ...source.schemaRows('index')]) {
     yield `${sql};`;
   }
   for (const table of source.ordinaryTables) {
@@ -47,7 +47,7 @@ export function* dumpStatements(filePath: string): Generator<string> {
     yield* virtualTableStatements(source, table);
   }
   yield* sequencesAndVersions(source);
-  for (const { sql } of [...source.schema('view'), ...source.schema('trigger')]) {
+  for (const { sql } of [...source.schemaRows('view'), ...source.schemaRows('trigger')]) {
     yield `${sql};`;
   }
   yield 'COMMIT;';
@@ -57,7 +57,7 @@ export function* dumpStatements(filePath: string): Generator<string> {
  * The statements that insert the rows of one table into a database that can already have some of them; those are kept.
  * @throws QuorateError SQL_ERROR if there is no such table; and the errors of `ImportSource.open`
  */
-export function* rowStatements(filePath: string, name: string): Generator<string> {
+export function* tableInsertStatements(filePath: string, name: string): Generator<string> {
   using source = ImportSource.open(filePath);
   const table = source.ordinaryTables.find((one) => one.name === name);
   if (table === undefined) {
@@ -84,22 +84,22 @@ function* insertStatements(table: string, rows: Iterable<NamedRow>, suffix = '')
   function* lines(): Generator<string> {
     for (const { columns, values } of rows) {
       names = columns;
-      yield valuesLine(values);
+      yield valuesTupleSql(values);
     }
   }
-  for (const batch of batched(lines(), insertLength)) {
+  for (const batch of batchByLength(lines(), maxInsertLength)) {
     const head = `INSERT INTO ${quoteIdentifier(table)} (${names.map(quoteIdentifier).join(', ')}) VALUES`;
     yield `${head}\n${batch.join(',\n')}${suffix};`;
   }
 }
 
 /** One row for `VALUES`. */
-export function valuesLine(values: readonly StoredValue[]): string {
+export function valuesTupleSql(values: readonly StoredValue[]): string {
   return `(${values.map(oneLineLiteral).join(', ')})`;
 }
 
 /** Groups texts up to a length, with at least one in each group. */
-export function* batched(
+export function* batchByLength(
   texts: Iterable<string>,
   maxLength: number,
   lengthOf = (text: string) => text.length,
@@ -142,7 +142,7 @@ function withoutLineEnd(literal: string, lineEnd: '\r' | '\n'): string {
 
 /** Inserts rows through the virtual table itself, because its shadow tables are read-only. */
 function* virtualTableStatements(source: ImportSource, table: TableShape): Generator<string> {
-  const module = moduleOf(table);
+  const module = virtualTableModule(table);
   if (module === 'fts5vocab' || module === 'fts4aux') {
     return;
   }
@@ -199,7 +199,7 @@ const noResult: StatementResult = { columns: [], columnTypes: [], rows: [], chan
  * Builds the content for an empty database by running SQL in a temporary SQLite file. SQLite itself runs everything that dumps
  * contain: `PRAGMA writable_schema`, rows of shadow tables, functions of newer versions. `DumpAdapter` makes up for what it would refuse.
  */
-export class LoadFile implements Disposable {
+export class DumpLoader implements Disposable {
   readonly #scratch: ScratchFolder;
   readonly #path: string;
   readonly #db: DatabaseSync;
@@ -225,10 +225,10 @@ export class LoadFile implements Disposable {
   }
 
   /** @throws QuorateError IO_ERROR, DISK_FULL */
-  static create(pragmas: TransactionPragmas = {}): LoadFile {
+  static create(pragmas: TransactionPragmas = {}): DumpLoader {
     const scratch = ScratchFolder.create();
     try {
-      return withMappedErrors(() => new LoadFile(scratch, pragmas));
+      return withMappedErrors(() => new DumpLoader(scratch, pragmas));
     } catch (error) {
       scratch[Symbol.dispose]();
       throw error;
@@ -248,10 +248,10 @@ export class LoadFile implements Disposable {
       if (!this.#db.isTransaction && !isPragma) {
         this.#adapter.begin();
       }
-      if (!this.#adapter.prepare(sql)) {
+      if (!this.#adapter.beforeStatement(sql)) {
         return noResult;
       }
-      const statement = this.#db.prepare(withLimitAsSubquery(this.#db, withCopiedColumns(this.#db, sql)));
+      const statement = this.#db.prepare(withLimitAsSubquery(this.#db, withCopiedColumnsBackquoted(this.#db, sql)));
       const bound = bindParameters(listParameters(sql), parameters) as SqlValue[];
       const description = descriptionOf(statement);
       if (description.columns.length > 0) {
@@ -272,14 +272,14 @@ export class LoadFile implements Disposable {
       this.#db.close();
       for (const table of this.#adapter.duplicatedTables) {
         using db = openDatabaseFile(this.#path);
-        rebuildIfDamaged(db, table);
+        rebuildFullTextIndexIfDamaged(db, table);
       }
     });
   }
 
   /** The committed content as the bytes of a file. @throws QuorateError as `streamFileForImport` does */
   content(): AsyncGenerator<Uint8Array> {
-    return importContent(this.#path);
+    return streamFileForImport(this.#path);
   }
 
   /** The committed content as SQL statements for an empty database. @throws QuorateError as `dumpStatements` does */
@@ -303,7 +303,7 @@ const chunkBytes = 256 * 1024;
  * use it: the sent file is a consistent copy in the temporary folder.
  * @throws QuorateError the errors of `ImportSource.open` for the schema; IO_ERROR, DISK_FULL
  */
-export async function* importContent(filePath: string): AsyncGenerator<Uint8Array> {
+export async function* streamFileForImport(filePath: string): AsyncGenerator<Uint8Array> {
   using scratch = ScratchFolder.create();
   const copyPath = scratch.file('copy.sqlite');
   await copyConsistently(filePath, copyPath);

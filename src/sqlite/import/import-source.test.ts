@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { checkSnapshot, copySnapshot, exportDatabase } from '../files/snapshot.ts';
 import { abandonedFile, committedRows } from '../testing/abandoned-file.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
-import { importContent } from './dump.ts';
+import { streamFileForImport } from './dump.ts';
 import { importDatabase } from './import.ts';
 
 function importAll(pair: ReplicatedPair, file: string): void {
@@ -20,7 +20,7 @@ function importAll(pair: ReplicatedPair, file: string): void {
 async function received(pair: ReplicatedPair, file: string): Promise<string> {
   const target = path.join(pair.directory, 'received.sqlite');
   fs.rmSync(target, { force: true });
-  for await (const piece of importContent(file)) {
+  for await (const piece of streamFileForImport(file)) {
     fs.appendFileSync(target, piece);
   }
   return target;

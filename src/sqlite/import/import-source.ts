@@ -4,12 +4,12 @@ import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, realFilePath, ScratchFolder } from '../../runtime/interface.ts';
 import { requireCapturable } from '../capture/capture-triggers.ts';
 import { readRows, type StoredRow } from '../digest/stored-rows.ts';
-import { findDamage, openDatabaseFile, opened } from '../files/database-file.ts';
-import { partTables } from '../merge/part.ts';
+import { findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
+import { multiPrimaryTables } from '../merge/part.ts';
 import { defaultBusyTimeoutMs } from '../primary-options.ts';
 import { hasTable, requireUtf8 } from '../schema/internal-schema.ts';
 import type { SchemaRow } from '../schema/schema-hash.ts';
-import { miscountedRefusal } from '../schema/schema-rules.ts';
+import { miscountedForeignKeysError } from '../schema/schema-rules.ts';
 import { statisticsSql } from '../schema/sqlite-tables.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
@@ -39,7 +39,7 @@ export class ImportSource implements Disposable {
     this.#file = file;
     this.#db = file.db;
     this.#catalogue = new TableCatalogue(file.db);
-    this.#omittedTables = new Set(partTables(file.db));
+    this.#omittedTables = new Set(multiPrimaryTables(file.db));
   }
 
   /**
@@ -71,7 +71,7 @@ export class ImportSource implements Disposable {
    * value would be converted to the type of its column, and none would be refused. The file must have been opened with the check of its
    * content.
    */
-  isExact(maxValueBytes: number | undefined): boolean {
+  canCopyVerbatim(maxValueBytes: number | undefined): boolean {
     const largeRowQuery = this.#db.prepare('SELECT 1 FROM dbstat WHERE mx_payload > ? LIMIT 1');
     const omitsNothing = this.#omittedTables.size === 0;
     return (
@@ -89,7 +89,7 @@ export class ImportSource implements Disposable {
   }
 
   /** Schema rows of a type, in the order of their creation. */
-  schema(type: 'index' | 'view' | 'trigger'): SchemaRow[] {
+  schemaRows(type: 'index' | 'view' | 'trigger'): SchemaRow[] {
     const isKept = (row: SchemaRow) => row.sql !== null && !this.#omittedTables.has(row.tbl_name);
     return this.#catalogue.current.rows.all.filter((row) => row.type === type && isKept(row));
   }
@@ -163,7 +163,7 @@ export class ImportSource implements Disposable {
   /** Checks early for errors that would otherwise occur after most of the file was copied. */
   #checkTables(): void {
     for (const table of this.virtualTables) {
-      const refusal = moduleRefusal(moduleOf(table));
+      const refusal = moduleRefusal(virtualTableModule(table));
       if (refusal !== undefined) {
         throw refusal;
       }
@@ -173,7 +173,7 @@ export class ImportSource implements Disposable {
     }
     const [miscountedTable] = this.#catalogue.current.miscountedTables;
     if (miscountedTable !== undefined) {
-      throw miscountedRefusal(miscountedTable);
+      throw miscountedForeignKeysError(miscountedTable);
     }
   }
 
@@ -199,7 +199,7 @@ export class ImportSource implements Disposable {
 }
 
 /** The module of a virtual table. */
-export function moduleOf({ sql }: TableShape): string {
+export function virtualTableModule({ sql }: TableShape): string {
   const tokens = tokenize(sql);
   const module = tokens[tokens.findIndex(({ text }) => text === 'USING') + 1];
   return module === undefined ? '' : identifierOf(sql, module).toLowerCase();
@@ -262,7 +262,7 @@ class SourceFile implements Disposable {
 
 /** The first read pins the snapshot, and fails if the file is not a database. */
 function beginReading(path: string, { readOnly }: { readonly readOnly: boolean }): DatabaseSync {
-  return opened(openDatabaseFile(path, { readOnly, timeout: defaultBusyTimeoutMs }), (db) => {
+  return initializeOrClose(openDatabaseFile(path, { readOnly, timeout: defaultBusyTimeoutMs }), (db) => {
     db.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
     return db;
   });

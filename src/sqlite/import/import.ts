@@ -3,8 +3,8 @@
  * like any other write, or a copy of the file is adopted as the content of the database, if that gives the same result.
  */
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
-import { TableWriter, wholeRow } from '../apply/table-writer.ts';
-import { directWrite, type WriteSet } from '../capture/capture-strategy.ts';
+import { TableWriter, wholeRowChange } from '../apply/table-writer.ts';
+import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { compactFile } from '../files/compaction.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
@@ -77,13 +77,13 @@ export function* importDatabase(
     throw new QuorateError('DATABASE_EXISTS', 'the database is not empty', { hint: 'Import into a new database.' });
   }
   using source = ImportSource.open(sourcePath);
-  const importer = new RowImporter(connection.merging);
-  importer.enforceChecks(false);
+  const importer = new RowImporter(connection.mergeConnection);
+  importer.setChecksEnforced(false);
   try {
     yield* importChunks(connection, importer, importSteps(source), options);
   } finally {
     connection.rollback();
-    importer.enforceChecks(true);
+    importer.setChecksEnforced(true);
     importer.finish();
   }
 }
@@ -121,7 +121,7 @@ function runStep(
     return { ...progress, table: undefined };
   }
   if ('clear' in step) {
-    importer.clear(step.clear);
+    importer.clearShadowTable(step.clear);
     return progress;
   }
   insertRow(importer, step.table, step.row);
@@ -162,7 +162,7 @@ function* importSteps(source: ImportSource): Generator<ImportStep> {
   }
   yield* sequenceAndVersionSteps(source);
   for (const type of ['index', 'view', 'trigger'] as const) {
-    for (const { sql } of source.schema(type)) {
+    for (const { sql } of source.schemaRows(type)) {
       yield { sql: sql as string };
     }
   }
@@ -221,7 +221,7 @@ export interface AdoptedFile {
  */
 export async function adoptFile({ sourcePath, targetPath, position, maxValueBytes }: AdoptedFile): Promise<boolean> {
   using source = ImportSource.open(sourcePath);
-  if (!withMappedErrors(() => source.isExact(maxValueBytes))) {
+  if (!withMappedErrors(() => source.canCopyVerbatim(maxValueBytes))) {
     return false;
   }
   await source.copyTo(targetPath);
@@ -262,7 +262,7 @@ export class RowImporter {
   }
 
   /** Deletes the rows that creating a virtual table has put into its shadow table. */
-  clear(tableName: string): void {
+  clearShadowTable(tableName: string): void {
     const { db } = this.#connection;
     this.#writeCaptured(tableName, () =>
       Number(db.prepare(`DELETE FROM main.${quoteIdentifier(tableName)}`).run().changes),
@@ -270,11 +270,11 @@ export class RowImporter {
   }
 
   insert(tableName: string, row: StoredRow): void {
-    this.#writeCaptured(tableName, (writer) => Number(writer.apply(wholeRow(rowItems.insert, row))));
+    this.#writeCaptured(tableName, (writer) => Number(writer.apply(wholeRowChange(rowItems.insert, row))));
   }
 
   /** Switches CHECK constraints on or off, because imported rows may be older than a constraint. Call this outside a transaction. */
-  enforceChecks(enforce: boolean): void {
+  setChecksEnforced(enforce: boolean): void {
     this.#connection.db.exec(`PRAGMA ignore_check_constraints = ${!enforce}`);
   }
 
@@ -294,7 +294,7 @@ export class RowImporter {
       this.#currentTarget = {
         table,
         writer: new TableWriter(db, table),
-        writes: directWrite(catalogue.current, table, []),
+        writes: internalWriteSet(catalogue.current, table, []),
       };
     }
     const { writer, writes } = this.#currentTarget;

@@ -10,27 +10,27 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
 import { conflictingRow } from '../apply/row-applier.ts';
-import { wholeRow } from '../apply/table-writer.ts';
+import { wholeRowChange } from '../apply/table-writer.ts';
 import { orphanSql } from '../capture/foreign-keys.ts';
 import {
-  bound,
   isSameRow,
   type KeyInterval,
+  keyCondition,
   RowReader,
-  readPlainRows,
   readRows,
-  readRowWith,
+  readRowsWithStrings,
+  readRowWhere,
   type StoredRow,
 } from '../digest/stored-rows.ts';
 import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
-  keyBytesOf,
-  keyIn,
+  buildUpdate,
+  keyBytesOfRowId,
+  keyOfRowId,
   type RowChange,
   rowId,
-  tableOf,
-  updateOf,
+  tableOfRowId,
   valueChanges,
 } from '../operations/row-changes.ts';
 import { type ForeignKeyShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
@@ -62,7 +62,7 @@ const maxComparedRows = 50_000;
 const maxComparedRowsAtomic = 10_000_000;
 
 /** The rows and keys that are no longer pending, because the hub has merged their changes. */
-export interface Released {
+export interface ReleasedPending {
   /** Formerly pending rows that may differ from the hub's, and must be fetched again. */
   readonly rows: readonly string[];
   /** Primary keys that merged local transactions had deleted or changed. */
@@ -101,9 +101,9 @@ export class ApplyRound {
   readonly #uniqueColumns = new Map<TableShape, ReadonlySet<number>>();
   readonly #orphanStatements = new Map<string, StatementSync>();
   /** Number of rows that have changed. */
-  changes = 0;
+  changedRowCount = 0;
   /** Number of rows that were compared. */
-  compared = 0;
+  comparedRowCount = 0;
   /** The size of the written rows, including their fixed cost. */
   #writtenBytes = 0;
 
@@ -117,11 +117,11 @@ export class ApplyRound {
    * rows that are no longer pending.
    * @param replaced tables whose rows are all compared, and whose keys may have other columns now
    */
-  skippedRowsFor({ rows, keys }: Released, replaced: ReadonlySet<string>): string[] {
-    const kept = keys.filter((key) => !replaced.has(tableOf(key)));
+  skippedRowsFor({ rows, keys }: ReleasedPending, replaced: ReadonlySet<string>): string[] {
+    const kept = keys.filter((key) => !replaced.has(tableOfRowId(key)));
     return [
-      ...rows.flatMap((row) => this.#sameKeyRows.ofRow(row)),
-      ...kept.flatMap((key) => this.#sameKeyRows.ofKey(key)),
+      ...rows.flatMap((row) => this.#sameKeyRows.hubRowsForLocalRow(row)),
+      ...kept.flatMap((key) => this.#sameKeyRows.hubRowsForRemovedKey(key)),
     ];
   }
 
@@ -143,10 +143,10 @@ export class ApplyRound {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
-      if (this.#context.pending.postpone(id)) {
+      if (this.#context.pending.postponeIfPending(id)) {
         continue;
       }
-      if (this.#sameKeyRows.isPending(id, () => row ?? this.#readHubRow(id))) {
+      if (this.#sameKeyRows.isKeyPending(id, () => row ?? this.#readHubRow(id))) {
         this.#skipHubRow(id);
       } else if (row === undefined || !this.#tryInsertNew(id, row)) {
         others.push(id);
@@ -160,7 +160,7 @@ export class ApplyRound {
     const location = this.#locationOf(id);
     const local = location && this.#context.rows.read(location.table, location.key);
     if (location !== undefined && local !== undefined) {
-      this.changes++;
+      this.changedRowCount++;
       this.#delete(location.table, local);
     }
   }
@@ -168,16 +168,19 @@ export class ApplyRound {
   #delete(table: TableShape, row: StoredRow): void {
     this.#tablesWithDeletions.add(table.foldedName);
     this.#deletionCount += 1;
-    this.#write(table, wholeRow(rowItems.delete, row));
+    this.#write(table, wholeRowChange(rowItems.delete, row));
   }
 
   /** Inserts a row without reading it from the hub. Returns false if that violates a constraint. */
   #tryInsertNew(id: string, row: StoredRow): boolean {
-    const table = this.#context.connection.catalogue.current.tables.get(tableOf(id));
-    if (table?.kind !== 'ordinary' || this.#context.rows.attempt(table, wholeRow(rowItems.insert, row)) !== true) {
+    const table = this.#context.connection.catalogue.current.tables.get(tableOfRowId(id));
+    if (
+      table?.kind !== 'ordinary' ||
+      this.#context.rows.tryApply(table, wholeRowChange(rowItems.insert, row)) !== true
+    ) {
       return false;
     }
-    this.changes++;
+    this.changedRowCount++;
     this.#trackWrittenChild(id, table);
     return true;
   }
@@ -214,26 +217,28 @@ export class ApplyRound {
     const hub = { db: snapshot.db, table: this.#hubTable(table) };
     const chunk = new ComparedChunk({ db: connection.db, table: this.#localRowsFromHub(table) }, hub, after, maxBytes);
     const { missing, changed } = chunk;
-    this.compared += chunk.count;
+    this.comparedRowCount += chunk.rowCount;
     const different = this.#addPublishedChildren([...chunk.extra(), ...changed, ...missing.keys()], laterTables);
     this.#overwriteAll(this.#insertNewRows(different, missing));
     for (const row of missing.values()) {
       this.#writtenBytes += rowSizeBytes(row) + rowCostFraction * maxBytes;
     }
-    return chunk.last;
+    return chunk.lastKey;
   }
 
   /** Whether the other rows must wait for the next transaction. */
   get #isTransactionFull(): boolean {
     const { isAtomic, maxBytes } = this.#context;
     return isAtomic
-      ? this.compared >= maxComparedRowsAtomic
-      : this.compared >= maxComparedRows || this.#writtenBytes >= maxBytes;
+      ? this.comparedRowCount >= maxComparedRowsAtomic
+      : this.comparedRowCount >= maxComparedRows || this.#writtenBytes >= maxBytes;
   }
 
   /** Overwrites all pending rows of a table with the hub's content. */
   overwritePending(table: string): void {
-    this.#overwriteAll(this.#addPublishedChildren([...this.#context.pending].filter((row) => tableOf(row) === table)));
+    this.#overwriteAll(
+      this.#addPublishedChildren([...this.#context.pending].filter((row) => tableOfRowId(row) === table)),
+    );
   }
 
   /**
@@ -244,9 +249,9 @@ export class ApplyRound {
     const { pending, connection } = this.#context;
     const { tables } = connection.catalogue.current;
     const table = tables.get(name);
-    const rows = [...pending].filter((row) => tableOf(row) === name || !tables.has(tableOf(row)));
-    for (const key of rows.map((row) => new ByteReader(keyBytesOf(row)).value())) {
-      if (table !== undefined && typeof key === 'bigint' && connection.capture.keys?.retire(table, key)) {
+    const rows = [...pending].filter((row) => tableOfRowId(row) === name || !tables.has(tableOfRowId(row)));
+    for (const key of rows.map((row) => new ByteReader(keyBytesOfRowId(row)).value())) {
+      if (table !== undefined && typeof key === 'bigint' && connection.capture.keyBlocks?.retireKey(table, key)) {
         connection.markSequenceChanged(name);
       }
     }
@@ -273,7 +278,7 @@ export class ApplyRound {
         foreignKeys.some((key) => this.#tablesWithDeletions.has(foldCase(key.parent)));
       const children = [...connection.catalogue.current.tables.values()].filter(isChild).map(({ name }) => name);
       for (const row of children.length === 0 ? [] : pending) {
-        if (children.includes(tableOf(row))) {
+        if (children.includes(tableOfRowId(row))) {
           this.#restoreParentsOf(row);
         }
       }
@@ -288,8 +293,8 @@ export class ApplyRound {
   }
 
   #locationOf(row: string): RowLocation | undefined {
-    const table = this.#context.connection.catalogue.current.tables.get(tableOf(row));
-    const key = table?.kind === 'ordinary' ? keyIn(table, row) : undefined;
+    const table = this.#context.connection.catalogue.current.tables.get(tableOfRowId(row));
+    const key = table?.kind === 'ordinary' ? keyOfRowId(table, row) : undefined;
     return table && key && { table, key };
   }
 
@@ -350,8 +355,10 @@ export class ApplyRound {
       count += 1;
       const location = this.#overwrittenRows.has(id) ? undefined : this.#locationOf(id);
       this.#overwrittenRows.add(id);
-      skipped.push(...(location !== undefined && this.#context.pending.has(id) ? this.#sameKeyRows.ofRow(id) : []));
-      this.#context.pending.displace(id);
+      skipped.push(
+        ...(location !== undefined && this.#context.pending.has(id) ? this.#sameKeyRows.hubRowsForLocalRow(id) : []),
+      );
+      this.#context.pending.markDisplaced(id);
       if (location !== undefined) {
         this.#planOverwrite(id, location, deferred);
       }
@@ -375,7 +382,7 @@ export class ApplyRound {
     if (isSameRow(local, row)) {
       return;
     }
-    this.changes++;
+    this.changedRowCount++;
     this.#writtenBytes += rowSizeBytes(local) + rowSizeBytes(row) + rowCostFraction * this.#context.maxBytes;
     const update = local && row && this.#updateOf(table, local, row);
     if (local !== undefined && update === undefined) {
@@ -400,11 +407,11 @@ export class ApplyRound {
     const changes = valueChanges(values, row.values);
     return changes.some(({ column }) => unique.has(column))
       ? undefined
-      : updateOf({ flags: 0, key, newKey: [] }, changes);
+      : buildUpdate({ flags: 0, key, newKey: [] }, changes);
   }
 
   #write(table: TableShape, change: RowChange): void {
-    const outcome = this.#context.rows.attempt(table, change);
+    const outcome = this.#context.rows.tryApply(table, change);
     if (typeof outcome === 'object') {
       throw outcome;
     }
@@ -417,7 +424,7 @@ export class ApplyRound {
    */
   #insert(table: TableShape, row: StoredRow): void {
     for (;;) {
-      const outcome = this.#context.rows.attempt(table, wholeRow(rowItems.insert, row));
+      const outcome = this.#context.rows.tryApply(table, wholeRowChange(rowItems.insert, row));
       if (typeof outcome !== 'object') {
         return;
       }
@@ -462,7 +469,7 @@ export class ApplyRound {
 
   #isOrphan({ table, key }: RowLocation, foreignKey: ForeignKeyShape): boolean {
     const { db } = this.#context.connection;
-    const { condition, parameters } = bound(table.keyColumns, '=', key);
+    const { condition, parameters } = keyCondition(table.keyColumns, '=', key);
     const sql = `${orphanSql(table, foreignKey, this.#parentOf(foreignKey))} AND ${condition}`;
     const statement = this.#orphanStatements.get(sql) ?? db.prepare(sql);
     this.#orphanStatements.set(sql, statement);
@@ -483,7 +490,7 @@ export class ApplyRound {
     const names = foreignKey.parentColumns.length > 0 ? foreignKey.parentColumns : parent.primaryKey;
     const where = names.flatMap((name) => columnNamed(parent, name)?.column ?? []);
     const values = foreignKey.columns.map((name) => valueNamed(table, child, name));
-    const found = readRowWith(this.#context.snapshot.db, parent, where, values);
+    const found = readRowWhere(this.#context.snapshot.db, parent, where, values);
     return found && rowId(parent.name, found.key);
   }
 }
@@ -525,7 +532,7 @@ export interface ApplyContinuation {
 }
 
 /** Resumes a round, from the stored position if another round has advanced that further in between. */
-export function continued(continuation: ApplyContinuation, stored: MergePosition | undefined): ApplyContinuation {
+export function resumeRound(continuation: ApplyContinuation, stored: MergePosition | undefined): ApplyContinuation {
   return stored === undefined
     ? continuation
     : { ...continuation, reached: laterPosition(continuation.reached, stored.merged) };
@@ -547,7 +554,10 @@ export function fullComparison({ catalogue }: HubSnapshot): Comparison {
 }
 
 /** Adds changed tables to a comparison. If there are any, the table that was being compared starts again. */
-export function extended(comparison: Comparison | undefined, changed: ReadonlySet<string>): Comparison | undefined {
+export function extendComparison(
+  comparison: Comparison | undefined,
+  changed: ReadonlySet<string>,
+): Comparison | undefined {
   return changed.size === 0 ? comparison : comparisonOf(new Set([...(comparison?.tables ?? []), ...changed]));
 }
 
@@ -568,9 +578,9 @@ export class ComparedChunk {
   readonly changed: string[] = [];
   readonly #extra: Map<string, StoredRow>;
   /** The last compared key; undefined at the end of the table. */
-  readonly last: readonly StoredValue[] | undefined;
+  readonly lastKey: readonly StoredValue[] | undefined;
   /** Number of compared rows. */
-  readonly count: number;
+  readonly rowCount: number;
 
   /** @param maxBytes size of the local rows after which the chunk ends */
   constructor(local: TableLocation, hub: TableLocation, after: Comparison['after'], maxBytes: number) {
@@ -580,7 +590,7 @@ export class ComparedChunk {
     const { name } = local.table;
     const hubChunkEndsFirst = hubRows.last !== undefined && localRows.rows.length > 0;
     const { rows } = hubChunkEndsFirst ? readChunk(local, { after, through: hubRows.last }) : localRows;
-    this.last = hubRows.last ?? localRows.last;
+    this.lastKey = hubRows.last ?? localRows.last;
     this.#extra = new Map(rows.map((row) => [rowId(name, row.key), row]));
     for (const row of hubRows.rows) {
       const id = rowId(name, row.key);
@@ -592,7 +602,7 @@ export class ComparedChunk {
       }
       this.#extra.delete(id);
     }
-    this.count = hubRows.rows.length + this.#extra.size;
+    this.rowCount = hubRows.rows.length + this.#extra.size;
   }
 
   /** Rows that only this database has. */
@@ -614,7 +624,7 @@ function readChunk(
   maxRows = Number.POSITIVE_INFINITY,
   maxBytes = Number.POSITIVE_INFINITY,
 ): RowChunk {
-  const plain = collectChunk(readPlainRows(db, table, interval), maxRows, maxBytes);
+  const plain = collectChunk(readRowsWithStrings(db, table, interval), maxRows, maxBytes);
   return plain ?? (collectChunk(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
 }
 

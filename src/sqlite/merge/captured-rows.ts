@@ -6,12 +6,12 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { QuorateError } from '../../errors/interface.ts';
 import { TableWriter } from '../apply/table-writer.ts';
-import { directWrite, type WriteSet } from '../capture/capture-strategy.ts';
+import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts';
 import type { ChangeCapture, WriteResult } from '../capture/change-capture.ts';
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { copyOf, isRekeyed, type RowChange, rowChanges } from '../operations/row-changes.ts';
+import { copyRowChange, isRekeyed, type RowChange, rowChanges } from '../operations/row-changes.ts';
 import { publicationTable } from '../publications/publication.ts';
 import type { SavepointStack } from '../savepoint-stack.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
@@ -21,12 +21,12 @@ import { mapSqliteError } from '../sqlite-errors.ts';
 import type { Statement, StatementResult } from '../types.ts';
 import {
   type MergedChange,
-  type MergedShape,
-  rowidsOf,
+  type MergeTableShape,
+  rowidLookupShape,
   type StoredLayout,
-  storedInsert,
-  storedUpdate,
   type TableChange,
+  toRowidInsert,
+  toRowidUpdate,
 } from './row-identity.ts';
 
 /** What merging and importing need from the connection of a primary. */
@@ -65,15 +65,15 @@ export function retireKey(
   [key]: readonly StoredValue[],
 ): void {
   const isSubscriber = connection.catalogue.current.tables.has(publicationTable) && snapshot.published === undefined;
-  if (isSubscriber && connection.capture.keys?.retire(table, key)) {
+  if (isSubscriber && connection.capture.keyBlocks?.retireKey(table, key)) {
     connection.markSequenceChanged(table.name);
   }
 }
 
 /** Copies of the changes that were captured after an offset of the buffer. No rows operation may have been open there. */
-export function capturedSince({ capture, catalogue }: MergeConnection, offset: number): TableChange[] {
+export function changesCapturedSince({ capture, catalogue }: MergeConnection, offset: number): TableChange[] {
   const { buffer } = capture;
-  buffer.closeRows();
+  buffer.closeRowsOperation();
   const found: TableChange[] = [];
   // The bytes are copied, because the decoded values are views of them and the capture buffer is reused.
   for (const { table: reference, change } of rowChanges(
@@ -81,7 +81,7 @@ export function capturedSince({ capture, catalogue }: MergeConnection, offset: n
   )) {
     const table = catalogue.current.tables.get(reference.name);
     if (table !== undefined) {
-      found.push({ table, change: copyOf(change) });
+      found.push({ table, change: copyRowChange(change) });
     }
   }
   return found;
@@ -115,12 +115,12 @@ export class CapturedRows {
    * The key by which the log identifies a row. If `table.stored` is set, `key` is the primary key and the result is the hidden rowid, or
    * undefined if there is no such row.
    */
-  storedKey(table: MergedShape, key: readonly StoredValue[]): readonly StoredValue[] | undefined {
+  storedKey(table: MergeTableShape, key: readonly StoredValue[]): readonly StoredValue[] | undefined {
     if (table.stored === undefined) {
       return key;
     }
     const prepared = this.#prepareTable(table);
-    prepared.rowids ??= new RowReader(this.#connection.db, rowidsOf(table));
+    prepared.rowids ??= new RowReader(this.#connection.db, rowidLookupShape(table));
     return prepared.rowids.read(key)?.values;
   }
 
@@ -130,7 +130,7 @@ export class CapturedRows {
   }
 
   /** Applies a change: false if no row has its key and old values, the error if it violates a constraint. */
-  attempt(table: MergedShape, change: MergedChange): boolean | QuorateError {
+  tryApply(table: MergeTableShape, change: MergedChange): boolean | QuorateError {
     const { stored } = table;
     if (stored !== undefined && change.kind === rowItems.insert) {
       return this.#insert(stored, change);
@@ -141,9 +141,9 @@ export class CapturedRows {
     const to = stored && this.#requestedRowidIfFree(stored, change);
     if (stored !== undefined && to !== undefined) {
       const [from] = this.storedKey(table, change.key) ?? [];
-      return from !== undefined && this.#apply(stored.table, storedUpdate(stored, change, { from, to }));
+      return from !== undefined && this.#apply(stored.table, toRowidUpdate(stored, change, { from, to }));
     }
-    const isEmpty = change.changed.length === 0 && !isRekeyed(change);
+    const isEmpty = change.changedColumns.length === 0 && !isRekeyed(change);
     return isEmpty ? this.read(table, change.key) !== undefined : this.#apply(table, change);
   }
 
@@ -154,12 +154,15 @@ export class CapturedRows {
   #insert(stored: StoredLayout, change: MergedChange): boolean | QuorateError {
     const { table } = stored;
     if (typeof change.rowid === 'bigint') {
-      const outcome = this.#apply(table, storedInsert(stored, change, change.rowid));
+      const outcome = this.#apply(table, toRowidInsert(stored, change, change.rowid));
       if (outcome === true || this.#requestedRowidIfFree(stored, change) !== undefined) {
         return outcome;
       }
     }
-    return this.#apply(table, storedInsert(stored, change, this.#connection.capture.keys?.next(table) ?? null));
+    return this.#apply(
+      table,
+      toRowidInsert(stored, change, this.#connection.capture.keyBlocks?.allocateRowid(table) ?? null),
+    );
   }
 
   #requestedRowidIfFree({ table }: StoredLayout, { rowid }: MergedChange): bigint | undefined {
@@ -196,7 +199,7 @@ export class CapturedRows {
       prepared = {
         writer: new TableWriter(db, table),
         reader: new RowReader(db, table),
-        writes: directWrite(catalogue.current, table, allDependentsOf(table, catalogue.current)),
+        writes: internalWriteSet(catalogue.current, table, allDependentsOf(table, catalogue.current)),
         hasDependents: dependentsOf(table, catalogue.current).length > 0,
       };
       this.#tables.set(table, prepared);
@@ -229,6 +232,6 @@ function allDependentsOf(table: TableShape, schema: SchemaSnapshot): TableShape[
 /** The tables whose rows foreign-key actions of a table can change. */
 function dependentsOf({ foldedName }: TableShape, { tables }: SchemaSnapshot): TableShape[] {
   return [...tables.values()].filter((child) =>
-    child.foreignKeys.some((key) => key.acts && foldCase(key.parent) === foldedName),
+    child.foreignKeys.some((key) => key.hasChildChangingAction && foldCase(key.parent) === foldedName),
   );
 }

@@ -6,14 +6,14 @@
 import { rowItems } from '../operations/operation-format.ts';
 import { changedValues, isRekeyed } from '../operations/row-changes.ts';
 import { encodeValues, readableValues } from '../operations/row-image.ts';
-import { type Conflict, readableColumns, wholeValues } from './conflict-log.ts';
-import { identityOf, type TableChange } from './row-identity.ts';
+import { type Conflict, readableColumns, readableRowValues } from './conflict-log.ts';
+import { rowIdentityOf, type TableChange } from './row-identity.ts';
 
 /**
  * Compares the effects of foreign-key actions on the hub with those in the member's transaction. An action can change children that the
  * member has never seen, and these changes must be logged as conflicts.
  */
-export class Cascades {
+export class CascadeTracker {
   readonly #memberChanges: () => Iterable<TableChange>;
   readonly #hasUnseenWrites: (change: TableChange) => boolean;
   /** The effects of all changes of the member; read when needed. */
@@ -44,10 +44,10 @@ export class Cascades {
     const key = readableValues(table.keyColumns, change.key);
     const conflict = { table: table.name, key, rule: 'foreign key' };
     if (change.kind === rowItems.delete) {
-      return { ...conflict, kept: null, lost: wholeValues(table, { key: change.key, values: change.before }) };
+      return { ...conflict, kept: null, lost: readableRowValues(table, { key: change.key, values: change.before }) };
     }
-    const kept = readableColumns(table, change.changed, change.after);
-    const lost = readableColumns(table, change.changed, change.before);
+    const kept = readableColumns(table, change.changedColumns, change.after);
+    const lost = readableColumns(table, change.changedColumns, change.before);
     return isRekeyed(change)
       ? {
           ...conflict,
@@ -61,7 +61,7 @@ export class Cascades {
    * Whether a foreign-key action has already made this update, so that it must be skipped; each action counts once. The log has the update
    * of a child before that of its parent, so the update was set aside for a retry until the action had run.
    */
-  hasMade(change: TableChange): boolean {
+  consumeAppliedUpdate(change: TableChange): boolean {
     const effect = this.#appliedUpdates.size === 0 ? '' : effectOf(change);
     const count = this.#appliedUpdates.get(effect) ?? 0;
     if (count > 0) {
@@ -77,5 +77,5 @@ function effectOf({ table, change }: TableChange): string {
   const changes = kind === rowItems.update ? changedValues(change) : [];
   const columns = changes.map(({ column }) => column);
   const values = kind === rowItems.update ? changes.flatMap((value) => [value.before, value.after]) : before;
-  return `${identityOf(table, key)} ${kind} ${columns.join()} ${encodeValues([...newKey, ...values]).toString('latin1')}`;
+  return `${rowIdentityOf(table, key)} ${kind} ${columns.join()} ${encodeValues([...newKey, ...values]).toString('latin1')}`;
 }

@@ -25,33 +25,39 @@
  */
 import type { QuorateError } from '../../errors/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
-import { wholeRow } from '../apply/table-writer.ts';
+import { wholeRowChange } from '../apply/table-writer.ts';
 import { readRow, type StoredRow } from '../digest/stored-rows.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
-import { isRekeyed, type RowChange, updateOf } from '../operations/row-changes.ts';
-import { isSame, readableValues } from '../operations/row-image.ts';
+import { buildUpdate, isRekeyed, type RowChange } from '../operations/row-changes.ts';
+import { isSameStoredValue, readableValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { type CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
-import { Cascades } from './cascades.ts';
-import { type Conflict, renumberedRow, valuesAfter, wholeValues, withHiddenKey } from './conflict-log.ts';
-import type { UnseenChanges } from './last-changes.ts';
-import { temporaryRows } from './net-changes.ts';
-import { exchangeValues, type Parked, ParkedChanges } from './parked-changes.ts';
+import { type CapturedRows, changesCapturedSince, type MergeConnection } from './captured-rows.ts';
+import { CascadeTracker } from './cascades.ts';
 import {
-  byPrimaryKey,
+  type Conflict,
+  readableRowValues,
+  renumberedRowConflict,
+  withPrimaryKeyValues,
+  writtenValuesOf,
+} from './conflict-log.ts';
+import type { UnseenChanges } from './last-changes.ts';
+import { findTemporaryRows } from './net-changes.ts';
+import { ParkedChanges, type ParkedMergeChange, swapUniqueValues } from './parked-changes.ts';
+import {
   declaredKeyOf,
-  identityOf,
   isSameKey,
-  keyedShape,
   type MergedChange,
-  type MergedShape,
+  type MergeTableShape,
+  primaryKeyShape,
+  rowIdentityOf,
   type TableChange,
+  toPrimaryKeyChange,
 } from './row-identity.ts';
 import type { RowResolver } from './row-resolver.ts';
 import type { SubscriberLimits } from './subscriber-limits.ts';
 
 /** The dependencies that the mergers of all transactions share. */
-export interface MergeParts {
+export interface MergeDependencies {
   readonly connection: MergeConnection;
   readonly rows: CapturedRows;
   readonly resolver: RowResolver;
@@ -74,20 +80,20 @@ export class ChangeMerger {
   readonly #resolver: RowResolver;
   readonly #changes: readonly TableChange[];
   readonly #subscriberLimits: SubscriberLimits | undefined;
-  readonly #cascades: Cascades;
+  readonly #cascades: CascadeTracker;
   readonly #parked = new ParkedChanges();
   /** The rows that the transaction inserts and deletes again, computed on first use. See `findTemporaryRows`. */
   #temporaryRows: ReadonlyMap<RowChange, readonly RowChange[]> | undefined;
   /** Changes of temporary rows whose keys the hub has given to other rows. */
   readonly #skippedChanges = new Set<RowChange>();
 
-  constructor({ connection, rows, resolver }: MergeParts, { changes, logged, limits }: MemberChanges) {
+  constructor({ connection, rows, resolver }: MergeDependencies, { changes, logged, limits }: MemberChanges) {
     this.#connection = connection;
     this.#rows = rows;
     this.#resolver = resolver;
     this.#changes = changes;
     this.#subscriberLimits = limits;
-    this.#cascades = new Cascades(
+    this.#cascades = new CascadeTracker(
       () => [...logged(), ...changes],
       ({ table, change }) => resolver.unseenIn(table, change) !== undefined,
     );
@@ -121,10 +127,10 @@ export class ChangeMerger {
 
   /** Applies a change and resolves its conflicts. Returns the violated constraint, if any; then nothing has changed. */
   #apply(table: TableShape, change: MergedChange): QuorateError | undefined {
-    if (this.#skippedChanges.has(change) || this.#cascades.hasMade({ table, change })) {
+    if (this.#skippedChanges.has(change) || this.#cascades.consumeAppliedUpdate({ table, change })) {
       return undefined;
     }
-    if (change.hasStaleRowid) {
+    if (change.rowidMayHaveChanged) {
       return this.#applyWithoutMerging(table, change);
     }
     // A deletion also removes the values of columns that the member does not know.
@@ -149,10 +155,10 @@ export class ChangeMerger {
   }
 
   /** The table with all its current columns. For a subscriber it stays as it is, so that conflicts do not reveal unpublished columns. */
-  #withAllColumns(table: MergedShape): TableShape {
+  #withAllColumns(table: MergeTableShape): TableShape {
     const current =
       this.#subscriberLimits === undefined ? this.#connection.catalogue.current.tables.get(table.name) : undefined;
-    return (current && table.stored ? keyedShape(current) : current) ?? table;
+    return (current && table.stored ? primaryKeyShape(current) : current) ?? table;
   }
 
   /** Redirects a change to the hub's row whose key is equal under its collation, such as NOCASE, if no row has exactly its key. */
@@ -167,7 +173,7 @@ export class ChangeMerger {
     const isOccupied = change.kind === rowItems.insert && this.#rows.read(table, change.key) !== undefined;
     const outcome = !isOccupied && this.#write(table, change);
     if (outcome === false) {
-      this.conflicts.push(renumberedRow(table.name, { table, change }));
+      this.conflicts.push(renumberedRowConflict(table.name, { table, change }));
     }
     return typeof outcome === 'object' ? outcome : undefined;
   }
@@ -177,15 +183,15 @@ export class ChangeMerger {
     const { buffer } = this.#connection.capture;
     const mayCascade = change.kind !== rowItems.insert && this.#rows.hasDependents(table);
     if (mayCascade) {
-      buffer.closeRows();
+      buffer.closeRowsOperation();
     }
     const fromOffset = buffer.length;
-    const outcome = this.#rows.attempt(table, change);
+    const outcome = this.#rows.tryApply(table, change);
     if (outcome === true && change.kind === rowItems.update) {
       this.#resolver.trackUpdate(table, change);
     }
     if (outcome === true && mayCascade) {
-      this.#logCascadeConflicts(identityOf(table, change.key), fromOffset);
+      this.#logCascadeConflicts(rowIdentityOf(table, change.key), fromOffset);
     }
     return outcome;
   }
@@ -212,7 +218,7 @@ export class ChangeMerger {
     const current = this.#hubRow(table, change);
     const { key, rowid, isReinserted: isRewritten } = change;
     if (isRewritten && current === undefined) {
-      return this.#apply(table, { ...wholeRow(rowItems.insert, { key, values: change.after }), rowid });
+      return this.#apply(table, { ...wholeRowChange(rowItems.insert, { key, values: change.after }), rowid });
     }
     if (isRewritten && unseen?.isReplaced) {
       this.#resolver.trackJoin({ table, key });
@@ -220,46 +226,47 @@ export class ChangeMerger {
       return this.#mergeUpdateOfDeletedRow(table, change, { isRestored: false });
     }
     if (current === undefined) {
-      const hasAllColumns = change.changed.length === table.valueColumns.length;
+      const hasAllColumns = change.changedColumns.length === table.valueColumns.length;
       return this.#mergeUpdateOfDeletedRow(table, change, {
         isRestored: hasAllColumns && this.#resolver.updateWins(table),
       });
     }
-    const values = change.changed.map((column, i) => {
+    const values = change.changedColumns.map((column, i) => {
       const before = change.before[i] ?? null;
       const after = change.after[i] ?? null;
-      const isUnseen = unseen?.has(column) === true;
+      const isUnseen = unseen?.hasColumn(column) === true;
       return { column, found: current.values[column] ?? null, before, after, isUnseen, isRewritten };
     });
-    const { written, conflicts, confirm } = this.#resolver.resolve({ table, key }, values);
+    const { written, conflicts, trackApplied } = this.#resolver.resolve({ table, key }, values);
     // Changing the key removes the row that another writer has created under the old key, so that write is lost.
-    const removed = isRekeyed(change) && unseen?.isNew ? [this.#deletionConflict(table, current)] : [];
+    const removed = isRekeyed(change) && unseen?.isKeyCreated ? [this.#deletionConflict(table, current)] : [];
     return (
-      this.#writeResolved(table, { ...change, ...updateOf(change, written) }, [...removed, ...conflicts]) ?? confirm()
+      this.#writeResolved(table, { ...change, ...buildUpdate(change, written) }, [...removed, ...conflicts]) ??
+      trackApplied()
     );
   }
 
   /** Handles an update of a row that the hub has deleted: either the update is lost, or it inserts the row again (`isRestored`). */
   #mergeUpdateOfDeletedRow(
-    table: MergedShape,
+    table: MergeTableShape,
     change: MergedChange,
     { isRestored }: { isRestored: boolean },
   ): QuorateError | undefined {
     const writers = this.#resolver.writersOf({ table, key: change.key }, { isMemberKept: isRestored });
     // A key that was looked up by rowid belongs to another row now, so the conflict names the rowid instead.
     const key =
-      table.stored !== undefined && change.inferredFrom !== undefined
-        ? readableValues(table.stored.table.keyColumns, [change.inferredFrom])
+      table.stored !== undefined && change.keyLookupRowid !== undefined
+        ? readableValues(table.stored.table.keyColumns, [change.keyLookupRowid])
         : readableValues(table.keyColumns, change.key);
     const conflict = { table: table.name, key, writers };
     if (!isRestored) {
-      this.conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: valuesAfter(table, change) });
+      this.conflicts.push({ ...conflict, rule: 'deleted', kept: null, lost: writtenValuesOf(table, change) });
       this.#resolver.trackRefusal({ table, change });
       return undefined;
     }
     const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
-    const kept = wholeValues(table, row);
-    return this.#writeResolved(table, wholeRow(rowItems.insert, row), [
+    const kept = readableRowValues(table, row);
+    return this.#writeResolved(table, wholeRowChange(rowItems.insert, row), [
       { ...conflict, rule: 'update-wins', kept, lost: null },
     ]);
   }
@@ -278,16 +285,18 @@ export class ChangeMerger {
       return this.#mergeDeleteOfMissingRow(memberTable, change);
     }
     const row = { table, key: current.key };
-    const isChanged = this.#hubRow(memberTable, change)?.values.some((value, i) => !isSame(value, change.before[i]));
+    const isChanged = this.#hubRow(memberTable, change)?.values.some(
+      (value, i) => !isSameStoredValue(value, change.before[i]),
+    );
     const isChangedByOthers = isChanged || unseen !== undefined;
     // The member has deleted its own new row, and has never seen the one that it was merged with.
-    const isHubRowNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isEarlier(row);
+    const isHubRowNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isOlderThanRow(row);
     if (isHubRowNewer || (isChangedByOthers && this.#resolver.updateWins(table))) {
       this.conflicts.push({
         table: table.name,
         key: readableValues(table.keyColumns, current.key),
         rule: isHubRowNewer ? 'later' : 'update-wins',
-        kept: wholeValues(table, current),
+        kept: readableRowValues(table, current),
         lost: null,
         writers: this.#resolver.writersOf(row, { isMemberKept: false }),
       });
@@ -295,7 +304,7 @@ export class ChangeMerger {
     }
     return this.#writeResolved(
       table,
-      wholeRow(rowItems.delete, current),
+      wholeRowChange(rowItems.delete, current),
       isChangedByOthers ? [this.#deletionConflict(table, current)] : [],
     );
   }
@@ -305,8 +314,8 @@ export class ChangeMerger {
    * would survive unnoticed, so this is a conflict unless the log explains why the row is missing.
    */
   #mergeDeleteOfMissingRow(table: TableShape, change: MergedChange): undefined {
-    if (change.hasStaleKey && !this.#resolver.explainsMissing({ table, key: change.key })) {
-      const conflict = renumberedRow(table.name, { table, change });
+    if (change.keyMayHaveChanged && !this.#resolver.explainsMissingRow({ table, key: change.key })) {
+      const conflict = renumberedRowConflict(table.name, { table, change });
       // Subscribers do not see the rule `schema`. It would tell them which keys belong to no hidden row.
       this.conflicts.push(this.#subscriberLimits === undefined ? conflict : { ...conflict, rule: 'schema' });
     }
@@ -320,7 +329,7 @@ export class ChangeMerger {
       key: readableValues(table.keyColumns, key),
       rule: 'deleted',
       kept: null,
-      lost: wholeValues(table, { key, values }),
+      lost: readableRowValues(table, { key, values }),
       writers: this.#resolver.writersOf({ table, key }, { isMemberKept: true }),
     };
   }
@@ -340,14 +349,17 @@ export class ChangeMerger {
     const values = change.after.map((after, column) => {
       return { column, found: current.values[column] ?? null, before: undefined, after, isUnseen: true };
     });
-    const { written, conflicts, confirm } = this.#resolver.resolve(row, values);
+    const { written, conflicts, trackApplied } = this.#resolver.resolve(row, values);
     const hasIdenticalKey = isSameKey(change.key, current.key);
     const newKey = isLatest && !hasIdenticalKey ? change.key : [];
-    const update = updateOf({ flags: newKey.length > 0 ? changeFlags.rekeyed : 0, key: current.key, newKey }, written);
+    const update = buildUpdate(
+      { flags: newKey.length > 0 ? changeFlags.keyChanged : 0, key: current.key, newKey },
+      written,
+    );
     const keptKey = isLatest ? change.key : current.key;
     const key = readableValues(table.keyColumns, keptKey);
     const withKeyIfWholeRow = (rowValues: ReadableRow | null, { rule }: Conflict) =>
-      rowValues && rule === 'later' ? withHiddenKey(table, keptKey, rowValues) : rowValues;
+      rowValues && rule === 'later' ? withPrimaryKeyValues(table, keptKey, rowValues) : rowValues;
     const lost = conflicts.map(
       (one): Conflict => ({
         ...one,
@@ -363,7 +375,9 @@ export class ChangeMerger {
     }
     // The row gets the member's rowid if its insert is the latest, because members of earlier versions name only that rowid in later
     // updates.
-    return this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? confirm();
+    return (
+      this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? trackApplied()
+    );
   }
 
   /** The row whose key is the same for the collations of its columns, such as NOCASE. */
@@ -377,7 +391,7 @@ export class ChangeMerger {
    * the same key. Returns whether it has.
    */
   #skipIfTemporaryRow(insert: RowChange): boolean {
-    this.#temporaryRows ??= temporaryRows(this.#changes);
+    this.#temporaryRows ??= findTemporaryRows(this.#changes);
     const later = this.#temporaryRows.get(insert);
     for (const change of later ?? []) {
       this.#skippedChanges.add(change);
@@ -387,9 +401,9 @@ export class ChangeMerger {
 
   /** Applies the parked updates together, in case they only block each other by swapping unique values. */
   #applyParkedSwaps(): void {
-    const isUpdate = ({ change }: Parked) => change.kind === rowItems.update && !isRekeyed(change);
+    const isUpdate = ({ change }: ParkedMergeChange) => change.kind === rowItems.update && !isRekeyed(change);
     const updates = [...this.#parked.rows].flat().filter(isUpdate);
-    if (updates.length > 1 && exchangeValues(this.#connection, this.#rows, updates)) {
+    if (updates.length > 1 && swapUniqueValues(this.#connection, this.#rows, updates)) {
       this.#parked.remove(new Set(updates));
       this.#parked.retry((table, change) => this.#apply(table, change));
     }
@@ -407,15 +421,15 @@ export class ChangeMerger {
   }
 
   /** Logs the changes of one row that a constraint has refused. */
-  #logRefusedChanges(changes: readonly Parked[]): void {
+  #logRefusedChanges(changes: readonly ParkedMergeChange[]): void {
     const [first] = changes;
     const last = changes.at(-1);
     if (first === undefined || last === undefined) {
       return;
     }
     const { table, change } = first;
-    if (change.hasStaleRowid && change.kind !== rowItems.insert) {
-      this.conflicts.push(...changes.map((each) => renumberedRow(table.name, each)));
+    if (change.rowidMayHaveChanged && change.kind !== rowItems.insert) {
+      this.conflicts.push(...changes.map((each) => renumberedRowConflict(table.name, each)));
       return;
     }
     const current = this.#hubRow(table, change);
@@ -425,20 +439,20 @@ export class ChangeMerger {
     }
     const differences =
       current &&
-      this.#resolver.differences(
+      this.#resolver.sumDeltas(
         table,
         changes.filter((each) => each.table === table),
       );
     const lost: ReadableRow = Object.assign(
       {},
-      ...changes.map((each) => valuesAfter(each.table, each.change)),
+      ...changes.map((each) => writtenValuesOf(each.table, each.change)),
       differences,
     );
     this.conflicts.push({
       table: table.name,
       key: readableValues(table.keyColumns, change.key),
       rule: first.cause?.message ?? 'constraint',
-      kept: current === undefined ? null : wholeValues(table, current),
+      kept: current === undefined ? null : readableRowValues(table, current),
       lost: isDeletion ? null : lost,
     });
   }
@@ -448,9 +462,9 @@ export class ChangeMerger {
    * changed that row in the same way.
    */
   #logCascadeConflicts(parent: string, fromOffset: number): void {
-    for (const { table, change } of capturedSince(this.#connection, fromOffset)) {
-      const cascaded = byPrimaryKey(table, change);
-      if (identityOf(cascaded.table, cascaded.change.key) === parent) {
+    for (const { table, change } of changesCapturedSince(this.#connection, fromOffset)) {
+      const cascaded = toPrimaryKeyChange(table, change);
+      if (rowIdentityOf(cascaded.table, cascaded.change.key) === parent) {
         continue;
       }
       const conflict = this.#cascades.conflictOf(cascaded);
@@ -467,9 +481,9 @@ export class ChangeMerger {
 
 /** Whether a key that was looked up on the hub leads to a different row that others have created since, for example with a reused rowid. */
 function keyLeadsToOtherRow(
-  { inferredFrom, isCollationMatch }: MergedChange,
+  { keyLookupRowid, isCollationMatch }: MergedChange,
   unseen: UnseenChanges | undefined,
 ): boolean {
-  const isCreated = (inferredFrom !== undefined && unseen?.isNew) || (isCollationMatch && unseen?.isInserted);
+  const isCreated = (keyLookupRowid !== undefined && unseen?.isKeyCreated) || (isCollationMatch && unseen?.isInserted);
   return isCreated === true && unseen?.isJoined !== true;
 }

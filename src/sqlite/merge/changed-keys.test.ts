@@ -125,7 +125,7 @@ test('a change is a conflict if a rebuild has shortened the key', () => {
 
 test('an update without its key does not hit a new row that has got its rowid', () => {
   using group = new Trio(['CREATE TABLE t (k TEXT PRIMARY KEY, v)', "INSERT INTO t VALUES ('ada', 'open')"]);
-  group.berlin.connection.merging.capture.buffer.logsPrimaryKeys = false;
+  group.berlin.connection.mergeConnection.capture.buffer.logsPrimaryKeys = false;
   group.write(group.hub, 'DELETE FROM t');
   group.write(group.hub, "INSERT INTO t (rowid, k, v) VALUES (1, 'draft', 'open')");
   group.write(group.hub, "UPDATE t SET k = 'bob'");

@@ -10,7 +10,7 @@ function take({ primary }: ReplicatedPair, ...statements: readonly string[]): vo
   primary.begin();
   primary.beginClient();
   for (const sql of statements) {
-    primary.merging.run({ sql });
+    primary.mergeConnection.run({ sql });
   }
   primary.endClient();
   primary.commit();

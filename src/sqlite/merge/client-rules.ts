@@ -14,7 +14,7 @@ import { readRow } from '../digest/stored-rows.ts';
 import type { MultiPart } from '../multi-part.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { isRekeyed, keysOf, type RowChange, rowChanges } from '../operations/row-changes.ts';
+import { isRekeyed, keysOfChange, type RowChange, rowChanges } from '../operations/row-changes.ts';
 import { readableValue } from '../operations/row-image.ts';
 import {
   hasPublication,
@@ -23,16 +23,16 @@ import {
   publicationTable,
   readPublication,
 } from '../publications/publication.ts';
-import { findTables, PublishedRows } from '../publications/published-schema.ts';
-import { isReserved } from '../publications/subscribers.ts';
+import { PublishedRows, resolvePublishedTables } from '../publications/published-schema.ts';
+import { isReservedChange } from '../publications/subscribers.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase, quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
-import { retireRowids } from './conflict-log.ts';
+import { markStaleConflictRowids } from './conflict-log.ts';
 import { hasHiddenRowid } from './row-identity.ts';
-import { followTables } from './table-rules.ts';
+import { applyRenamesToRules } from './table-rules.ts';
 
 /** What clients may change in a database with several primaries. */
 export class ClientRules {
@@ -75,18 +75,18 @@ export class ClientRules {
     }
     const connection = { db: this.#db, catalogue: this.#catalogue, run };
     const successors = tableSuccessors(writer.bytes.subarray(0, length));
-    followTables(connection, successors);
+    applyRenamesToRules(connection, successors);
     for (const [before, table] of this.#droppedOrRenamed) {
       const successor = successors.get(before);
       if (successor !== undefined && (successor.isRebuilt || foldCase(successor.name ?? '') !== before)) {
-        retireRowids(connection, table);
+        markStaleConflictRowids(connection, table);
       }
     }
     this.#droppedOrRenamed.clear();
   }
 
   /** Call this at the end of a transaction. @throws QuorateError UNSUPPORTED_STATEMENT */
-  checkOwners({ isMerging }: ClientTransaction, { writer, length }: CaptureBuffer): void {
+  checkWrittenRows({ isMerging }: ClientTransaction, { writer, length }: CaptureBuffer): void {
     if (isMerging) {
       this.#ownerCheck?.invalidate();
       this.#subscriptionCheck.invalidate();
@@ -224,19 +224,19 @@ class OwnerCheck {
     const values =
       keyPosition < 0
         ? this.#columnValuesBeforeAndAfter(table, change, position)
-        : keysOf(change).map((key) => key[keyPosition] ?? null);
+        : keysOfChange(change).map((key) => key[keyPosition] ?? null);
     return values.map((value) => readableValue(value));
   }
 
   #columnValuesBeforeAndAfter(
     table: TableShape,
-    { kind, key, changed, before, after }: RowChange,
+    { kind, key, changedColumns, before, after }: RowChange,
     position: number,
   ): StoredValue[] {
     if (kind !== rowItems.update) {
       return [(kind === rowItems.insert ? after : before)[position] ?? null];
     }
-    const at = changed.indexOf(position);
+    const at = changedColumns.indexOf(position);
     return at < 0 ? [readRow(this.#db, table, key)?.values[position] ?? null] : [before[at] ?? null, after[at] ?? null];
   }
 }
@@ -251,7 +251,7 @@ function ownerRules(db: DatabaseSync): Map<string, OwnerRule> {
 }
 
 /** Conditions in SQL for the rows that a member owns, by the table in lower case; none for tables without owners. */
-export function ownedRows({ db, catalogue }: MergeConnection, member: string): ReadonlyMap<string, string> {
+export function ownedRowConditions({ db, catalogue }: MergeConnection, member: string): ReadonlyMap<string, string> {
   const { tables } = catalogue.current;
   const owned = new Map<string, string>();
   for (const [table, { owner, column }] of tables.has(tableName) ? ownerRules(db) : []) {
@@ -303,13 +303,13 @@ class SubscriptionCheck {
     const { publication, schema, rows } = this.#read();
     for (const { table, change } of rowChanges(operations)) {
       const shape = schema.tables.get(table.name);
-      if (shape !== undefined && isReserved(shape, change)) {
+      if (shape !== undefined && isReservedChange(shape, change)) {
         throw unsupported(`a subscriber cannot change ${table.name}`, {
           hint: `Change it on the server of ${publication.source}.`,
         });
       }
       const key = isRekeyed(change) ? change.newKey : change.key;
-      if (change.kind !== rowItems.delete && rows.has(table.name, key) === false) {
+      if (change.kind !== rowItems.delete && rows.isRowPublished(table.name, key) === false) {
         throw notPublishedError(publication, table.name);
       }
     }
@@ -333,7 +333,7 @@ class SubscriptionCheck {
     // The condition may need columns that are not published. Then the server decides.
     const canEvaluateLocally = ({ name, where }: PublishedTable) => {
       try {
-        return findTables(local, { ...publication, tables: [{ name, where }] }).length > 0;
+        return resolvePublishedTables(local, { ...publication, tables: [{ name, where }] }).length > 0;
       } catch {
         return false;
       }
@@ -341,7 +341,7 @@ class SubscriptionCheck {
     const tables = publication.tables.map(({ name, where, through }) => {
       return { name, through, where: canEvaluateLocally({ name, where }) ? where : undefined };
     });
-    return new PublishedRows(this.#db, findTables(local, { ...publication, tables }));
+    return new PublishedRows(this.#db, resolvePublishedTables(local, { ...publication, tables }));
   }
 }
 

@@ -23,13 +23,13 @@ const maxDelayMs = 30_000;
 const minOffsetMs = 1000;
 
 /** The part of the difference between two clocks that the delay of messages cannot explain, in milliseconds. */
-export function certainOffsetMs({ maxMs, minMs = maxMs - maxDelayMs }: OffsetBounds): number {
+export function provenClockOffsetMs({ maxMs, minMs = maxMs - maxDelayMs }: OffsetBounds): number {
   // The upper bound is newer, so it counts if a clock was set since the lower one was measured.
   return Math.min(maxMs, Math.max(minMs, 0));
 }
 
 /** A record of a member with the time that the hub's clock showed. @param offsetMs how much later it is on the hub */
-export function onHubClock(record: SourceRecord, offsetMs: number): SourceRecord {
+export function toHubClock(record: SourceRecord, offsetMs: number): SourceRecord {
   const isNegligible = Math.abs(offsetMs) < minOffsetMs;
   return isNegligible ? record : { ...record, timeMs: Math.max(0, Math.floor(record.timeMs + offsetMs)) };
 }

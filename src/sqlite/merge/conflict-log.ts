@@ -8,12 +8,12 @@ import type { ReadableRow } from '../../formats/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { changedValues, type RowChange, updateOf } from '../operations/row-changes.ts';
+import { buildUpdate, changedValues, type RowChange } from '../operations/row-changes.ts';
 import { readableValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
-import { byPrimaryKey, type MergedChange, type MergedShape, type TableChange } from './row-identity.ts';
+import { type MergedChange, type MergeTableShape, type TableChange, toPrimaryKeyChange } from './row-identity.ts';
 
 /**
  * The members of a multi-primary database. It is an ordinary table, which is replicated to members. `publication` is the database that a
@@ -46,7 +46,7 @@ export const conflictsTableSql = `CREATE TABLE quorate_conflicts (
   writers TEXT)`;
 
 /** Upgrades the table on a hub of an earlier version, which has no column `writers`. */
-export const addWritersSql = 'ALTER TABLE quorate_conflicts ADD COLUMN writers TEXT';
+export const addWritersColumnSql = 'ALTER TABLE quorate_conflicts ADD COLUMN writers TEXT';
 
 /** Number of conflicts that are kept. */
 const maxConflicts = 100_000;
@@ -116,7 +116,10 @@ export class ConflictLog {
  * Marks the conflicts that name rows of a table by their hidden rowids. Call this when these no longer identify the same rows.
  * @param table as it was
  */
-export function retireRowids({ catalogue, run }: Pick<MergeConnection, 'catalogue' | 'run'>, table: TableShape): void {
+export function markStaleConflictRowids(
+  { catalogue, run }: Pick<MergeConnection, 'catalogue' | 'run'>,
+  table: TableShape,
+): void {
   const path = quoteString(`$.${table.keyColumns[0]?.name}`);
   if (catalogue.current.tables.has('quorate_conflicts')) {
     run({
@@ -127,7 +130,7 @@ export function retireRowids({ catalogue, run }: Pick<MergeConnection, 'catalogu
   }
 }
 
-type NamedColumns = Pick<MergedShape, 'keyColumns' | 'valueColumns' | 'stored'>;
+type NamedColumns = Pick<MergeTableShape, 'keyColumns' | 'valueColumns' | 'stored'>;
 
 /** Some values of a row by the names of their columns. */
 export function readableColumns(
@@ -142,19 +145,23 @@ export function readableColumns(
 }
 
 /** All values of a row that the log has apart from its key. With a hidden rowid, these include the primary key. */
-export function wholeValues(table: NamedColumns, { key, values }: StoredRow): ReadableRow {
-  return withHiddenKey(table, key, readableColumns(table, [...values.keys()], values));
+export function readableRowValues(table: NamedColumns, { key, values }: StoredRow): ReadableRow {
+  return withPrimaryKeyValues(table, key, readableColumns(table, [...values.keys()], values));
 }
 
 /** Adds the primary key to values of a row with a hidden rowid. */
-export function withHiddenKey(table: NamedColumns, key: readonly StoredValue[], values: ReadableRow): ReadableRow {
+export function withPrimaryKeyValues(
+  table: NamedColumns,
+  key: readonly StoredValue[],
+  values: ReadableRow,
+): ReadableRow {
   return table.stored === undefined ? values : { ...readableValues(table.keyColumns, key), ...values };
 }
 
 /** The values that a change would have written, with the new key if it changes that. */
-export function valuesAfter(table: NamedColumns, change: MergedChange): ReadableRow {
+export function writtenValuesOf(table: NamedColumns, change: MergedChange): ReadableRow {
   if (change.kind !== rowItems.update || change.isReinserted) {
-    return change.kind === rowItems.delete ? {} : wholeValues(table, { key: change.key, values: change.after });
+    return change.kind === rowItems.delete ? {} : readableRowValues(table, { key: change.key, values: change.after });
   }
   const values = changedValues(change);
   const columns = values.map(({ column }) => column);
@@ -166,10 +173,10 @@ export function valuesAfter(table: NamedColumns, change: MergedChange): Readable
  * The conflict of a change whose table no longer exists, or has another key.
  * @param before the table as it was; undefined if that is not known: then its columns have numbers
  */
-export function unknownTable(name: string, logged: RowChange, before?: TableShape): Conflict {
+export function unknownTableConflict(name: string, logged: RowChange, before?: TableShape): Conflict {
   const unknown = { table: { keyColumns: [], valueColumns: [] }, change: logged };
-  const { table, change } = before === undefined ? unknown : byPrimaryKey(before, logged);
-  const lost = change.kind === rowItems.delete ? null : valuesAfter(table, change);
+  const { table, change } = before === undefined ? unknown : toPrimaryKeyChange(before, logged);
+  const lost = change.kind === rowItems.delete ? null : writtenValuesOf(table, change);
   return { table: name, key: readableValues(table.keyColumns, change.key), rule: 'schema', kept: null, lost };
 }
 
@@ -178,11 +185,15 @@ export function unknownTable(name: string, logged: RowChange, before?: TableShap
  * that a person can recognize the row.
  * @param formerValues further values that the row had
  */
-export function renumberedRow(name: string, { table, change }: TableChange, formerValues: ReadableRow = {}): Conflict {
-  const columns = change.kind === rowItems.update ? change.changed : [...table.valueColumns.keys()];
+export function renumberedRowConflict(
+  name: string,
+  { table, change }: TableChange,
+  formerValues: ReadableRow = {},
+): Conflict {
+  const columns = change.kind === rowItems.update ? change.changedColumns : [...table.valueColumns.keys()];
   const oldValues = change.kind === rowItems.insert ? {} : readableColumns(table, columns, change.before);
   const key = { ...readableValues(table.keyColumns, change.key), ...formerValues, ...oldValues };
-  const lost = change.kind === rowItems.delete ? null : valuesAfter(table, change);
+  const lost = change.kind === rowItems.delete ? null : writtenValuesOf(table, change);
   return { table: name, key, rule: 'rebuilt', kept: null, lost };
 }
 
@@ -190,10 +201,10 @@ export function renumberedRow(name: string, { table, change }: TableChange, form
  * The conflict of values for columns that no longer exist; none if nothing was written to them.
  * @param row the change of the remaining columns
  */
-export function droppedColumns(columns: TableShape, change: RowChange, row: TableChange): Conflict[] {
+export function droppedColumnConflicts(columns: TableShape, change: RowChange, row: TableChange): Conflict[] {
   const { kind, after } = change;
   const inserted = after.map((value, column) => ({ column, before: null, after: value }));
-  const written = changedValues(kind === rowItems.insert ? updateOf(change, inserted) : change);
+  const written = changedValues(kind === rowItems.insert ? buildUpdate(change, inserted) : change);
   const lost = readableColumns(
     columns,
     written.map(({ column }) => column),

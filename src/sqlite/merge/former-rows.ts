@@ -14,7 +14,7 @@ import {
   rowChanges,
   type SourceRecord,
 } from '../operations/row-changes.ts';
-import { isSame } from '../operations/row-image.ts';
+import { isSameStoredValue } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
@@ -49,18 +49,20 @@ export class FormerRows {
    * @param table as the member had it
    * @param seenTxId the last transaction of the hub that the member had applied
    */
-  valuesOf(table: TableShape, { key, changed, before }: RowChange, seenTxId: number): ReadableRow {
+  valuesOf(table: TableShape, { key, changedColumns, before }: RowChange, seenTxId: number): ReadableRow {
     const id = `${seenTxId} ${table.name}`;
     const rows = this.#tables.get(id)?.rows ?? replayRecords(this.#recordsOf(table, seenTxId), table.name);
     this.#tables.setNewest(id, { rows, lastUsedTxId: this.#history.lastTxId });
-    this.release();
+    this.evictIdleTables();
     const values = rows.get(key[0]) ?? new Map<number, StoredValue>();
-    const matchesOldValues = changed.every((column, i) => !values.has(column) || isSame(values.get(column), before[i]));
+    const matchesOldValues = changedColumns.every(
+      (column, i) => !values.has(column) || isSameStoredValue(values.get(column), before[i]),
+    );
     return matchesOldValues ? readableColumns(table, [...values.keys()], [...values.values()]) : {};
   }
 
   /** Evicts tables that are idle. */
-  release(): void {
+  evictIdleTables(): void {
     for (const [id, { lastUsedTxId }] of this.#tables) {
       if (this.#history.lastTxId - lastUsedTxId > maxIdleTransactions) {
         this.#tables.delete(id);
@@ -124,12 +126,12 @@ function replayRecords(records: readonly SourceRecord[], name: string): ValuesBy
 }
 
 function replayChange(rows: ValuesByRowid, change: RowChange): void {
-  const { kind, key, newKey, changed, after } = change;
+  const { kind, key, newKey, changedColumns, after } = change;
   const values = (kind === rowItems.update && rows.get(key[0])) || new Map<number, StoredValue>();
   rows.delete(key[0]);
   if (kind !== rowItems.delete) {
     for (const [i, value] of after.entries()) {
-      values.set(kind === rowItems.insert ? i : (changed[i] as number), value);
+      values.set(kind === rowItems.insert ? i : (changedColumns[i] as number), value);
     }
     rows.set(isRekeyed(change) ? newKey[0] : key[0], values);
   }

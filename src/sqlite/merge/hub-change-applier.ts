@@ -13,7 +13,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { locate, type Position, type ShownHistory, type TermStart, termAt } from '../../position/interface.ts';
 import { operationKinds } from '../operations/operation-format.ts';
-import { type RecordHistory, tableOf, valuesIn } from '../operations/row-changes.ts';
+import { decodeAllValues, type RecordHistory, tableOfRowId } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
 import { CollectedContent } from '../publications/collection.ts';
 import { publicationSource, publicationTable, readPublication } from '../publications/publication.ts';
@@ -26,35 +26,35 @@ import {
   type ComparedRows,
   type Comparison,
   comparisonOf,
-  continued,
-  extended,
+  extendComparison,
   fullComparison,
   isCaughtUp,
-  type Released,
+  type ReleasedPending,
+  resumeRound,
   rowCostFraction,
 } from './apply-round.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { HubChanges, PendingRows } from './hub-changes.ts';
 import { HubFile, type HubReplica, type HubSnapshot } from './hub-file.ts';
 import { HubSchemaApplier } from './hub-schema-applier.ts';
-import { isOtherCopy, isSameTransaction, requireInLog, withLastShared } from './member-history.ts';
+import { isForkedMemberError, isSameTransaction, requireMergedInLog, withForkPoint } from './member-history.ts';
 import {
+  initialMergePosition,
   isSamePosition,
-  lastMerged,
+  lastMergedTxId,
   type MergePosition,
   MergePositions,
-  memberPosition,
-  never,
+  mergePositionId,
   noTransaction,
-  positionId,
   removePositions,
+  toStoredMemberPosition,
 } from './merge-positions.ts';
 import { hasHiddenRowid } from './row-identity.ts';
 import { tablesWithRules } from './row-resolver.ts';
-import { SourceSchemas } from './source-schemas.ts';
+import { SchemaTranslator } from './schema-translator.ts';
 
 /** The result of one transaction of a round. */
-export interface AppliedRows {
+export interface ApplyResult {
   /** Transaction of the hub up to which this database has its content. */
   readonly hub: Position;
   /** Transaction of this database up to which the hub has all changes of clients. */
@@ -66,7 +66,7 @@ export interface AppliedRows {
   /** Rows with changes that the hub has not merged yet. */
   readonly pendingRows: number;
   /** What the next transaction must continue with, because this one has become large. */
-  readonly rest?: ApplyContinuation | undefined;
+  readonly continuation?: ApplyContinuation | undefined;
   /** Only set if a publication has stored its progress, so that any later round can resume from it. */
   readonly progress?: CopyProgress | undefined;
 }
@@ -115,15 +115,15 @@ export class HubChangeApplier implements Disposable {
     this.#databaseId = databaseId;
     this.#rows = new CapturedRows(connection);
     this.#sourceContent = new SourceContent(connection);
-    this.#pending = new PendingRows(history, new SourceSchemas(connection));
+    this.#pending = new PendingRows(history, new SchemaTranslator(connection));
     this.#positions = new MergePositions(connection.db);
     this.#state = new StateTable(connection.db);
   }
 
   /** Runs one transaction of a round. @param rest where the previous transaction has stopped, if it has not applied everything */
-  apply(hub: HubReplica, rest?: ApplyContinuation): AppliedRows {
+  apply(hub: HubReplica, rest?: ApplyContinuation): ApplyResult {
     const content = this.#sourceContent.find(hub);
-    assertInvariant(content !== undefined || !hub.isPublished, 'a publication has a definition');
+    assertInvariant(content !== undefined || !hub.isPublicationOrCollection, 'a publication has a definition');
     if (hub.isRewound && rest === undefined) {
       this.#forgetPosition(hub);
     }
@@ -138,26 +138,32 @@ export class HubChangeApplier implements Disposable {
    * applied.
    */
   #forgetPosition(hub: HubReplica): void {
-    const before = this.#positions.find(positionId(hub));
+    const before = this.#positions.find(mergePositionId(hub));
     if (before !== undefined) {
       this.#storePosition(hub, before, { ...before, merged: unknownPosition });
     }
   }
 
-  #applySnapshot(hub: HubReplica, snapshot: HubSnapshot, rest: ApplyContinuation | undefined): AppliedRows {
-    const before = this.#positions.find(positionId(hub));
+  #applySnapshot(hub: HubReplica, snapshot: HubSnapshot, rest: ApplyContinuation | undefined): ApplyResult {
+    const before = this.#positions.find(mergePositionId(hub));
     const termStarts = this.#state.termStarts();
     this.#requireOwnHistory(hub, snapshot, before);
     const mergedTxId = this.#mergedTxId(before, snapshot, termStarts);
     const mergedAtEnd = { txId: mergedTxId, term: termAt(mergedTxId, termStarts) };
     const { isLogTruncated, hubMayLackChanges } = this.#checkLogCoverage(before, snapshot);
-    const mustCompareAllRows = isLogTruncated || hub.publication !== undefined || hub.isVerified;
-    const start = rest ? continued(rest, before) : this.#roundStartOf(before, snapshot, { mustCompareAllRows });
+    const mustCompareAllRows = isLogTruncated || hub.publication !== undefined || hub.comparesAllRows;
+    const start = rest ? resumeRound(rest, before) : this.#roundStartOf(before, snapshot, { mustCompareAllRows });
     if (isSnapshotBehind(snapshot, start.reached)) {
       return { ...noChanges, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size };
     }
     if (!this.#readPending(snapshot, Math.min(before?.own.txId ?? mergedTxId, mergedTxId))) {
-      return { ...noChanges, hub: start.reached, merged: mergedAtEnd, pendingRows: this.#pending.size, rest: start };
+      return {
+        ...noChanges,
+        hub: start.reached,
+        merged: mergedAtEnd,
+        pendingRows: this.#pending.size,
+        continuation: start,
+      };
     }
     const { rows, isAllApplied, next, merged } = this.#applyRound({
       hub,
@@ -180,12 +186,12 @@ export class HubChangeApplier implements Disposable {
       this.#storePosition(hub, before, after);
     }
     const isComplete = isAllApplied && isCaughtUp(next, snapshot);
-    return { ...result, rest: isComplete ? undefined : next, progress };
+    return { ...result, continuation: isComplete ? undefined : next, progress };
   }
 
   /** Reads which rows clients have changed after `txId`; a publication has none. Returns false if more of the log remains to be read. */
   #readPending({ published }: HubSnapshot, txId: number): boolean {
-    return published !== undefined || this.#pending.read(txId, this.#maxBytes);
+    return published !== undefined || this.#pending.readLog(txId, this.#maxBytes);
   }
 
   /** Stores in a publication how far its comparison has got. Returns undefined if the comparison has ended, or cannot be resumed. */
@@ -239,9 +245,9 @@ export class HubChangeApplier implements Disposable {
    */
   #storePosition(hub: HubReplica, before: MergePosition | undefined, next: MergePosition): void {
     // A source that is being added or removed has no position.
-    const after = hub.source?.change === undefined ? next : never;
+    const after = hub.source?.change === undefined ? next : initialMergePosition;
     const { db, capture, asReplication } = this.#connection;
-    if (capture.buffer.length === 0 && isSamePosition(before ?? never, after)) {
+    if (capture.buffer.length === 0 && isSamePosition(before ?? initialMergePosition, after)) {
       return;
     }
     // Marks the transaction as replication, so that it does not count as a client's even if it has changed no row.
@@ -249,23 +255,23 @@ export class HubChangeApplier implements Disposable {
     // A hub that was restored from a backup has a new id. The position under its old id is removed, because it would retain the log
     // forever.
     const removed = before === undefined ? removePositions(db, hub.source?.name) : [];
-    for (const payload of [...removed, this.#positions.move(positionId(hub), before, after)]) {
+    for (const payload of [...removed, this.#positions.move(mergePositionId(hub), before, after)]) {
       capture.buffer.append(operationKinds.merge, payload);
     }
   }
 
   /** @throws QuorateError DIVERGED if the hub has merged transactions of another copy of this member */
   #requireOwnHistory(hub: HubReplica, snapshot: HubSnapshot, before: MergePosition | undefined): void {
-    const merged = snapshot.published === undefined ? snapshot.merged(this.#databaseId) : this.#verifiedMerged;
+    const merged = snapshot.published === undefined ? snapshot.lastMergedOf(this.#databaseId) : this.#verifiedMerged;
     try {
       if (!isSameTransaction(merged, this.#verifiedMerged)) {
-        requireInLog(merged, this.#history);
+        requireMergedInLog(merged, this.#history);
         this.#verifiedMerged = merged;
       }
     } catch (error) {
       const member = { databaseId: this.#databaseId, history: this.#history };
       const unappliedRecords = () => hub.records((before?.merged.txId ?? 0) + 1, snapshot.position);
-      throw isOtherCopy(error) ? withLastShared(error, member, unappliedRecords) : error;
+      throw isForkedMemberError(error) ? withForkPoint(error, member, unappliedRecords) : error;
     }
   }
 
@@ -277,7 +283,7 @@ export class HubChangeApplier implements Disposable {
     if (snapshot.published !== undefined) {
       return this.#history.lastTxId;
     }
-    const mergedTxId = lastMerged(this.#verifiedMerged, this.#history, termStarts);
+    const mergedTxId = lastMergedTxId(this.#verifiedMerged, this.#history, termStarts);
     const { txId, term } = snapshot.position;
     const isLater = before !== undefined && before.merged.term === term && before.merged.txId <= txId;
     return isLater ? Math.max(mergedTxId, before.own.txId) : mergedTxId;
@@ -289,7 +295,7 @@ export class HubChangeApplier implements Disposable {
    */
   #logRetentionPosition(merged: Position, termStarts: readonly TermStart[], { published }: HubSnapshot): Position {
     if (published !== undefined) {
-      return never.own;
+      return initialMergePosition.own;
     }
     const txId = this.#history.lastTxId + 1;
     return this.#pending.size > 0 ? merged : { txId, term: termAt(txId, termStarts) };
@@ -301,7 +307,7 @@ export class HubChangeApplier implements Disposable {
    */
   #checkLogCoverage(before: MergePosition | undefined, snapshot: HubSnapshot) {
     const { firstTxId } = this.#history;
-    const { txId } = snapshot.merged(this.#databaseId);
+    const { txId } = snapshot.lastMergedOf(this.#databaseId);
     const isMember = before !== undefined && snapshot.published === undefined;
     const isLogTruncated = isMember && before.own.txId + 1 < firstTxId;
     return { isLogTruncated, hubMayLackChanges: isLogTruncated && txId + 1 < firstTxId };
@@ -313,26 +319,26 @@ export class HubChangeApplier implements Disposable {
     const limits = begin.isAtomic
       ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowIdBytes }
       : { maxBytes: this.#maxBytes, rowBytes: rowCostFraction * this.#maxBytes };
-    const changes = HubChanges.after(start.reached, {
+    const changes = HubChanges.readAfter(start.reached, {
       hub,
       snapshot,
       ownHistory,
       merged: mergedBefore,
       ...limits,
-      needsAlterations: schema.hasOtherTables,
-      isSameSchema: schema.isSame && snapshot.published === undefined,
+      needsAlterations: schema.hasTableChanges,
+      isSameSchema: schema.isSameSchema && snapshot.published === undefined,
       databaseId: this.#databaseId,
       pending: this.#pending,
     });
-    const isAtTip = changes === undefined || changes.through.txId === snapshot.position.txId;
+    const isAtTip = changes === undefined || changes.lastIncluded.txId === snapshot.position.txId;
     const merged = isAtTip ? mergedAtEnd : changes.merged;
     const released = {
-      rows: this.#pending.release(merged.txId, changes?.altered),
+      rows: this.#pending.release(merged.txId, changes?.alteredTxIds),
       keys: this.#pending.releaseKeys(merged.txId),
     };
     const { collected } = snapshot.published ?? {};
     const changed = changes?.rows ?? new Set();
-    const rows = collected === undefined ? changed : new Set([...changed].map((row) => collected.ownRow(row)));
+    const rows = collected === undefined ? changed : new Set([...changed].map((row) => collected.localRowId(row)));
     return { changes, merged, released, rows };
   }
 
@@ -351,38 +357,39 @@ export class HubChangeApplier implements Disposable {
     const schema = new HubSchemaApplier(connection, snapshot);
     try {
       const { changes, merged, released, rows } = this.#readHubChanges(begin, schema);
-      const changed = schema.applyTables(changes?.alterations ?? []);
+      const changed = schema.applyTables(changes?.alterStatements ?? []);
       const replaced = this.#displacePending(round, schema, changes, changed);
       const { collected } = snapshot.published ?? {};
-      if (begin.hub.publication !== undefined || collected?.isStored === false) {
+      if (begin.hub.publication !== undefined || collected?.isSourceSchemaStored === false) {
         // The definition must be stored with the first rows that depend on it.
         round.compare(comparisonOf([publicationTable]));
       }
       const first = [...round.skippedRowsFor(released, replaced), ...released.rows];
-      const isAllApplied = round.apply(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.inserted);
+      const isAllApplied = round.apply(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.insertedRows);
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
-        changes?.remade.has(table.foldedName),
+        changes?.alteredNames.has(table.foldedName),
       );
       const tablesToCompare = new Set([...changed, ...remade.map(({ name }) => name)]);
       // When a publication's table is created again, the children of its former rows are in no record, so only a full comparison finds
       // them.
       const mayHaveOrphanedChildren =
-        snapshot.published !== undefined && collected === undefined && schema.created.size > 0;
+        snapshot.published !== undefined && collected === undefined && schema.createdTables.size > 0;
       const wanted =
         changes === undefined || mayHaveOrphanedChildren
           ? fullComparison(snapshot)
-          : extended(start.comparison, tablesToCompare);
+          : extendComparison(start.comparison, tablesToCompare);
       const { comparison, compared } = compareRows(round, wanted, begin);
-      const reached = changes === undefined ? positionOf(snapshot) : isAllApplied ? changes.through : start.reached;
+      const reached =
+        changes === undefined ? positionOf(snapshot) : isAllApplied ? changes.lastIncluded : start.reached;
       const next = { reached, comparison, compared };
       const isComplete = isAllApplied && isCaughtUp(next, snapshot);
       round.restoreParents({ isComplete });
       if (isComplete) {
-        schema.applyOtherObjects((table) => round.overwritePending(table));
+        schema.createIndexesTriggersAndViews((table) => round.overwritePending(table));
         copyMemberPositions(connection, this.#positions, snapshot);
       }
-      connection.capture.buffer.fullRows = snapshot.published ? new Set() : tablesWithRules(connection);
-      return { rows: round.changes, isAllApplied, next, merged };
+      connection.capture.buffer.fullRowTables = snapshot.published ? new Set() : tablesWithRules(connection);
+      return { rows: round.changedRowCount, isAllApplied, next, merged };
     } finally {
       round.close();
     }
@@ -395,13 +402,13 @@ export class HubChangeApplier implements Disposable {
     changes: HubChanges | undefined,
     changed: ReadonlySet<string>,
   ): ReadonlySet<string> {
-    const replaced = new Set([...schema.created, ...renumberedTables(this.#connection, changes)]);
+    const replaced = new Set([...schema.createdTables, ...renumberedTables(this.#connection, changes)]);
     for (const table of replaced) {
-      this.#pending.forgetRemoved(table);
+      this.#pending.forgetRemovedKeys(table);
       round.overwritePending(table);
     }
     const { tables } = this.#connection.catalogue.current;
-    const isRenamed = changed.size > 0 && [...this.#pending].some((row) => !tables.has(tableOf(row)));
+    const isRenamed = changed.size > 0 && [...this.#pending].some((row) => !tables.has(tableOfRowId(row)));
     for (const table of isRenamed ? new Set([...replaced, ...changed]) : replaced) {
       round.retirePendingKeys(table);
     }
@@ -428,9 +435,10 @@ function missingChangesError(): QuorateError {
 
 /** The tables whose pending rows must show the hub's content, because their rowids now belong to other rows. */
 function renumberedTables({ catalogue }: MergeConnection, changes: HubChanges | undefined): string[] {
-  const tables = changes === undefined || changes.renumbered.size === 0 ? [] : [...catalogue.current.tables.values()];
+  const tables =
+    changes === undefined || changes.renumberedTables.size === 0 ? [] : [...catalogue.current.tables.values()];
   return tables
-    .filter((table) => changes?.renumbered.has(table.foldedName) && hasHiddenRowid(table))
+    .filter((table) => changes?.renumberedTables.has(table.foldedName) && hasHiddenRowid(table))
     .map(({ name }) => name);
 }
 
@@ -440,13 +448,16 @@ function compareRows(
   wanted: Comparison | undefined,
   { hubMayLackChanges, start: { compared: before } }: RoundStart,
 ): Pick<ApplyContinuation, 'comparison' | 'compared'> {
-  const { changes: changesBefore } = round;
+  const { changedRowCount: changesBefore } = round;
   const comparison = wanted && round.compare(wanted);
-  const different = round.changes - changesBefore;
+  const different = round.changedRowCount - changesBefore;
   if (hubMayLackChanges && different > 0) {
     throw missingChangesError();
   }
-  return { comparison, compared: { rows: before.rows + round.compared, different: before.different + different } };
+  return {
+    comparison,
+    compared: { rows: before.rows + round.comparedRowCount, different: before.different + different },
+  };
 }
 
 interface ReadChanges {
@@ -454,7 +465,7 @@ interface ReadChanges {
   readonly changes: HubChanges | undefined;
   /** See `RoundEnd`. */
   readonly merged: Position;
-  readonly released: Released;
+  readonly released: ReleasedPending;
   /** Rows that the hub has changed. */
   readonly rows: ReadonlySet<string>;
 }
@@ -499,7 +510,7 @@ function isSnapshotBehind({ position, termStarts }: HubSnapshot, reached: Positi
  */
 function isAtomic(hub: HubReplica, { published }: HubSnapshot, before: MergePosition | undefined): boolean {
   const isCopied = before !== undefined && before.merged.txId !== unknownPosition.txId;
-  return published !== undefined && isCopied && !hub.isVerified && !hub.isSplit;
+  return published !== undefined && isCopied && !hub.comparesAllRows && !hub.splitsTransactions;
 }
 
 function positionOf({ position: { txId, term } }: HubSnapshot): Position {
@@ -523,8 +534,8 @@ function copyMemberPositions(
       ? db.prepare(`SELECT database_id FROM main.${membersTable}`).all()
       : [];
   for (const { database_id: id } of members) {
-    const before = positions.find(id as Uint8Array) ?? never;
-    const after = memberPosition(source.merged(id as Uint8Array));
+    const before = positions.find(id as Uint8Array) ?? initialMergePosition;
+    const after = toStoredMemberPosition(source.lastMergedOf(id as Uint8Array));
     if (!isSamePosition(before, after)) {
       const altered = { timeMs: 0, timeCounter: 0, alteredFrom: before.merged.txId + 1 };
       capture.buffer.append(operationKinds.merge, positions.move(id as Uint8Array, before, after, altered));
@@ -542,9 +553,13 @@ class SourceContent implements Disposable {
   }
 
   /** Undefined for a member, which gets the whole hub. Subscribers that write have the definition of the publication, too. */
-  find({ source, publication, isPublished }: HubReplica): PublishedContent | CollectedContent | undefined {
+  find({
+    source,
+    publication,
+    isPublicationOrCollection,
+  }: HubReplica): PublishedContent | CollectedContent | undefined {
     const { db, catalogue } = this.#connection;
-    const isStored = isPublished && source === undefined;
+    const isStored = isPublicationOrCollection && source === undefined;
     const published = publication ?? (isStored ? readPublication(db, catalogue) : undefined);
     if (!isDeepStrictEqual(source ?? published, this.#current?.definition)) {
       this[Symbol.dispose]();
@@ -590,7 +605,7 @@ function storeCopyProgress(
 }
 
 /** Prepares a query that returns a row while a publication is still copying its rows. Undefined in other databases. */
-export function copyingStatement(db: DatabaseSync): StatementSync | undefined {
+export function prepareIsCopyingQuery(db: DatabaseSync): StatementSync | undefined {
   return publicationSource(db) === undefined
     ? undefined
     : db.prepare(`SELECT 1 FROM main.${publicationTable} WHERE progress IS NOT NULL`);
@@ -604,7 +619,7 @@ function storedCopyProgress({ db }: Pick<MergeConnection, 'db'>, source: string)
     return undefined;
   }
   const { reached, compared, tables, after } = JSON.parse(String(row['progress']));
-  return { reached, compared, comparison: { tables, after: after && valuesIn(Buffer.from(after, 'hex')) } };
+  return { reached, compared, comparison: { tables, after: after && decodeAllValues(Buffer.from(after, 'hex')) } };
 }
 
 /** Estimates the progress from the rowid ranges of the source, because counting its rows would take long. */

@@ -10,7 +10,7 @@ import { operationKinds, rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
   isRekeyed,
-  keysOf,
+  keysOfChange,
   listOperations,
   mergePayload,
   type RowChange,
@@ -19,15 +19,15 @@ import {
   rowChanges,
   rowId,
   type SourceRecord,
-  tableOf,
+  tableOfRowId,
 } from '../operations/row-changes.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
-import { alterationsIn, alteredNamesIn } from './hub-schema-applier.ts';
+import { alteredNamesIn, alterStatementsIn } from './hub-schema-applier.ts';
 import { decodeMerge, type MergeOperation } from './merge-positions.ts';
-import { identityOf, keyedShape } from './row-identity.ts';
-import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
+import { primaryKeyShape, rowIdentityOf } from './row-identity.ts';
+import type { SchemaTranslator, TranslatedTable } from './schema-translator.ts';
 
 interface ChangeSource {
   readonly hub: HubReplica;
@@ -58,30 +58,30 @@ export class HubChanges {
   /** Rows that may differ here. */
   readonly rows = new Set<string>();
   /** The content of the rows whose last change is an insert, so that they need not be read from the hub. Pending rows are not included. */
-  readonly inserted = new Map<string, StoredRow>();
+  readonly insertedRows = new Map<string, StoredRow>();
   /** The names in ALTER and DROP statements, in lower case. The records do not list the rows that these statements change. */
-  readonly remade = new Set<string>();
+  readonly alteredNames = new Set<string>();
   /** Folded names of the tables that were dropped or rebuilt. If they exist, their hidden rowids have changed. */
-  readonly renumbered = new Set<string>();
+  readonly renumberedTables = new Set<string>();
   /** ALTER statements, also of later transactions. */
-  readonly alterations: string[] = [];
+  readonly alterStatements: string[] = [];
   /** The last transaction whose rows are included. */
-  through: Position;
+  lastIncluded: Position;
   /** The last transaction of this database that the hub had merged there. */
   merged: Position;
   /**
    * The merged local transactions that had another result on the hub. Their rows must be fetched even if no record of the hub names them.
    */
-  readonly altered = new Set<number>();
+  readonly alteredTxIds = new Set<number>();
 
   private constructor(start: Position, source: ChangeSource) {
-    this.through = start;
+    this.lastIncluded = start;
     this.merged = source.merged;
     this.#source = source;
   }
 
   /** The changes after a position; undefined if the log does not show them, or the hub has lost the position in a failover. */
-  static after(start: Position, source: ChangeSource): HubChanges | undefined {
+  static readAfter(start: Position, source: ChangeSource): HubChanges | undefined {
     const { position, termStarts } = source.snapshot;
     if (locate(start, { appliedTxId: position.txId, termStarts }) !== 'shown') {
       return undefined;
@@ -99,38 +99,38 @@ export class HubChanges {
     const { hub, snapshot, maxBytes, needsAlterations } = this.#source;
     const { txId: lastTxId, term: lastTerm } = snapshot.position;
     for (const record of start.txId === lastTxId ? [] : hub.records(start.txId + 1, snapshot.position)) {
-      this.alterations.push(...(needsAlterations ? alterationsIn(record.operations) : []));
+      this.alterStatements.push(...(needsAlterations ? alterStatementsIn(record.operations) : []));
       if (this.#sizeBytes < maxBytes) {
         this.#add(record);
-        this.through = { txId: record.txId, term: record.term };
+        this.lastIncluded = { txId: record.txId, term: record.term };
       } else if (!needsAlterations) {
         break;
       }
     }
-    if (this.through.txId === lastTxId) {
-      this.through = { txId: lastTxId, term: lastTerm };
+    if (this.lastIncluded.txId === lastTxId) {
+      this.lastIncluded = { txId: lastTxId, term: lastTerm };
     }
     if (this.#sizeBytes > 2 * maxBytes) {
       // So many changes need several transactions, which read these records again. Most new rows exist by then, so inserting them would
       // fail.
-      this.inserted.clear();
+      this.insertedRows.clear();
     }
   }
 
   #add({ operations, schemaHash }: SourceRecord): void {
     const { snapshot, isSameSchema } = this.#source;
     this.#sizeBytes += operations.length;
-    const ownMerge = mergeOf(operations, this.#source.databaseId);
+    const ownMerge = mergeOperationOf(operations, this.#source.databaseId);
     if (ownMerge !== undefined && this.#trackMergeOfLocalWrites(ownMerge)) {
       return;
     }
     const remade = alteredNamesIn(operations);
     for (const name of remade) {
-      this.remade.add(name);
+      this.alteredNames.add(name);
     }
     for (const [before, { name, isRebuilt }] of remade.length === 0 ? [] : tableSuccessors(operations)) {
       if (name === undefined || isRebuilt) {
-        this.renumbered.add(foldCase(name ?? before));
+        this.renumberedTables.add(foldCase(name ?? before));
       }
     }
     const hasCurrentSchema = isSameSchema && schemaHash === snapshot.catalogue.current.rows.hash && remade.length === 0;
@@ -139,14 +139,14 @@ export class HubChanges {
 
   #addRows(operations: Uint8Array, hasCurrentSchema: boolean): void {
     for (const { table, change } of rowChanges(operations, this.#reader)) {
-      for (const key of keysOf(change)) {
+      for (const key of keysOfChange(change)) {
         const id = rowId(table.name, key);
         this.rows.add(id);
         const isNew = hasCurrentSchema && change.kind === rowItems.insert && !this.#source.pending.has(id);
         if (isNew && this.#sizeBytes <= 2 * this.#source.maxBytes) {
-          this.inserted.set(id, { key: [...key], values: [...change.after] });
+          this.insertedRows.set(id, { key: [...key], values: [...change.after] });
         } else {
-          this.inserted.delete(id);
+          this.insertedRows.delete(id);
         }
         this.#sizeBytes += this.#source.rowBytes;
       }
@@ -169,14 +169,14 @@ export class HubChanges {
     const from = Math.max(alteredFrom, this.#source.pending.after);
     const through = Math.min(merged.txId, ownHistory.appliedTxId);
     for (let txId = from; alteredFrom > 0 && txId <= through; txId++) {
-      this.altered.add(txId);
+      this.alteredTxIds.add(txId);
     }
     return isInOwnHistory && alteredFrom === 0;
   }
 }
 
 /** What a record has merged of one database. A record of a publication can name several. */
-export function mergeOf(operations: Uint8Array, databaseId: Uint8Array): MergeOperation | undefined {
+export function mergeOperationOf(operations: Uint8Array, databaseId: Uint8Array): MergeOperation | undefined {
   for (const { kind, payload } of mergePayload(operations) === undefined ? [] : listOperations(operations)) {
     if (kind === operationKinds.merge && Buffer.compare(payload.subarray(0, databaseId.length), databaseId) === 0) {
       return decodeMerge(new ByteReader(payload));
@@ -192,7 +192,7 @@ export interface AppliedHubPositions {
 }
 
 /** Reads these positions from a member's record; undefined if the record has applied no changes of the hub. */
-export function appliedHubPositions(operations: Uint8Array): AppliedHubPositions | undefined {
+export function hubPositionsInRecord(operations: Uint8Array): AppliedHubPositions | undefined {
   const merges = mergePayload(operations) === undefined ? [] : [...listOperations(operations)];
   // The last `merge` operation counts, because the earlier ones remove the positions of former hubs.
   const last = merges.findLast(({ kind }) => kind === operationKinds.merge);
@@ -215,7 +215,7 @@ export class PendingRows {
   readonly #displacedRows = new Set<string>();
   /** The last transaction that has deleted or changed each primary key, by its identity; only for tables with a hidden rowid. */
   readonly #removedKeys = new Map<string, number>();
-  readonly #schemas: Pick<SourceSchemas, 'find' | 'identify'>;
+  readonly #schemas: Pick<SchemaTranslator, 'find' | 'identify'>;
   /** Whether the log is being read from the beginning, after a restart. */
   #isRebuilding = false;
   /** Rows that were changed before this transaction may have been postponed before the restart. */
@@ -225,7 +225,7 @@ export class PendingRows {
   /** The last record that was read. Its time detects a rollback that has replaced it. */
   #lastRead = { txId: -1, timeMs: 0, timeCounter: 0 };
 
-  constructor(history: RecordHistory, schemas: Pick<SourceSchemas, 'find' | 'identify'>) {
+  constructor(history: RecordHistory, schemas: Pick<SchemaTranslator, 'find' | 'identify'>) {
     this.#schemas = schemas;
     this.#history = history;
   }
@@ -244,14 +244,14 @@ export class PendingRows {
   }
 
   /** Whether a pending change has removed the row with this identity, or has given it another key. */
-  hasRemoved(identity: string): boolean {
+  hasRemovedKey(identity: string): boolean {
     return this.#removedKeys.has(identity);
   }
 
   /** Call this for a table whose rows are all replaced by those of the hub. */
-  forgetRemoved(table: string): void {
+  forgetRemovedKeys(table: string): void {
     for (const identity of this.#removedKeys.keys()) {
-      if (tableOf(identity) === table) {
+      if (tableOfRowId(identity) === table) {
         this.#removedKeys.delete(identity);
       }
     }
@@ -261,7 +261,7 @@ export class PendingRows {
    * Call this for a row that has changed on the hub. Returns whether it must keep its local content; it is then overwritten when it is
    * released.
    */
-  postpone(row: string): boolean {
+  postponeIfPending(row: string): boolean {
     const isPending = this.has(row);
     if (isPending) {
       this.#refetchOnRelease.add(row);
@@ -270,8 +270,8 @@ export class PendingRows {
   }
 
   /** Call this for a row that gets the hub's content. A pending one follows the hub from then on. */
-  displace(row: string): void {
-    if (this.postpone(row)) {
+  markDisplaced(row: string): void {
+    if (this.postponeIfPending(row)) {
       this.#displacedRows.add(row);
     }
   }
@@ -284,7 +284,7 @@ export class PendingRows {
    * Reads the log of this database, so that this has all changes after `txId`.
    * @param maxBytes size of the records after which it stops; then it returns false, and another call goes on
    */
-  read(txId: number, maxBytes: number = Number.POSITIVE_INFINITY): boolean {
+  readLog(txId: number, maxBytes: number = Number.POSITIVE_INFINITY): boolean {
     if (txId < this.#afterTxId || !this.#isLastReadInLog()) {
       this.#rows.clear();
       this.#refetchOnRelease.clear();
@@ -316,7 +316,7 @@ export class PendingRows {
       return this.#isRebuilding ? this.#restoreDisplaced(record) : undefined;
     }
     for (const { table, change } of rowChanges(operations, this.#reader)) {
-      for (const key of keysOf(change)) {
+      for (const key of keysOfChange(change)) {
         const id = rowId(table.name, key);
         if (this.#rows.delete(id)) {
           // Only the last transaction of a row is kept, but the hub may alter an earlier one, so the row must be fetched when it is
@@ -339,7 +339,7 @@ export class PendingRows {
   #restoreDisplaced({ txId, operations }: SourceRecord): void {
     this.#lastPullBeforeRestartTxId = txId;
     for (const { table, change } of this.#rows.size === 0 ? [] : rowChanges(operations, this.#reader)) {
-      this.displace(rowId(table.name, change.key));
+      this.markDisplaced(rowId(table.name, change.key));
     }
   }
 
@@ -350,7 +350,7 @@ export class PendingRows {
     }
     const { table, change } = this.#schemas.identify(found, this.#reader.withValues(), () => undefined);
     if (table.stored !== undefined && (change.kind === rowItems.delete || isRekeyed(change))) {
-      const identity = identityOf(table, change.key);
+      const identity = rowIdentityOf(table, change.key);
       this.#removedKeys.delete(identity);
       this.#removedKeys.set(identity, txId);
     }
@@ -407,9 +407,9 @@ export class PendingRows {
  * Whether a change deletes a row of a table with a hidden rowid, or changes a column of its primary key. The values of the change need not
  * be decoded.
  */
-function mayRemoveKey(found: TranslatedTable, { kind, changed }: RowChange): boolean {
+function mayRemoveKey(found: TranslatedTable, { kind, changedColumns }: RowChange): boolean {
   const { table, positions, hasOtherKey, formerLayout } = found;
-  const layout = table === undefined || hasOtherKey || formerLayout ? undefined : keyedShape(table)?.stored;
-  const isChanged = (position: number) => changed.includes(positions?.[position] ?? position);
+  const layout = table === undefined || hasOtherKey || formerLayout ? undefined : primaryKeyShape(table)?.stored;
+  const isChanged = (position: number) => changedColumns.includes(positions?.[position] ?? position);
   return layout !== undefined && (kind === rowItems.delete || layout.keyPositions.some(isChanged));
 }

@@ -5,7 +5,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { TermStart } from '../../position/interface.ts';
-import { openDatabaseFile, opened } from '../files/database-file.ts';
+import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import type { SourceRecord } from '../operations/row-changes.ts';
 import type { CollectedSource, Publication } from '../publications/publication.ts';
 import { StateTable } from '../schema/internal-schema.ts';
@@ -29,13 +29,13 @@ export interface HubReplica {
    * Asserts that this database is a publication or collection. Without its definition, it would copy the whole source, including what is
    * not published.
    */
-  readonly isPublished?: boolean | undefined;
+  readonly isPublicationOrCollection?: boolean | undefined;
   /** Whether to compare all rows, instead of relying on the log. */
-  readonly isVerified?: boolean | undefined;
+  readonly comparesAllRows?: boolean | undefined;
   /** Whether the hub may have reused the numbers of transactions that were applied, so that all rows must be compared. */
   readonly isRewound?: boolean | undefined;
   /** Whether to apply the changes in several transactions, because one would be too large. */
-  readonly isSplit?: boolean | undefined;
+  readonly splitsTransactions?: boolean | undefined;
 }
 
 /** The content of the hub's replica on this node, at one position. */
@@ -45,17 +45,17 @@ export interface HubSnapshot {
   readonly position: AppliedPosition;
   readonly termStarts: readonly TermStart[];
   /** The last transaction of a member that is merged in this content; `txId` 0 if there is none. */
-  merged(databaseId: Uint8Array): MergedTransaction;
+  lastMergedOf(databaseId: Uint8Array): MergedTransaction;
   /** Only for a publication, which reads TEMP views of the tables. */
-  readonly published?: PublishedRelations;
+  readonly published?: PublicationContext;
 }
 
 /** What a publication must know besides the published rows. */
-export interface PublishedRelations {
+export interface PublicationContext {
   /** Name of the source. Its progress is stored with it. */
   readonly source: string;
   /** Only in a database that collects several sources. */
-  readonly collected?: CollectedRelations;
+  readonly collected?: CollectionContext;
   /**
    * Returns these rows, each after the child rows that are published through it by a foreign key, if it has appeared, disappeared, or
    * changed its key. A parent is written last, so that an interrupted round finds it again.
@@ -65,11 +65,11 @@ export interface PublishedRelations {
 }
 
 /** The extra information for one source of a collection, where the name of the source is the first key value of all its rows. */
-export interface CollectedRelations {
+export interface CollectionContext {
   /** Whether this database knows the tables of the source. */
-  readonly isStored: boolean;
+  readonly isSourceSchemaStored: boolean;
   /** The row of this database that has the content of a row of the source. */
-  ownRow(row: string): string;
+  localRowId(row: string): string;
 }
 
 interface OpenFile {
@@ -93,7 +93,7 @@ export class HubFile implements Disposable {
       const position = state.read();
       this.#refreshCatalogueIfChanged();
       const merged = (databaseId: Uint8Array) => positions.ofMember(databaseId);
-      return action({ db, catalogue, position, termStarts: state.termStarts(), merged });
+      return action({ db, catalogue, position, termStarts: state.termStarts(), lastMergedOf: merged });
     } finally {
       db.exec('COMMIT');
     }
@@ -102,7 +102,7 @@ export class HubFile implements Disposable {
   #open(path: string): OpenFile {
     if (this.#file?.path !== path) {
       this[Symbol.dispose]();
-      this.#file = opened(openDatabaseFile(path, { readOnly: true, readBigInts: true }), (db) => ({
+      this.#file = initializeOrClose(openDatabaseFile(path, { readOnly: true, readBigInts: true }), (db) => ({
         path,
         db,
         state: new StateTable(db),

@@ -4,14 +4,14 @@
  */
 import { operationKinds } from '../operations/operation-format.ts';
 import { schemaStatements } from '../operations/row-changes.ts';
-import { isLogical, type SchemaRow } from '../schema/schema-hash.ts';
+import { isUserDeclared, type SchemaRow } from '../schema/schema-hash.ts';
 import {
   alterationsTo,
-  definitionUpdate,
-  differsInForeignKeys,
+  definitionUpdateSql,
+  differsOnlyInForeignKeys,
   withoutForeignKeys,
 } from '../schema/schema-statements.ts';
-import { renewSchemaVersion } from '../schema/sqlite-tables.ts';
+import { incrementSchemaVersion } from '../schema/sqlite-tables.ts';
 import { firstKeyword, foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { MergeConnection } from './captured-rows.ts';
@@ -25,19 +25,19 @@ export class HubSchemaApplier {
   readonly #connection: MergeConnection;
   readonly #snapshot: HubSnapshot;
   /** Whether the schemas were equal before this transaction. */
-  readonly isSame: boolean;
+  readonly isSameSchema: boolean;
   /** Tables that are new here, or were created again without their rows. */
-  readonly created = new Set<string>();
+  readonly createdTables = new Set<string>();
 
   constructor(connection: MergeConnection, snapshot: HubSnapshot) {
     this.#connection = connection;
     this.#snapshot = snapshot;
-    this.isSame = connection.catalogue.current.rows.equals(snapshot.catalogue.current.rows);
+    this.isSameSchema = connection.catalogue.current.rows.equals(snapshot.catalogue.current.rows);
   }
 
   /** Whether the hub has tables that are missing here, or have changed. */
-  get hasOtherTables(): boolean {
-    return !this.isSame && this.#missingTables().length > 0;
+  get hasTableChanges(): boolean {
+    return !this.isSameSchema && this.#missingTables().length > 0;
   }
 
   /**
@@ -46,7 +46,7 @@ export class HubSchemaApplier {
    * @returns the tables whose rows must all be compared
    */
   applyTables(hubAlterStatements: readonly string[]): ReadonlySet<string> {
-    if (this.isSame) {
+    if (this.isSameSchema) {
       return new Set();
     }
     const { published, catalogue: wanted } = this.#snapshot;
@@ -64,16 +64,16 @@ export class HubSchemaApplier {
         this.#tryToRun(sql);
       }
     }
-    this.#rewriteForeignKeys((local, wanted) => (differsInForeignKeys(local, wanted) ? wanted : local));
+    this.#rewriteForeignKeys((local, wanted) => (differsOnlyInForeignKeys(local, wanted) ? wanted : local));
     const missing = this.#missingTables();
     for (const { name } of this.#schemaDifference().extra) {
       this.#run(`DROP TABLE ${quoteIdentifier(name)}`);
     }
     for (const { name, sql } of missing) {
       this.#run(sql as string);
-      this.created.add(name);
+      this.createdTables.add(name);
     }
-    return new Set([...changed, ...this.created]);
+    return new Set([...changed, ...this.createdTables]);
   }
 
   /**
@@ -93,21 +93,21 @@ export class HubSchemaApplier {
     if (changed.length === 0) {
       return;
     }
-    const update = definitionUpdate(changed);
+    const update = definitionUpdateSql(changed);
     db.exec(update);
-    renewSchemaVersion(db);
+    incrementSchemaVersion(db);
     catalogue.refresh();
-    capture.triggers.follow(before);
-    capture.buffer.closeRows();
+    capture.triggers.removeOutdatedTriggers(before);
+    capture.buffer.closeRowsOperation();
     capture.buffer.append(operationKinds.schema, Buffer.from(update));
   }
 
   /** Creates the missing indexes, triggers and views. `overwritePendingRows` is called for a table whose rows violate a new index. */
-  applyOtherObjects(overwritePendingRows: (table: string) => void): void {
+  createIndexesTriggersAndViews(overwritePendingRows: (table: string) => void): void {
     if (this.#snapshot.published?.collected === undefined) {
       this.#applyPragmas();
     }
-    for (const { sql, tbl_name: table } of this.isSame ? [] : this.#schemaDifference().missing) {
+    for (const { sql, tbl_name: table } of this.isSameSchema ? [] : this.#schemaDifference().missing) {
       try {
         this.#run(sql as string);
       } catch (thrown) {
@@ -151,12 +151,12 @@ export class HubSchemaApplier {
   #schemaDifference(): { readonly extra: readonly SchemaRow[]; readonly missing: readonly SchemaRow[] } {
     const local = this.#connection.catalogue.current.rows;
     const { removed, added } = this.#snapshot.catalogue.current.rows.changeSince(local);
-    return { extra: removed.filter(isLogical), missing: added.filter(isLogical) };
+    return { extra: removed.filter(isUserDeclared), missing: added.filter(isUserDeclared) };
   }
 }
 
 /** The ALTER statements of a record. */
-export function alterationsIn(operations: Uint8Array): string[] {
+export function alterStatementsIn(operations: Uint8Array): string[] {
   return schemaStatements(operations).filter((sql) => firstKeyword(sql) === 'ALTER');
 }
 

@@ -12,12 +12,12 @@ import type { TableShape } from '../schema/table-shape.ts';
 import {
   foldCase,
   identifierOf,
-  outerTokens,
   quoteIdentifier,
   rowidNames,
   type TextEdit,
   type Token,
   tokenize,
+  topLevelTokenIndexes,
   withEdits,
 } from '../sql/tokenizer.ts';
 
@@ -71,34 +71,34 @@ export class KeyBlocks {
   }
 
   /** Rewrites an INSERT so that it takes its automatic keys from these blocks. Other statements stay as they are. */
-  addTo(sql: string): string {
+  rewriteInsert(sql: string): string {
     return rewriteWithKeys(sql, this);
   }
 
-  table(name: string): TableShape | undefined {
+  findTable(name: string): TableShape | undefined {
     const { tables } = this.#catalogue.current;
     const folded = foldCase(name);
     return tables.get(name) ?? [...tables.values()].find((table) => table.foldedName === folded);
   }
 
-  columns({ name }: TableShape): string[] {
+  columnNames({ name }: TableShape): string[] {
     const rows = this.#db.prepare("SELECT name FROM pragma_table_xinfo(?, 'main') WHERE hidden = 0").all(name);
     return rows.map((row) => row.name as string);
   }
 
   /** Call this before each statement. */
-  begin(): void {
+  beginStatement(): void {
     this.#statementNumber++;
   }
 
   /** A free rowid for a row that Quorate itself inserts next. */
-  next({ number }: TableShape): bigint {
-    this.begin();
+  allocateRowid({ number }: TableShape): bigint {
+    this.beginStatement();
     return BigInt(this.#allocate(number));
   }
 
   /** Call this for each new key of a row, also for explicit ones. */
-  used(table: number, key: bigint): void {
+  markUsed(table: number, key: bigint): void {
     const keys = this.#freeKeysByTable.get(table);
     if (keys === undefined) {
       return;
@@ -114,7 +114,7 @@ export class KeyBlocks {
    * Call this for a deleted row with a hidden rowid. The rowid must not be reused, because the hub would mistake the new row for the
    * deleted one.
    */
-  deleted(table: number, key: bigint): void {
+  markDeleted(table: number, key: bigint): void {
     if (!this.#freeKeysByTable.has(table) && key < Number.MAX_SAFE_INTEGER) {
       this.#largestDeletedKeys.set(table, Math.max(this.#largestDeletedKeys.get(table) ?? 0, Number(key)));
     }
@@ -124,7 +124,7 @@ export class KeyBlocks {
    * Call this for a row that has disappeared here, but may still exist on the hub. Its key must not be assigned again, so it counts like
    * those of AUTOINCREMENT tables. Returns whether it was stored in sqlite_sequence, which only keys from this database's blocks are.
    */
-  retire({ name, keyedByPrimaryKey }: TableShape, key: StoredValue | undefined): boolean {
+  retireKey({ name, keyedByPrimaryKey }: TableShape, key: StoredValue | undefined): boolean {
     const number = Number(key);
     if (keyedByPrimaryKey || Math.floor(number / blockLength) % 64 !== this.#slot) {
       return false;
@@ -137,7 +137,7 @@ export class KeyBlocks {
   #allocate(table: number, above: number | null = null): number {
     let keys = this.#freeKeysByTable.get(table);
     if (keys === undefined) {
-      const shape = this.#catalogue.shape(table);
+      const shape = this.#catalogue.shapeByNumber(table);
       keys = this.#nextFreeRange(
         shape,
         Math.max(this.#largestKey(shape), this.#largestDeletedKeys.get(table) ?? 0) + 1,
@@ -153,7 +153,7 @@ export class KeyBlocks {
       keys.next = above + 1;
     }
     if (keys.next >= keys.end) {
-      keys = this.#nextFreeRange(this.#catalogue.shape(table), keys.next);
+      keys = this.#nextFreeRange(this.#catalogue.shapeByNumber(table), keys.next);
       this.#freeKeysByTable.set(table, keys);
     }
     return keys.next++;
@@ -242,27 +242,27 @@ function rewriteWithKeys(sql: string, keyBlocks: KeyBlocks): string {
 
 function readInsert(sql: string, keyBlocks: KeyBlocks): Insert | undefined {
   const tokens = tokenize(sql);
-  const into = outerTokens(tokens).find((i) => isWord(tokens[i], 'INTO'));
+  const into = topLevelTokenIndexes(tokens).find((i) => isWord(tokens[i], 'INTO'));
   if (into === undefined || isWord(tokens[0], 'EXPLAIN')) {
     return undefined;
   }
   const nameOf = (i: number) => identifierOf(sql, tokens[i] ?? emptyToken);
   const isQualified = tokens[into + 2]?.text === '.';
   const name = into + (isQualified ? 3 : 1);
-  const table = isQualified && foldCase(nameOf(into + 1)) !== 'main' ? undefined : keyBlocks.table(nameOf(name));
+  const table = isQualified && foldCase(nameOf(into + 1)) !== 'main' ? undefined : keyBlocks.findTable(nameOf(name));
   if (table?.kind !== 'ordinary' || table.keyedByPrimaryKey) {
     return undefined;
   }
   const columnListAt = name + (isWord(tokens[name + 1], 'AS') ? 3 : 1);
-  const close = tokens[columnListAt]?.text === '(' ? outerTokens(tokens, columnListAt)[1] : undefined;
+  const close = tokens[columnListAt]?.text === '(' ? topLevelTokenIndexes(tokens, columnListAt)[1] : undefined;
   const names =
     close === undefined
-      ? keyBlocks.columns(table)
+      ? keyBlocks.columnNames(table)
       : [...tokens.keys()].flatMap((i) =>
           i > columnListAt && i < close && tokens[i]?.text !== ',' ? [nameOf(i)] : [],
         );
   const sourceAt = close === undefined ? columnListAt : close + 1;
-  const tailAt = outerTokens(tokens, sourceAt).find((i) => endsSource(tokens, i)) ?? tokens.length;
+  const tailAt = topLevelTokenIndexes(tokens, sourceAt).find((i) => endsSource(tokens, i)) ?? tokens.length;
   return { sql, tokens, table, names, columnListAt, sourceAt, tailAt };
 }
 
@@ -358,7 +358,7 @@ interface ValueRow {
 
 /** The rows of `VALUES (…), (…)`; undefined for other queries. */
 function valueRows({ tokens, sourceAt, tailAt }: Insert): ValueRow[] | undefined {
-  const marks = outerTokens(tokens, sourceAt + 1, tailAt);
+  const marks = topLevelTokenIndexes(tokens, sourceAt + 1, tailAt);
   if (!isWord(tokens[sourceAt], 'VALUES') || !marks.every((i) => /^[(),]$/.test(tokens[i]?.text ?? ''))) {
     return undefined;
   }
@@ -366,7 +366,7 @@ function valueRows({ tokens, sourceAt, tailAt }: Insert): ValueRow[] | undefined
   const closeParens = marks.filter((i) => tokens[i]?.text === ')');
   return openParens.map((open, row) => {
     const end = closeParens[row] ?? tailAt;
-    const commas = outerTokens(tokens, open + 1, end).filter((i) => tokens[i]?.text === ',');
+    const commas = topLevelTokenIndexes(tokens, open + 1, end).filter((i) => tokens[i]?.text === ',');
     const starts = [open, ...commas];
     return {
       open: tokens[open] as Token,

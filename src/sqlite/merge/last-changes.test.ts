@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { rowId, type SourceRecord } from '../operations/row-changes.ts';
 import { ReplicatedPair, type Sql } from '../testing/replicated-pair.ts';
 import { LastChanges } from './last-changes.ts';
-import { SourceSchemas } from './source-schemas.ts';
+import { SchemaTranslator } from './schema-translator.ts';
 
 /** A log whose oldest records can be removed. */
 class ShortLog {
@@ -38,8 +38,8 @@ interface ChangesOf {
 }
 
 function changesOf({ pair, log, ...limits }: ChangesOf): LastChanges {
-  const connection = pair.primary.merging;
-  return new LastChanges({ connection, history: log, schemas: new SourceSchemas(connection, log), ...limits });
+  const connection = pair.primary.mergeConnection;
+  return new LastChanges({ connection, history: log, schemas: new SchemaTranslator(connection, log), ...limits });
 }
 
 const at = (timeMs: number) => ({ timeMs, timeCounter: 0 });
@@ -95,7 +95,7 @@ test('the rows that changed last are kept, and what others have changed there is
   let members = 0;
   const unseen = (id: bigint, seenTxId: number) => {
     members += 1;
-    return changes.unseen(rowId('t', [id]), seenTxId, Buffer.alloc(16, members))?.has(0);
+    return changes.unseen(rowId('t', [id]), seenTxId, Buffer.alloc(16, members))?.hasColumn(0);
   };
   log.write(10, 'CREATE TABLE t (id INTEGER PRIMARY KEY, a)');
   assert.equal(unseen(1n, 1), undefined);

@@ -7,14 +7,21 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { TableReference } from '../operations/row-changes.ts';
-import { type RecordHistory, recordAt, type SourceRecord, tableOf } from '../operations/row-changes.ts';
+import { type RecordHistory, recordAt, type SourceRecord, tableOfRowId } from '../operations/row-changes.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { type MemberView, type MergeNote, type NoteContent, notesIn } from './merge-notes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
-import { addChanges, type Change, changeOf, type RowChanges, RowHistoryReader, rekeyed } from './row-history.ts';
-import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
+import {
+  appendRowHistory,
+  historyAfterKeyChange,
+  RowHistoryReader,
+  type RowWriteHistory,
+  type WriteStamp,
+  writeStampOf,
+} from './row-history.ts';
+import type { SchemaTranslator, TranslatedTable } from './schema-translator.ts';
 
 /** The last change of a row that a member has made. */
 interface MemberChange extends MemberView {
@@ -27,7 +34,7 @@ export interface UnseenChanges {
   /** They have deleted the row. Another one has its key now. */
   readonly isReplaced: boolean;
   /** They have created a row with this key, by an insert or a new key. */
-  readonly isNew: boolean;
+  readonly isKeyCreated: boolean;
   /** They have inserted the row that has this key now. */
   readonly isInserted: boolean;
   /** The member has inserted the row, too, and both were merged into one. */
@@ -35,7 +42,7 @@ export interface UnseenChanges {
   /** The hub's row contains values that the member itself has written. */
   readonly hasOwnValues: boolean;
   /** Whether they have written this column. */
-  has(column: number): boolean;
+  hasColumn(column: number): boolean;
 }
 
 /** Maximum number of rows in the index, which takes up to about 50 MB. The rows with the oldest changes are evicted first. */
@@ -50,7 +57,7 @@ const unknownTime: ChangeTime = { timeMs: Number.POSITIVE_INFINITY, timeCounter:
 interface LastChangesOptions {
   readonly connection: Pick<MergeConnection, 'catalogue' | 'rollbacks'>;
   readonly history: RecordHistory;
-  readonly schemas: Pick<SourceSchemas, 'find' | 'identify'>;
+  readonly schemas: Pick<SchemaTranslator, 'find' | 'identify'>;
   readonly maxRows?: number;
   readonly maxBytes?: number;
 }
@@ -63,7 +70,7 @@ export class LastChanges {
   readonly #options: Required<LastChangesOptions>;
   readonly #reader: RowHistoryReader;
   /** By the identity of the row, in eviction order: the row that changed last is at the end. */
-  #rows = new Map<string, RowChanges>();
+  #rows = new Map<string, RowWriteHistory>();
   /** Each member's last change of each row, by `memberRowId`. */
   #memberChanges = new Map<string, MemberChange>();
   /** The first record that the index covers. */
@@ -75,7 +82,7 @@ export class LastChanges {
   /** All records before `#fromTxId` were logged at this time or earlier. */
   #startTime: ChangeTime = unknownTime;
   /** The last change that a merge has added directly, before its record was in the log. */
-  #lastTracked: Change | undefined;
+  #lastTracked: WriteStamp | undefined;
   /** The notes of the transaction that is being merged, which go into its record. */
   readonly #notes: MergeNote[] = [];
   #olderRecordBytes = 0;
@@ -102,22 +109,28 @@ export class LastChanges {
       return undefined;
     }
     // A join ends with the deletion of the row.
-    const isJoined = joinedTxId > 0 && joinedTxId >= (changes?.whole?.txId ?? 0);
-    if (!isJoined && Math.max(changes?.last.txId ?? 0, changes?.joined?.txId ?? 0) <= seenTxId) {
+    const isJoined = joinedTxId > 0 && joinedTxId >= (changes?.wholeRowChange?.txId ?? 0);
+    if (!isJoined && Math.max(changes?.last.txId ?? 0, changes?.lastMergedInsert?.txId ?? 0) <= seenTxId) {
       return undefined;
     }
-    const { whole, deleted, joined, isRekeyed, columns = new Map<number, Change>() } = changes ?? {};
-    const isByMember = (change: Change | undefined) => isWrittenBy(member, change);
-    const isUnseen = (change: Change | undefined) =>
+    const {
+      wholeRowChange,
+      lastDeletion,
+      lastMergedInsert,
+      isRekeyed,
+      columns = new Map<number, WriteStamp>(),
+    } = changes ?? {};
+    const isByMember = (change: WriteStamp | undefined) => isWrittenBy(member, change);
+    const isUnseen = (change: WriteStamp | undefined) =>
       change !== undefined && change.txId > seenTxId && !isByMember(change);
-    const hasOwnValues = [whole, ...columns.values()].some(isByMember);
+    const hasOwnValues = [wholeRowChange, ...columns.values()].some(isByMember);
     return {
-      isReplaced: (isRefused || (isUnseen(deleted) && Number(deleted?.txId) > joinedTxId)) && !hasOwnValues,
-      isNew: isJoined || isUnseen(whole) || isUnseen(joined),
-      isInserted: !isRekeyed && isUnseen(whole),
+      isReplaced: (isRefused || (isUnseen(lastDeletion) && Number(lastDeletion?.txId) > joinedTxId)) && !hasOwnValues,
+      isKeyCreated: isJoined || isUnseen(wholeRowChange) || isUnseen(lastMergedInsert),
+      isInserted: !isRekeyed && isUnseen(wholeRowChange),
       isJoined,
       hasOwnValues,
-      has: (column) => isUnseen(columns.get(column) ?? whole),
+      hasColumn: (column) => isUnseen(columns.get(column) ?? wholeRowChange),
     };
   }
 
@@ -157,7 +170,7 @@ export class LastChanges {
   }
 
   #addNote(row: string, content: NoteContent): void {
-    const table = this.#options.connection.catalogue.current.tables.get(tableOf(row));
+    const table = this.#options.connection.catalogue.current.tables.get(tableOfRowId(row));
     if (table !== undefined) {
       this.#notes.push({ table: referenceOf(table), row, content });
     }
@@ -188,7 +201,7 @@ export class LastChanges {
   trackReinsert(row: string, appliedTxId: number, member: Uint8Array, time: ChangeTime): void {
     const joined = this.#stampCurrentMerge(time, member);
     const last = this.#findLastChange(row, undefined, () => this.#fromTxId <= appliedTxId + 1) ?? joined;
-    addChanges(this.#rows, row, { last, joined });
+    appendRowHistory(this.#rows, row, { last, lastMergedInsert: joined });
     this.#addNote(row, { kind: 'inserted' });
   }
 
@@ -202,7 +215,7 @@ export class LastChanges {
   }
 
   /** Whether it is known why the hub lacks a row of a member: somebody has deleted it or changed its key, or the hub has refused it. */
-  explainsMissing(row: string, member: Uint8Array): boolean {
+  explainsMissingRow(row: string, member: Uint8Array): boolean {
     this.#findLastChange(row, undefined, () => false);
     return (
       this.#rows.get(row)?.isGone === true || this.#memberChanges.get(memberRowId(row, member))?.isRefused === true
@@ -210,12 +223,12 @@ export class LastChanges {
   }
 
   /** The last change of a column, however old it is; undefined if the log no longer shows it. */
-  lastWrite(row: string, column: number): Change | undefined {
+  lastWrite(row: string, column: number): WriteStamp | undefined {
     return this.#findLastChange(row, column, () => false);
   }
 
   /** The last change of some columns, or of the whole row, by somebody else. It is only for display, so it reads no older records. */
-  lastOther(row: string, columns: readonly number[] | undefined, member: Uint8Array): Change | undefined {
+  lastChangeByOthers(row: string, columns: readonly number[] | undefined, member: Uint8Array): WriteStamp | undefined {
     return (columns ?? [undefined])
       .flatMap((column) => this.#findLastChange(row, column, () => true) ?? [])
       .filter((change) => !isWrittenBy(member, change))
@@ -225,14 +238,14 @@ export class LastChanges {
 
   /** Tracks that the member has written values that the hub has already. The row changes of the record do not show such a write. */
   trackEqualWrite(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
-    addChanges(this.#rows, row, historyOfColumnWrite(this.#stampCurrentMerge(time, source), columns));
+    appendRowHistory(this.#rows, row, historyOfColumnWrite(this.#stampCurrentMerge(time, source), columns));
     this.#addNote(row, { kind: 'same', columns });
   }
 
   /** Tracks that the member has given a row a new key, under which its later changes name the row. */
   trackRekey(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
     const change = this.#stampCurrentMerge(time, member);
-    addChanges(this.#rows, newRow, rekeyed(change, this.#rows.get(row)?.columns));
+    appendRowHistory(this.#rows, newRow, historyAfterKeyChange(change, this.#rows.get(row)?.columns));
     const memberChange = this.#memberChanges.get(memberRowId(row, member));
     if (memberChange !== undefined) {
       this.#setMemberChange(newRow, member, { ...memberChange, joinedTxId: 0, isRefused: false });
@@ -240,18 +253,18 @@ export class LastChanges {
   }
 
   /** A change of the transaction that is being merged. */
-  #stampCurrentMerge({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): Change {
+  #stampCurrentMerge({ timeMs, timeCounter }: ChangeTime, source: Uint8Array): WriteStamp {
     const time = { timeMs, timeCounter };
-    this.#lastTracked = { txId: this.#options.history.lastTxId + 1, ...time, source, logged: time };
+    this.#lastTracked = { txId: this.#options.history.lastTxId + 1, ...time, memberId: source, loggedAt: time };
     return this.#lastTracked;
   }
 
-  #findLastChange(row: string, column: number | undefined, isEnough: () => boolean): Change | undefined {
+  #findLastChange(row: string, column: number | undefined, isEnough: () => boolean): WriteStamp | undefined {
     const find = () => {
-      const { last, columns, whole } = this.#rows.get(row) ?? {};
+      const { last, columns, wholeRowChange } = this.#rows.get(row) ?? {};
       return column === undefined
-        ? latestOf([last, whole, ...(columns?.values() ?? [])])
-        : (columns?.get(column) ?? whole);
+        ? latestOf([last, wholeRowChange, ...(columns?.values() ?? [])])
+        : (columns?.get(column) ?? wholeRowChange);
     };
     this.#catchUp();
     this.#readOlderUntil(() => find() !== undefined || isEnough());
@@ -273,7 +286,7 @@ export class LastChanges {
       this.#olderRecordBytes = 0;
       this.#isOverBudget = false;
       this.#throughTxId = lastTxId;
-      this.#throughTime = this.#changeAt(lastTxId)?.logged ?? unknownTime;
+      this.#throughTime = this.#changeAt(lastTxId)?.loggedAt ?? unknownTime;
     }
     if (this.#schema?.tables !== catalogue.current.tables) {
       this.#translateToNewSchema(this.#schema, catalogue.current);
@@ -290,16 +303,16 @@ export class LastChanges {
 
   /** Whether the log still has the last record that was read, and the transaction of `#lastTracked`. */
   #isIndexStillInLog(): boolean {
-    const { txId = 0, source } = this.#lastTracked ?? {};
-    const isTrackedRead = source === undefined || txId <= this.#throughTxId;
-    const isReadInLog = isDeepStrictEqual(this.#changeAt(this.#throughTxId)?.logged, this.#throughTime);
-    return isReadInLog && (isTrackedRead || isWrittenBy(source, this.#changeAt(txId)));
+    const { txId = 0, memberId } = this.#lastTracked ?? {};
+    const isTrackedRead = memberId === undefined || txId <= this.#throughTxId;
+    const isReadInLog = isDeepStrictEqual(this.#changeAt(this.#throughTxId)?.loggedAt, this.#throughTime);
+    return isReadInLog && (isTrackedRead || isWrittenBy(memberId, this.#changeAt(txId)));
   }
 
   /** Who has made a transaction, and when; undefined if the log does not have it. */
-  #changeAt(txId: number): Change | undefined {
+  #changeAt(txId: number): WriteStamp | undefined {
     const record = recordAt(this.#options.history, txId);
-    return record && changeOf(record);
+    return record && writeStampOf(record);
   }
 
   /** Converts the table names and column positions in the index to those of the new schema. */
@@ -313,7 +326,7 @@ export class LastChanges {
     const rename = <Value>(rows: ReadonlyMap<string, Value>, change: (value: Value, found: TranslatedTable) => Value) =>
       new Map(
         [...rows].flatMap(([row, value]): [string, Value][] => {
-          const name = tableOf(row);
+          const name = tableOfRowId(row);
           const found = tables.get(name) ?? {};
           return found.table === undefined ? [] : [[found.table.name + row.slice(name.length), change(value, found)]];
         }),
@@ -337,7 +350,7 @@ export class LastChanges {
       // `trackJoin` moves a row to the end without a newer change, so the order is not strict, and the range must never grow here.
       if (last.txId >= this.#fromTxId) {
         this.#fromTxId = last.txId + 1;
-        this.#startTime = last.logged;
+        this.#startTime = last.loggedAt;
       }
     }
   }
@@ -354,7 +367,7 @@ export class LastChanges {
   /** Adds older records to the index. Returns false without adding any if they exceed the budget. */
   #readOlder(fromTxId: number): boolean {
     const { history, maxRows, maxBytes } = this.#options;
-    const rows = new Map<string, RowChanges>();
+    const rows = new Map<string, RowWriteHistory>();
     const memberChanges = new Map<string, MemberChange>();
     let start: ChangeTime | undefined;
     for (const record of history.records(fromTxId)) {
@@ -370,7 +383,7 @@ export class LastChanges {
       }
     }
     for (const [row, changes] of this.#rows) {
-      addChanges(rows, row, changes);
+      appendRowHistory(rows, row, changes);
     }
     this.#rows = rows;
     this.#memberChanges =
@@ -381,22 +394,26 @@ export class LastChanges {
   }
 
   /** Replays the merge notes of an older record. Newer records need no replay, because this object has produced their notes. */
-  #replayNotes(rows: Map<string, RowChanges>, memberChanges: Map<string, MemberChange>, record: SourceRecord): void {
-    let recordStamp: Change | undefined;
+  #replayNotes(
+    rows: Map<string, RowWriteHistory>,
+    memberChanges: Map<string, MemberChange>,
+    record: SourceRecord,
+  ): void {
+    let recordStamp: WriteStamp | undefined;
     for (const { table, row: logged, content } of notesIn(record.operations)) {
       const found = this.#options.schemas.find(table, record);
-      recordStamp ??= changeOf(record);
-      if (found.table === undefined || recordStamp.source === undefined) {
+      recordStamp ??= writeStampOf(record);
+      if (found.table === undefined || recordStamp.memberId === undefined) {
         continue;
       }
       const row = found.table.name + logged.slice(table.name.length);
       if (content.kind === 'same') {
         const columns = content.columns.map((column) => this.#reader.positionOf(found, column));
-        addChanges(rows, row, historyOfColumnWrite(recordStamp, columns));
+        appendRowHistory(rows, row, historyOfColumnWrite(recordStamp, columns));
       } else if (content.kind === 'inserted') {
-        addChanges(rows, row, { last: rows.get(row)?.last ?? recordStamp, joined: recordStamp });
+        appendRowHistory(rows, row, { last: rows.get(row)?.last ?? recordStamp, lastMergedInsert: recordStamp });
       } else {
-        memberChanges.set(memberRowId(row, recordStamp.source), { ...content, txId: record.txId });
+        memberChanges.set(memberRowId(row, recordStamp.memberId), { ...content, txId: record.txId });
       }
     }
   }
@@ -407,7 +424,7 @@ function isJoinedOrRefused(view: MemberView | undefined): boolean {
   return view !== undefined && (view.joinedTxId > 0 || view.isRefused);
 }
 
-function historyOfColumnWrite(change: Change, columns: readonly number[]): RowChanges {
+function historyOfColumnWrite(change: WriteStamp, columns: readonly number[]): RowWriteHistory {
   return { last: change, columns: new Map(columns.map((column) => [column, change])) };
 }
 
@@ -416,12 +433,12 @@ function memberRowId(row: string, member: Uint8Array): string {
 }
 
 /** The change with the latest time. A merged change can be older than one that was logged before it. */
-function latestOf(changes: readonly (Change | undefined)[]): Change | undefined {
+function latestOf(changes: readonly (WriteStamp | undefined)[]): WriteStamp | undefined {
   return changes.reduce((latest, change) => (latest && !(change && isLater(change, latest)) ? latest : change));
 }
 
-function isWrittenBy(member: Uint8Array, change: Change | undefined): boolean {
-  return change?.source !== undefined && Buffer.compare(change.source, member) === 0;
+function isWrittenBy(member: Uint8Array, change: WriteStamp | undefined): boolean {
+  return change?.memberId !== undefined && Buffer.compare(change.memberId, member) === 0;
 }
 
 function referenceOf({ name, keyedByPrimaryKey, keyColumns, valueColumns }: TableShape): TableReference {

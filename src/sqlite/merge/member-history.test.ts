@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasLocalChanges } from '../operations/row-changes.ts';
-import { isOtherCopy, requireOwnTransaction, requireSameRecords, transactionOf } from './member-history.ts';
+import {
+  isForkedMemberError,
+  requireOwnTransaction,
+  requireSameRecords,
+  toMergedTransaction,
+} from './member-history.ts';
 import type { MergeNode, NodeCopy } from './testing/merge-node.ts';
 import { Trio } from './testing/merge-trio.ts';
 
@@ -31,9 +36,9 @@ for (const count of [0, 1, 2, 5]) {
     for (const name of written) {
       add(trio, name);
     }
-    assert.throws(() => berlin.take(hub), isOtherCopy);
+    assert.throws(() => berlin.pull(hub), isForkedMemberError);
     for (const record of berlin.records(copy.lastTxId + 1).filter(({ operations }) => hasLocalChanges(operations))) {
-      assert.throws(() => hub.merge(berlin, record), isOtherCopy);
+      assert.throws(() => hub.merge(berlin, record), isForkedMemberError);
     }
     assert.deepEqual([names(trio, hub), names(trio, berlin)], ['A1,A2,A3', written.join()]);
   });
@@ -50,8 +55,8 @@ test('a member that was put back learns which of its transactions the hub has, a
   putBack(berlin, copy);
   add(trio, 'B');
   assert.throws(
-    () => berlin.take(hub),
-    (error) => isOtherCopy(error) && error.details?.['sharedTxId'] === copy.lastTxId,
+    () => berlin.pull(hub),
+    (error) => isForkedMemberError(error) && error.details?.['sharedTxId'] === copy.lastTxId,
   );
 });
 
@@ -69,24 +74,27 @@ test('a member continues after it was put back from a copy that has all merged t
 const record = (txId: number, term: number, hash = 'own') => ({ txId, term, hash: Buffer.alloc(32, hash) });
 
 test('transactions that a failover has lost are not taken for those of another copy', () => {
-  const lost = transactionOf(record(15, 1, 'lost'));
+  const lost = toMergedTransaction(record(15, 1, 'lost'));
   requireOwnTransaction(lost, record(11, 2), undefined);
   requireOwnTransaction(lost, record(20, 2), record(15, 2));
-  assert.throws(() => requireOwnTransaction(lost, record(20, 2), record(15, 1)), isOtherCopy);
-  assert.throws(() => requireOwnTransaction(transactionOf(record(5, 3)), record(20, 2), record(5, 2)), isOtherCopy);
+  assert.throws(() => requireOwnTransaction(lost, record(20, 2), record(15, 1)), isForkedMemberError);
+  assert.throws(
+    () => requireOwnTransaction(toMergedTransaction(record(5, 3)), record(20, 2), record(5, 2)),
+    isForkedMemberError,
+  );
 });
 
 test('without a fingerprint from the hub, only a transaction beyond the log is noticed', () => {
   const merged = { txId: 15, term: 1, fingerprint: 0 };
   requireOwnTransaction(merged, record(20, 1), record(15, 1));
-  assert.throws(() => requireOwnTransaction(merged, record(14, 1), undefined), isOtherCopy);
+  assert.throws(() => requireOwnTransaction(merged, record(14, 1), undefined), isForkedMemberError);
 });
 
 test('the hub refuses records of an earlier version that contradict the merged transaction', () => {
-  const merged = transactionOf(record(15, 1));
+  const merged = toMergedTransaction(record(15, 1));
   requireSameRecords(merged, [record(14, 1), record(15, 1), record(16, 1)]);
   requireSameRecords(merged, [record(16, 1)]);
   requireSameRecords(merged, [record(10, 1), record(16, 2)]);
-  assert.throws(() => requireSameRecords(merged, [record(15, 1, 'other')]), isOtherCopy);
-  assert.throws(() => requireSameRecords(merged, [record(14, 1), record(16, 1)]), isOtherCopy);
+  assert.throws(() => requireSameRecords(merged, [record(15, 1, 'other')]), isForkedMemberError);
+  assert.throws(() => requireSameRecords(merged, [record(14, 1), record(16, 1)]), isForkedMemberError);
 });

@@ -6,7 +6,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
 import { type RecordHistory, recordAt, type SourceRecord } from '../operations/row-changes.ts';
-import { mergeOf } from './hub-changes.ts';
+import { mergeOperationOf } from './hub-changes.ts';
 import type { MergedTransaction } from './merge-positions.ts';
 
 type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
@@ -14,7 +14,7 @@ type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
 const fingerprintBytes = 6;
 
 /** Identifies a record of a member by its number, its term and a fingerprint, which is the start of its hash. */
-export function transactionOf({ txId, term, hash }: HashedPosition): MergedTransaction {
+export function toMergedTransaction({ txId, term, hash }: HashedPosition): MergedTransaction {
   const fingerprint = hash?.subarray(0, fingerprintBytes).reduce((number, byte) => number * 256 + byte, 0) ?? 0;
   return { txId, term, fingerprint };
 }
@@ -47,7 +47,7 @@ export function requireOwnTransaction(
 }
 
 /** Like `requireOwnTransaction`, but reads the records from the member's log. */
-export function requireInLog(merged: MergedTransaction, history: RecordHistory): void {
+export function requireMergedInLog(merged: MergedTransaction, history: RecordHistory): void {
   const localRecord = recordAt(history, merged.txId);
   // Reading the last record is only needed if the merged one is missing.
   const tip = localRecord?.term === merged.term ? localRecord : recordAt(history, history.lastTxId);
@@ -59,7 +59,7 @@ export function requireInLog(merged: MergedTransaction, history: RecordHistory):
  * have; the hub lacks the later ones of this copy. The error stays as it is if the hub's log does not show the fork point.
  * @param hubRecords reads the hub's records that this copy has not applied
  */
-export function withLastShared(
+export function withForkPoint(
   error: QuorateError,
   { databaseId, history }: { readonly databaseId: Uint8Array; readonly history: RecordHistory },
   hubRecords: () => Iterable<SourceRecord>,
@@ -67,15 +67,15 @@ export function withLastShared(
   let last: Position | undefined;
   try {
     for (const { operations } of hubRecords()) {
-      const { before, after } = mergeOf(operations, databaseId) ?? {};
+      const { before, after } = mergeOperationOf(operations, databaseId) ?? {};
       if (before !== undefined && after !== undefined) {
         last = before.merged;
         // The hub stores the fingerprint in `own.term`.
-        requireInLog({ ...after.merged, fingerprint: after.own.term }, history);
+        requireMergedInLog({ ...after.merged, fingerprint: after.own.term }, history);
       }
     }
   } catch (thrown) {
-    if (isOtherCopy(thrown) && last !== undefined) {
+    if (isForkedMemberError(thrown) && last !== undefined) {
       const details = { ...error.details, sharedTxId: last.txId, sharedTerm: last.term };
       return new QuorateError(error.code, error.message, { hint: error.hint, details });
     }
@@ -114,12 +114,13 @@ export function continuesMerged(
   records: readonly HashedPosition[],
 ): boolean {
   return (
-    isSameTransaction(merged, expected) || records.some((record) => isSameTransaction(merged, transactionOf(record)))
+    isSameTransaction(merged, expected) ||
+    records.some((record) => isSameTransaction(merged, toMergedTransaction(record)))
   );
 }
 
 function hasOtherFingerprint(record: HashedPosition, merged: MergedTransaction): boolean {
-  const { fingerprint } = transactionOf(record);
+  const { fingerprint } = toMergedTransaction(record);
   return fingerprint !== 0 && merged.fingerprint !== 0 && fingerprint !== merged.fingerprint;
 }
 
@@ -135,6 +136,6 @@ function forkedMemberError({ txId }: Position): QuorateError {
 }
 
 /** Whether an error says that the hub has merged transactions of another copy of this member. */
-export function isOtherCopy(error: unknown): error is QuorateError {
+export function isForkedMemberError(error: unknown): error is QuorateError {
   return error instanceof QuorateError && error.details?.['otherCopy'] === true;
 }

@@ -28,14 +28,14 @@ function writeOnce(node: MergeNode, key: string | undefined, ...statements: stri
 }
 
 function rows(node: MergeNode, sql: string): unknown[][] {
-  return node.connection.merging.db
+  return node.connection.mergeConnection.db
     .prepare(sql)
     .all()
     .map((row) => Object.values(row));
 }
 
 function push(member: MergeNode, hub: MergeNode): void {
-  for (const record of member.records(member.mergedBy(hub) + 1)) {
+  for (const record of member.records(member.lastTxIdMergedBy(hub) + 1)) {
     if (hasLocalChanges(record.operations)) {
       hub.merge(member, record);
     }
@@ -67,7 +67,7 @@ test('values of a UNIQUE expression move between rows, also in small transaction
   const { hub, members } = group(t, [2], [...schema, "INSERT INTO u VALUES (1, 'a'), (2, 'b'), (3, 'c')"]);
   write(hub, "UPDATE u SET mail = 'A'  || id");
   write(hub, "UPDATE u SET mail = iif(id = 3, 'a', char(97 + id))");
-  members[0]?.take(hub);
+  members[0]?.pull(hub);
   assert.deepEqual(rows(members[0] as MergeNode, 'SELECT * FROM u'), rows(hub, 'SELECT * FROM u'));
 });
 
@@ -92,15 +92,15 @@ test('a change of the hub in a row that a member has changed, too, arrives when 
   const [member] = members as [MergeNode];
   for (const [id, isRestarted] of [false, true].entries()) {
     write(hub, `INSERT INTO t VALUES (${id}, 0, 0)`);
-    member.take(hub);
+    member.pull(hub);
     write(member, `UPDATE t SET b = 1 WHERE id = ${id}`);
     write(hub, `UPDATE t SET a = 1 WHERE id = ${id}`);
-    member.take(hub);
+    member.pull(hub);
     if (isRestarted) {
       member.restart();
     }
     push(member, hub);
-    member.take(hub);
+    member.pull(hub);
     assert.deepEqual(rows(member, `SELECT a, b FROM t WHERE id = ${id}`), [[1n, 1n]], `restarted: ${isRestarted}`);
   }
 });
@@ -114,7 +114,7 @@ test('a member gets the later row of the hub when it has inserted and deleted an
   }
   write(member, 'DELETE FROM t');
   push(member, hub);
-  member.take(hub);
+  member.pull(hub);
   assert.deepEqual(
     [hub, member].map((node) => rows(node, 'SELECT * FROM t')),
     [[[1n, 'same']], [[1n, 'same']]],
@@ -130,7 +130,7 @@ test('a new primary of a member takes back what the hub has refused, also if its
   push(member, hub);
   write(hub, 'DELETE FROM t WHERE id = 1');
   member.failOver(copy, member.nowMs);
-  member.take(hub);
+  member.pull(hub);
   assert.deepEqual(rows(member, 'SELECT * FROM t'), rows(hub, 'SELECT * FROM t'));
 });
 
@@ -141,13 +141,13 @@ test('a transaction that the hub has merged together with a lost one is taken ba
   write(member, "INSERT INTO t VALUES (2, 'taken')");
   const copy = member.copy();
   write(member, "INSERT INTO t VALUES (3, 'lost')");
-  hub.merge(member, ...member.records(member.mergedBy(hub) + 1));
+  hub.merge(member, ...member.records(member.lastTxIdMergedBy(hub) + 1));
   write(hub, 'DELETE FROM t WHERE id = 1');
   for (let i = 10; i < 50; i++) {
     write(hub, `INSERT INTO t VALUES (${i}, hex(zeroblob(50)) || ${i})`);
   }
   member.failOver(copy, member.nowMs);
-  member.take(hub);
+  member.pull(hub);
   assert.deepEqual(rows(member, 'SELECT * FROM t'), rows(hub, 'SELECT * FROM t'));
 });
 
@@ -158,8 +158,8 @@ test('with an older copy of the hub, a member does not count later writes as mer
   write(member, 'INSERT INTO t VALUES (1)');
   const { lastTxId } = member;
   push(member, hub);
-  assert.ok(member.take(hub).merged.txId >= lastTxId);
-  assert.ok(member.take(older).merged.txId < lastTxId);
+  assert.ok(member.pull(hub).merged.txId >= lastTxId);
+  assert.ok(member.pull(older).merged.txId < lastTxId);
 });
 
 test('a table that the hub has dropped and created again, or a column, has its new content on members', (t) => {
@@ -167,7 +167,7 @@ test('a table that the hub has dropped and created again, or a column, has its n
   const { hub, members } = group(t, [1], [table, "INSERT INTO t VALUES (1, 'old'), (2, 'old')"]);
   const [member] = members as [MergeNode];
   const assertSame = () => {
-    member.take(hub);
+    member.pull(hub);
     assert.deepEqual(rows(member, 'SELECT * FROM t'), rows(hub, 'SELECT * FROM t'));
   };
   assertSame();
@@ -213,7 +213,7 @@ test('writes to a column that the hub has renamed are kept, and those to a dropp
     ['{"a":1}', 'dropped column', '{"gone":"lost","last":"new"}'],
     ['{"a":2}', 'dropped column', '{"gone":"lost"}'],
   ]);
-  member.take(hub);
+  member.pull(hub);
   assert.deepEqual(rows(member, 'SELECT * FROM t'), rows(hub, 'SELECT * FROM t'));
 });
 
@@ -222,7 +222,7 @@ test('a member takes more rows than fit into one transaction', (t) => {
   for (let i = 0; i < 20; i++) {
     write(hub, 'INSERT INTO t (v) VALUES (zeroblob(300000))');
   }
-  members[0]?.take(hub);
+  members[0]?.pull(hub);
   assert.deepEqual(rows(members[0] as MergeNode, 'SELECT count(*) FROM t'), [[20n]]);
 });
 
@@ -232,14 +232,14 @@ test('a round that another one has overtaken between two of its transactions bri
   for (let id = 0; id < 20; id++) {
     write(hub, `INSERT INTO t VALUES (${id}, hex(zeroblob(50)))`);
   }
-  let { rest } = member.takeSome(hub);
-  assert.ok(rest);
-  member.take(hub);
+  let { continuation } = member.pullOneTransaction(hub);
+  assert.ok(continuation);
+  member.pull(hub);
   write(member, 'DELETE FROM t WHERE id = 19');
   push(member, hub);
-  member.take(hub);
-  while (rest !== undefined) {
-    ({ rest } = member.takeSome(hub, undefined, rest));
+  member.pull(hub);
+  while (continuation !== undefined) {
+    ({ continuation } = member.pullOneTransaction(hub, undefined, continuation));
   }
   assert.deepEqual(rows(member, 'SELECT * FROM t'), rows(hub, 'SELECT * FROM t'));
 });
@@ -268,7 +268,7 @@ test('a write that a client repeats on another member with the same key takes ef
     assert.deepEqual(rows(hub, 'SELECT v FROM t'), [['paid']]);
   }
   for (const member of members) {
-    member.take(hub);
+    member.pull(hub);
     assert.deepEqual(rows(member, 'SELECT * FROM t'), rows(hub, 'SELECT * FROM t'));
   }
 });
@@ -283,11 +283,11 @@ test('a table that a migration has built again keeps its rows and the writes tha
   write(hub, 'INSERT INTO n SELECT * FROM t');
   write(hub, 'DROP TABLE t');
   write(hub, 'ALTER TABLE n RENAME TO t');
-  member.take(hub);
+  member.pull(hub);
   assert.deepEqual(rows(member, 'SELECT t FROM child'), [[1n]]);
   assert.deepEqual(rows(member, 'SELECT v FROM t'), [['a'], ['b']]);
   push(member, hub);
-  member.take(hub);
+  member.pull(hub);
   assert.deepEqual(rows(member, 'SELECT v FROM t'), [['A'], ['b']]);
 });
 
@@ -327,8 +327,8 @@ test('unusual values and tables are merged and taken exactly', (t) => {
   const contentOf = (node: MergeNode) =>
     Object.keys(tables).map((name) => rows(node, `SELECT *, typeof(v), hex(v) FROM ${name} ORDER BY 1, 2`));
   for (const member of members) {
-    member.take(hub);
+    member.pull(hub);
     assert.deepEqual(contentOf(member), contentOf(hub));
-    assert.deepEqual(member.connection.merging.db.prepare('PRAGMA integrity_check').all().length, 1);
+    assert.deepEqual(member.connection.mergeConnection.db.prepare('PRAGMA integrity_check').all().length, 1);
   }
 });

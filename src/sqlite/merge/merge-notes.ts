@@ -8,7 +8,7 @@
 import { ByteReader } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
 import { tableFlags } from '../operations/operation-format.ts';
-import { keyBytesOf, mergePayload, type TableReference } from '../operations/row-changes.ts';
+import { keyBytesOfRowId, mergePayload, type TableReference } from '../operations/row-changes.ts';
 import { decodeMerge } from './merge-positions.ts';
 
 /** How a row of a member relates to the hub's row with the same key, until the member has applied the hub's version. */
@@ -52,7 +52,7 @@ export function encodeNotes(notes: readonly MergeNote[], maxBytes: number): Uint
       break;
     }
   }
-  return notesWriter.take();
+  return notesWriter.finish();
 }
 
 function writeNote(writer: ByteWriter, { table, row, content }: MergeNote): void {
@@ -61,7 +61,7 @@ function writeNote(writer: ByteWriter, { table, row, content }: MergeNote): void
   writer.byte(table.keyedByPrimaryKey ? tableFlags.keyedByPrimaryKey : 0);
   writer.varint(table.keyCount);
   writer.varint(table.valueCount);
-  writer.sizedBytes(keyBytesOf(row));
+  writer.sizedBytes(keyBytesOfRowId(row));
   for (const number of numbersOf(content)) {
     writer.varint(number);
   }
@@ -86,7 +86,7 @@ export function* notesIn(operations: Uint8Array): Generator<MergeNote> {
   }
   const reader = new ByteReader(payload);
   decodeMerge(reader);
-  while (!reader.done) {
+  while (!reader.isAtEnd) {
     const note = new ByteReader(reader.sizedView());
     const kind = noteKinds[note.byte()];
     if (kind !== undefined) {

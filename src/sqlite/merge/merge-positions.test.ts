@@ -12,9 +12,9 @@ function move(pair: ReplicatedPair, after: MergePosition): CapturedTransaction {
   const { primary } = pair;
   primary.begin();
   primary.beginClient();
-  const positions = new MergePositions(primary.merging.db);
+  const positions = new MergePositions(primary.mergeConnection.db);
   const payload = positions.move(source, positions.find(source), after);
-  primary.merging.capture.buffer.append(operationKinds.merge, payload);
+  primary.mergeConnection.capture.buffer.append(operationKinds.merge, payload);
   const captured = primary.endClient();
   primary.commit();
   pair.apply(captured);

@@ -10,7 +10,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { locate, type Position, type ShownHistory, type TermStart } from '../../position/interface.ts';
 import type { ByteReader } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
-import { mergeTable } from '../schema/internal-schema.ts';
+import { mergeProgressTable } from '../schema/internal-schema.ts';
 
 /** How far a database has merged another one. */
 export interface MergePosition {
@@ -36,7 +36,7 @@ export const noTransaction: MergedTransaction = { txId: 0, term: 0, fingerprint:
  * The position that a hub stores for a member. The hub has no use for `own`, so `own.term` holds the fingerprint. Earlier versions
  * replicate this number, and reset it to 0 when they merge, so it never belongs to another transaction.
  */
-export function memberPosition({ txId, term, fingerprint }: MergedTransaction): MergePosition {
+export function toStoredMemberPosition({ txId, term, fingerprint }: MergedTransaction): MergePosition {
   return { merged: { txId, term }, own: { txId: 0, term: fingerprint } };
 }
 
@@ -60,7 +60,7 @@ export interface MergeOperation {
 }
 
 /** The transactions of a member that the hub has merged in one. */
-export interface Merged extends ChangeTime {
+export interface MergedRun extends ChangeTime {
   /** The first of these transactions whose changes are not exactly the same on the hub; 0 if there is none. */
   readonly alteredFrom: number;
 }
@@ -74,7 +74,7 @@ interface SourceIdentity {
 }
 
 /** Id of the position for a source. If there are several, the first half depends on the name, and the other one on the database. */
-export function positionId({ databaseId, source }: SourceIdentity): Uint8Array {
+export function mergePositionId({ databaseId, source }: SourceIdentity): Uint8Array {
   return source === undefined ? databaseId : Buffer.concat([halfIdHashOf(source.name), halfIdHashOf(databaseId)]);
 }
 
@@ -90,8 +90,8 @@ const writer = new ByteWriter(64 * 1024);
 
 const zeroPosition = { txId: 0, term: 0 };
 /** The position before anything was merged. */
-export const never: MergePosition = { merged: zeroPosition, own: zeroPosition };
-const nothingMerged: Merged = { timeMs: 0, timeCounter: 0, alteredFrom: 0 };
+export const initialMergePosition: MergePosition = { merged: zeroPosition, own: zeroPosition };
+const nothingMerged: MergedRun = { timeMs: 0, timeCounter: 0, alteredFrom: 0 };
 
 export function isLater(one: ChangeTime, other: ChangeTime): boolean {
   return one.timeMs > other.timeMs || (one.timeMs === other.timeMs && one.timeCounter > other.timeCounter);
@@ -105,13 +105,13 @@ export class MergePositions {
   readonly #remove: StatementSync;
 
   constructor(db: DatabaseSync) {
-    this.#find = db.prepare(`SELECT tx_id, term, own_tx_id, own_term FROM main.${mergeTable} WHERE source = ?`);
+    this.#find = db.prepare(`SELECT tx_id, term, own_tx_id, own_term FROM main.${mergeProgressTable} WHERE source = ?`);
     const columns = '(tx_id, term, own_tx_id, own_term, source)';
-    this.#insert = db.prepare(`INSERT INTO main.${mergeTable} ${columns} VALUES (?, ?, ?, ?, ?)`);
+    this.#insert = db.prepare(`INSERT INTO main.${mergeProgressTable} ${columns} VALUES (?, ?, ?, ?, ?)`);
     this.#update = db.prepare(
-      `UPDATE main.${mergeTable} SET tx_id = ?, term = ?, own_tx_id = ?, own_term = ? WHERE source = ?`,
+      `UPDATE main.${mergeProgressTable} SET tx_id = ?, term = ?, own_tx_id = ?, own_term = ? WHERE source = ?`,
     );
-    this.#remove = db.prepare(`DELETE FROM main.${mergeTable} WHERE source = ?`);
+    this.#remove = db.prepare(`DELETE FROM main.${mergeProgressTable} WHERE source = ?`);
   }
 
   find(source: Uint8Array): MergePosition | undefined {
@@ -145,10 +145,16 @@ export class MergePositions {
     source: Uint8Array,
     before: MergePosition | undefined,
     after: MergePosition,
-    merged: Merged = nothingMerged,
+    merged: MergedRun = nothingMerged,
   ): Uint8Array {
     this.set(source, after);
-    return encodeMerge({ source, before: before ?? never, after, time: merged, alteredFrom: merged.alteredFrom });
+    return encodeMerge({
+      source,
+      before: before ?? initialMergePosition,
+      after,
+      time: merged,
+      alteredFrom: merged.alteredFrom,
+    });
   }
 }
 
@@ -159,11 +165,11 @@ export class MergePositions {
 export function removePositions(db: DatabaseSync, name?: string): Uint8Array[] {
   const positions = new MergePositions(db);
   const start = name === undefined ? new Uint8Array() : halfIdHashOf(name);
-  const sql = `SELECT source FROM main.${mergeTable} WHERE substr(source, 1, ?) = ?`;
+  const sql = `SELECT source FROM main.${mergeProgressTable} WHERE substr(source, 1, ?) = ?`;
   const sources = db.prepare(sql).all(start.length, start);
   return sources.map((row) => {
     const source = row['source'] as Uint8Array;
-    return positions.move(source, positions.find(source), never);
+    return positions.move(source, positions.find(source), initialMergePosition);
   });
 }
 
@@ -202,7 +208,7 @@ export function isSamePosition(one: MergePosition, other: MergePosition): boolea
  * The last transaction of a log that the hub has merged. After a failover of the member, the hub may have merged others, which its
  * log has lost. If the hub has merged none, that is the transaction before the log.
  */
-export function lastMerged(
+export function lastMergedTxId(
   merged: Position | undefined,
   { firstTxId, lastTxId }: { readonly firstTxId: number; readonly lastTxId: number },
   termStarts: readonly TermStart[],
@@ -210,14 +216,14 @@ export function lastMerged(
   if (merged === undefined || merged.txId === 0) {
     return firstTxId - 1;
   }
-  return Math.min(lastShared(merged, { appliedTxId: lastTxId, termStarts }), lastTxId);
+  return Math.min(lastSharedTxId(merged, { appliedTxId: lastTxId, termStarts }), lastTxId);
 }
 
 /**
  * The last transaction that this history shares with the one that `position` belongs to. They diverge if a failover has replaced
  * transactions.
  */
-export function lastShared(position: Position, history: ShownHistory): number {
+export function lastSharedTxId(position: Position, history: ShownHistory): number {
   const next =
     locate(position, history) === 'replaced' ? history.termStarts.find(({ term }) => term > position.term) : undefined;
   return next === undefined ? position.txId : Math.min(position.txId, next.txId - 1);

@@ -3,10 +3,10 @@
  * multi-primary hub needs their net effect when it merges the transaction of a member, which is a writable copy of the hub.
  */
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
-import { changedValues, isRekeyed, type RowChange, updateOf, valueChanges } from '../operations/row-changes.ts';
-import { isSame } from '../operations/row-image.ts';
+import { buildUpdate, changedValues, isRekeyed, type RowChange, valueChanges } from '../operations/row-changes.ts';
+import { isSameStoredValue } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { identityOf, isSameKey, type MergedChange, type TableChange } from './row-identity.ts';
+import { isSameKey, type MergedChange, rowIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A row that a transaction has deleted and inserted again, with the positions of both changes. */
 interface Reinsertion {
@@ -22,7 +22,7 @@ interface Reinsertion {
  * Leaves out updates that change nothing.
  * @param uniqueColumnsOf positions of the value columns that a unique index may depend on
  */
-export function withJoinedUpdates(
+export function coalesceReinserts(
   changes: readonly TableChange[],
   uniqueColumnsOf: (table: TableShape) => ReadonlySet<number>,
 ): TableChange[] {
@@ -84,7 +84,7 @@ function changedKeysIn(deletions: readonly TableChange[], inserts: readonly Tabl
   for (const { change: deleted } of deletions) {
     const inserted = byRowid.get(deleted.rowid);
     if (inserted !== undefined && !isSameKey(deleted.key, inserted.key)) {
-      moves.set(identityOf(table, deleted.key), { deleted, inserted, target: identityOf(table, inserted.key) });
+      moves.set(rowIdentityOf(table, deleted.key), { deleted, inserted, target: rowIdentityOf(table, inserted.key) });
     }
   }
   const ordered = orderKeyMoves(moves);
@@ -93,8 +93,8 @@ function changedKeysIn(deletions: readonly TableChange[], inserts: readonly Tabl
   }
   const paired = new Set(ordered.flatMap(({ deleted, inserted }) => [deleted, inserted]));
   const updates = ordered.map(({ deleted, inserted }) => {
-    const keys = { flags: changeFlags.rekeyed, key: deleted.key, newKey: inserted.key };
-    return { table, change: updateOf(keys, valueChanges(deleted.before, inserted.after)) };
+    const keys = { flags: changeFlags.keyChanged, key: deleted.key, newKey: inserted.key };
+    return { table, change: buildUpdate(keys, valueChanges(deleted.before, inserted.after)) };
   });
   const isUnpaired = ({ change }: TableChange) => !paired.has(change);
   return [...deletions.filter(isUnpaired), ...updates, ...inserts.filter(isUnpaired)];
@@ -126,7 +126,7 @@ function reinsertionsIn(changes: readonly TableChange[]): Reinsertion[] {
     if (change.kind !== rowItems.delete && deletions.size === 0) {
       continue;
     }
-    const row = identityOf(table, change.key);
+    const row = rowIdentityOf(table, change.key);
     const deletion = deletions.get(row);
     deletions.delete(row);
     if (change.kind === rowItems.delete) {
@@ -140,16 +140,16 @@ function reinsertionsIn(changes: readonly TableChange[]): Reinsertion[] {
 
 function movesUniqueValue({ deleted, inserted }: Reinsertion, unique: ReadonlySet<number>): boolean {
   const changes = valueChanges(deleted.before, inserted.after);
-  return isSame(deleted.rowid, inserted.rowid) && changes.some(({ column }) => unique.has(column));
+  return isSameStoredValue(deleted.rowid, inserted.rowid) && changes.some(({ column }) => unique.has(column));
 }
 
 function updateOfChangedColumns(deleted: MergedChange, inserted: MergedChange): MergedChange {
-  return { ...inserted, ...updateOf(inserted, valueChanges(deleted.before, inserted.after)) };
+  return { ...inserted, ...buildUpdate(inserted, valueChanges(deleted.before, inserted.after)) };
 }
 
 function updateOfAllColumns(deleted: MergedChange, inserted: MergedChange): MergedChange {
   const values = inserted.after.map((after, column) => ({ column, before: deleted.before[column] ?? null, after }));
-  return { ...inserted, ...updateOf(inserted, values), isReinserted: true };
+  return { ...inserted, ...buildUpdate(inserted, values), isReinserted: true };
 }
 
 function isNoOpUpdate(change: MergedChange): boolean {
@@ -158,11 +158,11 @@ function isNoOpUpdate(change: MergedChange): boolean {
 }
 
 /** For each insert of a row that the same transaction deletes again, the later changes of that row. */
-export function temporaryRows(changes: readonly TableChange[]): ReadonlyMap<RowChange, readonly RowChange[]> {
+export function findTemporaryRows(changes: readonly TableChange[]): ReadonlyMap<RowChange, readonly RowChange[]> {
   const found = new Map<RowChange, readonly RowChange[]>();
   const open = new Map<string, { readonly insert: RowChange; readonly later: RowChange[] }>();
   for (const { table, change } of changes) {
-    const row = identityOf(table, change.key);
+    const row = rowIdentityOf(table, change.key);
     const inserted = open.get(row);
     inserted?.later.push(change);
     if (change.kind === rowItems.insert) {

@@ -39,7 +39,7 @@ const kinds: Readonly<Record<string, (directory: string) => MergeNode[]>> = {
   publication: (directory) => {
     const hub = newHub(directory);
     const publication = new MergeNode(path.join(directory, 'publication'), 0, clock);
-    publication.take(hub, { source: 'shop', tables: [{ name: 'item' }] });
+    publication.pull(hub, { source: 'shop', tables: [{ name: 'item' }] });
     return [publication, hub];
   },
   collection: (directory) => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { QuorateError } from '../../errors/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { updateOf } from '../operations/row-changes.ts';
+import { buildUpdate } from '../operations/row-changes.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { ParkedChanges } from './parked-changes.ts';
 
@@ -13,7 +13,7 @@ test('a long chain of rows that need each other is not tried again for each of t
   for (const keys of [Array.from({ length: 1000 }, (_, i) => i), Array.from({ length: 1000 }, (_, i) => 999 - i)]) {
     const parked = new ParkedChanges();
     for (const key of keys) {
-      const change = { ...updateOf({ flags: 0, key: [key], newKey: [] }, []), kind: rowItems.insert };
+      const change = { ...buildUpdate({ flags: 0, key: [key], newKey: [] }, []), kind: rowItems.insert };
       parked.add({ table, change, cause });
     }
     const applied = new Set<unknown>([-1]);

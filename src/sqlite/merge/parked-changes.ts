@@ -4,24 +4,24 @@
  * the cause.
  */
 import type { QuorateError } from '../../errors/interface.ts';
-import { wholeRow } from '../apply/table-writer.ts';
+import { wholeRowChange } from '../apply/table-writer.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange, rowId } from '../operations/row-changes.ts';
-import { isSame } from '../operations/row-image.ts';
+import { isSameStoredValue } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { type CapturedRows, capturedSince, type MergeConnection } from './captured-rows.ts';
-import { identityOf, newIdentityOf, type TableChange } from './row-identity.ts';
+import { type CapturedRows, changesCapturedSince, type MergeConnection } from './captured-rows.ts';
+import { newIdentityOf, rowIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A change that violates a constraint now, but may succeed after other changes of its transaction. */
-export interface Parked extends TableChange {
+export interface ParkedMergeChange extends TableChange {
   /** Undefined if it only waits for an earlier change of its row. */
   readonly cause: QuorateError | undefined;
 }
 
 /** Changes that wait for others of their transaction. Those of the same row stay in order. */
 export class ParkedChanges {
-  readonly #rows = new Map<string, Parked[]>();
+  readonly #rows = new Map<string, ParkedMergeChange[]>();
   /** For the new key of a waiting change, the row under which it waits. */
   readonly #rowByNewKey = new Map<string, string>();
 
@@ -30,21 +30,21 @@ export class ParkedChanges {
   }
 
   /** The changes of each row. */
-  get rows(): Iterable<readonly Parked[]> {
+  get rows(): Iterable<readonly ParkedMergeChange[]> {
     return this.#rows.values();
   }
 
   /** Whether an earlier change of the same row waits. */
   hasRow(table: TableShape, { key }: RowChange): boolean {
-    return !this.isEmpty && this.#rows.has(this.#rowOf(identityOf(table, key)));
+    return !this.isEmpty && this.#rows.has(this.#rowOf(rowIdentityOf(table, key)));
   }
 
   #rowOf(id: string): string {
     return this.#rowByNewKey.get(id) ?? id;
   }
 
-  add(parked: Parked): void {
-    const row = this.#rowOf(identityOf(parked.table, parked.change.key));
+  add(parked: ParkedMergeChange): void {
+    const row = this.#rowOf(rowIdentityOf(parked.table, parked.change.key));
     const newId = newIdentityOf(parked.table, parked.change);
     if (newId !== undefined) {
       this.#rowByNewKey.set(newId, row);
@@ -57,7 +57,7 @@ export class ParkedChanges {
     }
   }
 
-  remove(changes: ReadonlySet<Parked>): void {
+  remove(changes: ReadonlySet<ParkedMergeChange>): void {
     for (const [row, waiting] of this.#rows) {
       this.#setWaiting(
         row,
@@ -85,7 +85,7 @@ export class ParkedChanges {
     }
   }
 
-  #setWaiting(row: string, changes: Parked[]): void {
+  #setWaiting(row: string, changes: ParkedMergeChange[]): void {
     if (changes.length === 0) {
       this.#rows.delete(row);
     } else {
@@ -99,7 +99,7 @@ export class ParkedChanges {
  * order. No single update can succeed, so all rows are deleted and inserted again, and the effects of foreign-key actions on their children
  * are undone. Returns false, and changes nothing, if a constraint or another write prevents this.
  */
-export function exchangeValues(
+export function swapUniqueValues(
   connection: MergeConnection,
   rows: CapturedRows,
   updates: readonly TableChange[],
@@ -108,23 +108,23 @@ export function exchangeValues(
   const replaced = updates.map(({ table: memberTable, change }) => {
     // The record may have been written when the table had fewer columns.
     const table = catalogue.current.tables.get(memberTable.name) ?? memberTable;
-    const changed = change.changed.map((column) => positionIn(table, memberTable, column));
+    const changed = change.changedColumns.map((column) => positionIn(table, memberTable, column));
     const key = rows.storedKey(memberTable, change.key);
-    return { table, ...rowBeforeAndAfter(key && rows.read(table, key), { ...change, changed }) };
+    return { table, ...rowBeforeAndAfter(key && rows.read(table, key), { ...change, changedColumns: changed }) };
   });
   capture.flush();
-  capture.buffer.closeRows();
+  capture.buffer.closeRowsOperation();
   const savepoint = savepoints.push();
-  const tryApply = ({ table, change }: TableChange) => rows.attempt(table, change) === true;
+  const tryApply = ({ table, change }: TableChange) => rows.tryApply(table, change) === true;
   const cascaded: TableChange[] = [];
   const tryDelete = ({ table, before }: (typeof replaced)[number]) => {
-    capture.buffer.closeRows();
+    capture.buffer.closeRowsOperation();
     const fromOffset = capture.buffer.length;
-    if (before === undefined || !tryApply({ table, change: wholeRow(rowItems.delete, before) })) {
+    if (before === undefined || !tryApply({ table, change: wholeRowChange(rowItems.delete, before) })) {
       return false;
     }
     const row = rowId(table.name, before.key);
-    for (const each of capturedSince(connection, fromOffset)) {
+    for (const each of changesCapturedSince(connection, fromOffset)) {
       if (rowId(each.table.name, each.change.key) !== row) {
         cascaded.push(each);
       }
@@ -133,7 +133,9 @@ export function exchangeValues(
   };
   const isDone =
     replaced.every(tryDelete) &&
-    replaced.every(({ table, after }) => after && tryApply({ table, change: wholeRow(rowItems.insert, after) })) &&
+    replaced.every(
+      ({ table, after }) => after && tryApply({ table, change: wholeRowChange(rowItems.insert, after) }),
+    ) &&
     cascaded.toReversed().every(({ table, change }) => tryApply({ table, change: inverseOf(change) }));
   if (!isDone) {
     savepoints.rollbackTo(savepoint);
@@ -146,7 +148,7 @@ export function exchangeValues(
 function inverseOf(change: RowChange): RowChange {
   const { kind, key, newKey, before, after } = change;
   if (kind === rowItems.delete) {
-    return wholeRow(rowItems.insert, { key, values: before });
+    return wholeRowChange(rowItems.insert, { key, values: before });
   }
   const keys = isRekeyed(change) ? { key: newKey, newKey: key } : { key, newKey };
   return { ...change, ...keys, before: after, after: before };
@@ -160,13 +162,13 @@ function positionIn({ valueColumns }: TableShape, memberTable: TableShape, colum
 /** The row before and after an update; empty if the row does not have the old values. */
 function rowBeforeAndAfter(
   row: StoredRow | undefined,
-  { changed, before, after }: Pick<RowChange, 'changed' | 'before' | 'after'>,
+  { changedColumns, before, after }: Pick<RowChange, 'changedColumns' | 'before' | 'after'>,
 ) {
-  if (row === undefined || changed.some((column, i) => !isSame(row.values[column], before[i]))) {
+  if (row === undefined || changedColumns.some((column, i) => !isSameStoredValue(row.values[column], before[i]))) {
     return {};
   }
   const values = [...row.values];
-  for (const [i, column] of changed.entries()) {
+  for (const [i, column] of changedColumns.entries()) {
     values[column] = after[i] ?? null;
   }
   return { before: row, after: { key: row.key, values } };

@@ -8,20 +8,26 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { Position } from '../../position/interface.ts';
 import { type FallbackAccess, openDatabaseFile, openReadable } from '../files/database-file.ts';
-import { hubNameOf, type MultiPart } from '../multi-part.ts';
+import { hubReplicaNameOf, type MultiPart } from '../multi-part.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import type { DatabaseIdentity } from '../primary-options.ts';
 import { collectedSources } from '../publications/collection.ts';
 import { publicationSource, publicationTable } from '../publications/publication.ts';
-import { createInternalTables, hasTable, keyTable, mergeTable, StateTable } from '../schema/internal-schema.ts';
+import {
+  createInternalTables,
+  hasTable,
+  idempotencyKeyTable,
+  mergeProgressTable,
+  StateTable,
+} from '../schema/internal-schema.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { raiseSequence } from './key-blocks.ts';
 import {
+  initialMergePosition,
   type MergedTransaction,
   type MergePosition,
   MergePositions,
-  never,
   removePositions,
 } from './merge-positions.ts';
 
@@ -33,7 +39,7 @@ const hasMembersTableSql = `SELECT count(*) = 2 AS found FROM pragma_table_info(
 
 /** `slot` is the number of this database in the list of members. `takes` is 1 if it has a position of a member that pulls from a hub. */
 const partSql = `SELECT (SELECT slot FROM main.quorate_members WHERE database_id = ?) AS slot,
-  EXISTS (SELECT 1 FROM main.${mergeTable} WHERE own_tx_id > 0) AS takes`;
+  EXISTS (SELECT 1 FROM main.${mergeProgressTable} WHERE own_tx_id > 0) AS takes`;
 
 const unknownIdentity: DatabaseIdentity = { name: '', databaseId: new Uint8Array() };
 
@@ -41,7 +47,7 @@ const unknownIdentity: DatabaseIdentity = { name: '', databaseId: new Uint8Array
  * The tables by which a database takes part in multi-primary replication, or is a publication. A copy without them is an ordinary database.
  * Empty if it is one already.
  */
-export function partTables(db: DatabaseSync): string[] {
+export function multiPrimaryTables(db: DatabaseSync): string[] {
   const hasRole =
     Number(db.prepare(hasMembersTableSql).get()?.['found']) > 0 ||
     publicationSource(db) !== undefined ||
@@ -53,7 +59,7 @@ export function partTables(db: DatabaseSync): string[] {
  * Finds out what part a database has in multi-primary replication; undefined if it has none. The content says so, so every node that
  * has the content can become its primary. A member that the hub has removed has no slot any more, but is still a member.
  */
-export function partIn(db: DatabaseSync, { name, databaseId } = unknownIdentity): MultiPart | undefined {
+export function readMultiPart(db: DatabaseSync, { name, databaseId } = unknownIdentity): MultiPart | undefined {
   const sources = collectedSources(db);
   if (sources !== undefined) {
     return { kind: 'collection', sources };
@@ -63,7 +69,7 @@ export function partIn(db: DatabaseSync, { name, databaseId } = unknownIdentity)
   // Subscribers that write have the definition of the publication, too.
   const source = publicationSource(db);
   if (slot !== null || Number(hasPulledFromHub) === 1) {
-    return { kind: 'member', slot: Number(slot ?? 0), hub: hubNameOf(name), isSubscriber: source !== undefined };
+    return { kind: 'member', slot: Number(slot ?? 0), hub: hubReplicaNameOf(name), isSubscriber: source !== undefined };
   }
   if (source !== undefined) {
     return { kind: 'publication', source };
@@ -72,18 +78,18 @@ export function partIn(db: DatabaseSync, { name, databaseId } = unknownIdentity)
 }
 
 /** Like `readMultiPart`, for a file that may be in use, or on a full or read-only disk. */
-export function partOfFile(file: string, identity: DatabaseIdentity): MultiPart | undefined {
+export function readMultiPartOfFile(file: string, identity: DatabaseIdentity): MultiPart | undefined {
   const read = (location: string, access?: FallbackAccess) => {
     using db = openDatabaseFile(location, { readOnly: true });
-    const part = partIn(db, identity);
-    access?.check();
+    const part = readMultiPart(db, identity);
+    access?.requireFileUnchanged();
     return part;
   };
   return withMappedErrors(() => openReadable(file, read));
 }
 
 /** Ends the part of a database in multi-primary replication, inside an open client transaction. The rows of clients stay. */
-export function endPart(connection: MergeConnection): void {
+export function removeMultiPrimaryState(connection: MergeConnection): void {
   const { db, capture } = connection;
   for (const table of roleTables) {
     connection.run({ sql: `DROP TABLE IF EXISTS ${table}` });
@@ -112,7 +118,7 @@ export function clearIdempotencyKeys(file: string): void {
   withMappedErrors(() => {
     using db = openDatabaseFile(file);
     createInternalTables(db);
-    db.exec(`DELETE FROM main.${keyTable}`);
+    db.exec(`DELETE FROM main.${idempotencyKeyTable}`);
   });
 }
 
@@ -124,7 +130,7 @@ export function initializeMemberFile(file: string, { source, position, lastKeys 
     using db = openDatabaseFile(file);
     createInternalTables(db);
     // The copy contains the hub's positions of the other members, which do not apply to this one.
-    db.exec(`DELETE FROM main.${mergeTable}`);
+    db.exec(`DELETE FROM main.${mergeProgressTable}`);
     const { txId, term } = new StateTable(db).read();
     new MergePositions(db).set(source, { merged: position, own: { txId, term } });
     for (const { table, key } of lastKeys) {
@@ -134,13 +140,13 @@ export function initializeMemberFile(file: string, { source, position, lastKeys 
 }
 
 /** The last transaction of a member that is merged in a file, which may be in use; `txId` 0 if there is none. */
-export function mergedTransaction(file: string, databaseId: Uint8Array): MergedTransaction {
+export function readMergedTransaction(file: string, databaseId: Uint8Array): MergedTransaction {
   return readPositions(file, (positions) => positions.ofMember(databaseId));
 }
 
 /** How far the file of a member or publication, which may be in use, has applied the changes of another database. */
-export function appliedHubPosition(file: string, sourceId: Uint8Array): MergePosition {
-  return readPositions(file, (positions) => positions.find(sourceId) ?? never);
+export function readAppliedHubPosition(file: string, sourceId: Uint8Array): MergePosition {
+  return readPositions(file, (positions) => positions.find(sourceId) ?? initialMergePosition);
 }
 
 function readPositions<Result>(file: string, read: (positions: MergePositions) => Result): Result {

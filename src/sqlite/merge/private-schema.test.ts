@@ -12,7 +12,7 @@ function repeat(pair: ReplicatedPair, ...statements: string[]): void {
   const { primary } = pair;
   primary.begin();
   primary.beginClient();
-  primary.asReplication(() => {
+  primary.runWithoutSchemaTriggers(() => {
     for (const sql of statements) {
       primary.run({ sql });
     }

@@ -9,8 +9,8 @@ import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { triggerParts } from '../schema/trigger-traits.ts';
 import { triggersPragma } from '../sql/pragmas.ts';
-import { outerTokens, type TextEdit, tokenize, withEdits } from '../sql/tokenizer.ts';
-import { definitionWithClientTotal } from '../statements/writer-counters.ts';
+import { type TextEdit, tokenize, topLevelTokenIndexes, withEdits } from '../sql/tokenizer.ts';
+import { definitionWithClientTotalChanges } from '../statements/writer-counters.ts';
 import type { KeyBlocks } from './key-blocks.ts';
 
 /**
@@ -82,11 +82,11 @@ export class PrivateSchema {
       this.#db.exec('PRAGMA writable_schema = RESET');
       this.#probe = this.#db.prepare(`SELECT is_private FROM main.${suspendedTriggersTable}`);
     } catch (error) {
-      this.#savepoints.undo(savepoint);
+      this.#savepoints.rollbackAndRelease(savepoint);
       this.#reloadSchemaFromFile();
       throw error;
     }
-    this.#savepoints.undo(savepoint);
+    this.#savepoints.rollbackAndRelease(savepoint);
     this.#db.exec(dummySchemaChangeSql);
   }
 
@@ -95,7 +95,7 @@ export class PrivateSchema {
     const select = `SELECT rowid AS id, type, name, sql FROM main.sqlite_schema WHERE type = 'trigger' OR sql LIKE '%total_changes%'`;
     const rows = this.#db.prepare(select).all() as unknown as { id: bigint; type: string; name: string; sql: string }[];
     return rows.flatMap(({ id, ...original }) => {
-      const withClientTotals = definitionWithClientTotal(this.#db, original);
+      const withClientTotals = definitionWithClientTotalChanges(this.#db, original);
       const sql =
         original.type === 'trigger' && this.#keyBlocks
           ? privateTrigger(withClientTotals, this.#keyBlocks)
@@ -161,11 +161,11 @@ function privateTrigger(sql: string, keys: KeyBlocks): string {
           { start: when.end, end: when.end, text: ` ${isClientFunctionName}() AND (` },
           { start: begin.start, end: begin.start, text: ') ' },
         ];
-  const ends = outerTokens(tokens, body).filter((i) => tokens[i]?.text === ';');
+  const ends = topLevelTokenIndexes(tokens, body).filter((i) => tokens[i]?.text === ';');
   const statements = ends.map((end, i): TextEdit => {
     const start = tokens[(ends[i - 1] ?? body) + 1]?.start ?? begin.end;
     const stop = tokens[end]?.start ?? sql.length;
-    return { start, end: stop, text: keys.addTo(sql.slice(start, stop)) };
+    return { start, end: stop, text: keys.rewriteInsert(sql.slice(start, stop)) };
   });
   return withEdits(sql, [...(time === 'instead' ? [] : guard), ...statements]);
 }

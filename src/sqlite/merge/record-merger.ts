@@ -8,31 +8,31 @@
 import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { Position } from '../../position/interface.ts';
-import { decodeKey, type KeyedTransaction } from '../idempotency-keys.ts';
+import { decodeKeyedTransaction, type KeyedTransaction } from '../idempotency-keys.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import { changesRows, payloadOf, rowChanges, type SourceRecord } from '../operations/row-changes.ts';
 import type { PrimaryConnection } from '../primary-connection.ts';
-import { mergeTable, StateTable } from '../schema/internal-schema.ts';
+import { mergeProgressTable, StateTable } from '../schema/internal-schema.ts';
 import type { CapturedTransaction, SqlValue } from '../types.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
-import { ChangeMerger, type MergeParts } from './change-merger.ts';
+import { ChangeMerger, type MergeDependencies } from './change-merger.ts';
 import { type Conflict, ConflictLog } from './conflict-log.ts';
 import { LastChanges } from './last-changes.ts';
-import { transactionOf } from './member-history.ts';
+import { toMergedTransaction } from './member-history.ts';
 import { encodeNotes } from './merge-notes.ts';
 import {
   type ChangeTime,
+  initialMergePosition,
   isLater,
-  lastShared,
+  lastSharedTxId,
   type MergePosition,
   MergePositions,
-  memberPosition,
-  never,
+  toStoredMemberPosition,
 } from './merge-positions.ts';
-import { type RowFunction, RowResolver } from './row-resolver.ts';
-import { SourceSchemas } from './source-schemas.ts';
+import { type ResolverCallback, RowResolver } from './row-resolver.ts';
+import { SchemaTranslator } from './schema-translator.ts';
 import { type SubscriberLimits, SubscriberLimitsCache } from './subscriber-limits.ts';
 
 /** Errors that are caused by the content of a transaction, so that retrying it cannot help. */
@@ -71,15 +71,15 @@ interface MergeRecordsOptions {
   readonly scope?: string | undefined;
   readonly now: ChangeTime;
   /** Describes the record that the hub will write. */
-  readonly next: Omit<KeyedTransaction, 'key'>;
+  readonly nextRecord: Omit<KeyedTransaction, 'key'>;
   /** Whether an error with several records may roll back the whole batch; see `PrimaryConnection.beginClient`. */
-  readonly undoesBatch?: boolean | undefined;
+  readonly mayRollBackBatch?: boolean | undefined;
   /** Called unless all records are merged already. Throws if there is no room for them. */
-  readonly checkRoom?: () => void;
+  readonly checkDiskSpace?: () => void;
 }
 
 /** Whether an error is caused by the content of a transaction, so that it would occur each time. */
-export function isRefusal({ code }: QuorateError): boolean {
+export function isContentError({ code }: QuorateError): boolean {
   return contentErrorCodes.has(code);
 }
 
@@ -109,7 +109,7 @@ export function splitIntoMergeRuns(records: Iterable<MemberRecord>): MemberRecor
 export function mergeRecords(
   connection: PrimaryConnection,
   merger: RecordMerger,
-  { databaseId, records: received, scope, now, next, undoesBatch, checkRoom }: MergeRecordsOptions,
+  { databaseId, records: received, scope, now, nextRecord, mayRollBackBatch, checkDiskSpace }: MergeRecordsOptions,
 ): CapturedTransaction {
   merger.setScope(scope);
   const first = received.findIndex((record) => !merger.isKnown(databaseId, record));
@@ -118,16 +118,16 @@ export function mergeRecords(
   if (record === undefined) {
     return { operations: new Uint8Array(), schemaHash: connection.schemaHash };
   }
-  checkRoom?.();
+  checkDiskSpace?.();
   if (records.length > 1) {
-    connection.beginClient({ mayUndoBatch: undoesBatch });
+    connection.beginClient({ mayUndoBatch: mayRollBackBatch });
     merger.merge(databaseId, records, now);
     return connection.endClient();
   }
   const key = idempotencyKeyOf(record);
-  const keyed = key === undefined ? undefined : { key, ...next };
+  const keyed = key === undefined ? undefined : { key, ...nextRecord };
   // A client may have retried its transaction on another member, and its idempotency key must take effect only once (I9).
-  const isRepeated = key !== undefined && connection.findKey(key, next.timeMs) !== undefined;
+  const isRepeated = key !== undefined && connection.findByIdempotencyKey(key, nextRecord.timeMs) !== undefined;
   const mergeOne = () => {
     merger.merge(databaseId, records, now);
     for (let attempt = 1; merger.hasNewViolations(); attempt++) {
@@ -152,7 +152,7 @@ export function mergeRecords(
       return connection.endClient(isRepeated ? undefined : keyed);
     } catch (thrown) {
       cause = asQuorateError(thrown);
-      if (!isRefusal(cause) || !connection.inTransaction) {
+      if (!isContentError(cause) || !connection.inTransaction) {
         throw cause;
       }
       connection.abortClient();
@@ -164,7 +164,7 @@ export function mergeRecords(
 /** The idempotency key of a transaction. */
 function idempotencyKeyOf({ operations }: SourceRecord): string | undefined {
   const payload = payloadOf(operations, operationKinds.key);
-  return payload && decodeKey(new ByteReader(payload)).key;
+  return payload && decodeKeyedTransaction(new ByteReader(payload)).key;
 }
 
 /** One conflict for a whole transaction whose rows cannot be logged one by one, for example because they are too large. */
@@ -173,7 +173,7 @@ function summaryConflict({ txId, operations }: SourceRecord, cause: QuorateError
   return { table: '*', key: {}, rule: `transaction ${txId}: ${cause.message}`, kept: null, lost: { rows } };
 }
 
-const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members LEFT JOIN main.${mergeTable} ON source = database_id
+const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members LEFT JOIN main.${mergeProgressTable} ON source = database_id
   WHERE database_id = ? AND publication IS ?`;
 
 /**
@@ -182,8 +182,8 @@ const memberSql = `SELECT name, tx_id, term, own_term FROM main.quorate_members 
  */
 export class RecordMerger {
   readonly #connection: MergeConnection;
-  readonly #dependencies: MergeParts;
-  readonly #schemas: SourceSchemas;
+  readonly #dependencies: MergeDependencies;
+  readonly #schemas: SchemaTranslator;
   readonly #lastChanges: LastChanges;
   readonly #resolver: RowResolver;
   readonly #conflictLog: ConflictLog;
@@ -193,7 +193,7 @@ export class RecordMerger {
   #lastSeenLookup: { readonly position: Position; readonly txId: number } | undefined;
   readonly #history: RecordHistory;
   /** Position of the member before the transaction. */
-  #positionBefore: MergePosition = never;
+  #positionBefore: MergePosition = initialMergePosition;
   #memberName = '';
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
@@ -206,13 +206,13 @@ export class RecordMerger {
   readonly #limitsCache: SubscriberLimitsCache;
 
   /** @param rowFunction calls the functions that decide conflicts */
-  constructor(connection: MergeConnection, history: RecordHistory, rowFunction?: RowFunction) {
+  constructor(connection: MergeConnection, history: RecordHistory, rowFunction?: ResolverCallback) {
     this.#connection = connection;
     const rows = new CapturedRows(connection);
     this.#history = history;
-    this.#schemas = new SourceSchemas(connection, history);
+    this.#schemas = new SchemaTranslator(connection, history);
     // `LastChanges` gets its own `SchemaTranslator`, because each instance caches only its last lookup for the fast path.
-    this.#lastChanges = new LastChanges({ connection, history, schemas: new SourceSchemas(connection, history) });
+    this.#lastChanges = new LastChanges({ connection, history, schemas: new SchemaTranslator(connection, history) });
     this.#resolver = new RowResolver(connection, this.#lastChanges, rowFunction);
     this.#state = new StateTable(connection.db);
     this.#conflictLog = new ConflictLog(connection);
@@ -254,7 +254,7 @@ export class RecordMerger {
     const [name, lastTxId, lastTerm, fingerprint] = member;
     const last = { txId: Number(lastTxId), term: Number(lastTerm), fingerprint: Number(fingerprint) };
     this.#memberName = String(name);
-    this.#positionBefore = memberPosition(last);
+    this.#positionBefore = toStoredMemberPosition(last);
     this.#subscriberLimits?.begin(this.#memberName);
     return term < last.term || (term === last.term && txId <= last.txId);
   }
@@ -273,7 +273,7 @@ export class RecordMerger {
       const merger = this.#mergerOf(record);
       merger.merge();
       this.#logConflicts(merger.conflicts);
-      buffer.closeRows();
+      buffer.closeRowsOperation();
       if (
         alteredFrom === 0 &&
         !hasExactlyTheseRowChanges(record.operations, buffer.writer.bytes.subarray(start, buffer.length))
@@ -314,7 +314,7 @@ export class RecordMerger {
       seenTxId: this.#seenTxId(record),
     };
     const all = schemas.changesOf(versioned, (...conflicts) => this.#excludedConflicts.push(...conflicts));
-    const changes = limits?.allowed(all, this.#excludedConflicts) ?? all;
+    const changes = limits?.filterAllowed(all, this.#excludedConflicts) ?? all;
     return new ChangeMerger(this.#dependencies, {
       changes,
       limits,
@@ -328,7 +328,7 @@ export class RecordMerger {
   #seenTxId({ seen: position }: MemberRecord): number | undefined {
     if (position !== undefined && this.#lastSeenLookup?.position !== position) {
       const history = { appliedTxId: this.#history.lastTxId, termStarts: this.#state.termStarts() };
-      this.#lastSeenLookup = { position, txId: lastShared(position, history) };
+      this.#lastSeenLookup = { position, txId: lastSharedTxId(position, history) };
     }
     return position && this.#lastSeenLookup?.txId;
   }
@@ -348,7 +348,7 @@ export class RecordMerger {
   }
 
   #advancePosition(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
-    const position = memberPosition(transactionOf(record));
+    const position = toStoredMemberPosition(toMergedTransaction(record));
     const payload = this.#positions.move(databaseId, this.#positionBefore, position, {
       ...this.#conflictTime,
       alteredFrom,

@@ -14,38 +14,38 @@ import {
   schemaStatements,
   valueChanges,
 } from '../operations/row-changes.ts';
-import { createdTable } from '../schema/schema-statements.ts';
+import { createdTableName } from '../schema/schema-statements.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { type ChangeTime, decodeMerge } from './merge-positions.ts';
-import { identityOf, keyedShape, mergedShape, newIdentityOf } from './row-identity.ts';
-import type { SourceSchemas, TranslatedTable } from './source-schemas.ts';
+import { newIdentityOf, primaryKeyShape, rowIdentityOf, shapeForMerging } from './row-identity.ts';
+import type { SchemaTranslator, TranslatedTable } from './schema-translator.ts';
 
 /** Who has changed something, and when. */
-export interface Change extends ChangeTime {
+export interface WriteStamp extends ChangeTime {
   /** The transaction of this database that contains it. */
   readonly txId: number;
   /** Id of the member that made it; undefined for a client of this database. */
-  readonly source: Uint8Array | undefined;
+  readonly memberId: Uint8Array | undefined;
   /** When this database has logged it. For a merged change, that is later than its own time. */
-  readonly logged: ChangeTime;
+  readonly loggedAt: ChangeTime;
 }
 
 /** The last changes of one row. */
-export interface RowChanges {
-  readonly last: Change;
+export interface RowWriteHistory {
+  readonly last: WriteStamp;
   /** The last change of the row as a whole: an insert, a deletion or a new key. */
-  readonly whole?: Change | undefined;
+  readonly wholeRowChange?: WriteStamp | undefined;
   /** Whether no row has this key any more, after a deletion or a change of the key. */
   readonly isGone?: boolean;
   /** Whether it has got or lost this key by an update. */
   readonly isRekeyed?: boolean;
   /** The last insert of a member that was merged into it. The log does not show one that has changed no value. */
-  readonly joined?: Change | undefined;
+  readonly lastMergedInsert?: WriteStamp | undefined;
   /** Its last deletion, if it was inserted again. */
-  readonly deleted?: Change | undefined;
+  readonly lastDeletion?: WriteStamp | undefined;
   /** The changes of single value columns after `wholeRowChange`, by column position. */
-  readonly columns?: ReadonlyMap<number, Change>;
+  readonly columns?: ReadonlyMap<number, WriteStamp>;
 }
 
 /** A row that the record which is being read has deleted. */
@@ -53,36 +53,36 @@ interface Deletion {
   readonly rowid: StoredValue | undefined;
   readonly values: readonly StoredValue[];
   /** Its last changes before that. */
-  readonly changes: RowChanges | undefined;
+  readonly changes: RowWriteHistory | undefined;
 }
 
 interface KeyedRow {
   readonly id: string;
   readonly translated: TranslatedTable;
   readonly row: RowChange;
-  readonly change: Change;
+  readonly change: WriteStamp;
 }
 
 /** Reads records into the last changes of their rows. Tables and columns are those of the current schema. */
 export class RowHistoryReader {
   readonly #catalogue: TableCatalogue;
-  readonly #schemas: Pick<SourceSchemas, 'find' | 'identify'>;
+  readonly #schemas: Pick<SchemaTranslator, 'find' | 'identify'>;
   readonly #reader = new RowChangeReader({ keysOnly: true });
   /** For each table of a record, the current positions of its columns. */
   readonly #positions = new WeakMap<TranslatedTable, readonly number[]>();
 
-  constructor(catalogue: TableCatalogue, schemas: Pick<SourceSchemas, 'find' | 'identify'>) {
+  constructor(catalogue: TableCatalogue, schemas: Pick<SchemaTranslator, 'find' | 'identify'>) {
     this.#catalogue = catalogue;
     this.#schemas = schemas;
   }
 
   /** Adds the row changes of a record, which must be later than all in `rows`. */
-  add(rows: Map<string, RowChanges>, record: SourceRecord): void {
-    const change = changeOf(record);
+  add(rows: Map<string, RowWriteHistory>, record: SourceRecord): void {
+    const change = writeStampOf(record);
     // Inserts into a table that this record creates are ignored, because a migration that copies rows into a new table does not write their
     // values.
     const statements = changesSchema(record.operations) ? schemaStatements(record.operations) : [];
-    const created = new Set(statements.map((sql) => foldCase(createdTable(sql) ?? '')));
+    const created = new Set(statements.map((sql) => foldCase(createdTableName(sql) ?? '')));
     const deleted = new Map<string, Deletion>();
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const translated = this.#schemas.find(reference, record);
@@ -92,17 +92,17 @@ export class RowHistoryReader {
       ) {
         continue;
       }
-      const withValues = keyedShape(translated.formerLayout ?? translated.table) && this.#reader.withValues();
+      const withValues = primaryKeyShape(translated.formerLayout ?? translated.table) && this.#reader.withValues();
       const { table, change: row } =
         withValues === undefined
-          ? { table: mergedShape(translated.table), change: logged }
+          ? { table: shapeForMerging(translated.table), change: logged }
           : this.#schemas.identify(translated, withValues);
-      const id = identityOf(table, row.key);
+      const id = rowIdentityOf(table, row.key);
       if (row.kind === rowItems.update) {
-        const columns = this.#columnsOf(translated, logged.changed, change);
+        const columns = this.#columnsOf(translated, logged.changedColumns, change);
         addUpdate(rows, { id, newId: newIdentityOf(table, row), change, columns });
       } else if (withValues === undefined) {
-        addChanges(rows, id, historyOfInsertOrDelete(change, row));
+        appendRowHistory(rows, id, historyOfInsertOrDelete(change, row));
       } else {
         this.#addInsertOrDelete(rows, deleted, { id, translated, row: withValues, change });
       }
@@ -114,7 +114,7 @@ export class RowHistoryReader {
    * or if the hub moves a row to the rowid of a member. Such a pair counts as a write of only the values that differ.
    */
   #addInsertOrDelete(
-    rows: Map<string, RowChanges>,
+    rows: Map<string, RowWriteHistory>,
     deleted: Map<string, Deletion>,
     { id, translated, row, change }: KeyedRow,
   ): void {
@@ -125,8 +125,8 @@ export class RowHistoryReader {
     }
     const isReinserted = deletion !== undefined && row.kind === rowItems.insert;
     const changed = isReinserted ? valueChanges(deletion.values, row.after).map(({ column }) => column) : [];
-    if (!isReinserted || (change.source === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
-      addChanges(rows, id, historyOfInsertOrDelete(change, row));
+    if (!isReinserted || (change.memberId === undefined && (deletion.rowid !== row.key[0] || changed.length === 0))) {
+      appendRowHistory(rows, id, historyOfInsertOrDelete(change, row));
     } else {
       const update = { last: change, columns: this.#columnsOf(translated, changed, change) };
       rows.delete(id);
@@ -134,7 +134,11 @@ export class RowHistoryReader {
     }
   }
 
-  #columnsOf(translated: TranslatedTable, changed: readonly number[], change: Change): ReadonlyMap<number, Change> {
+  #columnsOf(
+    translated: TranslatedTable,
+    changed: readonly number[],
+    change: WriteStamp,
+  ): ReadonlyMap<number, WriteStamp> {
     return new Map(changed.map((column) => [this.positionOf(translated, column), change]));
   }
 
@@ -160,42 +164,45 @@ export class RowHistoryReader {
 }
 
 /** Who has made the changes of a record: for merged ones, that is a member. */
-export function changeOf({ txId, timeMs, timeCounter, operations }: SourceRecord): Change {
+export function writeStampOf({ txId, timeMs, timeCounter, operations }: SourceRecord): WriteStamp {
   const logged = { timeMs, timeCounter };
   const payload = mergePayload(operations);
   const { source = undefined, time = logged } = payload === undefined ? {} : decodeMerge(new ByteReader(payload));
-  return { txId, ...time, source, logged };
+  return { txId, ...time, memberId: source, loggedAt: logged };
 }
 
 interface Update {
   readonly id: string;
   /** Only if the row gets another identity. */
   readonly newId: string | undefined;
-  readonly change: Change;
-  readonly columns: ReadonlyMap<number, Change>;
+  readonly change: WriteStamp;
+  readonly columns: ReadonlyMap<number, WriteStamp>;
 }
 
-function addUpdate(rows: Map<string, RowChanges>, { id, newId, change, columns }: Update): void {
+function addUpdate(rows: Map<string, RowWriteHistory>, { id, newId, change, columns }: Update): void {
   if (newId === undefined) {
-    return addChanges(rows, id, { last: change, columns });
+    return appendRowHistory(rows, id, { last: change, columns });
   }
   const kept = new Map([...(rows.get(id)?.columns ?? []), ...columns]);
-  addChanges(rows, id, { last: change, whole: change, isGone: true, isRekeyed: true });
-  addChanges(rows, newId, rekeyed(change, kept));
+  appendRowHistory(rows, id, { last: change, wholeRowChange: change, isGone: true, isRekeyed: true });
+  appendRowHistory(rows, newId, historyAfterKeyChange(change, kept));
 }
 
 /** A row under its new key. Its values keep their last changes. */
-export function rekeyed(change: Change, columns: ReadonlyMap<number, Change> = new Map()): RowChanges {
-  return { last: change, whole: change, isRekeyed: true, columns };
+export function historyAfterKeyChange(
+  change: WriteStamp,
+  columns: ReadonlyMap<number, WriteStamp> = new Map(),
+): RowWriteHistory {
+  return { last: change, wholeRowChange: change, isRekeyed: true, columns };
 }
 
 /** A row after its insert or deletion. */
-function historyOfInsertOrDelete(change: Change, { kind }: RowChange): RowChanges {
-  return { last: change, whole: change, isGone: kind === rowItems.delete };
+function historyOfInsertOrDelete(change: WriteStamp, { kind }: RowChange): RowWriteHistory {
+  return { last: change, wholeRowChange: change, isGone: kind === rowItems.delete };
 }
 
 /** Adds later changes of a row. */
-export function addChanges(rows: Map<string, RowChanges>, row: string, after: RowChanges): void {
+export function appendRowHistory(rows: Map<string, RowWriteHistory>, row: string, after: RowWriteHistory): void {
   const before = rows.get(row);
   if (before !== undefined) {
     // Deleting the entry moves the row to the end of the map, which is in eviction order.
@@ -205,17 +212,22 @@ export function addChanges(rows: Map<string, RowChanges>, row: string, after: Ro
 }
 
 /** The history of a row after two periods of changes. */
-function combineHistories(before: RowChanges, after: RowChanges): RowChanges {
-  if (after.whole === undefined) {
+function combineHistories(before: RowWriteHistory, after: RowWriteHistory): RowWriteHistory {
+  if (after.wholeRowChange === undefined) {
     const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
-    return { ...before, last: after.last, joined: after.joined ?? before.joined, columns };
+    return {
+      ...before,
+      last: after.last,
+      lastMergedInsert: after.lastMergedInsert ?? before.lastMergedInsert,
+      columns,
+    };
   }
   if (
     before.isRekeyed &&
     !before.isGone &&
     !after.isGone &&
     !after.isRekeyed &&
-    before.whole?.txId === after.last.txId
+    before.wholeRowChange?.txId === after.last.txId
   ) {
     // The log can show the new key of `trackRekey` as an insert.
     return before;
@@ -223,6 +235,6 @@ function combineHistories(before: RowChanges, after: RowChanges): RowChanges {
   // A row that one transaction deletes and inserts again stays the same row, unless the key has moved to or from another row.
   const isDifferentRow = before.last.txId !== after.last.txId || before.isRekeyed === true || after.isRekeyed === true;
   const isReinserted = before.isGone === true && after.isGone !== true && isDifferentRow;
-  const deleted = after.deleted ?? (isReinserted ? before.whole : before.deleted);
-  return deleted === undefined ? after : { ...after, deleted };
+  const deleted = after.lastDeletion ?? (isReinserted ? before.wholeRowChange : before.lastDeletion);
+  return deleted === undefined ? after : { ...after, lastDeletion: deleted };
 }

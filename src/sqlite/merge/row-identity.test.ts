@@ -63,7 +63,7 @@ function assertEverywhere(group: Trio, sql: string, expected: unknown): void {
 
 /** Makes a primary log updates as released versions do. */
 function logsNoKeys(node: Trio['hub']): void {
-  node.connection.merging.capture.buffer.logsPrimaryKeys = false;
+  node.connection.mergeConnection.capture.buffer.logsPrimaryKeys = false;
 }
 
 for (const [way, transactions] of Object.entries(rebuilds(withKey))) {
@@ -118,7 +118,7 @@ test('a member that learns of a rebuild before the hub has its writes changes no
   const { hub, berlin } = group;
   group.write(berlin, "UPDATE invoice SET state = 'paid' WHERE id = 'ada'");
   group.write(hub, ...rebuild(withoutKey));
-  berlin.take(hub);
+  berlin.pull(hub);
   group.write(berlin, "UPDATE invoice SET state = 'late' WHERE id = 'ada'");
   group.exchange();
   assertEverywhere(group, states, [['ada late'], ...allOpen.slice(1)]);
@@ -278,7 +278,7 @@ for (const { way, before, after } of layoutChanges) {
     );
     group.write(paris, "UPDATE invoice SET note = 'paris' WHERE id = 1");
     group.write(hub, ...rebuild(after));
-    paris.take(hub);
+    paris.pull(hub);
     group.exchange();
     assertEverywhere(group, 'SELECT id, state, note FROM invoice ORDER BY id', [
       [1, 'paid', 'paris'],
@@ -507,7 +507,7 @@ for (const [migration, name] of [
     const { hub, berlin } = group;
     group.write(hub, ...migration);
     group.write(berlin, "INSERT INTO invoice VALUES ('ed', 'new')");
-    berlin.take(hub);
+    berlin.pull(hub);
     group.write(berlin, `INSERT INTO ${name} VALUES ('flo', 'new')`);
     group.exchange();
     assertEverywhere(group, states.replace('invoice', name), [...allOpen, ['ed new'], ['flo new']]);
@@ -526,7 +526,7 @@ for (const isRestarted of [false, true]) {
     group.write(hub, "INSERT INTO quorate_resolvers VALUES ('invoice', '*', 'update-wins')");
     group.write(berlin, "DELETE FROM invoice WHERE id = 'bob'");
     group.write(hub, "REPLACE INTO invoice VALUES ('ada', 'hub'), ('bob', 'hub'), ('ed', 'hub')");
-    berlin.take(hub);
+    berlin.pull(hub);
     assert.deepEqual(group.read(states, berlin), [['ada paid'], ['cy open'], ['di open'], ['ed berlin']]);
     if (isRestarted) {
       berlin.restart();
@@ -542,9 +542,9 @@ test('a pending row that a row of the hub has displaced follows the hub, also af
   const { hub, berlin } = group;
   group.write(hub, "INSERT INTO t VALUES ('bob', 'hub')");
   group.write(berlin, "INSERT INTO t VALUES ('Bob', 'berlin')");
-  berlin.take(hub);
+  berlin.pull(hub);
   berlin.restart();
   group.write(hub, "UPDATE t SET k = 'Bob'");
-  berlin.take(hub);
+  berlin.pull(hub);
   assert.deepEqual(group.read('SELECT * FROM t', berlin), [['Bob', 'hub']]);
 });

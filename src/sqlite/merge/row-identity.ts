@@ -9,12 +9,12 @@
 import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
-import { type ChangedValue, isRekeyed, type RowChange, rowId, updateOf } from '../operations/row-changes.ts';
-import { isSame } from '../operations/row-image.ts';
+import { buildUpdate, type ChangedValue, isRekeyed, type RowChange, rowId } from '../operations/row-changes.ts';
+import { isSameStoredValue } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 
 /** A table as the hub merges it. */
-export interface MergedShape extends TableShape {
+export interface MergeTableShape extends TableShape {
   /** Set only for a table that is seen by its primary key, although the log identifies its rows by a hidden rowid. */
   readonly stored?: StoredLayout;
 }
@@ -38,27 +38,27 @@ export interface MergedChange extends RowChange {
   /** An update that the member has made by deleting the row and inserting it again. It has all columns, and writes all of them. */
   readonly isReinserted?: boolean;
   /** Only if the record lacks the key: the rowid in the record. The key was read from the row that has it on the hub. */
-  readonly inferredFrom?: StoredValue | undefined;
+  readonly keyLookupRowid?: StoredValue | undefined;
   /** The key in the record differs from the hub's in its bytes, but is equal under the collation. */
   readonly isCollationMatch?: boolean;
   /** Only if an update puts NULL into the key: the rowid that identifies the row from then on. */
   readonly rowidAsKey?: StoredValue | undefined;
   /** The table was or may have been rebuilt since, which may have given the rowid to another row. */
-  readonly hasStaleRowid?: boolean;
+  readonly rowidMayHaveChanged?: boolean;
   /** Only for deletions: the table was or may have been rebuilt since, which may have given the row another key. */
-  readonly hasStaleKey?: boolean;
+  readonly keyMayHaveChanged?: boolean;
 }
 
 /** A change of a row of a current table. */
 export interface TableChange {
-  readonly table: MergedShape;
+  readonly table: MergeTableShape;
   readonly change: MergedChange;
 }
 
-const primaryKeyShapes = new WeakMap<TableShape, MergedShape | undefined>();
+const primaryKeyShapes = new WeakMap<TableShape, MergeTableShape | undefined>();
 
 /** A table with a hidden rowid as if it were WITHOUT ROWID. Undefined for other tables, and if it lacks a column of its key. */
-export function keyedShape(table: TableShape): MergedShape | undefined {
+export function primaryKeyShape(table: TableShape): MergeTableShape | undefined {
   if (!primaryKeyShapes.has(table)) {
     primaryKeyShapes.set(table, derivePrimaryKeyShape(table));
   }
@@ -66,11 +66,11 @@ export function keyedShape(table: TableShape): MergedShape | undefined {
 }
 
 /** A table as the hub merges its rows that have a key. */
-export function mergedShape(table: TableShape): MergedShape {
-  return keyedShape(table) ?? table;
+export function shapeForMerging(table: TableShape): MergeTableShape {
+  return primaryKeyShape(table) ?? table;
 }
 
-function derivePrimaryKeyShape(table: TableShape): MergedShape | undefined {
+function derivePrimaryKeyShape(table: TableShape): MergeTableShape | undefined {
   const { primaryKey, valueColumns: columns } = table;
   const keyPositions = primaryKey.map((name) => columns.findIndex((column) => column.name === name));
   if (keyPositions.length === 0 || keyPositions.includes(-1)) {
@@ -87,7 +87,7 @@ function derivePrimaryKeyShape(table: TableShape): MergedShape | undefined {
 }
 
 /** A primary-key shape whose only value is the rowid, for finding it by the key. */
-export function rowidsOf(keyed: MergedShape): TableShape {
+export function rowidLookupShape(keyed: MergeTableShape): TableShape {
   return { ...keyed, valueColumns: keyed.stored?.table.keyColumns ?? [] };
 }
 
@@ -97,26 +97,28 @@ export function hasHiddenRowid({ keyedByPrimaryKey, keyColumns, primaryKey }: Ta
 }
 
 /** Identifies a row among all rows of the hub. The rowid of a row with NULL in its key must not be mistaken for the key of another row. */
-export function identityOf(table: TableShape, key: readonly StoredValue[]): string {
+export function rowIdentityOf(table: TableShape, key: readonly StoredValue[]): string {
   return rowId(table.name, table.primaryKey.length > 0 && hasHiddenRowid(table) ? [null, ...key] : key);
 }
 
 /** The identity that an update gives to its row; undefined if it stays the same. A row gets one when the NULL in its key is replaced. */
-export function newIdentityOf(table: MergedShape, change: MergedChange): string | undefined {
+export function newIdentityOf(table: MergeTableShape, change: MergedChange): string | undefined {
   if (table.stored !== undefined && change.rowidAsKey !== undefined) {
-    return identityOf(table.stored.table, [change.rowidAsKey]);
+    return rowIdentityOf(table.stored.table, [change.rowidAsKey]);
   }
-  const keyed = change.kind === rowItems.update ? keyedShape(table) : undefined;
-  const key = keyed?.stored?.keyPositions.map((position) => change.after[change.changed.indexOf(position)] ?? null);
+  const keyed = change.kind === rowItems.update ? primaryKeyShape(table) : undefined;
+  const key = keyed?.stored?.keyPositions.map(
+    (position) => change.after[change.changedColumns.indexOf(position)] ?? null,
+  );
   if (keyed !== undefined && key !== undefined && !key.includes(null)) {
-    return identityOf(keyed, key);
+    return rowIdentityOf(keyed, key);
   }
-  return isRekeyed(change) ? identityOf(table, change.newKey) : undefined;
+  return isRekeyed(change) ? rowIdentityOf(table, change.newKey) : undefined;
 }
 
 /** The key of a stored row; undefined if the table has no primary-key shape, or the key has NULL. */
 export function declaredKeyOf(table: TableShape, { values }: Pick<StoredRow, 'values'>): StoredValue[] | undefined {
-  const key = keyedShape(table)?.stored?.keyPositions.map((position) => values[position] ?? null);
+  const key = primaryKeyShape(table)?.stored?.keyPositions.map((position) => values[position] ?? null);
   return key?.includes(null) ? undefined : key;
 }
 
@@ -127,8 +129,8 @@ export type KeyLookup = (table: TableShape, rowid: StoredValue) => readonly Stor
  * Converts a change of the log to the primary-key shape of its table. It stays as it is if its row has no key.
  * @param lookUp for updates that lack the key, as those of earlier versions do
  */
-export function byPrimaryKey(table: TableShape, change: RowChange, lookUp?: KeyLookup): TableChange {
-  const keyed = keyedShape(table);
+export function toPrimaryKeyChange(table: TableShape, change: RowChange, lookUp?: KeyLookup): TableChange {
+  const keyed = primaryKeyShape(table);
   const layout = keyed?.stored;
   const converted =
     layout && (change.kind === rowItems.update ? convertUpdate : convertInsertOrDelete)(layout, change, lookUp);
@@ -145,7 +147,7 @@ function convertInsertOrDelete({ table, valuePositions }: StoredLayout, change: 
 
 function convertUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLookup): MergedChange | undefined {
   const logged = (position: number, column: number): ChangedValue | undefined => {
-    const at = change.changed.indexOf(position);
+    const at = change.changedColumns.indexOf(position);
     return at < 0 ? undefined : { column, before: change.before[at] ?? null, after: change.after[at] ?? null };
   };
   const keyValues = layout.keyPositions.map(logged);
@@ -157,8 +159,8 @@ function convertUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLook
   }
   const newKey = keyValues.map((part, i) => (part === undefined ? (key[i] ?? null) : part.after));
   const hasNewKey = !isSameKey(key, newKey);
-  const update = updateOf(
-    { flags: hasNewKey ? changeFlags.rekeyed : 0, key, newKey: hasNewKey ? newKey : [] },
+  const update = buildUpdate(
+    { flags: hasNewKey ? changeFlags.keyChanged : 0, key, newKey: hasNewKey ? newKey : [] },
     layout.valuePositions.flatMap((position, column) => logged(position, column) ?? []),
   );
   const [rowid] = change.newKey;
@@ -167,12 +169,12 @@ function convertUpdate(layout: StoredLayout, change: RowChange, lookUp?: KeyLook
     ...update,
     rowid: rowid ?? rowidAsKey,
     rowidAsKey,
-    inferredFrom: hasInferredKey ? change.key[0] : undefined,
+    keyLookupRowid: hasInferredKey ? change.key[0] : undefined,
   };
 }
 
 /** Finds keys by rowids in the middle of a transaction that is not applied yet. */
-export class RowKeys {
+export class TransactionKeyTracker {
   readonly #lookUpStoredKey: KeyLookup;
   /** The keys that its earlier changes have given to rowids, by the name of the table. */
   readonly #keys = new Map<string, Map<StoredValue | undefined, readonly StoredValue[]>>();
@@ -196,11 +198,11 @@ export class RowKeys {
 }
 
 export function isSameKey(one: readonly StoredValue[], other: readonly StoredValue[]): boolean {
-  return one.every((value, i) => isSame(value, other[i]));
+  return one.every((value, i) => isSameStoredValue(value, other[i]));
 }
 
 /** Converts an insert back to the table as the log has it. */
-export function storedInsert(layout: StoredLayout, change: RowChange, rowid: StoredValue): RowChange {
+export function toRowidInsert(layout: StoredLayout, change: RowChange, rowid: StoredValue): RowChange {
   const after: StoredValue[] = [];
   for (const [i, position] of layout.keyPositions.entries()) {
     after[position] = change.key[i] ?? null;
@@ -212,19 +214,19 @@ export function storedInsert(layout: StoredLayout, change: RowChange, rowid: Sto
 }
 
 /** Converts an update back to the table as the log has it, and lets it move its row to another rowid. */
-export function storedUpdate(
+export function toRowidUpdate(
   { keyPositions, valuePositions }: StoredLayout,
   change: RowChange,
   rowids: { readonly from: StoredValue; readonly to: StoredValue },
 ): RowChange {
-  const { key, newKey, changed, before, after } = change;
+  const { key, newKey, changedColumns, before, after } = change;
   const keyChanges = (isRekeyed(change) ? keyPositions : []).map((column, i) => {
     return { column, before: key[i] ?? null, after: newKey[i] ?? null };
   });
-  const valueChanges = changed.map((column, i) => {
+  const valueChanges = changedColumns.map((column, i) => {
     return { column: valuePositions[column] ?? -1, before: before[i] ?? null, after: after[i] ?? null };
   });
-  return updateOf({ flags: changeFlags.rekeyed, key: [rowids.from], newKey: [rowids.to] }, [
+  return buildUpdate({ flags: changeFlags.keyChanged, key: [rowids.from], newKey: [rowids.to] }, [
     ...keyChanges,
     ...valueChanges,
   ]);

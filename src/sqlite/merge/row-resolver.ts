@@ -12,7 +12,7 @@ import { isoTime } from '../../runtime/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { allColumns, type ChangedValue, changedValues, type RowChange } from '../operations/row-changes.ts';
-import { isSame, readableValues } from '../operations/row-image.ts';
+import { isSameStoredValue, readableValues } from '../operations/row-image.ts';
 import { publicationTable } from '../publications/publication.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
@@ -21,8 +21,8 @@ import type { MergeConnection } from './captured-rows.ts';
 import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { LastChanges, UnseenChanges } from './last-changes.ts';
 import { type ChangeTime, isLater } from './merge-positions.ts';
-import type { Change } from './row-history.ts';
-import { identityOf, type MergedChange, newIdentityOf, type TableChange } from './row-identity.ts';
+import type { WriteStamp } from './row-history.ts';
+import { type MergedChange, newIdentityOf, rowIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A row of the hub that a member and another writer have changed. */
 interface ContestedRow {
@@ -37,7 +37,7 @@ interface Resolution {
   /**
    * Call this after the values are written. It is separate because a change that a constraint refuses must not count as their last write.
    */
-  readonly confirm: () => undefined;
+  readonly trackApplied: () => undefined;
 }
 
 /** Name of the hub in the rule `priority`. */
@@ -60,7 +60,7 @@ interface TransactionInMerge {
 export class RowResolver {
   readonly #connection: MergeConnection;
   readonly #lastChanges: LastChanges;
-  readonly #resolverCallback: RowFunction | undefined;
+  readonly #resolverCallback: ResolverCallback | undefined;
   /** Finds a member by its id; prepared when needed. */
   #findMember: StatementSync | undefined;
   /** Cached for the current transaction only, because a transaction can change the rules. */
@@ -73,7 +73,7 @@ export class RowResolver {
     txId: 0,
   };
 
-  constructor(connection: MergeConnection, changes: LastChanges, rowFunction?: RowFunction) {
+  constructor(connection: MergeConnection, changes: LastChanges, rowFunction?: ResolverCallback) {
     this.#connection = connection;
     this.#resolverCallback = rowFunction;
     this.#lastChanges = changes;
@@ -106,7 +106,11 @@ export class RowResolver {
     { isMemberKept, columns }: { isMemberKept: boolean; columns?: readonly number[] },
   ): Writers {
     const positions = columns?.map((column) => this.#currentColumnPosition(table, column));
-    const other = this.#lastChanges.lastOther(identityOf(table, key), positions, this.#transaction.databaseId);
+    const other = this.#lastChanges.lastChangeByOthers(
+      rowIdentityOf(table, key),
+      positions,
+      this.#transaction.databaseId,
+    );
     const name = other && this.#nameOf(other);
     const writer = name ? { name, at: isoTime(other.timeMs), tx: other.txId } : undefined;
     return isMemberKept ? { kept: this.writer, lost: writer } : { kept: writer, lost: this.writer };
@@ -115,23 +119,23 @@ export class RowResolver {
   /**
    * The writes of others that overlap with this change and that the member had not seen; undefined if there are none or that is not known.
    */
-  unseenIn(table: TableShape, { kind, key, changed }: RowChange): UnseenChanges | undefined {
+  unseenIn(table: TableShape, { kind, key, changedColumns }: RowChange): UnseenChanges | undefined {
     const { databaseId, seenTxId } = this.#transaction;
     const found =
-      seenTxId === undefined ? undefined : this.#lastChanges.unseen(identityOf(table, key), seenTxId, databaseId);
+      seenTxId === undefined ? undefined : this.#lastChanges.unseen(rowIdentityOf(table, key), seenTxId, databaseId);
     if (found === undefined) {
       return undefined;
     }
-    const has = (column: number) => found.has(this.#currentColumnPosition(table, column));
-    const columns = kind === rowItems.update ? changed : allColumns(table);
-    return found.isReplaced || found.isNew || columns.some(has) ? { ...found, has } : undefined;
+    const has = (column: number) => found.hasColumn(this.#currentColumnPosition(table, column));
+    const columns = kind === rowItems.update ? changedColumns : allColumns(table);
+    return found.isReplaced || found.isKeyCreated || columns.some(has) ? { ...found, hasColumn: has } : undefined;
   }
 
   /** Call this for a row that the member has inserted, if the hub has another one with the same key. Both are joined into one row. */
   trackJoin({ table, key }: ContestedRow): void {
     const { databaseId, seenTxId, time } = this.#transaction;
     if (seenTxId !== undefined) {
-      this.#lastChanges.trackJoin(identityOf(table, key), seenTxId, databaseId, time);
+      this.#lastChanges.trackJoin(rowIdentityOf(table, key), seenTxId, databaseId, time);
     }
   }
 
@@ -140,9 +144,9 @@ export class RowResolver {
     const { databaseId, seenTxId, time } = this.#transaction;
     const newRow = newIdentityOf(table, change);
     if (newRow !== undefined) {
-      this.#lastChanges.trackRekey(identityOf(table, change.key), newRow, time, databaseId);
+      this.#lastChanges.trackRekey(rowIdentityOf(table, change.key), newRow, time, databaseId);
     } else if (change.isReinserted && seenTxId !== undefined) {
-      this.#lastChanges.trackReinsert(identityOf(table, change.key), seenTxId, databaseId, time);
+      this.#lastChanges.trackReinsert(rowIdentityOf(table, change.key), seenTxId, databaseId, time);
     }
   }
 
@@ -152,15 +156,15 @@ export class RowResolver {
    */
   trackRefusal({ table, change }: TableChange): void {
     const { databaseId, seenTxId } = this.#transaction;
-    const newRow = change.kind === rowItems.insert ? identityOf(table, change.key) : newIdentityOf(table, change);
+    const newRow = change.kind === rowItems.insert ? rowIdentityOf(table, change.key) : newIdentityOf(table, change);
     if (newRow !== undefined && seenTxId !== undefined) {
       this.#lastChanges.trackRefusal(newRow, seenTxId, databaseId);
     }
   }
 
   /** Whether it is known why the hub lacks this row: it was deleted, got another key, or was refused. */
-  explainsMissing({ table, key }: ContestedRow): boolean {
-    return this.#lastChanges.explainsMissing(identityOf(table, key), this.#transaction.databaseId);
+  explainsMissingRow({ table, key }: ContestedRow): boolean {
+    return this.#lastChanges.explainsMissingRow(rowIdentityOf(table, key), this.#transaction.databaseId);
   }
 
   /** Whether an update wins over a concurrent deletion. */
@@ -185,7 +189,7 @@ export class RowResolver {
         const { results } = outcome;
         const changes = group.map(({ column, found }, i) => ({ column, before: found, after: results[i] ?? null }));
         outcomes.push(outcome);
-        written.push(...changes.filter(({ before, after }) => !isSame(before, after)));
+        written.push(...changes.filter(({ before, after }) => !isSameStoredValue(before, after)));
         conflicts.push(...this.#conflictsForLostValues(row, outcome));
       }
     }
@@ -195,14 +199,14 @@ export class RowResolver {
       }
       return undefined;
     };
-    return { written, conflicts, confirm };
+    return { written, conflicts, trackApplied: confirm };
   }
 
   /**
    * The amounts that refused updates have added to columns with the rule `sum`. The conflict stores these instead of absolute values, so
    * that it can still be applied after the hub's values have changed.
    */
-  differences(table: TableShape, changes: readonly TableChange[]): ReadableRow {
+  sumDeltas(table: TableShape, changes: readonly TableChange[]): ReadableRow {
     const isNew = changes.some(({ change }) => change.kind === rowItems.insert);
     const sums = isNew ? [] : this.#rulesOf(table).groups.filter(({ rule }) => rule === 'sum');
     const written = changes.flatMap(({ change }) => changedValues(change));
@@ -224,7 +228,7 @@ export class RowResolver {
   }
 
   /** Whether the last change of a row is later than this transaction. */
-  isEarlier(row: ContestedRow): boolean {
+  isOlderThanRow(row: ContestedRow): boolean {
     const last = this.#lastChange(row);
     return last !== undefined && last.timeMs > this.#transaction.time.timeMs;
   }
@@ -254,7 +258,7 @@ export class RowResolver {
     if (combined !== undefined) {
       return { rule, values, results: [combined] };
     }
-    const areEqual = values.every(({ found, after }) => isSame(found, after));
+    const areEqual = values.every(({ found, after }) => isSameStoredValue(found, after));
     if (isFunctionRule(rule) && !areEqual) {
       const results = hasAllColumns ? this.#callResolver(rule, row, values) : undefined;
       return results ? { rule, values, results } : this.#decide('later', row, values, { hasAllColumns });
@@ -266,11 +270,13 @@ export class RowResolver {
 
   /** If the member wins with a value that the hub has already, no row changes, but it must count as the last writer in later conflicts. */
   #trackEqualWrites({ table, key }: ContestedRow, { values, isMemberKept = false }: Outcome): void {
-    const same = isMemberKept ? values.filter((value) => isWritten(value) && isSame(value.found, value.after)) : [];
+    const same = isMemberKept
+      ? values.filter((value) => isWritten(value) && isSameStoredValue(value.found, value.after))
+      : [];
     if (same.length > 0) {
       const { time, databaseId } = this.#transaction;
       const columns = same.map(({ column }) => this.#currentColumnPosition(table, column));
-      this.#lastChanges.trackEqualWrite(identityOf(table, key), columns, time, databaseId);
+      this.#lastChanges.trackEqualWrite(rowIdentityOf(table, key), columns, time, databaseId);
     }
   }
 
@@ -319,13 +325,13 @@ export class RowResolver {
 
   /** The name of the writer of a column's current value; undefined if the log no longer shows it. */
   #lastWriter({ table, key }: ContestedRow, [column = 0]: readonly number[]): string | undefined {
-    const write = this.#lastChanges.lastWrite(identityOf(table, key), this.#currentColumnPosition(table, column));
+    const write = this.#lastChanges.lastWrite(rowIdentityOf(table, key), this.#currentColumnPosition(table, column));
     return write && this.#nameOf(write);
   }
 
   /** The name of the writer of a change; empty for a member that was removed. */
-  #nameOf({ source }: Change): string {
-    return source === undefined ? hubName : (this.memberName(source) ?? '');
+  #nameOf({ memberId }: WriteStamp): string {
+    return memberId === undefined ? hubName : (this.memberName(memberId) ?? '');
   }
 
   /**
@@ -335,8 +341,10 @@ export class RowResolver {
   #conflictsForLostValues(row: ContestedRow, { rule, values, results }: Outcome): Conflict[] {
     const { table, key } = row;
     const isCombined = values.every((value) => combinedValue(rule, value) !== undefined);
-    const isMemberLost = values.some((value, i) => isWritten(value) && !isSame(value.after, results[i]));
-    const isOtherLost = values.some((value, i) => hasChangedOnHub(value) && !isSame(value.found, results[i]));
+    const isMemberLost = values.some((value, i) => isWritten(value) && !isSameStoredValue(value.after, results[i]));
+    const isOtherLost = values.some(
+      (value, i) => hasChangedOnHub(value) && !isSameStoredValue(value.found, results[i]),
+    );
     const columns = values.map(({ column }) => column);
     const named = (list: readonly StoredValue[]) => readableColumns(table, columns, list);
     const conflict = { table: table.name, key: readableValues(table.keyColumns, key), rule, kept: named(results) };
@@ -353,7 +361,7 @@ export class RowResolver {
   }
 
   #lastChange({ table, key }: ContestedRow, columns?: readonly number[]): ChangeTime | undefined {
-    const row = identityOf(table, key);
+    const row = rowIdentityOf(table, key);
     const positions = columns?.map((column) => this.#currentColumnPosition(table, column)) ?? [undefined];
     const times = positions.flatMap(
       (column) => this.#lastChanges.lastChange(row, column, this.#transaction.time) ?? [],
@@ -372,12 +380,12 @@ export class RowResolver {
 }
 
 function isWritten({ before, after, isRewritten = false }: ContestedValue): boolean {
-  return isRewritten || before === undefined || !isSame(before, after);
+  return isRewritten || before === undefined || !isSameStoredValue(before, after);
 }
 
 /** Whether the hub has another value than the member saw. */
 function hasChangedOnHub({ before, found }: ContestedValue): boolean {
-  return before === undefined || !isSame(before, found);
+  return before === undefined || !isSameStoredValue(before, found);
 }
 
 interface Outcome {
@@ -502,7 +510,7 @@ export interface RowConflict {
  * Calls the function in a file, which returns the new row. Undefined if it fails; then the default rule decides.
  * @throws QuorateError UNAVAILABLE if the transaction must be merged again later
  */
-export type RowFunction = (file: string, conflict: RowConflict) => PlainRow | undefined;
+export type ResolverCallback = (file: string, conflict: RowConflict) => PlainRow | undefined;
 
 function isFunctionRule(rule: string): boolean {
   return rule.endsWith('.ts');
@@ -526,7 +534,7 @@ function plainValue(value: StoredValue): SqlValue {
  * Converts a result of a resolver function to its stored form. If it equals one of the `originals` values, it keeps that value's exact type.
  */
 function storedValue(value: SqlValue, originals: readonly StoredValue[]): StoredValue {
-  const same = originals.find((each) => isSame(plainValue(each), value));
+  const same = originals.find((each) => isSameStoredValue(plainValue(each), value));
   return same === undefined && Number.isSafeInteger(value) ? BigInt(value as number) : (same ?? value);
 }
 

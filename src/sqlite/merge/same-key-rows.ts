@@ -9,13 +9,19 @@
  */
 import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
-import { keyBytesOf, rowId, tableOf } from '../operations/row-changes.ts';
+import { keyBytesOfRowId, rowId, tableOfRowId } from '../operations/row-changes.ts';
 import { decodeValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedRows, MergeConnection } from './captured-rows.ts';
 import type { PendingRows } from './hub-changes.ts';
 import type { HubSnapshot } from './hub-file.ts';
-import { declaredKeyOf, identityOf, keyedShape, type MergedShape, rowidsOf } from './row-identity.ts';
+import {
+  declaredKeyOf,
+  type MergeTableShape,
+  primaryKeyShape,
+  rowIdentityOf,
+  rowidLookupShape,
+} from './row-identity.ts';
 
 interface SameKeyContext {
   readonly connection: MergeConnection;
@@ -37,7 +43,7 @@ export class SameKeyRows {
   }
 
   /** Whether a row of the hub must be skipped, because its key is pending here. @param read reads it from the hub */
-  isPending(id: string, read: () => StoredRow | undefined): boolean {
+  isKeyPending(id: string, read: () => StoredRow | undefined): boolean {
     const { rows, pending } = this.#context;
     const { table, keyed } = (this.#maySkip && pending.size > 0 && this.#tableOf(id)) || {};
     const row = table && read();
@@ -47,37 +53,38 @@ export class SameKeyRows {
     }
     const localRowid = rows.storedKey(keyed, key);
     return localRowid === undefined
-      ? pending.hasRemoved(identityOf(keyed, key))
-      : pending.postpone(rowId(keyed.name, localRowid));
+      ? pending.hasRemovedKey(rowIdentityOf(keyed, key))
+      : pending.postponeIfPending(rowId(keyed.name, localRowid));
   }
 
   /** The row of the hub that has the key of a row here, if there is one. */
-  ofRow(id: string): string[] {
+  hubRowsForLocalRow(id: string): string[] {
     const { table, keyed } = this.#tableOf(id) ?? {};
-    const row = table && this.#context.rows.read(table, decodeValues(keyBytesOf(id), 1));
+    const row = table && this.#context.rows.read(table, decodeValues(keyBytesOfRowId(id), 1));
     const key = table && row && declaredKeyOf(table, row);
     return keyed === undefined || key === undefined ? [] : this.#findOnHub(keyed, key);
   }
 
   /** The row of the hub that has a key which a client has removed here, if there is one. */
-  ofKey(identity: string): string[] {
+  hubRowsForRemovedKey(identity: string): string[] {
     const { keyed } = this.#tableOf(identity) ?? {};
     return keyed === undefined
       ? []
-      : this.#findOnHub(keyed, decodeValues(keyBytesOf(identity), keyed.keyColumns.length));
+      : this.#findOnHub(keyed, decodeValues(keyBytesOfRowId(identity), keyed.keyColumns.length));
   }
 
-  #findOnHub(keyed: MergedShape, key: readonly StoredValue[]): string[] {
-    const reader = this.#hubRowidReaders.get(keyed) ?? new RowReader(this.#context.snapshot.db, rowidsOf(keyed));
+  #findOnHub(keyed: MergeTableShape, key: readonly StoredValue[]): string[] {
+    const reader =
+      this.#hubRowidReaders.get(keyed) ?? new RowReader(this.#context.snapshot.db, rowidLookupShape(keyed));
     this.#hubRowidReaders.set(keyed, reader);
     const rowid = reader.read(key)?.values;
     return rowid === undefined ? [] : [rowId(keyed.name, rowid)];
   }
 
   /** Undefined unless the table has a primary key beside its rowid. */
-  #tableOf(id: string): { readonly table: TableShape; readonly keyed: MergedShape } | undefined {
-    const table = this.#context.connection.catalogue.current.tables.get(tableOf(id));
-    const keyed = table && keyedShape(table);
+  #tableOf(id: string): { readonly table: TableShape; readonly keyed: MergeTableShape } | undefined {
+    const table = this.#context.connection.catalogue.current.tables.get(tableOfRowId(id));
+    const keyed = table && primaryKeyShape(table);
     return table && keyed && { table, keyed };
   }
 

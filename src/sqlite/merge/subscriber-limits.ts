@@ -6,18 +6,18 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { keysOf, type RecordHistory } from '../operations/row-changes.ts';
+import { keysOfChange, type RecordHistory } from '../operations/row-changes.ts';
 import { readableValues } from '../operations/row-image.ts';
-import { findTables, PublishedRows, type SourceTable } from '../publications/published-schema.ts';
-import { conflictsOf, isReserved, type SubscriberScope } from '../publications/subscribers.ts';
+import { PublishedRows, resolvePublishedTables, type SourceTable } from '../publications/published-schema.ts';
+import { conflictTagOf, isReservedChange, type SubscriberScope } from '../publications/subscribers.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { CapturedRows, MergeConnection } from './captured-rows.ts';
-import { ownedRows } from './client-rules.ts';
-import { type Conflict, valuesAfter } from './conflict-log.ts';
-import { identityOf, type TableChange } from './row-identity.ts';
-import { SourceSchemas } from './source-schemas.ts';
+import { ownedRowConditions } from './client-rules.ts';
+import { type Conflict, writtenValuesOf } from './conflict-log.ts';
+import { rowIdentityOf, type TableChange } from './row-identity.ts';
+import { SchemaTranslator } from './schema-translator.ts';
 
 /** Why a subscriber may not write a row. A `hidden` row is not published, and must look to the subscriber as if it did not exist. */
 type Refusal = 'hidden' | 'publication';
@@ -41,7 +41,7 @@ export class SubscriberLimits {
   readonly #connection: MergeConnection;
   readonly #scope: SubscriberScope;
   /** Translates the records of subscribers, using only published tables and columns. */
-  readonly schemas: SourceSchemas;
+  readonly schemas: SchemaTranslator;
   #schema: SchemaSnapshot | undefined;
   #tables: readonly SourceTable[] = [];
   #publishedRows: PublishedRows;
@@ -56,7 +56,7 @@ export class SubscriberLimits {
     this.#connection = connection;
     this.#scope = JSON.parse(scopeJson) as SubscriberScope;
     this.#publishedRows = new PublishedRows(connection.db, []);
-    this.schemas = new SourceSchemas(connection, history, {
+    this.schemas = new SchemaTranslator(connection, history, {
       table: (name) => this.#shapeOf(name),
       definition: (name, hash) => this.#scope.schemas[String(hash)]?.[name],
     });
@@ -79,7 +79,7 @@ export class SubscriberLimits {
       this.#publishedRows = new PublishedRows(db, this.#tables);
       this.#schema = catalogue.current;
     }
-    this.#ownedRowConditions = ownedRows(this.#connection, member);
+    this.#ownedRowConditions = ownedRowConditions(this.#connection, member);
     this.#writtenRows.clear();
     this.#refusedRows.clear();
   }
@@ -87,7 +87,7 @@ export class SubscriberLimits {
   #findTables(): SourceTable[] {
     const { name, publication } = this.#scope;
     try {
-      return findTables(this.#connection, publication);
+      return resolvePublishedTables(this.#connection, publication);
     } catch (cause) {
       throw new QuorateError(
         'UNAVAILABLE',
@@ -102,14 +102,14 @@ export class SubscriberLimits {
 
   /** A table of the hub with only its published columns. */
   #shapeOf(name: string): TableShape | undefined {
-    const { shape, hidden } = this.#tables.find((table) => table.shape.name === name) ?? {};
-    const isPublished = (column: { readonly name: string }) => hidden?.has(foldCase(column.name)) === false;
+    const { shape, unpublishedColumns } = this.#tables.find((table) => table.shape.name === name) ?? {};
+    const isPublished = (column: { readonly name: string }) => unpublishedColumns?.has(foldCase(column.name)) === false;
     return shape && { ...shape, valueColumns: shape.valueColumns.filter(isPublished) };
   }
 
   /** Why the subscriber may not write a row. Call this before the first change of each row. */
   refusalOf(table: TableShape, key: readonly StoredValue[]): Refusal | undefined {
-    const id = identityOf(table, key);
+    const id = rowIdentityOf(table, key);
     const location = { table, key };
     const refusal = this.#writtenRows.has(id) ? undefined : this.#currentRefusal(location);
     this.#writtenRows.set(id, location);
@@ -120,22 +120,23 @@ export class SubscriberLimits {
   }
 
   #currentRefusal({ table: { name, keyColumns }, key }: RowLocation): Refusal | undefined {
-    if (this.#publishedRows.has(name, key, 'true', keyColumns) === false) {
+    if (this.#publishedRows.isRowPublished(name, key, 'true', keyColumns) === false) {
       return 'hidden';
     }
     const owned = this.#ownedRowConditions.get(foldCase(name));
-    const isOwnedByOther = owned !== undefined && this.#publishedRows.has(name, key, owned, keyColumns) === false;
+    const isOwnedByOther =
+      owned !== undefined && this.#publishedRows.isRowPublished(name, key, owned, keyColumns) === false;
     // For a NULL key, SQLite would choose a key itself, and the row would escape the checks. It also stores NaN as NULL.
     const hasNullKey = key.some((value) => value === null || Number.isNaN(value));
     return isOwnedByOther || hasNullKey ? 'publication' : undefined;
   }
 
   /** The changes that may be merged. The others are added to the conflicts. */
-  allowed(changes: readonly TableChange[], conflicts: Conflict[]): TableChange[] {
+  filterAllowed(changes: readonly TableChange[], conflicts: Conflict[]): TableChange[] {
     return changes.filter((one) => {
       const { table, change } = one;
-      const refusals = keysOf(change).map((key) => this.refusalOf(table, key));
-      const isRefused = isReserved(table, change) || refusals.some((refusal) => refusal !== undefined);
+      const refusals = keysOfChange(change).map((key) => this.refusalOf(table, key));
+      const isRefused = isReservedChange(table, change) || refusals.some((refusal) => refusal !== undefined);
       if (isRefused) {
         conflicts.push(refusedChangeConflict(one, refusals[0]));
       }
@@ -162,7 +163,7 @@ export class SubscriberLimits {
     const { name, publication } = this.#scope;
     return hiddenRules.has(conflict.rule)
       ? conflict
-      : { ...conflict, rule: this.#redactedRule(conflict), publication: conflictsOf(name, publication) };
+      : { ...conflict, rule: this.#redactedRule(conflict), publication: conflictTagOf(name, publication) };
   }
 
   /** The rule as subscribers see it. Messages of constraints can name unpublished columns and values, and rules can name other members. */
@@ -223,6 +224,6 @@ function refusedChangeConflict({ table, change }: TableChange, refusal: Refusal 
     table: table.name,
     key: readableValues(table.keyColumns, change.key),
     ...(isGone && isDeletion ? { rule: 'not published', kept: {} } : visible),
-    lost: isDeletion ? null : valuesAfter(table, change),
+    lost: isDeletion ? null : writtenValuesOf(table, change),
   };
 }

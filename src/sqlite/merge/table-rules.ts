@@ -6,7 +6,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { hasTable } from '../schema/internal-schema.ts';
-import { renamed } from '../schema/schema-statements.ts';
+import { applyColumnRenames } from '../schema/schema-statements.ts';
 import type { TableSuccessor } from '../schema/table-successors.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import type { SqlValue } from '../types.ts';
@@ -25,7 +25,7 @@ type RuleRow = readonly SqlValue[];
  * Gives rules the new names of tables and columns.
  * @param successors what has become of each table that the open transaction has changed, by its former name in lower case
  */
-export function followTables(
+export function applyRenamesToRules(
   { db, catalogue, run }: Pick<MergeConnection, 'db' | 'catalogue' | 'run'>,
   successors: ReadonlyMap<string, TableSuccessor>,
 ): void {
@@ -62,7 +62,7 @@ function withNewNames(
           .map((column) => column.trim());
   const next =
     names &&
-    renamed(names, renames)
+    applyColumnRenames(names, renames)
       .map((column, i) => column || names[i])
       .join(',');
   const isSame = foldCase(name ?? '') === foldCase(String(row[0]));

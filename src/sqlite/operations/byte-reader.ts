@@ -18,7 +18,7 @@ export type StoredValue = SqlValue | RawText;
 /** Size of a value in bytes, without its tag, indexed by the tag. Texts and blobs store their own length. */
 const valueBytesByTag: readonly (number | undefined)[] = [0, 1, 4, 8, 8];
 
-export function malformed(what: string): QuorateError {
+export function malformedRecordError(what: string): QuorateError {
   return new QuorateError('PROTOCOL_ERROR', `malformed operations: ${what}`, {
     hint: 'The record is damaged, or was written by a newer version of Quorate.',
   });
@@ -37,7 +37,7 @@ export class ByteReader {
     this.end = source.length;
   }
 
-  get done(): boolean {
+  get isAtEnd(): boolean {
     return this.offset >= this.end;
   }
 
@@ -60,11 +60,11 @@ export class ByteReader {
       }
       scale *= 128;
     }
-    throw malformed('a number is too large');
+    throw malformedRecordError('a number is too large');
   }
 
   /** Skips the next bytes if they are the expected ones. */
-  skip(expected: Uint8Array): boolean {
+  skipIfEqual(expected: Uint8Array): boolean {
     const end = this.offset + expected.length;
     if (end > this.end) {
       return false;
@@ -110,14 +110,14 @@ export class ByteReader {
       case valueTags.blob:
         return this.sizedView();
       default:
-        throw malformed(`unknown value tag ${tag}`);
+        throw malformedRecordError(`unknown value tag ${tag}`);
     }
   }
 
   skipValue(): void {
     const tag = this.byte();
     if (tag > valueTags.blob) {
-      throw malformed(`unknown value tag ${tag}`);
+      throw malformedRecordError(`unknown value tag ${tag}`);
     }
     this.#advance(valueBytesByTag[tag] ?? this.varint());
   }
@@ -135,7 +135,7 @@ export class ByteReader {
   #advance(length: number): number {
     const at = this.offset;
     if (length > this.end - at) {
-      throw malformed('it ends too early');
+      throw malformedRecordError('it ends too early');
     }
     this.offset = at + length;
     return at;

@@ -31,7 +31,7 @@ export class ByteWriter {
   }
 
   /** Returns the written bytes and resets the buffer. A large buffer is handed over instead of copied. */
-  take(): Uint8Array {
+  finish(): Uint8Array {
     const written = this.bytes.subarray(0, this.length);
     const result = this.bytes.length > maxRetainedBytes ? written : Buffer.from(written);
     this.truncate(0);

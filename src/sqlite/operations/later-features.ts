@@ -15,7 +15,7 @@ const versionedFeatures = [
   { name: 'strings in double quotes in a schema', firstOperationKind: operationKinds.merge },
 ] as const;
 
-export type LaterFeature = (typeof versionedFeatures)[number]['name'];
+export type VersionedFeature = (typeof versionedFeatures)[number]['name'];
 
 /** A replica of this database, with what is known about the records that it can apply. */
 export interface ReplicaCapabilities {
@@ -48,8 +48,8 @@ export function missingUpgrade(replicas: readonly ReplicaCapabilities[]): Missin
  * Call this before something is logged that may use the feature. `isUsed` is only called while a replica cannot follow.
  * @throws QuorateError UNSUPPORTED_STATEMENT
  */
-export function requireReaders(
-  feature: LaterFeature,
+export function requireReplicaSupport(
+  feature: VersionedFeature,
   replicas: readonly ReplicaCapabilities[],
   isUsed: () => boolean = () => true,
 ): void {

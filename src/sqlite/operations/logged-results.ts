@@ -51,12 +51,12 @@ export function encodeResults(
 /** Returns no results if a later version of Quorate or of V8 has written them. The client still learns that its write is committed. */
 export function decodeResults(bytes: Uint8Array): StatementResult[] {
   const reader = new ByteReader(bytes);
-  if (!reader.skip(emptyV8ArrayPrefix)) {
+  if (!reader.skipIfEqual(emptyV8ArrayPrefix)) {
     return decodeV8(bytes);
   }
   const results: StatementResult[] = [];
-  const isReadable = !reader.done && reader.byte() === formatVersion;
-  while (isReadable && !reader.done) {
+  const isReadable = !reader.isAtEnd && reader.byte() === formatVersion;
+  while (isReadable && !reader.isAtEnd) {
     results.push(readResult(reader));
   }
   return results;

@@ -41,9 +41,9 @@ export const changeFlags = {
   /** The statement could replace rows: rows that conflict with the new one are deleted. */
   replace: 0x10,
   /** The old values may be outdated, so the key alone identifies the row. Only records of earlier versions have this flag. */
-  unverified: 0x20,
+  staleOldValues: 0x20,
   /** An update that gives the row a new key; it then carries all columns. */
-  rekeyed: 0x40,
+  keyChanged: 0x40,
 } as const;
 
 export const tableFlags = {

@@ -2,7 +2,7 @@
 import { isQuorateError } from '../../errors/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
-import { decodeKey, splitKey } from '../idempotency-keys.ts';
+import { decodeKeyedTransaction, splitKeyAndOwner } from '../idempotency-keys.ts';
 import { PastSchema, type SchemaHistory } from '../schema/schema-history.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
@@ -67,7 +67,7 @@ export class RecordDescriber implements Disposable {
           break;
         case operationKinds.schema: {
           const sql = Buffer.from(payload).toString();
-          schema.change(sql);
+          schema.applySchemaStatement(sql);
           yield { kind: 'schema', sql };
           break;
         }
@@ -77,7 +77,10 @@ export class RecordDescriber implements Disposable {
             : { kind: 'marker' };
           break;
         case operationKinds.key:
-          yield { kind: 'key', idempotencyKey: splitKey(decodeKey(new ByteReader(payload)).key)[0] };
+          yield {
+            kind: 'key',
+            idempotencyKey: splitKeyAndOwner(decodeKeyedTransaction(new ByteReader(payload)).key)[0],
+          };
           break;
         default:
           yield { kind: kindsWithoutDetails.get(kind) ?? 'sequences' };
@@ -114,7 +117,7 @@ function* readableRows(payload: Uint8Array, schema: PastSchema): Generator<Reada
   change.open(new ByteReader(payload));
   while (change.next()) {
     const reference = change.table as TableReference;
-    yield readableRow(reference, schema.find(reference), change);
+    yield readableRow(reference, schema.findTable(reference), change);
   }
 }
 
@@ -132,7 +135,7 @@ function readableRow(
     case rowItems.delete:
       return { kind: 'delete', table, key, before: readableValues(values, change.before) };
     default: {
-      const changed = change.changed.map((i) => values[i] ?? ({ name: `column ${i + 1}` } as ColumnShape));
+      const changed = change.changedColumns.map((i) => values[i] ?? ({ name: `column ${i + 1}` } as ColumnShape));
       const newKey = change.newKey.length === 0 ? {} : { newKey: readableValues(keys, change.newKey) };
       const before = readableValues(changed, change.before);
       return { kind: 'update', table, key, ...newKey, before, after: readableValues(changed, change.after) };

@@ -8,9 +8,9 @@ import { compactionSql } from '../files/compaction.ts';
 import type { ChangeTime } from '../merge/merge-positions.ts';
 import { isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
-import { ByteReader, malformed, type StoredValue } from './byte-reader.ts';
+import { ByteReader, malformedRecordError, type StoredValue } from './byte-reader.ts';
 import { changeFlags, operationKinds, rowItemKindMask, rowItems, tableFlags } from './operation-format.ts';
-import { encodedText, isSame } from './row-image.ts';
+import { encodeValuesAsText, isSameStoredValue } from './row-image.ts';
 
 /** A table definition in a rows payload. */
 export interface TableReference {
@@ -30,16 +30,16 @@ export interface RowChange {
   /** The key after the change; empty unless the `rekeyed` flag is set. */
   readonly newKey: readonly StoredValue[];
   /** Positions of the value columns that an update contains. */
-  readonly changed: readonly number[];
+  readonly changedColumns: readonly number[];
   /** Identifies `changedColumns` as text, for looking up a prepared statement. */
-  readonly changedKey: string;
+  readonly changedColumnsCacheKey: string;
   /** Old values of a delete (all columns) or an update (the changed ones). */
   readonly before: readonly StoredValue[];
   /** New values of an insert (all columns) or an update (the changed ones). */
   readonly after: readonly StoredValue[];
 }
 
-const knownFlags = changeFlags.replace | changeFlags.unverified | changeFlags.rekeyed;
+const knownFlags = changeFlags.replace | changeFlags.staleOldValues | changeFlags.keyChanged;
 
 /**
  * Reads the changes of a rows payload one by one into its own fields, which the next change overwrites, because applying changes
@@ -60,13 +60,13 @@ export class RowChangeReader implements RowChange {
   /** The table of the current change. */
   table: TableReference | undefined;
   /** Offset of the current change. */
-  start = 0;
+  changeOffset = 0;
   kind: number = rowItems.insert;
   flags = 0;
   readonly key: StoredValue[] = [];
   readonly newKey: StoredValue[] = [];
-  readonly changed: number[] = [];
-  changedKey = '';
+  readonly changedColumns: number[] = [];
+  changedColumnsCacheKey = '';
   readonly before: StoredValue[] = [];
   readonly after: StoredValue[] = [];
 
@@ -83,8 +83,8 @@ export class RowChangeReader implements RowChange {
 
   /** Reads the next change; false at the end. @throws QuorateError PROTOCOL_ERROR */
   next(): boolean {
-    while (!this.#reader.done) {
-      this.start = this.#reader.offset;
+    while (!this.#reader.isAtEnd) {
+      this.changeOffset = this.#reader.offset;
       const item = this.#reader.byte();
       if (item === rowItems.table) {
         this.#readTableDefinition();
@@ -104,7 +104,7 @@ export class RowChangeReader implements RowChange {
     const current = this.table;
     this.#reader.offset = start;
     this.table = table;
-    this.start = start;
+    this.changeOffset = start;
     this.#readChange(this.#reader.byte());
     this.#reader.offset = offset;
     this.table = current;
@@ -114,14 +114,14 @@ export class RowChangeReader implements RowChange {
   withValues(): RowChange {
     this.#readerWithValues ??= new RowChangeReader();
     this.#readerWithValues.open(this.#reader);
-    this.#readerWithValues.rereadAt(this.table as TableReference, this.start);
+    this.#readerWithValues.rereadAt(this.table as TableReference, this.changeOffset);
     return this.#readerWithValues;
   }
 
   #readTableDefinition(): void {
     const reader = this.#reader;
     // Most transactions change the same table as the one before.
-    if (this.#lastTable === undefined || !reader.skip(this.#lastTableBytes)) {
+    if (this.#lastTable === undefined || !reader.skipIfEqual(this.#lastTableBytes)) {
       const start = reader.offset;
       const name = reader.name();
       const flags = reader.byte();
@@ -143,7 +143,9 @@ export class RowChangeReader implements RowChange {
     this.kind = item & rowItemKindMask;
     this.flags = item & ~rowItemKindMask;
     if (table === undefined || (this.flags & ~knownFlags) !== 0) {
-      throw malformed(table === undefined ? 'a change has no table' : `unknown item ${item} among row changes`);
+      throw malformedRecordError(
+        table === undefined ? 'a change has no table' : `unknown item ${item} among row changes`,
+      );
     }
     this.#readValues(this.key, table.keyCount);
     this.newKey.length = 0;
@@ -156,7 +158,7 @@ export class RowChangeReader implements RowChange {
       case rowItems.update:
         return this.#readUpdate(table);
       default:
-        throw malformed(`unknown item ${item} among row changes`);
+        throw malformedRecordError(`unknown item ${item} among row changes`);
     }
   }
 
@@ -166,20 +168,20 @@ export class RowChangeReader implements RowChange {
   }
 
   #readUpdate(table: TableReference): void {
-    this.#readValues(this.newKey, (this.flags & changeFlags.rekeyed) === 0 ? 0 : table.keyCount);
+    this.#readValues(this.newKey, (this.flags & changeFlags.keyChanged) === 0 ? 0 : table.keyCount);
     const bitmap = this.#reader.view((table.valueCount + 7) >> 3);
-    this.changedKey = bitmap.toString('latin1');
-    this.changed.length = 0;
+    this.changedColumnsCacheKey = bitmap.toString('latin1');
+    this.changedColumns.length = 0;
     this.before.length = 0;
     this.after.length = 0;
     for (let i = 0; i < table.valueCount; i++) {
       if (((bitmap[i >> 3] as number) & (1 << (i & 7))) !== 0) {
         if (this.#keysOnly) {
           if (this.#skipValuePair()) {
-            this.changed.push(i);
+            this.changedColumns.push(i);
           }
         } else {
-          this.changed.push(i);
+          this.changedColumns.push(i);
           this.before.push(this.#reader.value());
           this.after.push(this.#reader.value());
         }
@@ -224,7 +226,7 @@ interface Operation {
 /** The operations of a record, one by one. @throws QuorateError PROTOCOL_ERROR */
 export function* listOperations(operations: Uint8Array): Generator<Operation> {
   const reader = new ByteReader(operations);
-  while (!reader.done) {
+  while (!reader.isAtEnd) {
     const kind = reader.byte();
     yield { kind, payload: reader.sizedView() };
   }
@@ -233,7 +235,7 @@ export function* listOperations(operations: Uint8Array): Generator<Operation> {
 /** The payload of the first operation of a kind. Merging asks this several times for each record. */
 export function payloadOf(operations: Uint8Array, kind: number): Uint8Array | undefined {
   const reader = new ByteReader(operations);
-  while (!reader.done) {
+  while (!reader.isAtEnd) {
     const isWanted = reader.byte() === kind;
     const length = reader.varint();
     if (isWanted) {
@@ -281,32 +283,32 @@ export function recordAt(history: RecordHistory, txId: number): SourceRecord | u
 
 /** Identifies a row among all rows of a database. */
 export function rowId(table: string, key: readonly StoredValue[]): string {
-  return `${table}\0${encodedText(key)}`;
+  return `${table}\0${encodeValuesAsText(key)}`;
 }
 
 /** The table of a row id. */
-export function tableOf(id: string): string {
+export function tableOfRowId(id: string): string {
   return id.slice(0, id.indexOf('\0'));
 }
 
 /** The key of a row id, encoded. */
-export function keyBytesOf(id: string): Uint8Array {
+export function keyBytesOfRowId(id: string): Uint8Array {
   return Buffer.from(id.slice(id.indexOf('\0') + 1), 'latin1');
 }
 
 /** The key of a row id. Undefined if the table cannot have this row: the id may be older than a rebuild that has changed the key. */
-export function keyIn(table: TableShape, id: string): StoredValue[] | undefined {
-  const key = valuesIn(keyBytesOf(id));
+export function keyOfRowId(table: TableShape, id: string): StoredValue[] | undefined {
+  const key = decodeAllValues(keyBytesOfRowId(id));
   return key.length === table.keyColumns.length && (table.keyedByPrimaryKey || typeof key[0] === 'bigint')
     ? key
     : undefined;
 }
 
 /** All values in the encoding of a key. */
-export function valuesIn(bytes: Uint8Array): StoredValue[] {
+export function decodeAllValues(bytes: Uint8Array): StoredValue[] {
   const reader = new ByteReader(bytes);
   const values: StoredValue[] = [];
-  while (!reader.done) {
+  while (!reader.isAtEnd) {
     values.push(reader.value());
   }
   return values;
@@ -347,7 +349,7 @@ export interface ChangedValue {
 }
 
 /** An update of these values. */
-export function updateOf(
+export function buildUpdate(
   { flags, key, newKey }: Pick<RowChange, 'flags' | 'key' | 'newKey'>,
   values: readonly ChangedValue[],
 ): RowChange {
@@ -357,19 +359,37 @@ export function updateOf(
   // `changedColumnsCacheKey` is normally a bitmap in Latin-1. The prefix is outside Latin-1, so that a list such as `0` never
   // finds the cached statement of a bitmap with the same bytes.
   const changedKey = `\u0100${changed.join()}`;
-  return { kind: rowItems.update, flags, key, newKey, changed, changedKey, before, after };
+  return {
+    kind: rowItems.update,
+    flags,
+    key,
+    newKey,
+    changedColumns: changed,
+    changedColumnsCacheKey: changedKey,
+    before,
+    after,
+  };
 }
 
 /** A copy of a change that stays valid when its reader advances. It has no flag but `rekeyed`, so it replaces no other rows. */
-export function copyOf({ kind, flags, key, newKey, changed, changedKey, before, after }: RowChange): RowChange {
+export function copyRowChange({
+  kind,
+  flags,
+  key,
+  newKey,
+  changedColumns,
+  changedColumnsCacheKey,
+  before,
+  after,
+}: RowChange): RowChange {
   const isUpdate = kind === rowItems.update;
   return {
     kind,
-    flags: flags & changeFlags.rekeyed,
+    flags: flags & changeFlags.keyChanged,
     key: [...key],
     newKey: [...newKey],
-    changed: isUpdate ? [...changed] : [],
-    changedKey: isUpdate ? changedKey : '',
+    changedColumns: isUpdate ? [...changedColumns] : [],
+    changedColumnsCacheKey: isUpdate ? changedColumnsCacheKey : '',
     before: kind === rowItems.insert ? [] : [...before],
     after: kind === rowItems.delete ? [] : [...after],
   };
@@ -382,27 +402,27 @@ export function allColumns({ valueColumns }: { readonly valueColumns: readonly C
 
 /** Whether an update gives the row a new key. */
 export function isRekeyed({ flags }: Pick<RowChange, 'flags'>): boolean {
-  return (flags & changeFlags.rekeyed) !== 0;
+  return (flags & changeFlags.keyChanged) !== 0;
 }
 
 /** The values that differ between two contents of a row. */
 export function valueChanges(before: readonly StoredValue[], after: readonly StoredValue[]): ChangedValue[] {
   return after.flatMap((value, column) => {
     const old = before[column] ?? null;
-    return isSame(old, value) ? [] : [{ column, before: old, after: value }];
+    return isSameStoredValue(old, value) ? [] : [{ column, before: old, after: value }];
   });
 }
 
 /** The values that an update has really changed, without the unchanged columns that the log may contain. */
-export function changedValues({ changed, before, after }: RowChange): ChangedValue[] {
-  return changed.flatMap((column, i) => {
+export function changedValues({ changedColumns, before, after }: RowChange): ChangedValue[] {
+  return changedColumns.flatMap((column, i) => {
     const value = { column, before: before[i] ?? null, after: after[i] ?? null };
-    return isSame(value.before, value.after) ? [] : [value];
+    return isSameStoredValue(value.before, value.after) ? [] : [value];
   });
 }
 
 /** The keys that a change names: two if it gives the row a new one. */
-export function keysOf({ flags, key, newKey }: RowChange): (readonly StoredValue[])[] {
+export function keysOfChange({ flags, key, newKey }: RowChange): (readonly StoredValue[])[] {
   return isRekeyed({ flags }) ? [key, newKey] : [key];
 }
 

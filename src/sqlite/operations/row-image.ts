@@ -15,7 +15,7 @@ export function encodeValues(values: readonly StoredValue[]): Buffer {
 }
 
 /** Like `encodeValues`, but as a Latin-1 string, which can be the key of a map. */
-export function encodedText(values: readonly StoredValue[]): string {
+export function encodeValuesAsText(values: readonly StoredValue[]): string {
   writeToSharedBuffer(values);
   return writer.bytes.toString('latin1', 0, writer.length);
 }
@@ -34,7 +34,7 @@ export function decodeValues(bytes: Uint8Array, count: number): StoredValue[] {
 }
 
 /** Whether two values have the same type and bytes. */
-export function isSame(one: StoredValue = null, other: StoredValue = null): boolean {
+export function isSameStoredValue(one: StoredValue = null, other: StoredValue = null): boolean {
   if (one instanceof RawText && other instanceof RawText) {
     return Buffer.compare(one.bytes, other.bytes) === 0;
   }

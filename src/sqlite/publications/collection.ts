@@ -8,11 +8,11 @@ import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
 import { affinityOf } from '../../formats/interface.ts';
-import { openDatabaseFile, opened } from '../files/database-file.ts';
+import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import type { MergeConnection } from '../merge/captured-rows.ts';
-import type { CollectedRelations, HubSnapshot, PublishedRelations } from '../merge/hub-file.ts';
-import { rowId, tableOf } from '../operations/row-changes.ts';
-import { type DefinitionPart, parseDefinition } from '../schema/schema-statements.ts';
+import type { CollectionContext, HubSnapshot, PublicationContext } from '../merge/hub-file.ts';
+import { rowId, tableOfRowId } from '../operations/row-changes.ts';
+import { type DefinitionPart, parseTableDefinition } from '../schema/schema-statements.ts';
 import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase, quoteIdentifier, quoteString, tokenize } from '../sql/tokenizer.ts';
@@ -94,7 +94,7 @@ function sharedTableSql(
   collection: { readonly name: string; readonly sql: string } | undefined,
 ): string {
   const name = collection?.name ?? tables[0]?.name ?? '';
-  const all = tables.map(({ statements }) => parseDefinition(statements[0] ?? '').parts);
+  const all = tables.map(({ statements }) => parseTableDefinition(statements[0] ?? '').parts);
   const columns = new Map<string, DefinitionPart>();
   for (const part of all.flat()) {
     const known = part.column === undefined ? part : (columns.get(part.column) ?? part);
@@ -111,7 +111,7 @@ function sharedTableSql(
   if (!constraints?.some(({ sql }) => sql.startsWith('PRIMARY KEY'))) {
     throw incompatibleSources(`${name} does not have the same primary key in all sources`);
   }
-  const kept = parseDefinition(collection?.sql ?? '').parts.filter((part) => {
+  const kept = parseTableDefinition(collection?.sql ?? '').parts.filter((part) => {
     const wanted = columns.get(part.column ?? '');
     return wanted !== undefined && storageTypeOf(wanted) === storageTypeOf(part) && columns.delete(part.column ?? '');
   });
@@ -220,7 +220,7 @@ function uniqueIndexes(db: DatabaseSync, { name, keyedByPrimaryKey }: TableShape
 
 /** A unique index with the column `source` at its end, so that it also finds rows of all sources. */
 function withSourceColumn(sql: string): string {
-  const { end } = parseDefinition(sql);
+  const { end } = parseTableDefinition(sql);
   const isUnique = tokenize(sql)[1]?.text === 'UNIQUE';
   return isUnique ? `${sql.slice(0, -end.length)}, "${sourceColumn}"${end}` : sql;
 }
@@ -241,7 +241,7 @@ interface SourceViews {
  * What a database has of one of its sources. TEMP views on the connection to the source have the same columns as the tables here, with
  * the name of the source first.
  */
-export class CollectedContent implements PublishedRelations, CollectedRelations, Disposable {
+export class CollectedContent implements PublicationContext, CollectionContext, Disposable {
   readonly definition: CollectedSource;
   readonly #collection: Pick<MergeConnection, 'db' | 'catalogue'>;
   #views: SourceViews | undefined;
@@ -284,7 +284,7 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
         ? collectedTables(this.source, source)
         : stored.filter((table) => isOfThisSource(table) && this.#transition === 'empty');
     const memory = openDatabaseFile(':memory:', { enableForeignKeyConstraints: false, readBigInts: true });
-    return opened(memory, (db) => {
+    return initializeOrClose(memory, (db) => {
       createCollectedSchema(db, [...stored.filter((table) => !isOfThisSource(table)), ...tables], catalogue);
       const wanted = new TableCatalogue(db);
       const shapes = [...wanted.current.tables.values()];
@@ -315,7 +315,7 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
       return `${view} SELECT ${columns.map(() => 'NULL').join(', ')} WHERE false`;
     }
     const sourceTable = `main.${quoteIdentifier(table.name)}`;
-    const known = new Set(parseDefinition(table.statements[0] ?? '').parts.map(({ column }) => column));
+    const known = new Set(parseTableDefinition(table.statements[0] ?? '').parts.map(({ column }) => column));
     const values = columns
       .slice(1)
       .map((column) => (known.has(foldCase(column)) ? `${sourceTable}.${quoteIdentifier(column)}` : 'NULL'));
@@ -332,19 +332,19 @@ export class CollectedContent implements PublishedRelations, CollectedRelations,
    * Whether this database knows the tables of the source. Until it does, pulling another source could drop tables or columns that this
    * source needs.
    */
-  get isStored(): boolean {
+  get isSourceSchemaStored(): boolean {
     const stored = storedTables(this.#collection.db).filter(({ source }) => source === this.source);
     const byName = (tables: readonly CollectedTable[] = []) => new Map(tables.map((table) => [table.name, table]));
     return this.#transition === undefined && isDeepStrictEqual(byName(stored), byName(this.#views?.tables));
   }
 
   /** The row of this database that has the content of a row of the source. */
-  ownRow(id: string): string {
-    const table = tableOf(id);
+  localRowId(id: string): string {
+    const table = tableOfRowId(id);
     return rowId(this.#views?.names.get(table) ?? table, [this.source]) + id.slice(table.length + 1);
   }
 
-  get collected(): CollectedRelations {
+  get collected(): CollectionContext {
     return this;
   }
 

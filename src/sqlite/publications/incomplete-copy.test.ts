@@ -23,7 +23,7 @@ test('a subscriber knows that it lacks rows until it has all that the publicatio
     });
     return source.connection.endClient();
   });
-  publication.take(source, { source: 'shop', tables: [{ name: 'customer' }] });
+  publication.pull(source, { source: 'shop', tables: [{ name: 'customer' }] });
 
   const seen = publication.records(publication.firstTxId).map(({ operations, schemaHash }) => {
     replica.begin();

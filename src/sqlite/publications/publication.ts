@@ -45,7 +45,7 @@ export const publicationTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT NOT NULL, "table" TEXT NOT NULL PRIMARY KEY, columns TEXT, "where" TEXT, through TEXT, progress TEXT) WITHOUT ROWID`;
 
 /** The rows of `quorate_publication` for a definition, as a VALUES clause. */
-export function publicationValues({ source, tables }: Publication): string {
+export function publicationValuesSql({ source, tables }: Publication): string {
   const literal = (text: string | undefined) => (text === undefined ? 'NULL' : quoteString(text));
   const rows = tables.map(({ name, columns, where, through }) =>
     [source, name, columns && JSON.stringify(columns), where, through, undefined].map(literal).join(', '),
@@ -54,7 +54,7 @@ export function publicationValues({ source, tables }: Publication): string {
 }
 
 /** @throws QuorateError INVALID_ARGUMENT if a table is named twice */
-export function refuseRepeated(tables: readonly PublishedTable[]): void {
+export function refuseDuplicateTables(tables: readonly PublishedTable[]): void {
   const names = tables.map(({ name }) => foldCase(name));
   const repeated = tables.find((_, i) => names.indexOf(names[i] as string) < i);
   if (repeated !== undefined) {
@@ -66,8 +66,11 @@ export function refuseRepeated(tables: readonly PublishedTable[]): void {
 
 /** Statements that make an empty database a publication. @throws QuorateError INVALID_ARGUMENT if a table is named twice */
 export function publicationStatements(publication: Publication): Statement[] {
-  refuseRepeated(publication.tables);
-  return [{ sql: publicationTableSql }, { sql: `INSERT INTO ${publicationTable} ${publicationValues(publication)}` }];
+  refuseDuplicateTables(publication.tables);
+  return [
+    { sql: publicationTableSql },
+    { sql: `INSERT INTO ${publicationTable} ${publicationValuesSql(publication)}` },
+  ];
 }
 
 /** Name of the source of a publication; undefined in other databases. */

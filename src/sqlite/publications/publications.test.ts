@@ -11,7 +11,7 @@ import { summarizeChanges } from '../operations/readable-operations.ts';
 import { ReplicaConnection } from '../replica-connection.ts';
 import type { PublishedTable } from './publication.ts';
 import { PublishedContent } from './published-content.ts';
-import { findTables, PublishedRows } from './published-schema.ts';
+import { PublishedRows, resolvePublishedTables } from './published-schema.ts';
 
 /** A source and its publication, as files in a temporary folder. */
 class PublishedShop implements Disposable {
@@ -51,7 +51,7 @@ class PublishedShop implements Disposable {
 }
 
 function select({ connection }: MergeNode, sql: string): unknown[] {
-  return connection.merging.db.prepare(sql).all();
+  return connection.mergeConnection.db.prepare(sql).all();
 }
 
 const schema = [
@@ -163,10 +163,10 @@ function run(seed: number): number {
       const isInterrupted = random.chance(0.3);
       trace.push(`take ${used}${isInterrupted ? ', interrupted' : ''}`);
       if (isInterrupted) {
-        shop.publication.takeSome(shop.source, definition);
+        shop.publication.pullOneTransaction(shop.source, definition);
         shop.publication.restart();
       }
-      shop.publication.take(shop.source, isInterrupted ? undefined : definition);
+      shop.publication.pull(shop.source, isInterrupted ? undefined : definition);
       rows += compare(shop, expected[used] as Record<string, string>);
     }
   } catch (error) {
@@ -219,7 +219,7 @@ test('a publication never contains a byte of other rows and columns', () => {
     ],
   ]) {
     shop.write(...statements);
-    shop.publication.take(shop.source, statements.length === 0 ? publications[0] : undefined);
+    shop.publication.pull(shop.source, statements.length === 0 ? publications[0] : undefined);
   }
   const bytes = shop.bytes();
   assert.ok(bytes.includes('public code'));
@@ -228,11 +228,11 @@ test('a publication never contains a byte of other rows and columns', () => {
 
 test('an interrupted copy continues where it was, also when the source has changed', () => {
   using shop = new PublishedShop(2, schema);
-  let { rest } = shop.publication.takeSome(shop.source, publications[1]);
-  while (rest !== undefined && rest.comparison?.tables[0] !== 'item') {
-    ({ rest } = shop.publication.takeSome(shop.source, publications[1], rest));
+  let { continuation } = shop.publication.pullOneTransaction(shop.source, publications[1]);
+  while (continuation !== undefined && continuation.comparison?.tables[0] !== 'item') {
+    ({ continuation } = shop.publication.pullOneTransaction(shop.source, publications[1], continuation));
   }
-  assert.deepEqual(rest?.comparison?.tables, ['item', 'part']);
+  assert.deepEqual(continuation?.comparison?.tables, ['item', 'part']);
   shop.write("UPDATE customer SET region = 'asia' WHERE id = 2", 'DELETE FROM customer WHERE id = 3');
   shop.publication.restart();
   const continued: (readonly string[])[] = [];
@@ -242,14 +242,14 @@ test('an interrupted copy continues where it was, also when the source has chang
       return compare.call(this, comparison);
     };
   });
-  shop.publication.take(shop.source);
+  shop.publication.pull(shop.source);
   assert.deepEqual(continued[0], ['item', 'part']);
   compare(shop, expected[1] as Record<string, string>);
 });
 
 test('unique values move between rows of which a part fits into the transaction, with their children', () => {
   using shop = new PublishedShop(2, schema);
-  shop.publication.take(shop.source, publications[0]);
+  shop.publication.pull(shop.source, publications[0]);
   const long = 'long'.repeat(25);
   shop.write(
     `UPDATE customer SET code = '${long}' WHERE id = 1`,
@@ -257,17 +257,17 @@ test('unique values move between rows of which a part fits into the transaction,
     "UPDATE customer SET code = 'c' WHERE id = 1",
     `INSERT INTO item VALUES ('${long.repeat(3)}', 1, 'new')`,
   );
-  shop.publication.take(shop.source);
+  shop.publication.pull(shop.source);
   compare(shop, expected[0] as Record<string, string>);
 });
 
 test('writes that concern no published row do not add transactions to the publication', () => {
   using shop = new PublishedShop(1, schema);
-  shop.publication.take(shop.source, publications[0]);
+  shop.publication.pull(shop.source, publications[0]);
   const { lastTxId } = shop.publication;
   for (let i = 0; i < 5; i++) {
     shop.write(`UPDATE customer SET passport = ${i} WHERE id = 1`);
-    shop.publication.take(shop.source);
+    shop.publication.pull(shop.source);
   }
   assert.equal(shop.publication.lastTxId, lastTxId);
 });
@@ -294,7 +294,7 @@ test('a publication without a parent table has no foreign keys to it, and can be
   const parents = (...published: PublishedTable[]) => {
     const tables = [{ name: 'orders' }, { name: 'item' }, ...published];
     const from = publication.lastTxId + 1;
-    publication.take(source, { source: 'shop', tables });
+    publication.pull(source, { source: 'shop', tables });
     const records = publication.records(from);
     for (const { operations, schemaHash } of records) {
       replica.begin();
@@ -350,17 +350,17 @@ test('what cannot be published is refused with the reason', () => {
   ];
   for (const [message, ...published] of refused) {
     const publication = { source: 'shop', tables: published };
-    assert.throws(() => shop.publication.take(shop.source, publication), { code: 'INVALID_ARGUMENT', message });
+    assert.throws(() => shop.publication.pull(shop.source, publication), { code: 'INVALID_ARGUMENT', message });
   }
 });
 
 test('a publication stops when a listed column is renamed, until it is changed', () => {
   using shop = new PublishedShop(1, schema);
   const customers = (column: string) => ({ source: 'shop', tables: [{ name: 'customer', columns: ['id', column] }] });
-  shop.publication.take(shop.source, customers('region'));
+  shop.publication.pull(shop.source, customers('region'));
   shop.write('ALTER TABLE customer RENAME COLUMN region TO area');
-  assert.throws(() => shop.publication.take(shop.source), { message: /no column region/ });
-  shop.publication.take(shop.source, customers('code'));
+  assert.throws(() => shop.publication.pull(shop.source), { message: /no column region/ });
+  shop.publication.pull(shop.source, customers('code'));
   assert.deepEqual(
     select(shop.publication, 'SELECT * FROM customer'),
     select(shop.source, 'SELECT id, code FROM customer'),
@@ -378,7 +378,7 @@ test('a row for which the condition fails is not published, and does not stop th
     'ALTER TABLE d ADD COLUMN x AS (j ->> 0)',
   ]);
   const published = () => {
-    shop.publication.take(shop.source);
+    shop.publication.pull(shop.source);
     return select(shop.publication, 'SELECT id FROM c UNION ALL SELECT hex(k) FROM d UNION ALL SELECT -id FROM e')
       .map((row) => Object.values(row as object).join())
       .join(' ');
@@ -388,13 +388,16 @@ test('a row for which the condition fails is not published, and does not stop th
     { name: 'd', where: 'x = 1' },
     { name: 'e', through: 'c' },
   ];
-  shop.publication.take(shop.source, { source: 'shop', tables });
+  shop.publication.pull(shop.source, { source: 'shop', tables });
   assert.equal(published(), '1 61FF -1');
   shop.write("UPDATE c SET j = 'not json' WHERE id = 1", "UPDATE c SET j = '[0,1]' WHERE id = 2");
   assert.equal(published(), '2 61FF -2');
-  const { merging } = shop.source.connection;
-  const rows = new PublishedRows(merging.db, findTables(merging, { source: 'shop', tables }));
-  const found = [1, 2, 3].map((id) => rows.has('c', [id]));
+  const { mergeConnection } = shop.source.connection;
+  const rows = new PublishedRows(
+    mergeConnection.db,
+    resolvePublishedTables(mergeConnection, { source: 'shop', tables }),
+  );
+  const found = [1, 2, 3].map((id) => rows.isRowPublished('c', [id]));
   assert.deepEqual(found, [false, true, false], 'writes of subscribers are checked alike');
 });
 
@@ -403,10 +406,10 @@ test('a publication stops when a column of a condition that can fail is renamed,
     'CREATE TABLE c (id INTEGER PRIMARY KEY, j)',
     `INSERT INTO c VALUES (1, '{"x":1}'), (2, 'not json')`,
   ]);
-  shop.publication.take(shop.source, { source: 'shop', tables: [{ name: 'c', where: "j ->> 'x' = 1" }] });
+  shop.publication.pull(shop.source, { source: 'shop', tables: [{ name: 'c', where: "j ->> 'x' = 1" }] });
   const ids = () => select(shop.publication, 'SELECT id FROM c').length;
   assert.equal(ids(), 1);
   shop.write('ALTER TABLE c RENAME COLUMN j TO k');
-  assert.throws(() => shop.publication.take(shop.source), /no such column: j/);
+  assert.throws(() => shop.publication.pull(shop.source), /no such column: j/);
   assert.equal(ids(), 1);
 });

@@ -4,21 +4,21 @@
  * "through" a parent table: then it has the rows whose foreign-key parent is published.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { bound, isSameRow, prepareKeys, RowReader, readKeys } from '../digest/stored-rows.ts';
-import type { HubSnapshot, PublishedRelations } from '../merge/hub-file.ts';
+import { isSameRow, keyCondition, prepareKeyQuery, RowReader, readKeys } from '../digest/stored-rows.ts';
+import type { HubSnapshot, PublicationContext } from '../merge/hub-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
-import { keyIn, rowId, tableOf } from '../operations/row-changes.ts';
+import { keyOfRowId, rowId, tableOfRowId } from '../operations/row-changes.ts';
 import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import { closeStatement } from '../statements/sqlite-statement.ts';
-import { type Publication, publicationTable, publicationValues } from './publication.ts';
+import { type Publication, publicationTable, publicationValuesSql } from './publication.ts';
 import {
-  conditionSql,
   createPublishedSchema,
-  findTables,
-  isParentSql,
+  parentJoinSql,
+  publishedRowConditionSql,
   referencedColumns,
+  resolvePublishedTables,
   type SourceTable,
 } from './published-schema.ts';
 
@@ -49,7 +49,7 @@ interface SourceViews {
  * The published part of a source. TEMP views on the connection to the source contain exactly the published rows and columns, so
  * nothing else can be read by mistake.
  */
-export class PublishedContent implements PublishedRelations, Disposable {
+export class PublishedContent implements PublicationContext, Disposable {
   readonly definition: Publication;
   readonly #publicationDb: DatabaseSync;
   #views: SourceViews | undefined;
@@ -76,7 +76,7 @@ export class PublishedContent implements PublishedRelations, Disposable {
   }
 
   #createViews(source: HubSnapshot): SourceViews {
-    const tables = findTables(source, this.definition);
+    const tables = resolvePublishedTables(source, this.definition);
     const db = createPublishedSchema(source, tables);
     const catalogue = new TableCatalogue(db);
     const shapes = catalogue.current.tables;
@@ -116,7 +116,7 @@ export class PublishedContent implements PublishedRelations, Disposable {
       sourceReader: new RowReader(source, { ...table, valueColumns, schema: 'temp' }),
       relations: children.map((child) => ({
         child: shapes.get(child.shape.name) as TableShape,
-        condition: isParentSql(child, 'c'),
+        condition: parentJoinSql(child, 'c'),
       })),
     };
   }
@@ -142,9 +142,9 @@ export class PublishedContent implements PublishedRelations, Disposable {
   }
 
   #childrenOf(row: string, exceptTables: ReadonlySet<string>): string[] {
-    const parent = this.#views?.parents.get(tableOf(row));
+    const parent = this.#views?.parents.get(tableOfRowId(row));
     const relations = parent?.relations.filter(({ child }) => !exceptTables.has(child.name)) ?? [];
-    const key = parent && relations.length > 0 ? keyIn(parent.table, row) : undefined;
+    const key = parent && relations.length > 0 ? keyOfRowId(parent.table, row) : undefined;
     if (parent === undefined || key === undefined) {
       return [];
     }
@@ -166,10 +166,10 @@ export class PublishedContent implements PublishedRelations, Disposable {
     relation: ChildRelation,
   ): string[] {
     const { child } = relation;
-    const { condition: keyCondition, parameters } = bound(parent.keyColumns, '=', key);
-    const sql = childrenSql(schema, parent, keyCondition, relation);
+    const { condition: keySql, parameters } = keyCondition(parent.keyColumns, '=', key);
+    const sql = childrenSql(schema, parent, keySql, relation);
     const db = schema === 'main' ? this.#publicationDb : (this.#views?.source as DatabaseSync);
-    const statement = this.#statements.get(sql) ?? prepareKeys(db, child, sql);
+    const statement = this.#statements.get(sql) ?? prepareKeyQuery(db, child, sql);
     this.#statements.set(sql, statement);
     return readKeys(statement, child, parameters).map((found) => rowId(child.name, found));
   }
@@ -200,7 +200,7 @@ export function replaceTempViews(db: DatabaseSync, views: readonly string[]): vo
 
 /** The definition is one of the published tables, so it is stored together with the rows. */
 function definitionView(publication: Publication): string {
-  return `CREATE TEMP VIEW ${publicationTable} (source, "table", columns, "where", through, progress) AS ${publicationValues(publication)}`;
+  return `CREATE TEMP VIEW ${publicationTable} (source, "table", columns, "where", through, progress) AS ${publicationValuesSql(publication)}`;
 }
 
 function publishedViewSql(db: DatabaseSync, table: SourceTable, { keyColumns, valueColumns }: TableShape): string {
@@ -209,20 +209,20 @@ function publishedViewSql(db: DatabaseSync, table: SourceTable, { keyColumns, va
   const quoted = (columns: readonly { readonly name: string }[]) =>
     columns.map((column) => quoteIdentifier(column.name));
   const sources = quoted([...shape.keyColumns, ...valueColumns]).map((column) => `main.${name}.${column}`);
-  const condition = conditionSql(db, table, `temp.${quoteIdentifier(parent?.shape.name ?? '')}`);
+  const condition = publishedRowConditionSql(db, table, `temp.${quoteIdentifier(parent?.shape.name ?? '')}`);
   return `CREATE TEMP VIEW ${name} (${quoted([...keyColumns, ...valueColumns]).join(', ')}) AS
     SELECT ${sources.join(', ')} FROM main.${name} WHERE ${condition}`;
 }
 
-/** Selects the children of a row, by the parameters of `keyCondition`. */
+/** Selects the children of a row, by the parameters of `keySql`. */
 function childrenSql(
   schema: 'main' | 'temp',
   parent: TableShape,
-  keyCondition: string,
+  keySql: string,
   { child, condition }: ChildRelation,
 ): string {
   const names = child.keyColumns.map((column) => quoteIdentifier(column.name));
   return `(SELECT ${names.map((name) => `c.${name} AS ${name}`).join(', ')}
-    FROM (SELECT * FROM ${schema}.${quoteIdentifier(parent.name)} WHERE ${keyCondition}) AS p
+    FROM (SELECT * FROM ${schema}.${quoteIdentifier(parent.name)} WHERE ${keySql}) AS p
     JOIN ${schema}.${quoteIdentifier(child.name)} AS c ON ${condition})`;
 }

@@ -4,20 +4,20 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { bound } from '../digest/stored-rows.ts';
-import { openDatabaseFile, opened } from '../files/database-file.ts';
+import { keyCondition } from '../digest/stored-rows.ts';
+import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import type { HubSnapshot } from '../merge/hub-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { withoutColumns, withoutForeignKeys } from '../schema/schema-statements.ts';
 import { columnNames, type ForeignKeyShape, type TableShape } from '../schema/table-shape.ts';
-import { checkRowCondition, matchSql } from '../sql/row-condition.ts';
+import { checkRowCondition, rowMatchesSql } from '../sql/row-condition.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import {
   type Publication,
   type PublishedTable,
   publicationTable,
   publicationTableSql,
-  refuseRepeated,
+  refuseDuplicateTables,
 } from './publication.ts';
 import { subscriberTables } from './subscribers.ts';
 
@@ -28,7 +28,7 @@ export interface SourceTable {
   /** The table through which this one is published, with the foreign keys to it. Only rows whose parent is published are published. */
   readonly parent: { readonly shape: TableShape; readonly keys: readonly ForeignKeyShape[] } | undefined;
   /** Columns that are not published, in lower case. */
-  readonly hidden: ReadonlySet<string>;
+  readonly unpublishedColumns: ReadonlySet<string>;
 }
 
 /** The columns of a parent table that a foreign key refers to. */
@@ -40,8 +40,11 @@ export function referencedColumns({ parentColumns }: ForeignKeyShape, { primaryK
  * Finds the tables of a publication in its source; parents come before their children.
  * @throws QuorateError INVALID_ARGUMENT if they cannot be published like this
  */
-export function findTables(source: Pick<HubSnapshot, 'db' | 'catalogue'>, { tables }: Publication): SourceTable[] {
-  refuseRepeated(tables);
+export function resolvePublishedTables(
+  source: Pick<HubSnapshot, 'db' | 'catalogue'>,
+  { tables }: Publication,
+): SourceTable[] {
+  refuseDuplicateTables(tables);
   const found: SourceTable[] = [];
   // Subscribers that write need the tables of members and conflicts. These are gone if the source is no longer a multi-primary hub.
   const isMissingSubscriberTable = ({ name }: PublishedTable) =>
@@ -108,14 +111,17 @@ function resolveTable(
   if (key !== undefined) {
     throw cannotPublishError(`${name}.${key} must be published, because it is part of the primary key`);
   }
-  const table: Omit<SourceTable, 'parent'> = { published, shape, hidden };
+  const table: Omit<SourceTable, 'parent'> = { published, shape, unpublishedColumns: hidden };
   return {
     ...table,
     parent: through === undefined ? undefined : parentOf(table, findByName(found, through) as SourceTable),
   };
 }
 
-function parentOf({ shape, hidden }: Omit<SourceTable, 'parent'>, parent: SourceTable): SourceTable['parent'] {
+function parentOf(
+  { shape, unpublishedColumns }: Omit<SourceTable, 'parent'>,
+  parent: SourceTable,
+): SourceTable['parent'] {
   const keys = shape.foreignKeys.filter((key) => foldCase(key.parent) === parent.shape.foldedName);
   if (keys.length === 0) {
     throw cannotPublishError(`${shape.name} has no foreign key to ${parent.shape.name}`, {
@@ -123,9 +129,11 @@ function parentOf({ shape, hidden }: Omit<SourceTable, 'parent'>, parent: Source
     });
   }
   const needed = keys.flatMap((key) => [
-    ...key.columns.filter((column) => hidden.has(foldCase(column))).map((column) => `${shape.name}.${column}`),
+    ...key.columns
+      .filter((column) => unpublishedColumns.has(foldCase(column)))
+      .map((column) => `${shape.name}.${column}`),
     ...referencedColumns(key, parent.shape)
-      .filter((column) => parent.hidden.has(foldCase(column)))
+      .filter((column) => parent.unpublishedColumns.has(foldCase(column)))
       .map((column) => `${parent.shape.name}.${column}`),
   ]);
   if (needed.length > 0) {
@@ -139,15 +147,15 @@ function parentOf({ shape, hidden }: Omit<SourceTable, 'parent'>, parent: Source
 /** An empty database in memory with the tables and indexes of a publication. @throws QuorateError INVALID_ARGUMENT */
 export function createPublishedSchema({ db: source }: HubSnapshot, tables: readonly SourceTable[]): DatabaseSync {
   const memory = openDatabaseFile(':memory:', { enableForeignKeyConstraints: false, readBigInts: true });
-  return opened(memory, (db) => {
+  return initializeOrClose(memory, (db) => {
     // By default, a name in double quotes that matches no column is a string. This connection refuses that, so that a reference to an
     // unpublished column fails.
     using strict = openDatabaseFile(':memory:', { enableDoubleQuotedStringLiterals: false });
     db.exec(publicationTableSql);
-    for (const { shape, hidden } of tables) {
+    for (const { shape, unpublishedColumns } of tables) {
       const withAllColumns = withoutUnpublishedParents(shape, tables);
-      const hasAllColumns = hidden.size === 0;
-      const sql = hasAllColumns ? withAllColumns : withoutColumns(withAllColumns, hidden);
+      const hasAllColumns = unpublishedColumns.size === 0;
+      const sql = hasAllColumns ? withAllColumns : withoutColumns(withAllColumns, unpublishedColumns);
       if (!hasAllColumns) {
         createStrictly(strict, shape.name, sql);
       }
@@ -166,7 +174,7 @@ export function createPublishedSchema({ db: source }: HubSnapshot, tables: reado
 function withoutUnpublishedParents({ sql, foreignKeys }: TableShape, tables: readonly SourceTable[]): string {
   const isUnpublished = (name: string, columns: readonly string[]) => {
     const parent = findByName(tables, name);
-    return parent === undefined || columns.some((column) => parent.hidden.has(foldCase(column)));
+    return parent === undefined || columns.some((column) => parent.unpublishedColumns.has(foldCase(column)));
   };
   const hasUnpublished = foreignKeys.some(({ parent, parentColumns }) => isUnpublished(parent, parentColumns));
   return hasUnpublished ? withoutForeignKeys(sql, isUnpublished) : sql;
@@ -206,7 +214,7 @@ function cannotPublishError(
 }
 
 /** Whether the row `p` is a parent of a row of `child`. */
-export function isParentSql({ parent }: SourceTable, child: string): string {
+export function parentJoinSql({ parent }: SourceTable, child: string): string {
   const keys = parent?.keys.map((key) => {
     const referenced = referencedColumns(key, parent.shape);
     const pairs = key.columns.map(
@@ -218,12 +226,12 @@ export function isParentSql({ parent }: SourceTable, child: string): string {
 }
 
 /** Whether a row of `main.TABLE` is published. @param parents the published rows of the table that it is published through */
-export function conditionSql(db: DatabaseSync, table: SourceTable, parents: string): string {
+export function publishedRowConditionSql(db: DatabaseSync, table: SourceTable, parents: string): string {
   const { published, shape, parent } = table;
   const child = `main.${quoteIdentifier(shape.name)}`;
   const conditions = [
-    ...(published.where === undefined ? [] : [matchSql(db, shape, published.where)]),
-    ...(parent === undefined ? [] : [`EXISTS (SELECT 1 FROM ${parents} AS p WHERE ${isParentSql(table, child)})`]),
+    ...(published.where === undefined ? [] : [rowMatchesSql(db, shape, published.where)]),
+    ...(parent === undefined ? [] : [`EXISTS (SELECT 1 FROM ${parents} AS p WHERE ${parentJoinSql(table, child)})`]),
   ];
   return conditions.join(' AND ') || 'true';
 }
@@ -244,7 +252,7 @@ export class PublishedRows {
    * @param condition what must also be true, in SQL
    * @param keyColumns unique columns that `key` has the values of; default: those by which the log identifies rows
    */
-  has(
+  isRowPublished(
     name: string,
     key: readonly StoredValue[],
     condition = 'true',
@@ -254,11 +262,11 @@ export class PublishedRows {
     if (table === undefined) {
       return undefined;
     }
-    const { condition: keyCondition, parameters } = bound(keyColumns ?? table.shape.keyColumns, '=', key);
-    const id = `${name} ${keyCondition} ${condition}`;
+    const { condition: keySql, parameters } = keyCondition(keyColumns ?? table.shape.keyColumns, '=', key);
+    const id = `${name} ${keySql} ${condition}`;
     let statement = this.#statements.get(id);
     if (statement === undefined) {
-      const sql = `SELECT ${this.#conditionOf(table)} AND ${condition} AS found FROM main.${quoteIdentifier(name)} WHERE ${keyCondition}`;
+      const sql = `SELECT ${this.#conditionOf(table)} AND ${condition} AS found FROM main.${quoteIdentifier(name)} WHERE ${keySql}`;
       statement = this.#db.prepare(sql);
       this.#statements.set(id, statement);
     }
@@ -270,6 +278,6 @@ export class PublishedRows {
     const parent = this.#tables.find(({ shape }) => shape === table.parent?.shape);
     const parents =
       parent && `SELECT * FROM main.${quoteIdentifier(parent.shape.name)} WHERE ${this.#conditionOf(parent)}`;
-    return conditionSql(this.#db, table, `(${parents})`);
+    return publishedRowConditionSql(this.#db, table, `(${parents})`);
   }
 }

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
 import type { ApplyContinuation } from '../merge/apply-round.ts';
-import { type AppliedRows, HubChangeApplier } from '../merge/hub-change-applier.ts';
+import { type ApplyResult, HubChangeApplier } from '../merge/hub-change-applier.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
 import { collectionStatements } from './collection.ts';
 import type { CollectedSource } from './publication.ts';
@@ -38,15 +38,16 @@ class Collection implements Disposable {
   }
 
   /** One transaction. */
-  takeSome(source: CollectedSource, rest?: ApplyContinuation): AppliedRows {
+  takeSome(source: CollectedSource, rest?: ApplyContinuation): ApplyResult {
     const { node } = this;
     const hub = source.change === undefined ? (this.sources.get(source.name) as MergeNode) : node;
     const { connection, databaseId } = node;
     const applier =
-      this.#appliers.get(source.name) ?? new HubChangeApplier(connection.merging, node, databaseId, this.#maxBytes);
+      this.#appliers.get(source.name) ??
+      new HubChangeApplier(connection.mergeConnection, node, databaseId, this.#maxBytes);
     this.#appliers.set(source.name, applier);
     const records = (fromTxId: number) => hub.records(fromTxId);
-    let taken: AppliedRows | undefined;
+    let taken: ApplyResult | undefined;
     node.transact(
       () => {
         connection.beginClient();
@@ -55,7 +56,7 @@ class Collection implements Disposable {
       },
       { foreignKeys: false },
     );
-    return taken as AppliedRows;
+    return taken as ApplyResult;
   }
 
   /** Returns the number of changed rows. */
@@ -66,8 +67,8 @@ class Collection implements Disposable {
   #takeAll(source: CollectedSource): number {
     let taken = this.takeSome(source);
     let { rows } = taken;
-    while (taken.rest !== undefined) {
-      taken = this.takeSome(source, taken.rest);
+    while (taken.continuation !== undefined) {
+      taken = this.takeSome(source, taken.continuation);
       rows += taken.rows;
     }
     return rows;
@@ -131,7 +132,7 @@ function write(node: MergeNode, ...statements: readonly string[]): void {
 type PlainRow = Readonly<Record<string, unknown>>;
 
 function select({ connection }: MergeNode, sql: string): PlainRow[] {
-  return connection.merging.db
+  return connection.mergeConnection.db
     .prepare(sql, { readBigInts: false })
     .all()
     .map((row) => ({ ...row }));
@@ -142,7 +143,7 @@ function columnsOf(node: MergeNode, table: string): string[] {
 }
 
 function tablesOf({ connection }: MergeNode): string[] {
-  const { tables } = connection.merging.catalogue.current;
+  const { tables } = connection.mergeConnection.catalogue.current;
   return [...tables.keys()].filter((name) => name !== 'quorate_publication').sort();
 }
 

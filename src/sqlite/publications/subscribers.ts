@@ -25,7 +25,7 @@ const conflictsTable = {
 export const subscriberTables: ReadonlySet<string> = new Set([membersTable.name, conflictsTable.name]);
 
 /** Whether a publication contains what subscribers need to write. */
-export function hasSubscribers({ tables }: Publication): boolean {
+export function hasSubscriberTables({ tables }: Publication): boolean {
   return tables.some(({ name }) => subscriberTables.has(name));
 }
 
@@ -33,7 +33,7 @@ export function hasSubscribers({ tables }: Publication): boolean {
  * Whether a change is forbidden to subscribers because it affects one of Quorate's tables, such as the list of members. They may only mark
  * a conflict as applied. Its other values are protected, because the hub writes them when it applies the conflict.
  */
-export function isReserved({ name, valueColumns }: TableShape, change: RowChange): boolean {
+export function isReservedChange({ name, valueColumns }: TableShape, change: RowChange): boolean {
   const isMarkedApplied =
     name === conflictsTable.name &&
     change.kind === rowItems.update &&
@@ -46,7 +46,7 @@ export function isReserved({ name, valueColumns }: TableShape, change: RowChange
  * A publication whose subscribers write: it also contains their entries in the list of members, and their conflicts.
  * @param name that of the publication's database
  */
-export function withSubscribers(name: string, publication: Publication): Publication {
+export function withSubscriberTables(name: string, publication: Publication): Publication {
   const tables = publication.tables.filter((table) => !subscriberTables.has(table.name));
   const publicationIs = (value: string) => `publication = ${quoteString(value)}`;
   return {
@@ -54,7 +54,7 @@ export function withSubscribers(name: string, publication: Publication): Publica
     tables: [
       ...tables,
       { ...membersTable, where: publicationIs(name) },
-      { ...conflictsTable, where: publicationIs(conflictsOf(name, { ...publication, tables })) },
+      { ...conflictsTable, where: publicationIs(conflictTagOf(name, { ...publication, tables })) },
     ],
   };
 }
@@ -63,7 +63,7 @@ export function withSubscribers(name: string, publication: Publication): Publica
  * The tag of the conflicts that subscribers see. It changes with the definition of the publication, because older conflicts can have values
  * that are no longer published.
  */
-export function conflictsOf(name: string, { tables }: Publication): string {
+export function conflictTagOf(name: string, { tables }: Publication): string {
   const definitionJson = ({ name: table, columns, where, through }: PublishedTable) =>
     JSON.stringify([table, columns ?? null, where ?? null, through ?? null]);
   const published = tables.filter((table) => !subscriberTables.has(table.name)).map(definitionJson);

@@ -14,7 +14,7 @@ import { rowItems } from '../operations/operation-format.ts';
 import { hasLocalChanges } from '../operations/row-changes.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { PublishedTable } from './publication.ts';
-import { subscriberScope, withSubscribers } from './subscribers.ts';
+import { subscriberScope, withSubscriberTables } from './subscribers.ts';
 
 /** In memory, because no power is lost here. */
 const folder = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
@@ -67,7 +67,7 @@ class Region implements Disposable {
     this.shop = new MergeNode(path.join(this.#directory, 'shop'), 0, clock);
     this.publication = new MergeNode(path.join(this.#directory, 'shop-eu'), slot, clock);
     this.write(this.shop, ...schema, ...content);
-    this.publication.take(this.shop, withSubscribers('shop-eu', { source: 'shop', tables }));
+    this.publication.pull(this.shop, withSubscriberTables('shop-eu', { source: 'shop', tables }));
     this.subscribers = Array.from({ length: count }, (_, i) => this.#subscribe(3 + i));
   }
 
@@ -96,7 +96,7 @@ class Region implements Disposable {
 
   /** Merges transactions of a subscriber, and checks that they change nothing else. */
   push(subscriber: MergeNode, count = Number.POSITIVE_INFINITY): void {
-    const from = subscriber.mergedBy(this.shop) + 1;
+    const from = subscriber.lastTxIdMergedBy(this.shop) + 1;
     const records = subscriber.records(from).filter(({ operations }) => hasLocalChanges(operations));
     for (const record of records.slice(0, count)) {
       const scope = subscriberScope(this.publication.file, 'shop-eu', [record.schemaHash]);
@@ -115,8 +115,8 @@ class Region implements Disposable {
   /** Merges what a subscriber has written, and brings it the result. */
   exchange(subscriber: MergeNode): void {
     this.push(subscriber);
-    this.publication.take(this.shop);
-    subscriber.take(this.publication);
+    this.publication.pull(this.shop);
+    subscriber.pull(this.publication);
   }
 
   #hidden() {
@@ -129,9 +129,9 @@ class Region implements Disposable {
     for (const subscriber of this.subscribers) {
       this.push(subscriber);
     }
-    this.publication.take(this.shop);
+    this.publication.pull(this.shop);
     for (const subscriber of this.subscribers) {
-      assert.equal(subscriber.take(this.publication).pendingRows, 0);
+      assert.equal(subscriber.pull(this.publication).pendingRows, 0);
       for (const [table, sql] of Object.entries(expected)) {
         const columns = table === 'customer' ? '*' : 'rowid, *';
         const found = select(subscriber, `SELECT ${columns} FROM ${table} ORDER BY 1`);
@@ -152,7 +152,7 @@ class Region implements Disposable {
 }
 
 function select({ connection }: MergeNode, sql: string): Record<string, unknown>[] {
-  return connection.merging.db.prepare(sql).all();
+  return connection.mergeConnection.db.prepare(sql).all();
 }
 
 function tryToWrite(region: Region, node: MergeNode, statements: readonly string[]): void {
@@ -203,8 +203,8 @@ function run(seed: number): void {
         () => tryToWrite(region, writer, statements),
         () => tryToWrite(region, writer, statements),
         () => region.push(subscriber, random.int(1, 3)),
-        () => publication.take(shop),
-        () => subscriber.take(publication),
+        () => publication.pull(shop),
+        () => subscriber.pull(publication),
         () => subscriber.restart(),
         () => tryToWrite(region, shop, [`ALTER TABLE tag ADD COLUMN x${random.int(1, 2)} DEFAULT ${step}`]),
         () => tryToWrite(region, shop, [`ALTER TABLE tag DROP COLUMN x${random.int(1, 2)}`]),
@@ -306,7 +306,7 @@ test('a write to a column that is no longer published is refused, and only the h
   const [subscriber] = region.subscribers as [MergeNode];
   region.write(subscriber, "UPDATE customer SET name = 9, code = 'new' WHERE id = 1");
   const customer = { name: 'customer', columns: ['id', 'region', 'code'], where: "region = 'eu'" };
-  publication.take(shop, withSubscribers('shop-eu', { source: 'shop', tables: [customer] }));
+  publication.pull(shop, withSubscriberTables('shop-eu', { source: 'shop', tables: [customer] }));
   region.exchange(subscriber);
   assert.deepEqual(Object.values(select(shop, 'SELECT code, name FROM customer WHERE id = 1')[0] ?? {}), ['new', 1n]);
   assert.deepEqual(Object.values(select(subscriber, 'SELECT * FROM customer WHERE id = 1')[0] ?? {}), [
@@ -344,8 +344,8 @@ test('a subscriber never assigns the key of a row that it no longer sees', () =>
   add(10);
   region.converge();
   region.write(shop, "UPDATE customer SET region = 'us' WHERE name = 10");
-  publication.take(shop);
-  subscriber.take(publication);
+  publication.pull(shop);
+  subscriber.pull(publication);
   subscriber.failOver(subscriber.copy(), subscriber.nowMs);
   add(11);
   region.converge();
@@ -356,7 +356,7 @@ test('a subscriber never assigns the key of a row that it no longer sees', () =>
 /** Writes a transaction as a subscriber with another program could send it: customers with any content, and statements without checks. */
 function forge(node: MergeNode, rows: readonly (readonly StoredValue[])[], ...statements: readonly string[]): void {
   const { connection } = node;
-  const { catalogue, run } = connection.merging;
+  const { catalogue, run } = connection.mergeConnection;
   node.transact(() => {
     connection.beginClient();
     for (const sql of statements) {
@@ -368,7 +368,7 @@ function forge(node: MergeNode, rows: readonly (readonly StoredValue[])[], ...st
       const table = catalogue.current.tables.get('customer') as TableShape;
       forged.addRow(table, rowItems.insert, { key: [key], values });
     }
-    return { operations: Buffer.concat([operations, forged.take()]), schemaHash };
+    return { operations: Buffer.concat([operations, forged.finishOperations()]), schemaHash };
   });
 }
 
@@ -422,7 +422,7 @@ test('a subscriber cannot learn the key of a hidden row by naming its rowid', ()
   using region = new Region(["INSERT INTO tag VALUES ('secret', 'us', 1)"]);
   const [subscriber] = region.subscribers as [MergeNode];
   region.write(subscriber, "INSERT INTO tag (rowid, k, region, v) VALUES (1, NULL, 'eu', 0)");
-  Object.assign(subscriber.connection.merging.capture.buffer, { logsPrimaryKeys: false, fullRows: new Set() });
+  Object.assign(subscriber.connection.mergeConnection.capture.buffer, { logsPrimaryKeys: false, fullRows: new Set() });
   region.write(subscriber, 'UPDATE tag SET v = 2');
   region.exchange(subscriber);
   const keys = select(subscriber, 'SELECT key FROM quorate_conflicts').map(({ key }) => key);

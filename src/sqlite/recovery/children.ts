@@ -5,7 +5,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { changesChildren } from '../schema/table-shape.ts';
 import type { ChosenRows } from './chosen-rows.ts';
-import { type ChildRule, copyRow, liveRow } from './table-pair.ts';
+import { type ChildRule, copyRowAlias, liveRowAlias } from './table-pair.ts';
 
 /** A foreign key between two compared tables. */
 interface Reference {
@@ -18,7 +18,7 @@ const parentRowAlias = '_quorate_parent';
 
 function referencesIn(chosenByTable: ReadonlyMap<string, ChosenRows>): Reference[] {
   return [...chosenByTable.values()].flatMap((child) =>
-    child.pair.rules.flatMap((rule): Reference[] => {
+    child.pair.foreignKeys.flatMap((rule): Reference[] => {
       const parent = chosenByTable.get(rule.parent);
       return parent === undefined || child.pair.isDropped ? [] : [{ child, parent, rule }];
     }),
@@ -30,20 +30,20 @@ function referencesIn(chosenByTable: ReadonlyMap<string, ChosenRows>): Reference
  * children of new rows, which are deleted with them.
  * @param chosenByTable by table name in lower case
  */
-export function addChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
+export function addChildRows(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
   const references = referencesIn(chosenByTable);
-  const cascadingReferences = references.filter(({ rule }) => rule.action === 'CASCADE');
+  const cascadingReferences = references.filter(({ rule }) => rule.onDelete === 'CASCADE');
   for (let added = 1; added > 0; ) {
     added = 0;
     for (const reference of cascadingReferences) {
-      added += reference.child.addSingle('missing', refersToChosenParentSql(reference, 'missing'));
-      added += reference.child.addSingle('new', refersToChosenParentSql(reference, 'new'));
+      added += reference.child.addRowsOnOneSide('missing', refersToChosenParentSql(reference, 'missing'));
+      added += reference.child.addRowsOnOneSide('new', refersToChosenParentSql(reference, 'new'));
     }
   }
   for (const reference of cascadingReferences) {
     const { child, rule } = reference;
     // The key was used again after the deletion, or the row was given to another parent before it.
-    const isSameChild = rule.columns.map((name) => `${liveRow}.${name} IS ${copyRow}.${name}`).join(' AND ');
+    const isSameChild = rule.columns.map((name) => `${liveRowAlias}.${name} IS ${copyRowAlias}.${name}`).join(' AND ');
     child.addChanged(
       new Set(child.pair.columns),
       `NOT (${isSameChild}) AND ${refersToChosenParentSql(reference, 'missing')}`,
@@ -51,11 +51,11 @@ export function addChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): voi
     );
     child.addReplaced(refersToChosenParentSql(reference, 'missing'), 'kept');
   }
-  for (const reference of references.filter(({ rule }) => rule.action.startsWith('SET'))) {
+  for (const reference of references.filter(({ rule }) => rule.onDelete.startsWith('SET'))) {
     const { child, rule } = reference;
     const columns = new Set(child.pair.columns.filter(({ sql }) => rule.columns.includes(sql)));
     const wasResetSql = [...columns].map(({ sql, defaultSql }) => {
-      return `${liveRow}.${sql} IS ${rule.action === 'SET NULL' ? 'NULL' : `(${defaultSql})`}`;
+      return `${liveRowAlias}.${sql} IS ${rule.onDelete === 'SET NULL' ? 'NULL' : `(${defaultSql})`}`;
     });
     child.addChanged(
       columns,
@@ -69,10 +69,10 @@ export function addChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): voi
  * Refuses a restore in which deleting new rows would also delete or change children that were not chosen.
  * @throws QuorateError INVALID_ARGUMENT if there are any
  */
-export function requireNoOldChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
+export function requireNoUnchosenChildren(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
   for (const reference of referencesIn(chosenByTable)) {
     const { child, parent, rule } = reference;
-    if (changesChildren(rule.action) && child.hasUnchosen(refersToChosenParentSql(reference, 'new'))) {
+    if (changesChildren(rule.onDelete) && child.hasUnchosen(refersToChosenParentSql(reference, 'new'))) {
       const message = `rows of ${child.pair.name} refer to new rows of ${parent.pair.name}, and would change with them`;
       throw new QuorateError('INVALID_ARGUMENT', message, { hint: `Choose the table ${child.pair.name}, too.` });
     }
@@ -81,8 +81,9 @@ export function requireNoOldChildren(chosenByTable: ReadonlyMap<string, ChosenRo
 
 function refersToChosenParentSql({ parent, rule }: Reference, kind: 'missing' | 'new'): string {
   const { pair } = parent;
-  const [table, child, key] = kind === 'new' ? [pair.live, liveRow, pair.liveKey] : [pair.copy, copyRow, pair.copyKey];
+  const [table, child, key] =
+    kind === 'new' ? [pair.live, liveRowAlias, pair.liveKey] : [pair.copy, copyRowAlias, pair.copyKey];
   const names = rule.parentColumns.length === 0 ? pair.primaryKey : rule.parentColumns;
   const match = rule.columns.map((name, i) => `${parentRowAlias}.${names[i]} = ${child}.${name}`).join(' AND ');
-  return `EXISTS (SELECT 1 FROM ${table} AS ${parentRowAlias} WHERE ${match} AND ${parent.has(kind, parentRowAlias, key)})`;
+  return `EXISTS (SELECT 1 FROM ${table} AS ${parentRowAlias} WHERE ${match} AND ${parent.isChosenSql(kind, parentRowAlias, key)})`;
 }

@@ -6,8 +6,15 @@ import type { DatabaseSync } from 'node:sqlite';
 import { readCells } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import type { LaterChanges } from './later-changes.ts';
-import { numbered, RowHistory } from './row-history.ts';
-import { copyRow, equal, liveRow, type PairedColumn, sameKey, type TablePair } from './table-pair.ts';
+import { keyColumnNames, RowHistory } from './row-history.ts';
+import {
+  columnsEqualSql,
+  copyRowAlias,
+  liveRowAlias,
+  type PairedColumn,
+  sameKeySql,
+  type TablePair,
+} from './table-pair.ts';
 
 /**
  * How a row differs from the restored copy: `missing` is only in the copy, `new` only in the live database. `replaced` is a new row with
@@ -19,11 +26,11 @@ export type Difference = 'changed' | 'missing' | 'new' | 'replaced' | 'unlinked'
 /** Rows that differ in the same way, in the same columns. */
 export interface RowGroup {
   readonly kind: Difference;
-  readonly rows: number;
+  readonly rowCount: number;
   /** The columns that differ in some row. All columns, unless both sides have the row. */
   readonly columns: readonly PairedColumn[];
   /** One character for each column of the table, '1' if it differs. Empty for missing and new rows. */
-  readonly mask: string;
+  readonly columnMask: string;
   /** A later transaction has changed these rows, so they stay as they are. */
   readonly isConflict: boolean;
 }
@@ -53,7 +60,7 @@ export class ChosenRows {
    * The TEMP table. Its columns `k0`, `k1` … are the key, `o0`, `o1` … the key in the copy; `later` is the number of a later transaction
    * that has changed the row, which makes it a conflict.
    */
-  readonly name: string;
+  readonly tempTable: string;
   readonly #db: DatabaseSync;
   readonly #keys: readonly string[];
   #groups: readonly RowGroup[] | undefined;
@@ -61,13 +68,13 @@ export class ChosenRows {
   constructor(db: DatabaseSync, pair: TablePair, number: number) {
     this.#db = db;
     this.pair = pair;
-    this.name = `temp._quorate_chosen_${number}`;
+    this.tempTable = `temp._quorate_chosen_${number}`;
     this.history = new RowHistory(db, pair, number);
-    this.#keys = numbered('k', pair.liveKey);
-    const oldKeys = numbered('o', pair.copyKey);
+    this.#keys = keyColumnNames('k', pair.liveKey);
+    const oldKeys = keyColumnNames('o', pair.copyKey);
     // The key has no type and the collation BINARY, so it is stored as it is.
     db.exec(
-      `CREATE TABLE ${this.name} (${this.#keys}, ${oldKeys}, kind, mask, later, PRIMARY KEY (${this.#keys})) WITHOUT ROWID`,
+      `CREATE TABLE ${this.tempTable} (${this.#keys}, ${oldKeys}, kind, mask, later, PRIMARY KEY (${this.#keys})) WITHOUT ROWID`,
     );
   }
 
@@ -78,15 +85,15 @@ export class ChosenRows {
   addChanged(columns: ReadonlySet<PairedColumn>, where = 'true', kind: Difference = 'changed'): number {
     return this.#addRowsOnBothSides(
       columns,
-      `${this.#joinOnKeySql} WHERE NOT ${this.history.isOther} AND (${where})`,
+      `${this.#joinOnKeySql} WHERE NOT ${this.history.isDifferentRowSql} AND (${where})`,
       kind,
     );
   }
 
   /** Adds changed rows that have another key now. */
-  addRenamed(columns: ReadonlySet<PairedColumn>, where: string): number {
+  addRekeyed(columns: ReadonlySet<PairedColumn>, where: string): number {
     const { pair, history } = this;
-    const renamed = `${history.renamed('renamed')} ${joined(pair, 'copy', 'renamed')} ${joined(pair, 'live', 'renamed')}`;
+    const renamed = `${history.rekeyedRowsSql('renamed')} ${joinSideSql(pair, 'copy', 'renamed')} ${joinSideSql(pair, 'live', 'renamed')}`;
     return this.#addRowsOnBothSides(columns, `${renamed} WHERE ${where}`, 'changed');
   }
 
@@ -94,22 +101,25 @@ export class ChosenRows {
   addReplaced(where: string, kind: Difference): number {
     return this.#addRowsOnBothSides(
       new Set(this.pair.columns),
-      `${this.#joinOnKeySql} WHERE ${this.history.isOther} AND ${where}`,
+      `${this.#joinOnKeySql} WHERE ${this.history.isDifferentRowSql} AND ${where}`,
       kind,
     );
   }
 
   get #joinOnKeySql(): string {
     const { pair } = this;
-    return `${pair.copy} AS ${copyRow} CROSS JOIN ${pair.live} AS ${liveRow} ON ${sameKey(pair)}`;
+    return `${pair.copy} AS ${copyRowAlias} CROSS JOIN ${pair.live} AS ${liveRowAlias} ON ${sameKeySql(pair)}`;
   }
 
   #addRowsOnBothSides(columns: ReadonlySet<PairedColumn>, from: string, kind: Difference): number {
     const { liveKey, copyKey, columns: all } = this.pair;
     const flags = all.map((column) => (columns.has(column) ? `iif(${differsSql(column)}, 1, 0)` : '0'));
-    const keys = numbered('k', liveKey);
-    const oldKeys = numbered('o', copyKey);
-    const cells = [...aliasedColumnsSql(liveRow, liveKey, keys), ...aliasedColumnsSql(copyRow, copyKey, oldKeys)];
+    const keys = keyColumnNames('k', liveKey);
+    const oldKeys = keyColumnNames('o', copyKey);
+    const cells = [
+      ...aliasedColumnsSql(liveRowAlias, liveKey, keys),
+      ...aliasedColumnsSql(copyRowAlias, copyKey, oldKeys),
+    ];
     const mask = { missing: "''", new: "''", replaced: `'${'1'.repeat(all.length)}'` }[kind as string] ?? 'mask';
     const masked = `SELECT ${cells}, ${concatSql(flags)} AS mask FROM ${from}`;
     return this.#add(
@@ -118,32 +128,32 @@ export class ChosenRows {
   }
 
   /** Adds the rows that only one side has. */
-  addSingle(kind: 'missing' | 'new', where = 'true'): number {
+  addRowsOnOneSide(kind: 'missing' | 'new', where = 'true'): number {
     const { pair, history } = this;
-    const copySide = { table: pair.copy, alias: copyRow, key: pair.copyKey } as const;
-    const liveSide = { table: pair.live, alias: liveRow, key: pair.liveKey } as const;
+    const copySide = { table: pair.copy, alias: copyRowAlias, key: pair.copyKey } as const;
+    const liveSide = { table: pair.live, alias: liveRowAlias, key: pair.liveKey } as const;
     const [sideWithRow, sideWithoutRow] = kind === 'missing' ? [copySide, liveSide] : [liveSide, copySide];
     const cells = sideWithRow.key.map((name) => `${sideWithRow.alias}.${name}`);
-    const exists = `SELECT 1 FROM ${sideWithoutRow.table} AS ${sideWithoutRow.alias} WHERE ${sameKey(pair)}`;
+    const exists = `SELECT 1 FROM ${sideWithoutRow.table} AS ${sideWithoutRow.alias} WHERE ${sameKeySql(pair)}`;
     return this.#add(`SELECT ${[...cells, ...cells]}, '${kind}', '', NULL FROM ${sideWithRow.table} AS ${sideWithRow.alias}
-      WHERE NOT EXISTS (${exists}) AND NOT ${history.isRenamed(sideWithRow.alias)} AND ${where}`);
+      WHERE NOT EXISTS (${exists}) AND NOT ${history.isRekeyedSql(sideWithRow.alias)} AND ${where}`);
   }
 
   #add(select: string): number {
     this.#groups = undefined;
-    return Number(this.#db.prepare(`INSERT OR IGNORE INTO ${this.name} ${select}`).run().changes);
+    return Number(this.#db.prepare(`INSERT OR IGNORE INTO ${this.tempTable} ${select}`).run().changes);
   }
 
   /** Condition that this row was chosen as missing or new. @param key its key columns, in SQL */
-  has(kind: 'missing' | 'new', alias: string, key: readonly string[]): string {
-    return `EXISTS (SELECT 1 FROM ${this.name} WHERE ${this.#keyMatchesSql(alias, key)} AND kind IN ('${kind}', 'replaced') AND later IS NULL)`;
+  isChosenSql(kind: 'missing' | 'new', alias: string, key: readonly string[]): string {
+    return `EXISTS (SELECT 1 FROM ${this.tempTable} WHERE ${this.#keyMatchesSql(alias, key)} AND kind IN ('${kind}', 'replaced') AND later IS NULL)`;
   }
 
   /** Whether there are live rows that were not chosen. @param where condition for `liveRowAlias` */
   hasUnchosen(where: string): boolean {
     const { live, liveKey } = this.pair;
-    const isChosen = `SELECT 1 FROM ${this.name} WHERE ${this.#keyMatchesSql(liveRow, liveKey)} AND kind <> 'kept' AND later IS NULL`;
-    const select = `SELECT 1 FROM ${live} AS ${liveRow} WHERE NOT EXISTS (${isChosen}) AND ${where} LIMIT 1`;
+    const isChosen = `SELECT 1 FROM ${this.tempTable} WHERE ${this.#keyMatchesSql(liveRowAlias, liveKey)} AND kind <> 'kept' AND later IS NULL`;
+    const select = `SELECT 1 FROM ${live} AS ${liveRowAlias} WHERE NOT EXISTS (${isChosen}) AND ${where} LIMIT 1`;
     return this.#db.prepare(select).get() !== undefined;
   }
 
@@ -155,16 +165,16 @@ export class ChosenRows {
    * Marks the rows that later transactions have changed as conflicts. With `isUndo`, first removes those that the undone transaction has
    * not changed.
    */
-  compareWith(changes: LaterChanges, { isUndo }: { readonly isUndo: boolean }): void {
+  applyLaterChanges(changes: LaterChanges, { isUndo }: { readonly isUndo: boolean }): void {
     this.#groups = undefined;
     if (isUndo) {
-      changes.keepUndone(this.name);
+      changes.keepOnlyUndoneRows(this.tempTable);
     }
-    changes.markConflicts(this.name);
+    changes.markConflicts(this.tempTable);
   }
 
   /** The groups of rows to copy back, without conflicts. */
-  groups(): readonly RowGroup[] {
+  restorableGroups(): readonly RowGroup[] {
     return this.allGroups().filter(({ isConflict }) => !isConflict);
   }
 
@@ -177,7 +187,7 @@ export class ChosenRows {
   #readGroups(): RowGroup[] {
     const { columns } = this.pair;
     this.#mergeGroupsIfTooMany();
-    const select = `SELECT kind, mask, later IS NOT NULL AS conflict, count(*) AS rows FROM ${this.name}
+    const select = `SELECT kind, mask, later IS NOT NULL AS conflict, count(*) AS rows FROM ${this.tempTable}
       GROUP BY kind, mask, conflict ORDER BY conflict, kind, mask`;
     return this.#db
       .prepare(select)
@@ -186,8 +196,8 @@ export class ChosenRows {
         const mask = row['mask'] as string;
         return {
           kind: row['kind'] as Difference,
-          mask,
-          rows: Number(row['rows']),
+          columnMask: mask,
+          rowCount: Number(row['rows']),
           isConflict: Number(row['conflict']) === 1,
           columns: mask === '' ? columns : columns.filter((_, i) => mask[i] === '1'),
         };
@@ -196,7 +206,7 @@ export class ChosenRows {
 
   /** Merges the groups of changed rows into one if there are more than `maxGroups`. */
   #mergeGroupsIfTooMany(): void {
-    const masks = this.#db.prepare(`SELECT DISTINCT mask FROM ${this.name} WHERE kind = 'changed'`);
+    const masks = this.#db.prepare(`SELECT DISTINCT mask FROM ${this.tempTable} WHERE kind = 'changed'`);
     const all = this.pair.columns.map(() => '0');
     let count = 0;
     for (const { mask } of masks.iterate() as Iterable<{ mask: string }>) {
@@ -206,32 +216,32 @@ export class ChosenRows {
       }
     }
     if (count > maxGroups) {
-      this.#db.prepare(`UPDATE ${this.name} SET mask = ? WHERE kind = 'changed'`).run(all.join(''));
+      this.#db.prepare(`UPDATE ${this.tempTable} SET mask = ? WHERE kind = 'changed'`).run(all.join(''));
     }
   }
 
   /** Reads the rows of a group in the order of their keys. @param where condition for `liveRowAlias` and `copyRowAlias` */
   *read(
-    { kind, mask, columns, isConflict }: RowGroup,
+    { kind, columnMask, columns, isConflict }: RowGroup,
     where = 'true',
     extraColumns: readonly string[] = [],
   ): Generator<ChosenRow> {
     const { pair } = this;
     const hasLive = kind !== 'missing';
     const hasCopy = kind !== 'new';
-    const [keyRow, keyNames] = hasLive ? [liveRow, pair.liveKey] : [copyRow, pair.copyKey];
+    const [keyRow, keyNames] = hasLive ? [liveRowAlias, pair.liveKey] : [copyRowAlias, pair.copyKey];
     const names = [...columns.map(({ sql }) => sql), ...extraColumns];
     const cells = [
       'chosen.later',
       ...keyNames.map((name) => `${keyRow}.${name}`),
-      ...(hasLive ? names.map((name) => `${liveRow}.${name}`) : []),
-      ...(hasCopy ? names.map((name) => `${copyRow}.${name}`) : []),
+      ...(hasLive ? names.map((name) => `${liveRowAlias}.${name}`) : []),
+      ...(hasCopy ? names.map((name) => `${copyRowAlias}.${name}`) : []),
     ];
     const joins = [
-      ...(hasLive ? [joined(pair, 'live', 'chosen')] : []),
-      ...(hasCopy ? [joined(pair, 'copy', 'chosen')] : []),
+      ...(hasLive ? [joinSideSql(pair, 'live', 'chosen')] : []),
+      ...(hasCopy ? [joinSideSql(pair, 'copy', 'chosen')] : []),
     ];
-    const from = `${this.name} AS chosen ${joins.join(' ')} WHERE chosen.kind = '${kind}' AND chosen.mask = '${mask}'
+    const from = `${this.tempTable} AS chosen ${joins.join(' ')} WHERE chosen.kind = '${kind}' AND chosen.mask = '${columnMask}'
       AND chosen.later IS ${isConflict ? 'NOT NULL' : 'NULL'} AND ${where}`;
     const keyEnd = keyNames.length;
     const liveEnd = keyNames.length + (hasLive ? names.length : 0);
@@ -252,16 +262,16 @@ function aliasedColumnsSql(alias: string, names: readonly string[], newNames: re
 }
 
 /** The SQL join from a TEMP table that has the keys of both sides to the row on one side. */
-export function joined({ live, copy, liveKey, copyKey }: TablePair, side: 'live' | 'copy', keys: string): string {
+export function joinSideSql({ live, copy, liveKey, copyKey }: TablePair, side: 'live' | 'copy', keys: string): string {
   return side === 'live'
-    ? `CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, liveKey, keys, numbered('k', liveKey))}`
-    : `CROSS JOIN ${copy} AS ${copyRow} ON ${equal(copyRow, copyKey, keys, numbered('o', copyKey))}`;
+    ? `CROSS JOIN ${live} AS ${liveRowAlias} ON ${columnsEqualSql(liveRowAlias, liveKey, keys, keyColumnNames('k', liveKey))}`
+    : `CROSS JOIN ${copy} AS ${copyRowAlias} ON ${columnsEqualSql(copyRowAlias, copyKey, keys, keyColumnNames('o', copyKey))}`;
 }
 
 /** Whether a value differs in its type or bytes. A migration may have changed the type of all values. */
 function differsSql({ sql, hasSameAffinity }: PairedColumn): string {
-  const live = `${liveRow}.${sql}`;
-  const copy = `${copyRow}.${sql}`;
+  const live = `${liveRowAlias}.${sql}`;
+  const copy = `${copyRowAlias}.${sql}`;
   const value = `${live} IS NOT ${copy} COLLATE BINARY`;
   return hasSameAffinity ? `typeof(${live}) <> typeof(${copy}) OR ${value}` : value;
 }

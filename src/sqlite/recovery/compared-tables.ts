@@ -21,15 +21,15 @@ export class ComparedTables implements Disposable {
   /** By folded (lower-case) name. */
   readonly pairs: ReadonlyMap<string, TablePair>;
   /** Tables that only the live database has, or whose primary key has changed. */
-  readonly others: readonly string[];
+  readonly unpairedTables: readonly string[];
   /** Names of the tables whose updates can be deletions and insertions in the log. */
-  readonly netTables: Pick<ReadonlySet<string>, 'has'>;
+  readonly netEffectTables: Pick<ReadonlySet<string>, 'has'>;
 
   private constructor(db: DatabaseSync, copyCatalogue: TableCatalogue) {
     this.db = db;
     db.exec('BEGIN');
     const liveCatalogue = new TableCatalogue(db);
-    this.netTables = liveCatalogue.current.netTables;
+    this.netEffectTables = liveCatalogue.current.netTables;
     this.schema = { live: liveCatalogue.current.rows.all, copy: copyCatalogue.current.rows.all };
     const tables = new Map(ordinaryTables(liveCatalogue).map((table) => [table.foldedName, table]));
     this.pairs = new Map(
@@ -38,7 +38,9 @@ export class ComparedTables implements Disposable {
         return pair === undefined ? [] : [[table.foldedName, pair]];
       }),
     );
-    this.others = [...tables.values()].flatMap(({ name, foldedName }) => (this.pairs.has(foldedName) ? [] : [name]));
+    this.unpairedTables = [...tables.values()].flatMap(({ name, foldedName }) =>
+      this.pairs.has(foldedName) ? [] : [name],
+    );
   }
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
@@ -78,7 +80,7 @@ export class ComparedTables implements Disposable {
     if (this.pairs.has(folded)) {
       return folded;
     }
-    const isNew = this.others.some((other) => foldCase(other) === folded);
+    const isNew = this.unpairedTables.some((other) => foldCase(other) === folded);
     const message = isNew
       ? `cannot compare ${name}: the copy lacks it, or has another primary key`
       : `no such table: ${name}`;

@@ -9,18 +9,18 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange, type TableReference } from '../operations/row-changes.ts';
 import type { SqlValue } from '../types.ts';
-import { keyParameter, keyParameters, numbered } from './row-history.ts';
-import { copyRow, equal, hasKey, liveRow, type TablePair } from './table-pair.ts';
+import { keyColumnNames, keyParameterSql, keyParameterValues } from './row-history.ts';
+import { columnsEqualSql, copyRowAlias, keyMatchesSql, liveRowAlias, type TablePair } from './table-pair.ts';
 
 /** What a record means for the rows that it changes. */
-export interface ChangeMeaning {
+export interface TrackedChangeContext {
   readonly txId: number;
   /** It is the transaction that is undone. Otherwise it is a later one, whose changes must stay. */
   readonly isUndone: boolean;
   /** Whether the log has the net effect of each statement for this table, in which an update can appear as a deletion and an insertion. */
-  readonly isNet: boolean;
+  readonly isNetEffect: boolean;
   /** Returns the hash of the values that were inserted or deleted. */
-  readonly content: () => Uint8Array;
+  readonly contentHash: () => Uint8Array;
 }
 
 /**
@@ -54,11 +54,11 @@ export class LaterChanges {
     this.#tempTable = `temp._quorate_later_${number}`;
     this.#undoneColumns = isUndo ? new Set() : undefined;
     const { live } = pair.logKey;
-    const keys = numbered('k', live);
+    const keys = keyColumnNames('k', live);
     db.exec(`CREATE TABLE ${this.#tempTable} (${keys}, ${markColumns}, content, PRIMARY KEY (${keys}))`);
     const txId = `?${2 * live.length + 1}`;
     const insert = (mark: Mark, onConflictSql: string) =>
-      db.prepare(`INSERT INTO ${this.#tempTable} (${keys}, ${mark}) VALUES (${live.map((_, i) => keyParameter(i))}, ${txId})
+      db.prepare(`INSERT INTO ${this.#tempTable} (${keys}, ${mark}) VALUES (${live.map((_, i) => keyParameterSql(i))}, ${txId})
         ON CONFLICT (${keys}) DO UPDATE SET ${onConflictSql}`);
     this.#markStatements = {
       undone: insert('undone', 'undone = excluded.undone'),
@@ -68,7 +68,7 @@ export class LaterChanges {
       gone: insert('gone', 'gone = excluded.gone WHERE added IS NULL'),
       added: insert('added', 'added = coalesce(added, excluded.added)'),
     };
-    const isRow = `(${keys}) = (${live.map((_, i) => keyParameter(i))}) AND gone > 0`;
+    const isRow = `(${keys}) = (${live.map((_, i) => keyParameterSql(i))}) AND gone > 0`;
     this.#storeHash = db.prepare(`UPDATE ${this.#tempTable} SET content = ${txId} WHERE ${isRow}`);
     this.#undelete = db.prepare(`UPDATE ${this.#tempTable} SET gone = NULL WHERE ${isRow} AND content = ${txId}`);
   }
@@ -78,15 +78,19 @@ export class LaterChanges {
     return this.#undoneColumns?.has(column) ?? true;
   }
 
-  track(table: TableReference, change: RowChange, { txId, isUndone, isNet, content }: ChangeMeaning): void {
+  trackChange(
+    table: TableReference,
+    change: RowChange,
+    { txId, isUndone, isNetEffect, contentHash }: TrackedChangeContext,
+  ): void {
     const { kind, flags, key, newKey } = change;
     if (key.length !== this.#pair.logKey.live.length) {
       return;
     }
     const addMark = (mark: Mark, rowKey: RowChange['key']) =>
-      this.#markStatements[mark].run(...rowKey.flatMap((value): SqlValue[] => keyParameters(value)), txId);
+      this.#markStatements[mark].run(...rowKey.flatMap((value): SqlValue[] => keyParameterValues(value)), txId);
     // An update can be written as a deletion and an insertion.
-    const isNew = kind === rowItems.insert && !isNet && (flags & changeFlags.replace) === 0;
+    const isNew = kind === rowItems.insert && !isNetEffect && (flags & changeFlags.replace) === 0;
     const columns = kind === rowItems.update && !isRekeyed(change) ? this.#changedColumns(table, change) : undefined;
     if (isUndone) {
       addMark('undone', key);
@@ -94,9 +98,9 @@ export class LaterChanges {
       this.#trackColumns(columns, isNew || kind === rowItems.delete);
     } else if (kind === rowItems.delete) {
       addMark('gone', key);
-      this.#storeHash.run(...key.flatMap(keyParameters), content());
+      this.#storeHash.run(...key.flatMap(keyParameterValues), contentHash());
       this.#hasSeenDeletion = true;
-    } else if (kind === rowItems.insert && this.#hasSeenDeletion && this.#isReinserted(key, content())) {
+    } else if (kind === rowItems.insert && this.#hasSeenDeletion && this.#isReinserted(key, contentHash())) {
       return;
     } else if (isNew) {
       addMark('added', key);
@@ -109,7 +113,7 @@ export class LaterChanges {
 
   /** Whether a deleted row was inserted again with the same values, such as by a restore. */
   #isReinserted(key: RowChange['key'], content: Uint8Array): boolean {
-    return this.#undelete.run(...key.flatMap(keyParameters), content).changes > 0;
+    return this.#undelete.run(...key.flatMap(keyParameterValues), content).changes > 0;
   }
 
   #trackColumns(columns: readonly string[] | undefined, isWholeRow: boolean): void {
@@ -122,14 +126,14 @@ export class LaterChanges {
   }
 
   /** Undefined if the table had other columns at that time. */
-  #changedColumns({ valueCount }: TableReference, { changed }: RowChange): readonly string[] | undefined {
+  #changedColumns({ valueCount }: TableReference, { changedColumns }: RowChange): readonly string[] | undefined {
     const { live, copy } = this.#pair.logValues;
     const names = [copy, live].find(({ length }) => length === valueCount);
-    return names && changed.map((i) => names[i] as string);
+    return names && changedColumns.map((i) => names[i] as string);
   }
 
   /** Keeps only those chosen rows that the undone transaction has changed. @param chosen TEMP table of `ChosenRows` */
-  keepUndone(chosen: string): void {
+  keepOnlyUndoneRows(chosen: string): void {
     const isUndone = (['live', 'copy'] as const).map(
       (side) => `EXISTS (${this.#selectMarksSql(side, '1')} AND ${marksAlias}.undone IS NOT NULL)`,
     );
@@ -152,8 +156,8 @@ export class LaterChanges {
   #selectMarksSql(side: 'live' | 'copy', value: string): string {
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
     const [table, row, key, prefix] =
-      side === 'live' ? ([live, liveRow, liveKey, 'k'] as const) : ([copy, copyRow, copyKey, 'o'] as const);
+      side === 'live' ? ([live, liveRowAlias, liveKey, 'k'] as const) : ([copy, copyRowAlias, copyKey, 'o'] as const);
     return `SELECT ${value} FROM ${table} AS ${row} CROSS JOIN ${this.#tempTable} AS ${marksAlias}
-      ON ${hasKey(marksAlias, numbered('k', logKey[side]), row, logKey[side])} WHERE ${equal(row, key, 'chosen', numbered(prefix, key))}`;
+      ON ${keyMatchesSql(marksAlias, keyColumnNames('k', logKey[side]), row, logKey[side])} WHERE ${columnsEqualSql(row, key, 'chosen', keyColumnNames(prefix, key))}`;
   }
 }

@@ -5,7 +5,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
-import { type ColumnRename, renameIn } from '../schema/schema-statements.ts';
+import { type ColumnRename, parseRename } from '../schema/schema-statements.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 
@@ -23,9 +23,9 @@ export function renameToPresentNames(livePath: string, copyPath: string): Presen
   using copy = openDatabaseFile(copyPath);
   const history = new SchemaHistory(live);
   const { rows, tables } = new TableCatalogue(copy).current;
-  const [changeCount = 0] = history.agesOf(rows.hash, new TableCatalogue(live).current);
+  const [changeCount = 0] = history.changeCountsSince(rows.hash, new TableCatalogue(live).current);
   const successors = [...tables.values()].flatMap(({ name, kind }) => {
-    const { name: now, renames } = history.successor(kind === 'ordinary' ? changeCount : 0, name);
+    const { name: now, renames } = history.successorOf(kind === 'ordinary' ? changeCount : 0, name);
     return now === undefined ? [] : [{ name, now, renames }];
   });
   copy.exec('BEGIN');
@@ -96,7 +96,7 @@ function droppedName(name: string): string {
 }
 
 /** Translates the table names in the log records since the earlier state into the present names, while the records are read in order. */
-export class RecordedNames {
+export class TableNameTracker {
   readonly #presentNameByRecordedName: Map<string, string>;
   /** Present names that their tables do not have yet. */
   readonly #namesNotYetInUse: Set<string>;
@@ -107,7 +107,7 @@ export class RecordedNames {
   }
 
   /** The present name of a table, in lower case; undefined for a table that is gone. */
-  find(name: string): string | undefined {
+  presentNameOf(name: string): string | undefined {
     const folded = foldCase(name);
     return this.#presentNameByRecordedName.get(folded) ?? (this.#namesNotYetInUse.has(folded) ? undefined : folded);
   }
@@ -118,9 +118,9 @@ export class RecordedNames {
    * @returns false if it renames a table that is not known, or also changes rows. Such a rename often replaces another table, and the rows
    * may then have other rowids
    */
-  follow(statements: readonly string[], { changesRows }: { readonly changesRows: boolean }): boolean {
+  applyRenames(statements: readonly string[], { changesRows }: { readonly changesRows: boolean }): boolean {
     return statements.every((sql) => {
-      const { table, column, to } = renameIn(sql) ?? { table: '', column: '', to: '' };
+      const { table, column, to } = parseRename(sql) ?? { table: '', column: '', to: '' };
       if (column !== undefined) {
         return true;
       }

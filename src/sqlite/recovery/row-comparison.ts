@@ -1,6 +1,6 @@
 import type { DifferentRow } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { isSame } from '../apply/row-repair.ts';
+import { isSameStoredValue } from '../apply/row-repair.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import {
   changesRows,
@@ -11,16 +11,16 @@ import {
   type TableReference,
 } from '../operations/row-changes.ts';
 import { readableValue } from '../operations/row-image.ts';
-import { droppedObject } from '../schema/schema-statements.ts';
+import { parseDrop } from '../schema/schema-statements.ts';
 import { checkRowCondition } from '../sql/row-condition.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import { withMappedErrors } from '../writing-connection.ts';
-import { addChildren } from './children.ts';
+import { addChildRows } from './children.ts';
 import { type ChosenRow, ChosenRows, type Difference, type RowGroup } from './chosen-rows.ts';
 import { ComparedTables } from './compared-tables.ts';
 import { LaterChanges } from './later-changes.ts';
-import { type PresentNames, RecordedNames } from './present-names.ts';
-import { copyRow, liveRow, type PairedColumn, type TablePair } from './table-pair.ts';
+import { type PresentNames, TableNameTracker } from './present-names.ts';
+import { copyRowAlias, liveRowAlias, type PairedColumn, type TablePair } from './table-pair.ts';
 
 /** Differences from a restored copy: `missing` rows are only in the copy, `new` ones only in the live database. */
 export const rowKinds = ['changed', 'missing', 'new'] as const;
@@ -34,7 +34,7 @@ export interface RowChoice {
   /** SQL condition that a row meets in the live database or in the copy. */
   readonly where?: string | undefined;
   /** Whether to refuse conditions that read more than the row, which could use unlimited time and memory. Default false. */
-  readonly checksWhere?: boolean | undefined;
+  readonly requiresRowOnlyCondition?: boolean | undefined;
   /** Compare only these columns of rows that both sides have. Empty for all. */
   readonly columns: readonly string[];
   readonly kinds: readonly RowKind[];
@@ -60,17 +60,17 @@ export interface TableDifferences extends Readonly<Record<RowKind, number>> {
 export class RowComparison implements Disposable {
   readonly tables: ComparedTables;
   /** By folded name. */
-  readonly chosen: ReadonlyMap<string, ChosenRows>;
+  readonly chosenByTable: ReadonlyMap<string, ChosenRows>;
   /** Folded names of the dropped tables that are created again. */
-  readonly recreated = new Set<string>();
+  readonly recreatedTables = new Set<string>();
   /** Folded names of the tables in the choice, without those of children. */
   readonly #selectedTables = new Set<string>();
   /** The reader is reused because it caches the last table, which most records have in common. */
   readonly #reader = new RowChangeReader({ keysOnly: true });
   #recordCount = 0;
   readonly #presentNames: PresentNames;
-  readonly #historyNames: RecordedNames;
-  #conflictNames = new RecordedNames([]);
+  readonly #historyNames: TableNameTracker;
+  #conflictNames = new TableNameTracker([]);
   /** By folded name. */
   readonly #laterChanges = new Map<string, LaterChanges>();
   /** Folded names of the tables that the undone transaction has changed or dropped; undefined if there is no such transaction. */
@@ -79,8 +79,10 @@ export class RowComparison implements Disposable {
   private constructor(tables: ComparedTables, names: PresentNames) {
     this.tables = tables;
     this.#presentNames = names;
-    this.#historyNames = new RecordedNames(names);
-    this.chosen = new Map([...tables.pairs].map(([name, pair], i) => [name, new ChosenRows(tables.db, pair, i)]));
+    this.#historyNames = new TableNameTracker(names);
+    this.chosenByTable = new Map(
+      [...tables.pairs].map(([name, pair], i) => [name, new ChosenRows(tables.db, pair, i)]),
+    );
   }
 
   /**
@@ -97,7 +99,7 @@ export class RowComparison implements Disposable {
    * Reads the next record of the log since the copy, so that rows are recognized by more than their keys.
    * @returns false if rows cannot be traced beyond this record, because it may have rebuilt a table with other rowids
    */
-  follow(operations: Uint8Array): boolean {
+  traceRowIdentities(operations: Uint8Array): boolean {
     this.#recordCount += 1;
     const context = { record: this.#recordCount, content: () => this.#reader.contentHash() };
     withMappedErrors(() => {
@@ -106,7 +108,7 @@ export class RowComparison implements Disposable {
         history?.add(change, { ...context, isNet: this.#isLoggedAsNetEffect(pair) });
       }
     });
-    return this.#historyNames.follow(schemaStatements(operations), { changesRows: changesRows(operations) });
+    return this.#historyNames.applyRenames(schemaStatements(operations), { changesRows: changesRows(operations) });
   }
 
   /**
@@ -114,12 +116,12 @@ export class RowComparison implements Disposable {
    * overwritten. If the first record is the `undone` one, only rows that it has changed can be chosen.
    * @returns false as `traceRowIdentities` does
    */
-  note({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, role: 'undone' | 'later'): boolean {
+  trackConflicts({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, role: 'undone' | 'later'): boolean {
     const isUndone = role === 'undone';
     const statements = schemaStatements(operations);
     if (isUndone) {
       this.#undoneTables = new Set(statements.flatMap((sql) => this.#tablesDroppedBy(sql)));
-      this.#conflictNames = new RecordedNames(this.#presentNames);
+      this.#conflictNames = new TableNameTracker(this.#presentNames);
     }
     withMappedErrors(() => {
       for (const { table, change } of rowChanges(operations, this.#reader)) {
@@ -135,46 +137,51 @@ export class RowComparison implements Disposable {
         this.#laterChanges.set(name, later);
         isUndone && this.#undoneTables?.add(name);
         const content = () => this.#reader.contentHash();
-        later.track(table, change, { txId, isUndone, isNet: this.#isLoggedAsNetEffect(pair), content });
+        later.trackChange(table, change, {
+          txId,
+          isUndone,
+          isNetEffect: this.#isLoggedAsNetEffect(pair),
+          contentHash: content,
+        });
       }
     });
-    return this.#conflictNames.follow(statements, { changesRows: changesRows(operations) });
+    return this.#conflictNames.applyRenames(statements, { changesRows: changesRows(operations) });
   }
 
   /** The table that a record names. */
-  #chosenRowsFor(names: RecordedNames, { name }: TableReference): ChosenRows | undefined {
-    return this.chosen.get(names.find(name) ?? '');
+  #chosenRowsFor(names: TableNameTracker, { name }: TableReference): ChosenRows | undefined {
+    return this.chosenByTable.get(names.presentNameOf(name) ?? '');
   }
 
   /** Whether the log has the net effect of each statement for this table, in which an update can appear as a deletion and an insertion. */
   #isLoggedAsNetEffect(pair: TablePair | undefined): boolean {
-    return pair !== undefined && this.tables.netTables.has(pair.name);
+    return pair !== undefined && this.tables.netEffectTables.has(pair.name);
   }
 
   #tablesDroppedBy(sql: string): string[] {
-    const dropped = /^\s*DROP\s+TABLE\b/i.test(sql) ? foldCase(droppedObject(sql).name) : '';
-    return this.chosen.get(dropped)?.pair.isDropped ? [dropped] : [];
+    const dropped = /^\s*DROP\s+TABLE\b/i.test(sql) ? foldCase(parseDrop(sql).name) : '';
+    return this.chosenByTable.get(dropped)?.pair.isDropped ? [dropped] : [];
   }
 
   /**
    * Chooses the differing rows, and the children that foreign-key actions have deleted or changed with them.
    * @throws QuorateError INVALID_ARGUMENT for unknown tables and columns; SQL_ERROR for the condition
    */
-  choose(choice: RowChoice): void {
+  chooseRows(choice: RowChoice): void {
     withMappedErrors(() => this.#choose(choice));
   }
 
-  #choose({ tables, where, checksWhere = false, columns, kinds }: RowChoice): void {
-    for (const { history } of this.chosen.values()) {
+  #choose({ tables, where, requiresRowOnlyCondition = false, columns, kinds }: RowChoice): void {
+    for (const { history } of this.chosenByTable.values()) {
       history.finish();
     }
-    const names = tables.length === 0 ? this.chosen.keys() : tables.map((name) => this.tables.requirePair(name));
+    const names = tables.length === 0 ? this.chosenByTable.keys() : tables.map((name) => this.tables.requirePair(name));
     for (const name of [...names].filter((candidate) => this.#undoneTables?.has(candidate) ?? true)) {
       this.#selectedTables.add(name);
-      const rows = this.chosen.get(name) as ChosenRows;
-      checksWhere && requireRowOnlyCondition(rows.pair, where);
+      const rows = this.chosenByTable.get(name) as ChosenRows;
+      requiresRowOnlyCondition && requireRowOnlyCondition(rows.pair, where);
       if (rows.pair.isDropped && kinds.includes('missing')) {
-        this.recreated.add(name);
+        this.recreatedTables.add(name);
       }
       const condition = (row: string) => (where === undefined ? 'true' : conditionSql(rows.pair, where, row));
       if (kinds.includes('changed')) {
@@ -182,35 +189,35 @@ export class RowComparison implements Disposable {
         const compared = new Set(
           [...wanted].filter(({ sql }) => this.#laterChanges.get(name)?.hasUpdated(sql) ?? true),
         );
-        rows.addChanged(compared, condition(copyRow));
-        rows.addRenamed(compared, `(${condition(copyRow)} OR ${condition(liveRow)})`);
+        rows.addChanged(compared, condition(copyRowAlias));
+        rows.addRekeyed(compared, `(${condition(copyRowAlias)} OR ${condition(liveRowAlias)})`);
       }
       const replaced = replacedKind(rows.pair, kinds);
       if (replaced !== undefined) {
-        rows.addReplaced(condition(copyRow), replaced);
+        rows.addReplaced(condition(copyRowAlias), replaced);
       }
       if (kinds.includes('missing')) {
-        rows.addSingle('missing', condition(copyRow));
+        rows.addRowsOnOneSide('missing', condition(copyRowAlias));
       }
       if (kinds.includes('new')) {
-        rows.addSingle('new', condition(liveRow));
+        rows.addRowsOnOneSide('new', condition(liveRowAlias));
       }
     }
     this.#applyLaterChanges({ isUndo: this.#undoneTables !== undefined });
-    addChildren(this.chosen);
+    addChildRows(this.chosenByTable);
     this.#applyLaterChanges({ isUndo: false });
   }
 
   #applyLaterChanges({ isUndo }: { readonly isUndo: boolean }): void {
     for (const [name, later] of this.#laterChanges) {
-      this.chosen.get(name)?.compareWith(later, { isUndo });
+      this.chosenByTable.get(name)?.applyLaterChanges(later, { isUndo });
     }
   }
 
   /** Tables with differences. */
   differences(): TableDifferences[] {
-    return [...this.chosen].flatMap(([folded, rows]) => {
-      const { name, isDropped, lost } = rows.pair;
+    return [...this.chosenByTable].flatMap(([folded, rows]) => {
+      const { name, isDropped, droppedColumns } = rows.pair;
       const groups = rows.allGroups();
       const count = (...kinds: Difference[]) =>
         countRows(groups, (candidate) => !candidate.isConflict && kinds.includes(candidate.kind));
@@ -221,8 +228,10 @@ export class RowComparison implements Disposable {
         kept: countRows(groups, ({ kind }) => kind === 'kept'),
         conflicts: countRows(groups, ({ kind, isConflict }) => isConflict && kind !== 'kept'),
       };
-      const isChanged = this.#selectedTables.has(folded) && (isDropped || lost.length > 0);
-      return groups.length > 0 || isChanged ? [{ table: name, ...counts, isDropped, lostColumns: [...lost] }] : [];
+      const isChanged = this.#selectedTables.has(folded) && (isDropped || droppedColumns.length > 0);
+      return groups.length > 0 || isChanged
+        ? [{ table: name, ...counts, isDropped, lostColumns: [...droppedColumns] }]
+        : [];
     });
   }
 
@@ -232,7 +241,7 @@ export class RowComparison implements Disposable {
   }
 
   *#allRows(): Generator<DifferentRow> {
-    for (const rows of this.chosen.values()) {
+    for (const rows of this.chosenByTable.values()) {
       for (const group of rows.allGroups().filter(({ kind }) => kind !== 'kept')) {
         for (const row of rows.read(group)) {
           const sides =
@@ -274,7 +283,7 @@ function requireRowOnlyCondition({ name, keyNames, columns }: TablePair, where: 
  */
 function conditionSql({ name, live, copy, liveKey, copyKey }: TablePair, where: string, row: string): string {
   const table = quoteIdentifier(name);
-  const rowKey = row === liveRow ? liveKey : copyKey;
+  const rowKey = row === liveRowAlias ? liveKey : copyKey;
   const isMetIn = (qualifiedTable: string, key: readonly string[]) => {
     const match = key.map((column, i) => `${table}.${column} = ${row}.${rowKey[i]}`).join(' AND ');
     // A comment at the end of the condition must not hide the brackets.
@@ -302,7 +311,7 @@ function toDifferentRow(
   { columns }: RowGroup,
   { key, live, copy, changedBy }: ChosenRow,
 ): DifferentRow {
-  const isDifferent = (i: number) => live.length === 0 || copy.length === 0 || !isSame(live[i], copy[i]);
+  const isDifferent = (i: number) => live.length === 0 || copy.length === 0 || !isSameStoredValue(live[i], copy[i]);
   const differing = columns.flatMap((column, i) => (isDifferent(i) ? [[column.name, i] as const] : []));
   const side = (values: readonly StoredValue[]) =>
     values.length === 0
@@ -319,5 +328,5 @@ function toDifferentRow(
 }
 
 function countRows(groups: readonly RowGroup[], isCounted: (group: RowGroup) => boolean): number {
-  return groups.reduce((sum, group) => sum + (isCounted(group) ? group.rows : 0), 0);
+  return groups.reduce((sum, group) => sum + (isCounted(group) ? group.rowCount : 0), 0);
 }

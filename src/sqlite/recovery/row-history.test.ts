@@ -49,12 +49,12 @@ class CopiedPair extends ReplicatedPair {
     using comparison = RowComparison.open(this.primaryFile, this.copyFile, this.#names);
     const since = this.captured.slice(this.#copied);
     for (const { operations } of since) {
-      comparison.follow(operations);
+      comparison.traceRowIdentities(operations);
     }
     for (const [i, { operations }] of undoes ? since.entries() : []) {
-      assert.ok(comparison.note({ txId: i + 1, operations }, i === 0 ? 'undone' : 'later'));
+      assert.ok(comparison.trackConflicts({ txId: i + 1, operations }, i === 0 ? 'undone' : 'later'));
     }
-    comparison.choose({ tables: [], columns: [], kinds: rowKinds, ...choice });
+    comparison.chooseRows({ tables: [], columns: [], kinds: rowKinds, ...choice });
     return { ...triggerPause(comparison), writes: [...rowWrites(comparison)].map(({ sql }) => sql) };
   }
 

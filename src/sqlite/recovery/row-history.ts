@@ -3,7 +3,7 @@ import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import type { RowChange } from '../operations/row-changes.ts';
 import type { SqlValue } from '../types.ts';
-import { copyRow, equal, hasKey, liveRow, type TablePair } from './table-pair.ts';
+import { columnsEqualSql, copyRowAlias, keyMatchesSql, liveRowAlias, type TablePair } from './table-pair.ts';
 
 /** Aliases in SQL conditions: for a row of the TEMP tables, and for another row of the compared table. */
 const originAlias = '_quorate_moved';
@@ -43,8 +43,8 @@ export class RowHistory {
   }
 
   #createTable(name: string, key: readonly string[], extraColumns: string): void {
-    const keys = numbered('k', key);
-    const oldKey = numbered('o', key);
+    const keys = keyColumnNames('k', key);
+    const oldKey = keyColumnNames('o', key);
     this.#db.exec(
       `CREATE TABLE ${name} (${keys}, ${oldKey}, ${extraColumns}, PRIMARY KEY (${keys}), UNIQUE (${oldKey}))`,
     );
@@ -66,9 +66,9 @@ export class RowHistory {
     }
     this.#statements ??= this.#prepare();
     const { addOriginalRow, addNewRow, deleteEntry, changeKey, markDeleted, undelete } = this.#statements;
-    const oldKey = key.flatMap(keyParameters);
-    if ((flags & changeFlags.rekeyed) !== 0) {
-      const nextKey = newKey.flatMap(keyParameters);
+    const oldKey = key.flatMap(keyParameterValues);
+    if ((flags & changeFlags.keyChanged) !== 0) {
+      const nextKey = newKey.flatMap(keyParameterValues);
       addOriginalRow.run(...oldKey);
       deleteEntry.run(...nextKey);
       changeKey.run(...oldKey, ...nextKey);
@@ -111,10 +111,10 @@ export class RowHistory {
   #prepare(): OriginStatements {
     const { copy, logKey } = this.#pair;
     const { length } = logKey.copy;
-    const keys = numbered('k', logKey.copy);
-    const keyParametersSql = (first = 0) => logKey.copy.map((_, i) => keyParameter(first + i)).join(', ');
+    const keys = keyColumnNames('k', logKey.copy);
+    const keyParametersSql = (first = 0) => logKey.copy.map((_, i) => keyParameterSql(first + i)).join(', ');
     this.#createTable(this.#originsTable, logKey.copy, 'gone, content');
-    const isCopied = `EXISTS (SELECT 1 FROM ${copy} AS ${copyRow} WHERE (${logKey.copy.map((name) => `${copyRow}.${name}`)}) = (${keyParametersSql()}))`;
+    const isCopied = `EXISTS (SELECT 1 FROM ${copy} AS ${copyRowAlias} WHERE (${logKey.copy.map((name) => `${copyRowAlias}.${name}`)}) = (${keyParametersSql()}))`;
     const add = (origin: string) =>
       this.#db.prepare(
         `INSERT OR IGNORE INTO ${this.#originsTable} SELECT ${keyParametersSql()}, ${origin}, NULL, NULL WHERE ${isCopied}`,
@@ -144,53 +144,57 @@ export class RowHistory {
       return;
     }
     const { live, copy, liveKey, copyKey, logKey } = this.#pair;
-    const keys = numbered('k', logKey.copy);
-    const oldKey = numbered('o', logKey.copy);
+    const keys = keyColumnNames('k', logKey.copy);
+    const oldKey = keyColumnNames('o', logKey.copy);
     const isLogKey = liveKey.join() === logKey.live.join();
     const pairs = isLogKey
-      ? `${this.#originsTable} AS ${originAlias} CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, logKey.live, originAlias, keys)}
-          CROSS JOIN ${copy} AS ${copyRow} ON ${equal(copyRow, logKey.copy, originAlias, oldKey)} WHERE ${originAlias}.gone IS NULL`
-      : `${copy} AS ${copyRow} CROSS JOIN ${live} AS ${liveRow} ON ${equal(liveRow, logKey.live, copyRow, logKey.copy)}
+      ? `${this.#originsTable} AS ${originAlias} CROSS JOIN ${live} AS ${liveRowAlias} ON ${columnsEqualSql(liveRowAlias, logKey.live, originAlias, keys)}
+          CROSS JOIN ${copy} AS ${copyRowAlias} ON ${columnsEqualSql(copyRowAlias, logKey.copy, originAlias, oldKey)} WHERE ${originAlias}.gone IS NULL`
+      : `${copy} AS ${copyRowAlias} CROSS JOIN ${live} AS ${liveRowAlias} ON ${columnsEqualSql(liveRowAlias, logKey.live, copyRowAlias, logKey.copy)}
           WHERE NOT ${this.#hasMovedSql}`;
     const isFree = [
-      `NOT EXISTS (SELECT 1 FROM ${live} AS ${otherRowAlias} WHERE ${equal(otherRowAlias, liveKey, copyRow, copyKey)})`,
-      `NOT EXISTS (SELECT 1 FROM ${copy} AS ${otherRowAlias} WHERE ${equal(otherRowAlias, copyKey, liveRow, liveKey)})`,
+      `NOT EXISTS (SELECT 1 FROM ${live} AS ${otherRowAlias} WHERE ${columnsEqualSql(otherRowAlias, liveKey, copyRowAlias, copyKey)})`,
+      `NOT EXISTS (SELECT 1 FROM ${copy} AS ${otherRowAlias} WHERE ${columnsEqualSql(otherRowAlias, copyKey, liveRowAlias, liveKey)})`,
     ];
-    const cells = [...liveKey.map((name) => `${liveRow}.${name}`), ...copyKey.map((name) => `${copyRow}.${name}`)];
+    const cells = [
+      ...liveKey.map((name) => `${liveRowAlias}.${name}`),
+      ...copyKey.map((name) => `${copyRowAlias}.${name}`),
+    ];
     this.#db.exec(`INSERT INTO ${this.#rekeyedTable} SELECT ${cells}, ${isFree.join(' AND ')}
-      FROM ${pairs} AND NOT (${equal(liveRow, liveKey, copyRow, copyKey)})`);
+      FROM ${pairs} AND NOT (${columnsEqualSql(liveRowAlias, liveKey, copyRowAlias, copyKey)})`);
   }
 
   /** Condition that the row of the copy is no longer where it was. */
   get #hasMovedSql(): string {
-    const keys = numbered('k', this.#pair.logKey.copy);
-    const oldKey = numbered('o', this.#pair.logKey.copy);
-    const isSame = `${originAlias}.gone IS NULL AND ${equal(originAlias, keys, originAlias, oldKey)}`;
+    const keys = keyColumnNames('k', this.#pair.logKey.copy);
+    const oldKey = keyColumnNames('o', this.#pair.logKey.copy);
+    const isSame = `${originAlias}.gone IS NULL AND ${columnsEqualSql(originAlias, keys, originAlias, oldKey)}`;
     return `EXISTS (SELECT 1 FROM ${this.#originsTable} AS ${originAlias}
-      WHERE ${hasKey(originAlias, keys, copyRow, this.#pair.logKey.copy)} AND (${isSame}) IS NOT true)`;
+      WHERE ${keyMatchesSql(originAlias, keys, copyRowAlias, this.#pair.logKey.copy)} AND (${isSame}) IS NOT true)`;
   }
 
   /** Condition that the live row is another one than the row of the copy with the same key. */
-  get isOther(): string {
+  get isDifferentRowSql(): string {
     if (this.#statements === undefined) {
       return 'false';
     }
-    return `(${this.#hasMovedSql} OR ${this.#isInTableSql(this.#rekeyedTable, copyRow)})`;
+    return `(${this.#hasMovedSql} OR ${this.#isInTableSql(this.#rekeyedTable, copyRowAlias)})`;
   }
 
   /** Condition that a row, `liveRowAlias` or `copyRowAlias`, is on the other side with another key. */
-  isRenamed(row: string): string {
-    return this.#isInTableSql(this.renamed('free'), row);
+  isRekeyedSql(row: string): string {
+    return this.#isInTableSql(this.rekeyedRowsSql('free'), row);
   }
 
   #isInTableSql(renamed: string, row: string): string {
     const { liveKey, copyKey } = this.#pair;
-    const [key, names] = row === liveRow ? [liveKey, numbered('k', liveKey)] : [copyKey, numbered('o', copyKey)];
+    const [key, names] =
+      row === liveRowAlias ? [liveKey, keyColumnNames('k', liveKey)] : [copyKey, keyColumnNames('o', copyKey)];
     return `EXISTS (SELECT 1 FROM ${renamed} WHERE (${names}) = (${key.map((name) => `+${row}.${name}`)}))`;
   }
 
   /** Selects the rows that can get their old key back. @param name alias, with both keys as in `#rekeyedTable` */
-  renamed(name: string): string {
+  rekeyedRowsSql(name: string): string {
     return `(SELECT * FROM ${this.#rekeyedTable} WHERE free) AS ${name}`;
   }
 }
@@ -214,15 +218,15 @@ interface OriginStatements {
 }
 
 /** Names of the columns of a key in TEMP tables: `k0`, `k1` … for the current key, `o0`, `o1` … for the old key in the copy. */
-export function numbered(prefix: 'k' | 'o', key: readonly string[]): string[] {
+export function keyColumnNames(prefix: 'k' | 'o', key: readonly string[]): string[] {
   return key.map((_, i) => `${prefix}${i}`);
 }
 
 /** SQL for a value of a key that `keyParameterValues` passes. node:sqlite alters text that has a NUL or invalid UTF-8, so text is passed as bytes. */
-export function keyParameter(i: number): string {
+export function keyParameterSql(i: number): string {
   return `iif(?${2 * i + 1}, CAST(?${2 * i + 2} AS TEXT), ?${2 * i + 2})`;
 }
 
-export function keyParameters(value: StoredValue): SqlValue[] {
+export function keyParameterValues(value: StoredValue): SqlValue[] {
   return value instanceof RawText ? [1, value.bytes] : [0, value];
 }

@@ -76,7 +76,7 @@ const statements = fc.array(statement, { maxLength: 40 });
 /** The statements that copy rows back. */
 function planned(live: string, copy: string, choice: Partial<RowChoice>) {
   using comparison = RowComparison.open(live, copy);
-  comparison.choose({ tables: [], columns: [], kinds: rowKinds, ...choice });
+  comparison.chooseRows({ tables: [], columns: [], kinds: rowKinds, ...choice });
   return { ...triggerPause(comparison), writes: [...rowWrites(comparison)] };
 }
 
@@ -262,7 +262,7 @@ test('later columns keep their values, and columns that are gone are reported', 
   using files = new Files([customers], [migration]);
   {
     using comparison = RowComparison.open(files.live, files.copy);
-    comparison.choose({ tables: ['Customer'], columns: [], kinds: rowKinds });
+    comparison.chooseRows({ tables: ['Customer'], columns: [], kinds: rowKinds });
     assert.deepEqual(comparison.differences()[0]?.lostColumns, ['name']);
   }
   files.restore({ tables: ['customer'] });
@@ -333,7 +333,7 @@ test('a child whose key another row has now is reported instead of overwriting t
   const choice = { tables: ['buyer'], columns: [], kinds: ['missing'] } as const;
   {
     using comparison = RowComparison.open(files.live, files.copy);
-    comparison.choose(choice);
+    comparison.chooseRows(choice);
     const counts = comparison.differences().map(({ table, missing, changed, kept }) => [table, missing, changed, kept]);
     assert.deepEqual(counts, [
       ['buyer', 1, 0, 0],

@@ -4,11 +4,11 @@
  */
 import { triggerTraits } from '../schema/trigger-traits.ts';
 import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
-import { requireNoOldChildren } from './children.ts';
+import { requireNoUnchosenChildren } from './children.ts';
 import type { ChosenRows } from './chosen-rows.ts';
 import type { RowComparison } from './row-comparison.ts';
 import { type RowWrite, TableWrites } from './table-writes.ts';
-import { requireFreeValues } from './unique-conflicts.ts';
+import { requireNoUniqueConflicts } from './unique-conflicts.ts';
 
 /** The statements that disable triggers before each transaction of a restore, and enable them again after it. */
 export interface TriggerPause {
@@ -20,7 +20,7 @@ export interface TriggerPause {
  * Triggers must not run for restored rows: what they did is in the copy, too. Only those that keep an index, such as a full-text
  * table, are needed.
  */
-export function triggerPause({ tables, chosen }: RowComparison): TriggerPause {
+export function triggerPause({ tables, chosenByTable }: RowComparison): TriggerPause {
   const { live } = tables.schema;
   if (live.some(({ name }) => name === 'quorate_members')) {
     // Only a database with several primaries has that table, and a pragma that switches triggers off.
@@ -29,12 +29,12 @@ export function triggerPause({ tables, chosen }: RowComparison): TriggerPause {
   const virtualTables = new Set(
     live.flatMap(({ name, sql }) => (/^CREATE VIRTUAL/.test(sql ?? '') ? [foldCase(name)] : [])),
   );
-  const written = writtenTables(chosen);
+  const written = writtenTables(chosenByTable);
   const paused = live.filter(({ type, tbl_name: table, sql }) => {
     if (type !== 'trigger' || sql === null || !written.has(foldCase(table))) {
       return false;
     }
-    const { targets } = triggerTraits(sql);
+    const { writtenTables: targets } = triggerTraits(sql);
     return targets.size === 0 || [...targets].some((target) => !virtualTables.has(target));
   });
   return {
@@ -44,11 +44,11 @@ export function triggerPause({ tables, chosen }: RowComparison): TriggerPause {
 }
 
 /** Tables with chosen rows, and those that foreign keys may change with them. */
-function writtenTables(chosen: RowComparison['chosen']): ReadonlySet<string> {
-  const written = new Set([...chosen].flatMap(([name, rows]) => (rows.groups().length > 0 ? [name] : [])));
+function writtenTables(chosen: RowComparison['chosenByTable']): ReadonlySet<string> {
+  const written = new Set([...chosen].flatMap(([name, rows]) => (rows.restorableGroups().length > 0 ? [name] : [])));
   for (const parent of written) {
     for (const [name, { pair }] of chosen) {
-      if (pair.rules.some((rule) => rule.parent === parent)) {
+      if (pair.foreignKeys.some((rule) => rule.parent === parent)) {
         written.add(name);
       }
     }
@@ -61,12 +61,14 @@ function writtenTables(chosen: RowComparison['chosen']): ReadonlySet<string> {
  * chosen rows, so foreign keys delete no others.
  * @throws QuorateError INVALID_ARGUMENT if a deletion would change older rows; CONSTRAINT_VIOLATION if another row has a unique value
  */
-export function* rowWrites({ tables, chosen, recreated }: RowComparison): Generator<RowWrite> {
-  requireNoOldChildren(chosen);
-  const rules = [...chosen.values()].flatMap(({ pair }) => pair.rules);
-  const written = parentsFirst(chosen).filter(({ pair }) => !pair.isDropped || recreated.has(foldCase(pair.name)));
+export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowComparison): Generator<RowWrite> {
+  requireNoUnchosenChildren(chosenByTable);
+  const rules = [...chosenByTable.values()].flatMap(({ pair }) => pair.foreignKeys);
+  const written = parentsFirst(chosenByTable).filter(
+    ({ pair }) => !pair.isDropped || recreatedTables.has(foldCase(pair.name)),
+  );
   for (const rows of written) {
-    requireFreeValues(tables.db, rows);
+    requireNoUniqueConflicts(tables.db, rows);
   }
   const orderedTables = written.map((rows) => {
     const childRules = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
@@ -74,11 +76,13 @@ export function* rowWrites({ tables, chosen, recreated }: RowComparison): Genera
   });
   const recreateStatements = (type: string) =>
     tables.schema.copy.flatMap(({ sql, ...row }) =>
-      row.type === type && sql !== null && recreated.has(foldCase(row.tbl_name)) ? [{ sql, unfinished: false }] : [],
+      row.type === type && sql !== null && recreatedTables.has(foldCase(row.tbl_name))
+        ? [{ sql, unfinished: false }]
+        : [],
     );
   yield* [...recreateStatements('table'), ...recreateStatements('index')];
   // Rows may refer to a key that only `rename` brings back.
-  let unfinished = orderedTables.some(({ renames }) => renames);
+  let unfinished = orderedTables.some(({ restoresKeys }) => restoresKeys);
   // The phases: check foreign-key columns, free unique values, insert missing rows, update changed ones, and restore their keys.
   for (const phase of ['check', 'free', 'insert', 'update', 'rename'] as const) {
     // A child whose key refers to its parent must get its own key back before it can follow the parent.
@@ -98,14 +102,14 @@ export function* rowWrites({ tables, chosen, recreated }: RowComparison): Genera
 }
 
 /** Parents before their children, as far as possible, because a large restore needs several transactions. */
-function parentsFirst(chosen: RowComparison['chosen']): ChosenRows[] {
+function parentsFirst(chosen: RowComparison['chosenByTable']): ChosenRows[] {
   const orderedTables = new Set<ChosenRows>();
   const visited = new Set<string>();
   const visit = (name: string) => {
     const rows = chosen.get(name);
     if (rows !== undefined && !visited.has(name)) {
       visited.add(name);
-      for (const { parent } of rows.pair.rules) {
+      for (const { parent } of rows.pair.foreignKeys) {
         visit(parent);
       }
       orderedTables.add(rows);

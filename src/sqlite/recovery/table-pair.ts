@@ -28,9 +28,9 @@ export interface ChildRule {
   /** Empty for the primary key. */
   readonly parentColumns: readonly string[];
   /** What happens when the parent is deleted: `CASCADE`, `SET NULL` … */
-  readonly action: string;
+  readonly onDelete: string;
   /** Whether a new key of the parent changes these columns. */
-  readonly follows: boolean;
+  readonly changesOnParentUpdate: boolean;
 }
 
 /** A table in the live database and in its restored copy. Most names are quoted for SQL; `name`, `keyNames` and `droppedColumns` are plain. */
@@ -54,17 +54,17 @@ export interface TablePair {
   /** Name of the rowid if it is not a column. Restored rows get it back, because other tables can refer to it. */
   readonly rowid: string | undefined;
   /** Columns that the live table no longer has. */
-  readonly lost: readonly string[];
+  readonly droppedColumns: readonly string[];
   readonly autoincrement: boolean;
-  readonly rules: readonly ChildRule[];
+  readonly foreignKeys: readonly ChildRule[];
 }
 
 /** Schema under which the copy is attached. */
 export const copySchema = '_quorate_copy';
 
 /** The aliases of the live row and of the copy's row in SQL conditions. */
-export const liveRow = '_quorate_live';
-export const copyRow = '_quorate_old';
+export const liveRowAlias = '_quorate_live';
+export const copyRowAlias = '_quorate_old';
 
 /** Pairs both versions of a table. Returns undefined if nothing identifies a row on both sides, because the primary key was replaced. */
 export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy: TableShape): TablePair | undefined {
@@ -95,9 +95,9 @@ export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy:
     primaryKey: liveShape.primaryKey.map(quoteIdentifier),
     columns,
     rowid: hiddenRowid(liveShape) === hiddenRowid(copy) ? hiddenRowid(liveShape) : undefined,
-    lost: [...copyColumns].flatMap(([folded, { name }]) => (liveNames.has(folded) ? [] : [name])),
+    droppedColumns: [...copyColumns].flatMap(([folded, { name }]) => (liveNames.has(folded) ? [] : [name])),
     autoincrement: liveShape.autoincrement,
-    rules: liveShape.foreignKeys.map(childRuleOf).filter((rule) => rule.columns.every((name) => names.has(name))),
+    foreignKeys: liveShape.foreignKeys.map(childRuleOf).filter((rule) => rule.columns.every((name) => names.has(name))),
   };
 }
 
@@ -136,12 +136,12 @@ function pairColumns(
 }
 
 /** Whether a row of the live table and one of the copy have the same key. */
-export function sameKey({ liveKey, copyKey }: TablePair): string {
-  return equal(liveRow, liveKey, copyRow, copyKey);
+export function sameKeySql({ liveKey, copyKey }: TablePair): string {
+  return columnsEqualSql(liveRowAlias, liveKey, copyRowAlias, copyKey);
 }
 
 /** Condition that columns of two rows are equal, which are given by their aliases. */
-export function equal(
+export function columnsEqualSql(
   leftAlias: string,
   names: readonly string[],
   rightAlias: string,
@@ -154,7 +154,7 @@ export function equal(
  * Condition that the key in a TEMP table is that of a row. The columns there have no type; without `+`, SQLite would convert their values,
  * and read the whole table for each row.
  */
-export function hasKey(table: string, names: readonly string[], row: string, key: readonly string[]): string {
+export function keyMatchesSql(table: string, names: readonly string[], row: string, key: readonly string[]): string {
   return names.map((name, i) => `${table}.${name} = +${row}.${key[i]}`).join(' AND ');
 }
 
@@ -204,7 +204,7 @@ function childRuleOf({ parent, columns, parentColumns, onDelete, onUpdate }: For
     parent: foldCase(parent),
     columns: columns.map(quoteIdentifier),
     parentColumns: parentColumns.map(quoteIdentifier),
-    action: onDelete,
-    follows: changesChildren(onUpdate),
+    onDelete: onDelete,
+    changesOnParentUpdate: changesChildren(onUpdate),
   };
 }

@@ -1,10 +1,10 @@
 import type { DatabaseSync } from 'node:sqlite';
-import { batched, insertLength, valuesLine } from '../import/dump.ts';
+import { batchByLength, maxInsertLength, valuesTupleSql } from '../import/dump.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
-import { type ChosenRow, type ChosenRows, joined, type RowGroup } from './chosen-rows.ts';
-import { numbered } from './row-history.ts';
-import { copyRow, copySchema, equal, liveRow, type PairedColumn } from './table-pair.ts';
+import { type ChosenRow, type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
+import { keyColumnNames } from './row-history.ts';
+import { columnsEqualSql, copyRowAlias, copySchema, liveRowAlias, type PairedColumn } from './table-pair.ts';
 
 /** A statement for the live database. */
 export interface RowWrite {
@@ -43,7 +43,9 @@ export class TableWrites {
    * cascades into these columns.
    */
   *check(): Generator<Write> {
-    const cascadingColumns = new Set(this.#chosenRows.pair.rules.flatMap((rule) => (rule.follows ? rule.columns : [])));
+    const cascadingColumns = new Set(
+      this.#chosenRows.pair.foreignKeys.flatMap((rule) => (rule.changesOnParentUpdate ? rule.columns : [])),
+    );
     yield* this.#setInterimValues(
       [...cascadingColumns],
       ({ sql }) => `${this.#quotedTable}.${sql}`,
@@ -122,7 +124,7 @@ export class TableWrites {
     return this.#chosenRows.pair.liveKey.includes(column);
   }
 
-  get renames(): boolean {
+  get restoresKeys(): boolean {
     return this.#groups('changed').some(({ columns }) => columns.some(({ sql }) => this.#isKey(sql)));
   }
 
@@ -183,7 +185,7 @@ export class TableWrites {
         continue;
       }
       // Another row may have got the rowid since. Such rows come last, because they get the next free one.
-      const isOccupied = `EXISTS (SELECT 1 FROM ${live} AS taken WHERE taken.${rowid} = ${copyRow}.${rowid})`;
+      const isOccupied = `EXISTS (SELECT 1 FROM ${live} AS taken WHERE taken.${rowid} = ${copyRowAlias}.${rowid})`;
       yield* insert([rowid], `NOT ${isOccupied}`);
       yield* insert([], isOccupied);
     }
@@ -225,16 +227,16 @@ export class TableWrites {
     const rows = this.#chosenRows.read(group, where, extraColumns);
     function* lines(): Generator<string> {
       for (const row of rows) {
-        yield valuesLine(cells(row));
+        yield valuesTupleSql(cells(row));
       }
     }
-    for (const batch of batched(lines(), insertLength)) {
+    for (const batch of batchByLength(lines(), maxInsertLength)) {
       yield { sql: sql(batch.join(',\n')), rows: batch.length };
     }
   }
 
   #groups(...kinds: readonly RowGroup['kind'][]): RowGroup[] {
-    return this.#chosenRows.groups().filter(({ kind }) => kinds.includes(kind));
+    return this.#chosenRows.restorableGroups().filter(({ kind }) => kinds.includes(kind));
   }
 
   /** The columns of each unique index, in SQL. */
@@ -250,10 +252,10 @@ export class TableWrites {
 
   /** Whether a live row has the values that another row gets back. */
   #hasUniqueCollision(columns: readonly string[]): boolean {
-    const { pair, name } = this.#chosenRows;
-    const match = equal(liveRow, columns, copyRow, columns);
-    const from = `${name} AS chosen ${joined(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRow} ON ${match}`;
-    const isItself = equal(liveRow, pair.liveKey, 'chosen', numbered('k', pair.liveKey));
+    const { pair, tempTable } = this.#chosenRows;
+    const match = columnsEqualSql(liveRowAlias, columns, copyRowAlias, columns);
+    const from = `${tempTable} AS chosen ${joinSideSql(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRowAlias} ON ${match}`;
+    const isItself = columnsEqualSql(liveRowAlias, pair.liveKey, 'chosen', keyColumnNames('k', pair.liveKey));
     const select = `SELECT 1 FROM ${from} WHERE NOT (${isItself}) LIMIT 1`;
     return columns.length > 0 && this.#db.prepare(select).get() !== undefined;
   }

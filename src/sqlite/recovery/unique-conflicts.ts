@@ -5,9 +5,9 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
-import { type ChosenRows, joined, type RowGroup } from './chosen-rows.ts';
-import { numbered } from './row-history.ts';
-import { copyRow, hasKey, liveRow } from './table-pair.ts';
+import { type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
+import { keyColumnNames } from './row-history.ts';
+import { copyRowAlias, keyMatchesSql, liveRowAlias } from './table-pair.ts';
 
 /** The columns of a unique index. */
 type UniqueColumns = readonly { readonly name: string; readonly collation: string }[];
@@ -19,9 +19,9 @@ const otherRowAlias = '_quorate_other';
  * without naming the rows.
  * @throws QuorateError CONSTRAINT_VIOLATION
  */
-export function requireFreeValues(db: DatabaseSync, rows: ChosenRows): void {
+export function requireNoUniqueConflicts(db: DatabaseSync, rows: ChosenRows): void {
   for (const columns of rows.pair.isDropped ? [] : uniqueIndexes(db, rows.pair.name)) {
-    for (const group of rows.groups().filter(({ kind }) => kind !== 'new' && kind !== 'kept')) {
+    for (const group of rows.restorableGroups().filter(({ kind }) => kind !== 'new' && kind !== 'kept')) {
       const conflict = db.prepare(conflictQuerySql(rows, group, columns)).get();
       if (conflict !== undefined) {
         const names = columns.map(({ name }) => `${rows.pair.name}.${name}`).join(', ');
@@ -47,23 +47,23 @@ function uniqueIndexes(db: DatabaseSync, table: string): UniqueColumns[] {
 }
 
 function conflictQuerySql(
-  { pair, name }: ChosenRows,
-  { kind, mask, columns: restoredColumns }: RowGroup,
+  { pair, tempTable }: ChosenRows,
+  { kind, columnMask, columns: restoredColumns }: RowGroup,
   columns: UniqueColumns,
 ): string {
   const isRestored = (column: string) => restoredColumns.some((candidate) => candidate.name === column);
   const match = columns.map((column) => {
     const sql = quoteIdentifier(column.name);
-    return `${otherRowAlias}.${sql} = ${isRestored(column.name) ? copyRow : liveRow}.${sql} COLLATE ${column.collation}`;
+    return `${otherRowAlias}.${sql} = ${isRestored(column.name) ? copyRowAlias : liveRowAlias}.${sql} COLLATE ${column.collation}`;
   });
   const keyDescriptionSql = (alias: string, names: readonly string[]) =>
     names
       .map((column, i) => `${quoteString(`${pair.keyNames[i]} = `)} || quote(${alias}.${column})`)
       .join(` || ', ' || `);
-  const isChosen = `SELECT 1 FROM ${name} AS one WHERE ${hasKey('one', numbered('k', pair.liveKey), otherRowAlias, pair.liveKey)} AND one.kind <> 'kept' AND one.later IS NULL`;
-  return `SELECT ${keyDescriptionSql(otherRowAlias, pair.liveKey)} AS holder, ${keyDescriptionSql(copyRow, pair.copyKey)} AS chosen
-    FROM ${name} AS chosen ${joined(pair, 'copy', 'chosen')} ${kind === 'missing' ? '' : joined(pair, 'live', 'chosen')}
+  const isChosen = `SELECT 1 FROM ${tempTable} AS one WHERE ${keyMatchesSql('one', keyColumnNames('k', pair.liveKey), otherRowAlias, pair.liveKey)} AND one.kind <> 'kept' AND one.later IS NULL`;
+  return `SELECT ${keyDescriptionSql(otherRowAlias, pair.liveKey)} AS holder, ${keyDescriptionSql(copyRowAlias, pair.copyKey)} AS chosen
+    FROM ${tempTable} AS chosen ${joinSideSql(pair, 'copy', 'chosen')} ${kind === 'missing' ? '' : joinSideSql(pair, 'live', 'chosen')}
     CROSS JOIN ${pair.live} AS ${otherRowAlias} ON ${match.join(' AND ')}
-    WHERE chosen.kind = '${kind}' AND chosen.mask = '${mask}' AND chosen.later IS NULL AND ${columns.some((column) => isRestored(column.name))}
+    WHERE chosen.kind = '${kind}' AND chosen.mask = '${columnMask}' AND chosen.later IS NULL AND ${columns.some((column) => isRestored(column.name))}
       AND NOT EXISTS (${isChosen}) LIMIT 1`;
 }

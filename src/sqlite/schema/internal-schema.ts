@@ -16,18 +16,18 @@ export const stateTable = '_quorate_state';
 export const suspendedTriggersTable = '_quorate_trigger';
 
 /** Idempotency keys of the last day. */
-export const keyTable = '_quorate_key';
+export const idempotencyKeyTable = '_quorate_key';
 
 /** First transactions of terms, for positions that clients wait for. */
 export const termTable = '_quorate_term';
 
 /** Replaced definitions of tables, for reading older records of the log. */
-export const schemaTable = '_quorate_schema';
+export const schemaHistoryTable = '_quorate_schema';
 
 /**
  * For each database whose transactions are merged into this one, as in multi-primary replication: the position up to which that is done.
  */
-export const mergeTable = '_quorate_merge';
+export const mergeProgressTable = '_quorate_merge';
 
 /** Whether a name is internal; SQLite ignores ASCII case in names. */
 export function isInternalName(name: string): boolean {
@@ -52,13 +52,13 @@ const createSql = `
     tx_id INTEGER NOT NULL, term INTEGER NOT NULL, hash BLOB NOT NULL) STRICT;
   CREATE TABLE IF NOT EXISTS main.${suspendedTriggersTable} (
     position INTEGER PRIMARY KEY, name TEXT NOT NULL, tbl_name TEXT NOT NULL, sql TEXT NOT NULL) STRICT;
-  CREATE TABLE IF NOT EXISTS main.${keyTable} (
+  CREATE TABLE IF NOT EXISTS main.${idempotencyKeyTable} (
     key TEXT PRIMARY KEY, tx_id INTEGER NOT NULL, term INTEGER NOT NULL, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-  CREATE INDEX IF NOT EXISTS main.${keyTable}_age ON ${keyTable} (at_ms);
-  CREATE TABLE IF NOT EXISTS main.${schemaTable} (
+  CREATE INDEX IF NOT EXISTS main.${idempotencyKeyTable}_age ON ${idempotencyKeyTable} (at_ms);
+  CREATE TABLE IF NOT EXISTS main.${schemaHistoryTable} (
     number INTEGER PRIMARY KEY, hash INTEGER NOT NULL, next_hash INTEGER NOT NULL, tables TEXT NOT NULL)
     STRICT, WITHOUT ROWID;
-  CREATE TABLE IF NOT EXISTS main.${mergeTable} (
+  CREATE TABLE IF NOT EXISTS main.${mergeProgressTable} (
     source BLOB PRIMARY KEY, tx_id INTEGER NOT NULL, term INTEGER NOT NULL, own_tx_id INTEGER NOT NULL,
     own_term INTEGER NOT NULL) STRICT, WITHOUT ROWID;
   INSERT OR IGNORE INTO main.${stateTable} VALUES (1, ${latestVersion(internalTablesFormat)}, 0, 0, zeroblob(32));
@@ -152,6 +152,6 @@ export class StateTable {
  * Returns 1 if a database has no content of clients, otherwise 0. `user_version` and `application_id` count, because a file that
  * is imported has its own.
  */
-export const emptinessSql = `SELECT user_version = 0 AND application_id = 0 AND NOT EXISTS (
+export const isDatabaseEmptySql = `SELECT user_version = 0 AND application_id = 0 AND NOT EXISTS (
     SELECT 1 FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_quorate_*'
   ) FROM pragma_user_version, pragma_application_id`;

@@ -12,12 +12,12 @@ export interface SchemaRow {
 }
 
 /** Whether a row was declared by a user, and is not an internal object of SQLite or Quorate. */
-export function isLogical(row: SchemaRow): boolean {
+export function isUserDeclared(row: SchemaRow): boolean {
   return !/^(sqlite_|_quorate_)/i.test(row.name);
 }
 
 /** The order of the hash: by type, then by name. */
-export function compareRows(a: SchemaRow, b: SchemaRow): number {
+export function compareSchemaRows(a: SchemaRow, b: SchemaRow): number {
   if (a.type !== b.type) {
     return a.type < b.type ? -1 : 1;
   }
@@ -31,5 +31,5 @@ export function canonicalRow(row: SchemaRow): string {
 
 /** The rows that users have declared as one text, in the order of the hash. */
 export function canonicalSchema(rows: readonly SchemaRow[]): string {
-  return rows.filter(isLogical).sort(compareRows).map(canonicalRow).join('');
+  return rows.filter(isUserDeclared).sort(compareSchemaRows).map(canonicalRow).join('');
 }

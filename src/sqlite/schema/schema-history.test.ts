@@ -16,7 +16,7 @@ function record(pair: ReplicatedPair, ...transactions: string[][]): CapturedTran
 
 /** The changes of rows in consecutive records. */
 function rowChanges(pair: ReplicatedPair, records: readonly CapturedTransaction[], schemaBefore?: bigint) {
-  using describer = pair.replica.describer(schemaBefore);
+  using describer = pair.replica.createRecordDescriber(schemaBefore);
   const changes = records.flatMap((one): ReadableChange[] => [...describer.describe(one)]);
   return changes.flatMap((change) => ('table' in change ? [[change.table, change.after ?? change.before]] : []));
 }

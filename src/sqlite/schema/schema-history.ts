@@ -4,11 +4,11 @@
  */
 import { type DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { closeAuthorized, openDatabaseFile } from '../files/database-file.ts';
+import { clearAuthorizerAndClose, openDatabaseFile } from '../files/database-file.ts';
 import { changesSchema, type TableReference } from '../operations/row-changes.ts';
 import { pragmaRefusal } from '../sql/pragmas.ts';
 import { foldCase, tokenize } from '../sql/tokenizer.ts';
-import { createInternalTables, schemaTable } from './internal-schema.ts';
+import { createInternalTables, schemaHistoryTable } from './internal-schema.ts';
 import type { ColumnRename } from './schema-statements.ts';
 import { type SchemaSnapshot, TableCatalogue } from './table-catalogue.ts';
 import type { TableShape } from './table-shape.ts';
@@ -53,23 +53,23 @@ export class SchemaHistory {
    * Call this inside the transaction that changed the schema.
    * @param operations those of the transaction
    */
-  add(before: SchemaSnapshot, after: SchemaSnapshot, operations: Uint8Array): void {
+  recordChange(before: SchemaSnapshot, after: SchemaSnapshot, operations: Uint8Array): void {
     if (before === after || (before.rows.hash === after.rows.hash && !replacesTables(operations))) {
       return;
     }
     const last = this.#db
-      .prepare(`SELECT number, next_hash FROM main.${schemaTable} ORDER BY number DESC LIMIT 1`)
+      .prepare(`SELECT number, next_hash FROM main.${schemaHistoryTable} ORDER BY number DESC LIMIT 1`)
       .get();
     if (last !== undefined && last.next_hash !== toSignedInt64(before.rows.hash)) {
       // Quorate 0.1.0 has changed the schema meanwhile, without storing it.
-      this.#db.exec(`DELETE FROM main.${schemaTable}`);
+      this.#db.exec(`DELETE FROM main.${schemaHistoryTable}`);
     }
     const number = Number(last?.number ?? 0) + 1;
     const tables = replacedTables(before, after, this.#withMultiTransactionRebuilds(tableSuccessors(operations)));
     this.#db
-      .prepare(`INSERT INTO main.${schemaTable} VALUES (?, ?, ?, ?)`)
+      .prepare(`INSERT INTO main.${schemaHistoryTable} VALUES (?, ?, ?, ?)`)
       .run(number, toSignedInt64(before.rows.hash), toSignedInt64(after.rows.hash), JSON.stringify(tables));
-    this.#db.prepare(`DELETE FROM main.${schemaTable} WHERE number <= ?`).run(number - maxStoredChanges);
+    this.#db.prepare(`DELETE FROM main.${schemaHistoryTable} WHERE number <= ?`).run(number - maxStoredChanges);
   }
 
   /**
@@ -78,7 +78,7 @@ export class SchemaHistory {
    */
   #withMultiTransactionRebuilds(successors: ReadonlyMap<string, TableSuccessor>): ReadonlyMap<string, TableSuccessor> {
     const renamed = [...successors].filter(([before, { name = before }]) => foldCase(name) !== before);
-    const sql = `SELECT tables FROM main.${schemaTable} WHERE tables <> '[]' ORDER BY number DESC LIMIT 2`;
+    const sql = `SELECT tables FROM main.${schemaHistoryTable} WHERE tables <> '[]' ORDER BY number DESC LIMIT 2`;
     const rows = renamed.length === 0 ? [] : this.#db.prepare(sql).all();
     const [last = [], secondLastChange = []] = rows.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
     const hasTableIn = (change: readonly ReplacedTable[], name: string, isSame: (table: ReplacedTable) => boolean) =>
@@ -105,7 +105,9 @@ export class SchemaHistory {
   tablesAt(hash: bigint, current: SchemaSnapshot): TableDefinitions | undefined {
     const tables = new Map(definitions(current));
     let reachedHash = current.rows.hash;
-    const changes = this.#db.prepare(`SELECT hash, next_hash, tables FROM main.${schemaTable} ORDER BY number DESC`);
+    const changes = this.#db.prepare(
+      `SELECT hash, next_hash, tables FROM main.${schemaHistoryTable} ORDER BY number DESC`,
+    );
     for (const change of reachedHash === hash ? [] : changes.iterate()) {
       if (change.next_hash !== toSignedInt64(reachedHash)) {
         return undefined;
@@ -127,21 +129,21 @@ export class SchemaHistory {
 
   /** The hash of the schema before the oldest stored change that resulted in `hash`. */
   hashBefore(hash: bigint): bigint | undefined {
-    const select = `SELECT hash FROM main.${schemaTable} WHERE next_hash = ? ORDER BY number LIMIT 1`;
+    const select = `SELECT hash FROM main.${schemaHistoryTable} WHERE next_hash = ? ORDER BY number LIMIT 1`;
     const row = this.#db.prepare(select, { readBigInts: true }).get(toSignedInt64(hash));
     return row && BigInt.asUintN(64, row.hash as bigint);
   }
 
   /** How many changes ago the schema had this hash, the latest time first. It can have had it several times. */
-  agesOf(hash: bigint, current: SchemaSnapshot): number[] {
-    const changes = this.#db.prepare(`SELECT hash FROM main.${schemaTable} ORDER BY number DESC`).all();
+  changeCountsSince(hash: bigint, current: SchemaSnapshot): number[] {
+    const changes = this.#db.prepare(`SELECT hash FROM main.${schemaHistoryTable} ORDER BY number DESC`).all();
     const hashes = [toSignedInt64(current.rows.hash), ...changes.map((change) => BigInt(change.hash as bigint))];
     return hashes.flatMap((candidate, age) => (candidate === toSignedInt64(hash) ? [age] : []));
   }
 
   /** What became of a table in the last `age` schema changes. */
-  successor(age: number, table: string): TableSuccessor {
-    const sql = `SELECT tables FROM main.${schemaTable} ORDER BY number DESC LIMIT ?`;
+  successorOf(age: number, table: string): TableSuccessor {
+    const sql = `SELECT tables FROM main.${schemaHistoryTable} ORDER BY number DESC LIMIT ?`;
     const changes = this.#db.prepare(sql).all(age);
     const replaced = changes.map(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[]);
     return replaced.reduceRight(successorAfter, { name: table, renames: [] });
@@ -149,7 +151,7 @@ export class SchemaHistory {
 
   /** Whether any known change has rebuilt a table with this name. */
   hasRebuilt(table: string): boolean {
-    const changes = this.#db.prepare(`SELECT tables FROM main.${schemaTable}`).all();
+    const changes = this.#db.prepare(`SELECT tables FROM main.${schemaHistoryTable}`).all();
     return changes
       .flatMap(({ tables }) => JSON.parse(String(tables)) as ReplacedTable[])
       .some((replaced) => {
@@ -226,7 +228,7 @@ export function replacesTables(operations: Uint8Array): boolean {
 /** The tables at some record of the log, in memory and without rows. Schema statements of later records bring it up to date. */
 export class PastSchema implements Disposable {
   readonly #db: DatabaseSync;
-  readonly #statements: LoggedStatements;
+  readonly #statements: LoggedStatementRunner;
   readonly #catalogue: TableCatalogue;
 
   constructor(definitions: TableDefinitions) {
@@ -236,7 +238,7 @@ export class PastSchema implements Disposable {
       readBigInts: true,
     });
     createInternalTables(this.#db);
-    this.#statements = new LoggedStatements(this.#db);
+    this.#statements = new LoggedStatementRunner(this.#db);
     const isVirtual = (sql: string) => Number(sql.startsWith('CREATE VIRTUAL'));
     // The index of a full-text table may refer to an ordinary table.
     for (const sql of [...definitions.values()].sort((a, b) => isVirtual(a) - isVirtual(b))) {
@@ -250,14 +252,14 @@ export class PastSchema implements Disposable {
   }
 
   /** The table that a change refers to; undefined if it is not known. */
-  find({ name, keyCount, valueCount }: TableReference): TableShape | undefined {
+  findTable({ name, keyCount, valueCount }: TableReference): TableShape | undefined {
     const shape = this.#catalogue.current.tables.get(name);
     const hasSameColumnCounts = shape?.keyColumns.length === keyCount && shape.valueColumns.length === valueCount;
     return hasSameColumnCounts ? shape : undefined;
   }
 
   /** Runs a schema statement of the log, unless it only concerns indexes, triggers or views. */
-  change(sql: string): void {
+  applySchemaStatement(sql: string): void {
     const [first, second] = tokenize(sql);
     const createsOrDrops = first?.text === 'CREATE' || first?.text === 'DROP';
     if (!createsOrDrops || second?.text === 'TABLE' || second?.text === 'VIRTUAL') {
@@ -277,7 +279,7 @@ export class PastSchema implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    closeAuthorized(this.#db);
+    clearAuthorizerAndClose(this.#db);
   }
 }
 
@@ -288,7 +290,7 @@ const loggedPragmas = new Set(['legacy_alter_table', 'writable_schema']);
  * Runs the SQL statements of a log. Its sender may only change this database. So the statements cannot open other files, learn
  * paths, end the transaction that they run in, or change settings of the process.
  */
-export class LoggedStatements {
+export class LoggedStatementRunner {
   readonly #db: DatabaseSync;
   #isRunning = false;
   #refusal: QuorateError | undefined;

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { firstKeyword } from '../sql/tokenizer.ts';
 import { hasTable, isInternalName, suspendedTriggersTable } from './internal-schema.ts';
-import { canonicalRow, compareRows, isLogical, type SchemaRow } from './schema-hash.ts';
-import { droppedObject, isDroppedWith } from './schema-statements.ts';
+import { canonicalRow, compareSchemaRows, isUserDeclared, type SchemaRow } from './schema-hash.ts';
+import { isDroppedWith, parseDrop } from './schema-statements.ts';
 
 /** A schema row with derived values. */
 interface SchemaEntry extends SchemaRow {
@@ -50,11 +50,11 @@ export class SchemaRows {
       ...selectEntries(db, selectSql, 0),
       ...(hasTable(db, suspendedTriggersTable) ? selectEntries(db, selectSuspendedSql, 0) : []),
     ];
-    return new SchemaRows(rows, rows.filter(isLogical).sort(compareRows));
+    return new SchemaRows(rows, rows.filter(isUserDeclared).sort(compareSchemaRows));
   }
 
   /** The changes of a schema statement: CREATE adds rows at the end, DROP removes rows, others may rewrite any. */
-  changeBy(db: DatabaseSync, sql: string): SchemaChange {
+  readChangeAfter(db: DatabaseSync, sql: string): SchemaChange {
     const keyword = firstKeyword(sql);
     const change =
       keyword === 'CREATE' ? this.#changeAfterCreate(db) : keyword === 'DROP' ? this.#changeAfterDrop(sql) : undefined;
@@ -107,7 +107,7 @@ export class SchemaRows {
   }
 
   /** The SQL of the indexes of each of these tables. */
-  indexSql(tables: ReadonlySet<string>): Map<string, string> {
+  indexSqlByTable(tables: ReadonlySet<string>): Map<string, string> {
     const indexes = this.#userRows.filter((row) => row.type === 'index' && tables.has(row.tbl_name));
     const byTable = Map.groupBy(indexes, (row) => row.tbl_name);
     return new Map([...tables].map((name) => [name, (byTable.get(name) ?? []).map((row) => row.sql).join(';')]));
@@ -122,14 +122,14 @@ export class SchemaRows {
       ...selectEntries(db, selectSuspendedSql, lastSuspendedPosition),
     ];
     const userRows = [...this.#userRows];
-    for (const row of rows.filter(isLogical)) {
+    for (const row of rows.filter(isUserDeclared)) {
       userRows.splice(insertionIndex(row, userRows), 0, row);
     }
     return { rows: new SchemaRows([...this.#all, ...rows], userRows), removed: [], added: rows };
   }
 
   #changeAfterDrop(sql: string): SchemaChange {
-    const dropped = droppedObject(sql);
+    const dropped = parseDrop(sql);
     const removed = new Set<SchemaRow>(this.#all.filter((row) => isDroppedWith(dropped, row)));
     const stays = (row: SchemaEntry) => !removed.has(row);
     return {
@@ -146,7 +146,7 @@ function insertionIndex(row: SchemaRow, sorted: readonly SchemaRow[]): number {
   let high = sorted.length;
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (compareRows(sorted[middle] as SchemaRow, row) < 0) {
+    if (compareSchemaRows(sorted[middle] as SchemaRow, row) < 0) {
       low = middle + 1;
     } else {
       high = middle;

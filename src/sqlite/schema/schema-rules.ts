@@ -1,7 +1,7 @@
 /** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
 import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { type ReplicaCapabilities, requireReaders } from '../operations/later-features.ts';
+import { type ReplicaCapabilities, requireReplicaSupport } from '../operations/later-features.ts';
 import type { SchemaRow } from './schema-hash.ts';
 import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
@@ -22,7 +22,7 @@ export function validateSchemaChange(
   }
   const miscounted = after.miscountedTables.find((name) => !before.miscountedTables.includes(name));
   if (miscounted !== undefined) {
-    throw miscountedRefusal(miscounted);
+    throw miscountedForeignKeysError(miscounted);
   }
   const existingInternalNames = before.rows.internalNames;
   const reserved = after.rows.internalNames.find((name) => !existingInternalNames.includes(name));
@@ -37,7 +37,7 @@ export function validateSchemaChange(
  * The error for a table with deferred foreign keys whose BEFORE trigger writes to the table itself. SQLite then counts violations with
  * outdated values, and can refuse a valid COMMIT.
  */
-export function miscountedRefusal(table: string): QuorateError {
+export function miscountedForeignKeysError(table: string): QuorateError {
   const what = `a BEFORE trigger of ${table} writes to it, and the table has deferred foreign keys`;
   return new QuorateError('UNSUPPORTED_STATEMENT', `${what}, whose violations SQLite then counts wrongly`, {
     hint: 'Use an AFTER trigger, or make the foreign keys immediate.',
@@ -46,12 +46,14 @@ export function miscountedRefusal(table: string): QuorateError {
 }
 
 /** @throws QuorateError UNSUPPORTED_STATEMENT for a schema statement that a known replica could not follow */
-export function requireSchemaReaders(
+export function requireReplicasSupportSchema(
   before: SchemaSnapshot,
   sql: string,
   replicas: readonly ReplicaCapabilities[] = [],
 ): void {
-  requireReaders('strings in double quotes in a schema', replicas, () => hasDoubleQuotedStrings(before.rows.all, sql));
+  requireReplicaSupport('strings in double quotes in a schema', replicas, () =>
+    hasDoubleQuotedStrings(before.rows.all, sql),
+  );
   requireCompatibleSqlite({ sql, tables: before.tables }, replicas);
 }
 

@@ -13,7 +13,7 @@ export interface Rename {
 }
 
 /** Parses `ALTER TABLE [schema.]table RENAME [[COLUMN] from] TO to`; undefined for other statements. Pragmas can surround it. */
-export function renameIn(sql: string): Rename | undefined {
+export function parseRename(sql: string): Rename | undefined {
   const [table, verb, ...rest] = alterTokens(sql);
   if (table === undefined || !isWord(verb, 'RENAME')) {
     return undefined;
@@ -28,7 +28,7 @@ export function renameIn(sql: string): Rename | undefined {
 }
 
 /** Parses `ALTER TABLE [schema.]table DROP [COLUMN] column` in the same way. */
-export function droppedColumn(sql: string): { readonly table: string; readonly column: string } | undefined {
+export function parseDropColumn(sql: string): { readonly table: string; readonly column: string } | undefined {
   const [table, verb, first, second] = alterTokens(sql);
   const column = isWord(first, 'COLUMN') && second !== undefined && second.kind !== 'symbol' ? second : first;
   return table && column && isWord(verb, 'DROP') && !isWord(first, 'CONSTRAINT')
@@ -44,7 +44,7 @@ export interface AddedColumn {
 }
 
 /** Parses `ALTER TABLE [schema.]table ADD [COLUMN] definition` in the same way. */
-export function addedColumn(sql: string): AddedColumn | undefined {
+export function parseAddColumn(sql: string): AddedColumn | undefined {
   const [table, verb, ...rest] = alterTokens(sql);
   const [name, ...others] = isWord(rest[0], 'COLUMN') ? rest.slice(1) : rest;
   if (!table || !name || !isWord(verb, 'ADD') || isWord(name, 'CONSTRAINT') || isWord(name, 'CHECK')) {
@@ -55,7 +55,7 @@ export function addedColumn(sql: string): AddedColumn | undefined {
 }
 
 /** The name in `CREATE TABLE [IF NOT EXISTS] [schema.]name`; undefined for other statements. */
-export function createdTable(sql: string): string | undefined {
+export function createdTableName(sql: string): string | undefined {
   const [create, table, ...rest] = tokenize(sql);
   if (!isWord(create, 'CREATE') || !isWord(table, 'TABLE')) {
     return undefined;
@@ -80,7 +80,7 @@ function isWord(token: Token | undefined, text: string): boolean {
 }
 
 /** The names that columns have after some renames; '' for one that was dropped before another one got its name. */
-export function renamed(names: readonly string[], renames: readonly ColumnRename[]): readonly string[] {
+export function applyColumnRenames(names: readonly string[], renames: readonly ColumnRename[]): readonly string[] {
   return renames.reduce<readonly string[]>((current, [from, to]) => {
     const at = current.findIndex((name) => foldCase(name) === foldCase(from));
     return at < 0 ? current : current.map((name, i) => (i === at ? to : foldCase(name) === foldCase(to) ? '' : name));
@@ -94,7 +94,7 @@ export interface DroppedObject {
 }
 
 /** Parses `DROP type [IF EXISTS] [schema.] name`. */
-export function droppedObject(sql: string): DroppedObject {
+export function parseDrop(sql: string): DroppedObject {
   const tokens = tokenize(sql).filter((token) => token.text !== ';');
   const type = tokens[1]?.text.toLowerCase() as DroppedObject['type'];
   const name = tokens.at(-1);
@@ -134,7 +134,7 @@ interface TableDefinition {
 const constraintWords = new Set(['CONSTRAINT', 'PRIMARY', 'UNIQUE', 'CHECK', 'FOREIGN']);
 
 /** Splits a CREATE TABLE statement of the schema. Comments between the parts are lost. */
-export function parseDefinition(sql: string): TableDefinition {
+export function parseTableDefinition(sql: string): TableDefinition {
   const tokens = tokenize(sql);
   const groups: Token[][] = [[]];
   let depth = 0;
@@ -172,7 +172,7 @@ function partOf(sql: string, tokens: readonly Token[]): DefinitionPart {
 
 /** The CREATE TABLE statement without some columns, and without the constraints of the table that mention them. */
 export function withoutColumns(sql: string, removedColumns: ReadonlySet<string>): string {
-  const { start, end, parts } = parseDefinition(sql);
+  const { start, end, parts } = parseTableDefinition(sql);
   const kept = parts.filter(({ column, names }) =>
     column === undefined ? !names.some((name) => removedColumns.has(name)) : !removedColumns.has(column),
   );
@@ -187,7 +187,7 @@ export function withoutForeignKeys(
   sql: string,
   isRemoved: (parent: string, columns: readonly string[]) => boolean,
 ): string {
-  const { start, end, parts } = parseDefinition(sql);
+  const { start, end, parts } = parseTableDefinition(sql);
   const kept = parts.map((part) => withoutReferences(part.sql, isRemoved)).filter((part) => part !== '');
   return `${start}${kept.join(', ')}${end}`;
 }
@@ -236,7 +236,7 @@ function endOfActions(tokens: readonly Token[], start: number): number {
 }
 
 /** Whether two definitions of a table differ only in foreign keys, so that its rows fit both. */
-export function differsInForeignKeys(one: string, other: string): boolean {
+export function differsOnlyInForeignKeys(one: string, other: string): boolean {
   return withoutForeignKeys(one, () => true) === withoutForeignKeys(other, () => true);
 }
 
@@ -255,7 +255,7 @@ export function alterationsTo(wantedTables: Tables, currentTables: Tables): stri
 
 function alterationsBetween(table: string, from: string, to: string): string[] {
   const [before, after] = [from, to].map((sql) =>
-    parseDefinition(sql).parts.filter(({ column }) => column !== undefined),
+    parseTableDefinition(sql).parts.filter(({ column }) => column !== undefined),
   );
   const lacks = (parts: readonly DefinitionPart[] = [], { column }: DefinitionPart) =>
     !parts.some((part) => part.column === column);
@@ -273,16 +273,16 @@ function alterationsBetween(table: string, from: string, to: string): string[] {
  * triggers and views. It changes foreign keys to the table only if foreign keys are enforced, which replicas do not do, so their
  * new definitions are appended.
  */
-export function legacyAlterText(sql: string, before: TableShapes, after: TableShapes): string {
+export function legacyAlterSql(sql: string, before: TableShapes, after: TableShapes): string {
   const changed = [...after.values()].filter(
     (table) => before.get(table.name)?.sql !== table.sql && /references/i.test(table.sql),
   );
   const alter = ['PRAGMA legacy_alter_table = ON', sql, 'PRAGMA legacy_alter_table = OFF'];
-  return [...alter, ...(changed.length === 0 ? [] : [definitionUpdate(changed)])].join(';\n');
+  return [...alter, ...(changed.length === 0 ? [] : [definitionUpdateSql(changed)])].join(';\n');
 }
 
 /** The SQL that gives tables these definitions, which may differ from the old ones only in foreign keys. */
-export function definitionUpdate(tables: readonly Definition[]): string {
+export function definitionUpdateSql(tables: readonly Definition[]): string {
   return ['PRAGMA writable_schema = ON', ...tables.map(schemaRowUpdateSql), 'PRAGMA writable_schema = RESET'].join(
     ';\n',
   );

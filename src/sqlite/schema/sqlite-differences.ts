@@ -6,7 +6,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { ReplicaCapabilities } from '../operations/later-features.ts';
 import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';
-import { addedColumn, alterTokens, droppedColumn, renameIn } from './schema-statements.ts';
+import { alterTokens, parseAddColumn, parseDropColumn, parseRename } from './schema-statements.ts';
 import { realConversions } from './stored-expressions.ts';
 import type { TableShape } from './table-shape.ts';
 
@@ -171,8 +171,8 @@ function hasNewDateModifier({ sql }: SchemaStatement): boolean {
 
 function altersRowidName(statement: SchemaStatement): boolean {
   const { sql } = statement;
-  const rename = renameIn(sql);
-  const altered = rename ?? addedColumn(sql) ?? droppedColumn(sql);
+  const rename = parseRename(sql);
+  const altered = rename ?? parseAddColumn(sql) ?? parseDropColumn(sql);
   if (altered?.column === undefined || tableOf(statement, foldCase(altered.table))?.keyedByPrimaryKey) {
     return false;
   }

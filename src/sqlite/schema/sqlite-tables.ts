@@ -65,12 +65,12 @@ export function isStatisticsSql(sql: string): boolean {
  * the changes, such as a failed ALTER TABLE. It notices that only when a statement runs, and prepares statements with the outdated tables
  * and triggers until then.
  */
-export function checkParsedSchema(db: DatabaseSync): void {
+export function refreshParsedSchema(db: DatabaseSync): void {
   db.exec('SELECT 1 FROM main.sqlite_schema, temp.sqlite_schema LIMIT 0');
 }
 
 /** Makes all connections read the schema and the statistics again, as after a schema change. */
-export function renewSchemaVersion(db: DatabaseSync): void {
+export function incrementSchemaVersion(db: DatabaseSync): void {
   const version = Number(db.prepare('PRAGMA main.schema_version').get()?.schema_version);
   db.exec(`PRAGMA main.schema_version = ${(version + 1) % 2 ** 31}`);
   // This connection reads it now. Otherwise a full-text table could do so while a statement is prepared, which fails with "no such table".

@@ -6,8 +6,8 @@
  */
 
 import { type Affinity, affinityOf } from '../../formats/interface.ts';
-import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
-import { addedColumn, createdTable, type DefinitionPart, parseDefinition } from './schema-statements.ts';
+import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../sql/tokenizer.ts';
+import { createdTableName, type DefinitionPart, parseAddColumn, parseTableDefinition } from './schema-statements.ts';
 
 /** What a real is turned into. SQLite formats reals in JSON with separate code. */
 export type RealConversion = 'text' | 'json';
@@ -23,14 +23,14 @@ export function realConversions(
   sql: string,
   definitionOf: (table: string) => string | undefined,
 ): ReadonlySet<RealConversion> {
-  const partsOf = (table: string) => parseDefinition(definitionOf(foldCase(table)) ?? '').parts;
-  if (createdTable(sql) !== undefined) {
-    const { parts } = parseDefinition(sql);
+  const partsOf = (table: string) => parseTableDefinition(definitionOf(foldCase(table)) ?? '').parts;
+  if (createdTableName(sql) !== undefined) {
+    const { parts } = parseTableDefinition(sql);
     return new TableExpressions(parts).conversionsInDefinitions(parts);
   }
-  const added = addedColumn(sql);
+  const added = parseAddColumn(sql);
   if (added !== undefined) {
-    const { parts } = parseDefinition(`(${added.definition})`);
+    const { parts } = parseTableDefinition(`(${added.definition})`);
     return new TableExpressions([...partsOf(added.table), ...parts]).conversionsInDefinitions(parts);
   }
   const tokens = tokenize(sql);
@@ -59,7 +59,7 @@ class TableExpressions {
   conversionsInDefinitions(parts: readonly DefinitionPart[]): ReadonlySet<RealConversion> {
     for (const { sql, column, names } of parts) {
       const tokens = tokenize(sql);
-      const isStored = outerTokens(tokens).some((i) => ['STORED', 'UNIQUE'].includes(tokens[i]?.text ?? ''));
+      const isStored = topLevelTokenIndexes(tokens).some((i) => ['STORED', 'UNIQUE'].includes(tokens[i]?.text ?? ''));
       for (const name of !isStored ? [] : column === undefined ? names : [column]) {
         this.typeOf(name);
       }
@@ -93,7 +93,7 @@ class TableExpressions {
     const tokens = tokenize(sql).slice(1);
     const constraint = tokens.find(({ text }) => constraintWords.has(text));
     const declared = sql.slice(tokens[0]?.start ?? sql.length, constraint?.start).trim();
-    const as = outerTokens(tokens)
+    const as = topLevelTokenIndexes(tokens)
       .map((i) => tokens[i])
       .find((token) => token?.text === 'AS');
     const computed = as && widestType(new ExpressionReader(sql.slice(as.end), this).readList());

@@ -1,6 +1,6 @@
 import type { DatabaseSync } from 'node:sqlite';
-import { netTables, type TableTrigger } from '../capture/net-tables.ts';
-import { isLogical, type SchemaRow } from './schema-hash.ts';
+import { findNetEffectTables, type TableTrigger } from '../capture/net-tables.ts';
+import { isUserDeclared, type SchemaRow } from './schema-hash.ts';
 import { type SchemaChange, SchemaRows } from './schema-rows.ts';
 import { readTableShape, type TableDeclaration, type TableShape } from './table-shape.ts';
 import { type TriggerTraits, triggerTraits } from './trigger-traits.ts';
@@ -10,15 +10,15 @@ export interface SchemaSnapshot {
   readonly rows: SchemaRows;
   readonly tables: ReadonlyMap<string, TableShape>;
   /** Some trigger uses REPLACE. */
-  readonly triggersReplace: boolean;
+  readonly hasTriggerUsingReplace: boolean;
   /** Some trigger uses OR FAIL or RAISE(FAIL). */
-  readonly triggersFail: boolean;
+  readonly hasTriggerUsingFail: boolean;
   /** Names of the tables whose changes are captured as the net effect of each statement, with the SQL of their indexes. */
   readonly netTables: ReadonlyMap<string, string>;
   /** Names of the tables that have an extra trigger to capture the rows that REPLACE deletes, with the SQL of their indexes. */
   readonly replacedTables: ReadonlyMap<string, string>;
   /** Some foreign key is only checked at commit. */
-  readonly deferredForeignKeys: boolean;
+  readonly hasDeferredForeignKeys: boolean;
   /**
    * Tables with deferred foreign keys whose BEFORE triggers write to them. SQLite then counts violations with outdated values,
    * and can refuse a valid COMMIT.
@@ -33,7 +33,7 @@ function isVirtual(sql: string | null): boolean {
 }
 
 function isTable(row: SchemaRow): boolean {
-  return row.type === 'table' && isLogical(row);
+  return row.type === 'table' && isUserDeclared(row);
 }
 
 /**
@@ -59,27 +59,27 @@ export class TableCatalogue {
   }
 
   /** The table with a number, even if it belongs to an older schema. */
-  shape(number: number): TableShape {
+  shapeByNumber(number: number): TableShape {
     return this.#shapes[number] as TableShape;
   }
 
   /** Reads the schema again: the possible changes of one schema statement, or everything. */
   refresh(sql = ''): SchemaSnapshot {
     const { rows, tables } = this.#current;
-    const change = rows.changeBy(this.#db, sql);
+    const change = rows.readChangeAfter(this.#db, sql);
     // Statistics, for example, change nothing about tables.
-    const isSame = ![...change.added, ...change.removed].some(isLogical);
+    const isSame = ![...change.added, ...change.removed].some(isUserDeclared);
     this.#current = isSame ? { ...this.#current, rows: change.rows } : this.#buildSnapshot(change, tables);
     return this.#current;
   }
 
   /** Captures the changes of these tables as net effect, until the schema changes. Returns whether that is new for any. */
-  captureNet(names: readonly string[]): boolean {
+  enableNetEffectCapture(names: readonly string[]): boolean {
     return this.#addCaptureTables('netTables', names);
   }
 
   /** Captures the rows of these tables that new rows replace, until the schema changes. Returns whether that is new for any. */
-  captureReplaced(names: readonly string[]): boolean {
+  enableReplacedRowCapture(names: readonly string[]): boolean {
     return this.#addCaptureTables('replacedTables', names);
   }
 
@@ -87,7 +87,7 @@ export class TableCatalogue {
     const existing = this.#current[kind];
     const isNew = names.some((name) => !existing.has(name));
     if (isNew) {
-      const all = this.#current.rows.indexSql(new Set([...existing.keys(), ...names]));
+      const all = this.#current.rows.indexSqlByTable(new Set([...existing.keys(), ...names]));
       this.#current = { ...this.#current, [kind]: all };
     }
     return isNew;
@@ -105,11 +105,11 @@ export class TableCatalogue {
     return {
       rows: change.rows,
       tables,
-      triggersReplace: traits.some((trigger) => trigger.replaces),
-      triggersFail: traits.some((trigger) => trigger.fails),
-      netTables: change.rows.indexSql(netTables(tables, traits)),
+      hasTriggerUsingReplace: traits.some((trigger) => trigger.usesReplace),
+      hasTriggerUsingFail: traits.some((trigger) => trigger.usesFail),
+      netTables: change.rows.indexSqlByTable(findNetEffectTables(tables, traits)),
       replacedTables: new Map(),
-      deferredForeignKeys: all.some((table) => table.deferredForeignKeys),
+      hasDeferredForeignKeys: all.some((table) => table.hasDeferredForeignKeys),
       miscountedTables: this.#findMiscountedTables(tables, traits),
     };
   }
@@ -144,7 +144,7 @@ export class TableCatalogue {
     if (triggers.length === 0) {
       return [];
     }
-    const children = [...tables.values()].filter((table) => table.deferredForeignKeys);
+    const children = [...tables.values()].filter((table) => table.hasDeferredForeignKeys);
     const list = this.#db.prepare(`SELECT "table" AS parent FROM pragma_foreign_key_list(?, 'main')`);
     const parents = children.flatMap((table) => list.all(table.name).map((row) => row.parent as string));
     const deferredKeyTables = new Set(

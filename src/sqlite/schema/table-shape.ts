@@ -27,13 +27,13 @@ type TableKind = 'ordinary' | 'shadow' | 'virtual';
 interface KeywordTraits {
   readonly autoincrement: boolean;
   /** A unique constraint of the table has ON CONFLICT REPLACE. */
-  readonly replaces: boolean;
+  readonly replacesOnConflict: boolean;
   /** A constraint of the table has ON CONFLICT FAIL. */
-  readonly fails: boolean;
+  readonly failsOnConflict: boolean;
   /** A constraint of the table has ON CONFLICT IGNORE or ROLLBACK. */
-  readonly ignores: boolean;
+  readonly ignoresOrRollsBackOnConflict: boolean;
   /** A foreign key of the table is only checked at commit. */
-  readonly deferredForeignKeys: boolean;
+  readonly hasDeferredForeignKeys: boolean;
 }
 
 /** Properties of a table in the main schema that capture and apply need. */
@@ -66,7 +66,7 @@ export interface ForeignKeyShape {
   readonly onDelete: string;
   readonly onUpdate: string;
   /** Whether `onDelete` or `onUpdate` changes the child, instead of refusing the change of the parent. */
-  readonly acts: boolean;
+  readonly hasChildChangingAction: boolean;
 }
 
 /** A table as the schema declares it. */
@@ -132,10 +132,12 @@ function traitsFromKeywords(sql: string): KeywordTraits {
   return {
     autoincrement: words.includes('AUTOINCREMENT'),
     // NOT NULL ON CONFLICT REPLACE stores the default and replaces no row.
-    replaces: words.some((text, i) => text === 'REPLACE' && words[i - 1] === 'CONFLICT' && words[i - 3] !== 'NULL'),
-    fails: afterConflict('FAIL'),
-    ignores: afterConflict('IGNORE') || afterConflict('ROLLBACK'),
-    deferredForeignKeys: words.some((text, i) => text === 'DEFERRED' && words[i - 1] === 'INITIALLY'),
+    replacesOnConflict: words.some(
+      (text, i) => text === 'REPLACE' && words[i - 1] === 'CONFLICT' && words[i - 3] !== 'NULL',
+    ),
+    failsOnConflict: afterConflict('FAIL'),
+    ignoresOrRollsBackOnConflict: afterConflict('IGNORE') || afterConflict('ROLLBACK'),
+    hasDeferredForeignKeys: words.some((text, i) => text === 'DEFERRED' && words[i - 1] === 'INITIALLY'),
   };
 }
 
@@ -161,7 +163,7 @@ function readForeignKeys(db: DatabaseSync, table: string): ForeignKeyShape[] {
       parentColumns: group.flatMap((row) => (row.to === null ? [] : [row.to as string])),
       onDelete,
       onUpdate,
-      acts: changesChildren(onDelete) || changesChildren(onUpdate),
+      hasChildChangingAction: changesChildren(onDelete) || changesChildren(onUpdate),
     };
   });
 }

@@ -4,7 +4,7 @@
  */
 import { schemaStatements } from '../operations/row-changes.ts';
 import { foldCase, tokenize } from '../sql/tokenizer.ts';
-import { type ColumnRename, createdTable, droppedColumn, droppedObject, renameIn } from './schema-statements.ts';
+import { type ColumnRename, createdTableName, parseDrop, parseDropColumn, parseRename } from './schema-statements.ts';
 
 /** What became of a table. */
 export interface TableSuccessor {
@@ -20,7 +20,7 @@ export interface TableSuccessor {
  * A comment that is appended to a logged DROP TABLE if its transaction has a TEMP table, which the log does not show. A table that is then
  * created under the same name is assumed to have the rows of the dropped one, because Rails rebuilds tables in this way.
  */
-export const besideTempTable = '\n/* beside a TEMP table */';
+export const tempTableMarker = '\n/* beside a TEMP table */';
 
 /** Whether a statement is a DROP TABLE. Migration tools put comments before it. */
 export function dropsTable(sql: string): boolean {
@@ -63,9 +63,9 @@ class LineageTracker {
   readonly #newNameSpellings = new Map<string, string>();
 
   applyStatement(sql: string): void {
-    const rename = renameIn(sql);
-    const drop = droppedColumn(sql);
-    const created = createdTable(sql);
+    const rename = parseRename(sql);
+    const drop = parseDropColumn(sql);
+    const created = createdTableName(sql);
     if (rename?.column !== undefined) {
       this.#lineageOf(rename.table)?.renames.push([rename.column, rename.to]);
     } else if (rename !== undefined) {
@@ -78,8 +78,8 @@ class LineageTracker {
         this.#copiedToTemp.get(foldCase(created)) ?? { originalName: undefined, renames: [] },
       );
     } else if (dropsTable(sql)) {
-      const name = foldCase(droppedObject(sql).name);
-      this.#copiedToTemp.set(name, sql.endsWith(besideTempTable) ? this.#lineageOf(name) : undefined);
+      const name = foldCase(parseDrop(sql).name);
+      this.#copiedToTemp.set(name, sql.endsWith(tempTableMarker) ? this.#lineageOf(name) : undefined);
       this.#drop(name);
     }
   }

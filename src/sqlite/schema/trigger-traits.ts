@@ -7,13 +7,13 @@ import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.t
 /** Effects of a trigger, derived from its text. Conservative: a trait may be set unnecessarily. */
 export interface TriggerTraits {
   /** It uses OR REPLACE or REPLACE INTO. */
-  readonly replaces: boolean;
+  readonly usesReplace: boolean;
   /** It uses OR FAIL or RAISE(FAIL). */
-  readonly fails: boolean;
+  readonly usesFail: boolean;
   /** When it runs, relative to the change of the row. */
   readonly time: 'before' | 'after' | 'instead';
   /** Names, in lower case, of the tables and views that it writes to. */
-  readonly targets: ReadonlySet<string>;
+  readonly writtenTables: ReadonlySet<string>;
   /** It runs before an update or delete, and writes to the same table. */
   readonly writesOwnTableBefore: boolean;
 }
@@ -45,10 +45,10 @@ export function triggerTraits(sql: string): TriggerTraits {
   const onIndex = tokens.findIndex((token, i) => i < body && token.text === 'ON');
   const triggerTable = tokens[onIndex + 1];
   return {
-    replaces: words.some((text, i) => text === 'REPLACE' && tokens[i + 1]?.text !== '('),
-    fails: words.includes('FAIL'),
+    usesReplace: words.some((text, i) => text === 'REPLACE' && tokens[i + 1]?.text !== '('),
+    usesFail: words.includes('FAIL'),
     time,
-    targets,
+    writtenTables: targets,
     writesOwnTableBefore:
       time === 'before' &&
       !words.slice(0, body).includes('INSERT') &&

@@ -216,12 +216,12 @@ function isReadableSetting(name: string): boolean {
 }
 
 /** Whether `ConnectionSettings` stores this pragma for the client's later transactions. */
-export function isLasting({ name }: PragmaCall): boolean {
+export function isClientScopedPragma({ name }: PragmaCall): boolean {
   return clientScopedPragmas.has(name);
 }
 
 /** Whether SQLite interprets the argument of a pragma as "on". */
-export function isOn(argument: string): boolean {
+export function isPragmaValueOn(argument: string): boolean {
   return /^(on|yes|true)$/i.test(argument) || (/^\d+$/.test(argument) && Number(argument) % 256 !== 0);
 }
 
@@ -242,7 +242,7 @@ export function enforcesForeignKeys(statements: readonly Statement[], pragmas: T
     if (pragma === undefined) {
       break;
     }
-    enforces = pragma.name === 'foreign_keys' && pragma.argument !== null ? isOn(pragma.argument) : enforces;
+    enforces = pragma.name === 'foreign_keys' && pragma.argument !== null ? isPragmaValueOn(pragma.argument) : enforces;
   }
   return enforces;
 }
@@ -295,7 +295,7 @@ export class ConnectionSettings {
   }
 
   /** Applies the pragmas of a whole transaction. Those before its first and after its last statement count as outside it. */
-  setAll(statements: readonly Statement[]): void {
+  applyPragmasOf(statements: readonly Statement[]): void {
     if (statements.every(({ sql }) => pragmaOf(sql) === undefined)) {
       return this.transactionEnded();
     }
@@ -318,13 +318,13 @@ export class ConnectionSettings {
       return;
     }
     if (name === 'foreign_keys' && !inTransaction) {
-      this.#foreignKeys = isOn(argument);
-    } else if (name === 'foreign_keys' && this.#foreignKeys && !isOn(argument)) {
+      this.#foreignKeys = isPragmaValueOn(argument);
+    } else if (name === 'foreign_keys' && this.#foreignKeys && !isPragmaValueOn(argument)) {
       this.#warn(foreignKeysIgnoredWarning);
     } else if (name === 'legacy_alter_table') {
-      this.#legacyAlterTable = isOn(argument);
+      this.#legacyAlterTable = isPragmaValueOn(argument);
     } else if (name === 'defer_foreign_keys' && !inTransaction) {
-      this.#deferForeignKeys = isOn(argument);
+      this.#deferForeignKeys = isPragmaValueOn(argument);
     }
   }
 
@@ -339,7 +339,7 @@ export class ConnectionSettings {
   }
 
   /** SQLite's answer to one of these pragmas outside a transaction, without running a statement. */
-  answer({ name, argument }: PragmaCall): StatementResult {
+  resultOfPragma({ name, argument }: PragmaCall): StatementResult {
     const result = { changes: 0, lastInsertRowid: 0n };
     return argument === null
       ? { ...result, columns: [name], columnTypes: [null], rows: [[this.valueOf(name)]] }

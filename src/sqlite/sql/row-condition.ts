@@ -165,7 +165,7 @@ const matchStatementsByConnection = new WeakMap<DatabaseSync, StatementSync[]>()
  * cannot stop a publication (a filtered copy of a database). SQL cannot catch errors, so a JavaScript function evaluates conditions that
  * can fail.
  */
-export function matchSql(db: DatabaseSync, { name, sql, keyColumns }: TableShape, condition: string): string {
+export function rowMatchesSql(db: DatabaseSync, { name, sql, keyColumns }: TableShape, condition: string): string {
   if (!fallibleSqlPattern.test(`${condition} ${sql}`)) {
     return `(${condition}\n)`;
   }

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
 import { bindParameters } from '../statements/value-binding.ts';
 import type { SqlValue } from '../types.ts';
-import { classify, splitScript, splitStatements } from './statement-splitter.ts';
+import { classifyStatement, splitScript, splitStatements } from './statement-splitter.ts';
 import { readStatements } from './statement-text.ts';
 import { tokenize } from './tokenizer.ts';
 
@@ -78,10 +78,10 @@ test('a trigger without a body does not swallow what follows it', () => {
 
 test('a table expression may have the name of a statement', () => {
   assert.equal(
-    classify('WITH replace AS (SELECT 1), x (a) AS NOT MATERIALIZED (SELECT 2) SELECT * FROM replace'),
+    classifyStatement('WITH replace AS (SELECT 1), x (a) AS NOT MATERIALIZED (SELECT 2) SELECT * FROM replace'),
     'read',
   );
-  assert.equal(classify('WITH RECURSIVE x (replace) AS (SELECT 1) REPLACE INTO t SELECT * FROM x'), 'write');
+  assert.equal(classifyStatement('WITH RECURSIVE x (replace) AS (SELECT 1) REPLACE INTO t SELECT * FROM x'), 'write');
 });
 
 test('the forms of Tcl belong to every kind of named parameter', () => {

@@ -66,19 +66,22 @@ export function splitStatements(sql: string, maxStatements = Number.POSITIVE_INF
 }
 
 /** Options for splitting a long text without blocking the event loop. */
-export interface TurnOptions {
+export interface CooperativeSplitOptions {
   /** Stops after this many statements. */
   readonly maxStatements: number;
   /** Yields to other work, and resolves when splitting may continue. */
-  readonly turn: () => Promise<void>;
+  readonly yieldToOtherWork: () => Promise<void>;
 }
 
 /** Like `splitStatements`, but lets other work run meanwhile. Returns one statement more than the maximum if there are more. */
-export async function splitCooperatively(sql: string, { maxStatements, turn }: TurnOptions): Promise<string[]> {
+export async function splitCooperatively(
+  sql: string,
+  { maxStatements, yieldToOtherWork }: CooperativeSplitOptions,
+): Promise<string[]> {
   const scanner = scanInSlices(sql, maxStatements);
   let progress = scanner.next();
   while (progress.done !== true) {
-    await turn();
+    await yieldToOtherWork();
     progress = scanner.next();
   }
   const { statements, last } = progress.value;
@@ -186,7 +189,7 @@ export function verbOf(sql: string): string {
 }
 
 /** The kind of a statement, based on its text only. Unknown statements count as reads, so that a reader reports the error. */
-export function classify(sql: string): StatementKind {
+export function classifyStatement(sql: string): StatementKind {
   const verb = verbOf(sql);
   if (verb === 'SELECT' && optimizeCall.test(sql)) {
     return 'write';

@@ -41,8 +41,8 @@ test('what only looks like them is left to SQLite', () => {
 
 test('statements are told apart by what they do', () => {
   const facts = (sql: string) => {
-    const { kind, inserts, isReadOnly, isExplain } = only(sql);
-    return [kind, inserts, isReadOnly, isExplain];
+    const { kind, isInsert, isReadOnly, isExplain } = only(sql);
+    return [kind, isInsert, isReadOnly, isExplain];
   };
   assert.deepEqual(facts('WITH x AS (SELECT 1) INSERT INTO t SELECT * FROM x'), ['write', true, false, false]);
   assert.deepEqual(facts('WITH x AS (SELECT 1) DELETE FROM t'), ['write', false, false, false]);
@@ -59,9 +59,9 @@ test('pragmas that last are known in their forms', () => {
     ['PRAGMA Legacy_Alter_Table = YES', 'legacy_alter_table', 'YES'],
   ];
   for (const [sql, name, argument] of forms) {
-    assert.deepEqual(only(sql).setting, { name, argument }, sql);
+    assert.deepEqual(only(sql).clientScopedPragma, { name, argument }, sql);
   }
-  assert.equal(only('PRAGMA user_version').setting, undefined);
+  assert.equal(only('PRAGMA user_version').clientScopedPragma, undefined);
 });
 
 test('a text of several statements is cut where SQLite cuts it, not inside strings, comments and triggers', () => {

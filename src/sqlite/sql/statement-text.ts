@@ -6,8 +6,16 @@ import { QuorateError } from '../../errors/interface.ts';
 import { isInternalName } from '../schema/internal-schema.ts';
 import { listParameters, type ParameterList } from '../statements/value-binding.ts';
 import type { Statement, StatementKind } from '../types.ts';
-import { isContentPragma, isLasting, isOn, isReadPragma, type PragmaCall, parsePragma, pragmaOf } from './pragmas.ts';
-import { classify, splitStatements, verbOf } from './statement-splitter.ts';
+import {
+  isClientScopedPragma,
+  isContentPragma,
+  isPragmaValueOn,
+  isReadPragma,
+  type PragmaCall,
+  parsePragma,
+  pragmaOf,
+} from './pragmas.ts';
+import { classifyStatement, splitStatements, verbOf } from './statement-splitter.ts';
 import { firstKeyword, foldCase, identifierOf, startsWithKeyword, type Token, tokenize } from './tokenizer.ts';
 
 /** A parsed BEGIN, COMMIT, ROLLBACK or savepoint statement. */
@@ -25,12 +33,12 @@ export interface StatementText {
   readonly parameters: ParameterList;
   readonly isExplain: boolean;
   /** Whether it is an INSERT or REPLACE, which sets the last rowid. */
-  readonly inserts: boolean;
+  readonly isInsert: boolean;
   /** Whether it does not change the content. */
   readonly isReadOnly: boolean;
   readonly command: TransactionCommand | undefined;
   /** A pragma that is stored for the client's later transactions, such as `foreign_keys`, if the statement sets or reads one. */
-  readonly setting: PragmaCall | undefined;
+  readonly clientScopedPragma: PragmaCall | undefined;
 }
 
 /** Describes each statement of a text. Omits comments and empty statements. */
@@ -40,7 +48,7 @@ export function readStatements(text: string): StatementText[] {
 
 /** Describes one statement, as `splitStatements` returns it. */
 export function readStatement(sql: string): StatementText {
-  const kind = classify(sql);
+  const kind = classifyStatement(sql);
   const verb = verbOf(sql);
   const command = kind === 'transaction-control' ? parseTransactionCommand(sql) : undefined;
   const pragma = kind === 'pragma' ? parsePragma(sql) : undefined;
@@ -49,10 +57,10 @@ export function readStatement(sql: string): StatementText {
     kind,
     parameters: listParameters(sql),
     isExplain: verb === 'EXPLAIN',
-    inserts: verb === 'INSERT' || verb === 'REPLACE',
+    isInsert: verb === 'INSERT' || verb === 'REPLACE',
     isReadOnly: kind === 'read' || (pragma !== undefined && isReadPragma(pragma)) || isReadOnlyCommand(command),
     command,
-    setting: pragma !== undefined && isLasting(pragma) ? pragma : undefined,
+    clientScopedPragma: pragma !== undefined && isClientScopedPragma(pragma) ? pragma : undefined,
   };
 }
 
@@ -231,7 +239,7 @@ export function readsContent(sql: string): boolean {
  * Checks a script that runs as one transaction without saying so. Outside a transaction, SQLite would apply `PRAGMA foreign_keys`
  * between its statements; inside one, the pragma has no effect, and `DROP TABLE` would delete rows that the script wants to keep.
  */
-export class ForeignKeysWatch {
+export class ForeignKeysPragmaChecker {
   #enforcesForeignKeys = true;
   #hasSeenStatement = false;
   /** Whether a pragma after the first statement has asked for another value than the one in effect. */
@@ -252,7 +260,7 @@ export class ForeignKeysWatch {
         );
       }
     } else if (pragma.name === 'foreign_keys' && pragma.argument !== null) {
-      const enforces = isOn(pragma.argument);
+      const enforces = isPragmaValueOn(pragma.argument);
       this.#hasIneffectivePragma = this.#hasSeenStatement && enforces !== this.#enforcesForeignKeys;
       this.#enforcesForeignKeys = this.#hasSeenStatement ? this.#enforcesForeignKeys : enforces;
     }
@@ -260,5 +268,5 @@ export class ForeignKeysWatch {
 }
 
 function changesRows(sql: string): boolean {
-  return classify(sql) === 'write' || firstKeyword(sql) === 'DROP';
+  return classifyStatement(sql) === 'write' || firstKeyword(sql) === 'DROP';
 }

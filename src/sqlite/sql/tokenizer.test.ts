@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { classify, splitStatements } from './statement-splitter.ts';
+import { classifyStatement, splitStatements } from './statement-splitter.ts';
 import { firstKeyword, identifierOf, quoteIdentifier, tokenize } from './tokenizer.ts';
 
 test('semicolons inside strings, names and comments end no statement', () => {
@@ -68,12 +68,12 @@ test('quoting a name and reading it again gives the same name', () => {
 
 test('a statement is classified by its verb, behind comments and WITH', () => {
   assert.equal(firstKeyword(' /* x */ vacuum'), 'VACUUM');
-  assert.equal(classify('WITH a AS (SELECT 1), b(c) AS (DELETE) INSERT INTO t SELECT * FROM a'), 'write');
-  assert.equal(classify('with recursive a as (select 1) select * from a'), 'read');
-  assert.equal(classify('EXPLAIN DELETE FROM t'), 'read');
-  assert.equal(classify('REPLACE INTO t VALUES (1)'), 'write');
-  assert.equal(classify('create table t (a)'), 'schema');
-  assert.equal(classify('rollback to x'), 'transaction-control');
-  assert.equal(classify('PRAGMA user_version'), 'pragma');
-  assert.equal(classify('constructor'), 'read');
+  assert.equal(classifyStatement('WITH a AS (SELECT 1), b(c) AS (DELETE) INSERT INTO t SELECT * FROM a'), 'write');
+  assert.equal(classifyStatement('with recursive a as (select 1) select * from a'), 'read');
+  assert.equal(classifyStatement('EXPLAIN DELETE FROM t'), 'read');
+  assert.equal(classifyStatement('REPLACE INTO t VALUES (1)'), 'write');
+  assert.equal(classifyStatement('create table t (a)'), 'schema');
+  assert.equal(classifyStatement('rollback to x'), 'transaction-control');
+  assert.equal(classifyStatement('PRAGMA user_version'), 'pragma');
+  assert.equal(classifyStatement('constructor'), 'read');
 });

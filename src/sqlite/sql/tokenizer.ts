@@ -170,7 +170,7 @@ export function withEdits(sql: string, edits: readonly TextEdit[]): string {
 }
 
 /** Positions of the tokens outside of brackets, with the brackets themselves. */
-export function outerTokens(tokens: readonly Token[], from = 0, to = tokens.length): number[] {
+export function topLevelTokenIndexes(tokens: readonly Token[], from = 0, to = tokens.length): number[] {
   let depth = 0;
   const found: number[] = [];
   for (let i = from; i < to; i++) {

@@ -26,7 +26,7 @@ export function isBuiltIn(name: string): boolean {
 }
 
 /** The least stability among these functions. A user-defined function may return another result at each call. */
-export function stabilityOf(functions: Iterable<string>): Stability {
+export function resultStabilityOf(functions: Iterable<string>): Stability {
   const names = [...functions].map((name) => name.toLowerCase()).filter((name) => !isInternalName(name));
   if (names.some((name) => volatileFunctions.has(name) || !isBuiltIn(name))) {
     return 'call';

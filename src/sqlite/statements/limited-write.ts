@@ -9,16 +9,16 @@ import { QuorateError } from '../../errors/interface.ts';
 import {
   foldCase,
   identifierOf,
-  outerTokens,
   quoteIdentifier,
   rowidNames,
   type TextEdit,
   type Token,
   tokenize,
+  topLevelTokenIndexes,
   withEdits,
 } from '../sql/tokenizer.ts';
 import { sqlError } from '../sqlite-errors.ts';
-import { withExpressions } from './rewritten-statement.ts';
+import { withCommonTableExpressions } from './rewritten-statement.ts';
 import { listParameters } from './value-binding.ts';
 
 /** In the order of the grammar. SET and FROM belong to an UPDATE. */
@@ -68,14 +68,14 @@ export function withLimitAsSubquery(db: DatabaseSync, sql: string, readSchema?: 
   const numbered = withNumberedParameters(sql, write.RETURNING);
   const reparsed = parseLimitedWrite(numbered) as LimitedWrite;
   const limited = withSubquery(numbered, reparsed, targetOf(db, numbered, reparsed.target));
-  return withExpressions(limited, [parameterDeclaration(sql)]);
+  return withCommonTableExpressions(limited, [parameterDeclaration(sql)]);
 }
 
 /** Undefined for other statements, and for malformed ones, which SQLite reports. */
 function parseLimitedWrite(sql: string): LimitedWrite | undefined {
   const all = tokenize(sql);
   const tokens = all.at(-1)?.text === ';' ? all.slice(0, -1) : all;
-  const outer = outerTokens(tokens);
+  const outer = topLevelTokenIndexes(tokens);
   const at = outer.find((i) => /^(?:SELECT|VALUES|INSERT|CREATE|UPDATE|DELETE)$/.test(tokens[i]?.text ?? '')) ?? -1;
   const verb = tokens[at]?.text ?? '';
   const next = tokens[at + 1]?.text;
@@ -184,7 +184,7 @@ function withNumberedParameters(sql: string, returning: readonly Token[] = []): 
 
 /** A column without an alias has the text of its expression as its name, which must not show the number of a `?`. */
 function columnAliases(sql: string, returning: readonly Token[]): TextEdit[] {
-  const commas = outerTokens(returning).filter((i) => returning[i]?.text === ',');
+  const commas = topLevelTokenIndexes(returning).filter((i) => returning[i]?.text === ',');
   return [0, ...commas].flatMap((start, i) => {
     const column = returning.slice(start + 1, commas[i]);
     const end = column.at(-1)?.end ?? 0;

@@ -1,6 +1,6 @@
 /** User-defined SQL functions, which the program that embeds Quorate registers, and a search for function calls in SQL text. */
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
-import { foldCase, identifierOf, outerTokens, type Token, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../sql/tokenizer.ts';
 
 /** A scalar function or an aggregate of the program. SQLite identifies it by its name and the number of its arguments. */
 export interface ProgramFunction {
@@ -10,7 +10,7 @@ export interface ProgramFunction {
   readonly length: number | undefined;
   readonly isAggregate: boolean;
   /** Whether SQLite accepts it in an index or a generated column. */
-  readonly isIndexable: boolean;
+  readonly isAllowedInIndex: boolean;
   register(db: DatabaseSync): void;
 }
 
@@ -40,7 +40,7 @@ export function scalarFunction({ name, length, call, ...options }: ScalarFunctio
     name: foldCase(name),
     length,
     isAggregate: false,
-    isIndexable: options.deterministic === true && options.directOnly !== true,
+    isAllowedInIndex: options.deterministic === true && options.directOnly !== true,
     register: (db) => db.function(name, functionOptions, callWithArity),
   };
 }
@@ -60,7 +60,7 @@ export function aggregateFunction<State>(definition: AggregateFunction<State>): 
     name: foldCase(name),
     length,
     isAggregate: true,
-    isIndexable: false,
+    isAllowedInIndex: false,
     register: (db) => db.aggregate(name, options as unknown as AggregateOptions),
   };
 }
@@ -96,7 +96,7 @@ export function calledFunctions(sql: string): ReadonlySet<string> {
  * Like `calledFunctions` for the definition of a table or index, but only the calls that replicas evaluate. Replicas skip CHECK
  * constraints, and get defaults as values.
  */
-export function calledByReplicas(sql: string): ReadonlySet<string> {
+export function functionsCalledByReplicas(sql: string): ReadonlySet<string> {
   return callsIn(sql, ['AS']);
 }
 
@@ -114,18 +114,21 @@ function callsIn(sql: string, keywords: readonly string[]): ReadonlySet<string> 
 
 /** Whether a statement creates or alters a table other than from a query. */
 function definesColumns(tokens: readonly Token[]): boolean {
-  const isFromQuery = tokens[0]?.text === 'CREATE' && outerTokens(tokens).some((i) => tokens[i]?.text === 'AS');
+  const isFromQuery =
+    tokens[0]?.text === 'CREATE' && topLevelTokenIndexes(tokens).some((i) => tokens[i]?.text === 'AS');
   return tokens.slice(1, 3).some(({ text }) => text === 'TABLE') && !isFromQuery;
 }
 
 /** The tokens inside the brackets that follow one of the keywords. */
 function bracketsAfter(tokens: readonly Token[], keywords: readonly string[]): Token[] {
   return tokens.flatMap(({ text }, i) =>
-    keywords.includes(text) && tokens[i + 1]?.text === '(' ? tokens.slice(i + 1, outerTokens(tokens, i + 1)[1]) : [],
+    keywords.includes(text) && tokens[i + 1]?.text === '('
+      ? tokens.slice(i + 1, topLevelTokenIndexes(tokens, i + 1)[1])
+      : [],
   );
 }
 
 /** Whether a statement creates a view or a trigger. It calls nothing itself, and no replica evaluates it while it applies the log. */
-export function runsOnlyOnPrimary(sql: string): boolean {
+export function createsViewOrTrigger(sql: string): boolean {
   return /^CREATE\s+(TEMP\s+|TEMPORARY\s+)?(VIEW|TRIGGER)\b/i.test(sql);
 }

@@ -112,7 +112,7 @@ test('a full database still takes rows that were written elsewhere', () => {
   const { primary } = pair;
   primary.begin();
   primary.beginClient();
-  primary.merging.run(add);
+  primary.mergeConnection.run(add);
   pair.apply(primary.endClient());
   primary.commit();
   pair.assertEqual();

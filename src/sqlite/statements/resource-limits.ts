@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { captureFunctions } from '../capture/capture-triggers.ts';
+import { internalFunctionNames } from '../capture/capture-triggers.ts';
 import type { PrimaryOptions } from '../primary-options.ts';
 import { firstKeyword, quoteIdentifier } from '../sql/tokenizer.ts';
 import { resultCodeOf } from '../sqlite-errors.ts';
@@ -42,7 +42,7 @@ export class StatementMemoryLimit {
   }
 
   /** Undefined if the statement needs no lower limit. Call this when its capture triggers are installed. */
-  limit(sql: string, kind: StatementKind, effects: StatementEffects): LimitedRunner | undefined {
+  createLimitedRunner(sql: string, kind: StatementKind, effects: StatementEffects): LimitedRunner | undefined {
     const isUnlimited = this.#writerMemoryBytes === Number.POSITIVE_INFINITY;
     if (isUnlimited || kind === 'pragma' || kind === 'transaction-control' || firstKeyword(sql) === 'EXPLAIN') {
       return undefined;
@@ -62,15 +62,15 @@ export class StatementMemoryLimit {
 
   /** An upper bound for statements that change rows of one table with given values: they are frequent, and EXPLAIN takes time. */
   #estimateForSimpleWrite(sql: string, effects: StatementEffects): number | undefined {
-    const { writtenTables, firesTriggers, inserts, selects, mentions } = effects;
+    const { writtenTables, firesTriggers, mayInsert, hasSelect, columnAndFunctionMentions } = effects;
     const [table = 'sqlite_'] = writtenTables;
     // For SQLite, VALUES is a SELECT.
-    const mayCompute = firesTriggers || (selects && !inserts) || computingSqlPattern.test(sql);
+    const mayCompute = firesTriggers || (hasSelect && !mayInsert) || computingSqlPattern.test(sql);
     if (writtenTables.size > 1 || table.startsWith('sqlite_') || mayCompute) {
       return undefined;
     }
     const valuesPerRow = this.#countValuesOfNewRow(table);
-    return valuesPerRow === undefined ? undefined : valuesPerRow + mentions;
+    return valuesPerRow === undefined ? undefined : valuesPerRow + columnAndFunctionMentions;
   }
 
   /** Undefined if SQLite refuses new rows because of an unusable foreign key; other statements may still work. */
@@ -149,7 +149,7 @@ function countValuesInMemory(db: DatabaseSync, sql: string): number {
  * of arguments in brackets after the name.
  */
 function callsCaptureFunction([, opcode, , , , p4]: Instruction): boolean {
-  return /^(Pure)?Func/.test(opcode) && captureFunctions.has(p4?.replace(/\(.*/, '') ?? '');
+  return /^(Pure)?Func/.test(opcode) && internalFunctionNames.has(p4?.replace(/\(.*/, '') ?? '');
 }
 
 function countValuesOfProgram(program: readonly Instruction[]): number {
@@ -223,7 +223,7 @@ const maxPages = 4_294_967_294;
  * Limits the size of the file for statements of clients. Those that need no new pages still work, such as DELETE. What Quorate itself
  * writes is not limited: without it, no transaction could commit, and no replica could be promoted.
  */
-export class SizeLimit {
+export class DatabaseSizeLimit {
   readonly #maxBytes: number;
   readonly #setMaxPages: Readonly<Record<'limited' | 'unlimited', StatementSync>>;
   #isLimited = false;
@@ -239,13 +239,13 @@ export class SizeLimit {
   }
 
   /** Call this before statements of a client. */
-  begin(): void {
+  enable(): void {
     this.#isLimited = true;
     this.#setMaxPages.limited.get();
   }
 
   /** Call this before other writes. */
-  end(): void {
+  disable(): void {
     if (this.#isLimited) {
       this.#isLimited = false;
       this.#setMaxPages.unlimited.get();
@@ -256,7 +256,7 @@ export class SizeLimit {
    * Converts SQLITE_FULL to DATABASE_FULL while the limit is set. A full disk gives the same code, but the check of free disk
    * space notices it earlier.
    */
-  explain(error: unknown): unknown {
+  translateError(error: unknown): unknown {
     if (!this.#isLimited || resultCodeOf(error) !== sqliteFull) {
       return error;
     }

@@ -8,11 +8,11 @@ import {
   foldCase,
   identifierOf,
   nextToken,
-  outerTokens,
   rowidNames,
   type TextEdit,
   type Token,
   tokenize,
+  topLevelTokenIndexes,
   withEdits,
 } from '../sql/tokenizer.ts';
 
@@ -56,7 +56,7 @@ export function isSchemaTable(name: string | null): boolean {
  * Hides Quorate's internal tables from a statement that reads the schema. It adds common table expressions with the names of
  * SQLite's schema tables, which filter their rows. Other statements are returned unchanged.
  */
-export function withVisibleSchema(text: string, options: VisibleSchemaOptions): string {
+export function withInternalTablesHidden(text: string, options: VisibleSchemaOptions): string {
   if (!schemaTablePattern.test(text)) {
     return text;
   }
@@ -79,16 +79,16 @@ export function withVisibleSchema(text: string, options: VisibleSchemaOptions): 
     (name) => names.includes(name) && !calledWithArguments.has(name) && !definedByStatement.has(name),
   );
   const expressions = tables.map((name) => commonTableExpression(name, rowids, options));
-  return expressions.length === 0 ? sql : withExpressions(sql, expressions);
+  return expressions.length === 0 ? sql : withCommonTableExpressions(sql, expressions);
 }
 
 /** Applies `withInternalTablesHidden` to the query in `CREATE TABLE name AS query`. */
-export function withVisibleSource(sql: string): string {
+export function withInternalTablesHiddenInCreateAs(sql: string): string {
   const tokens = schemaTablePattern.test(sql) ? tokenize(sql) : [];
   const source = tokens[tokens.findIndex(({ text }) => text === 'AS' || text === '(') + 1];
   const isTable = tokens.slice(0, 3).some(({ text }) => text === 'TABLE');
   return isTable && source !== undefined && verbsAllowingCte.has(source.text)
-    ? sql.slice(0, source.start) + withVisibleSchema(sql.slice(source.start), { suspendedTriggers: false })
+    ? sql.slice(0, source.start) + withInternalTablesHidden(sql.slice(source.start), { suspendedTriggers: false })
     : sql;
 }
 
@@ -136,7 +136,7 @@ function withUnqualifiedNames(sql: string): string {
 }
 
 /** Adds common table expressions to a statement, before its own. */
-export function withExpressions(sql: string, expressions: readonly string[]): string {
+export function withCommonTableExpressions(sql: string, expressions: readonly string[]): string {
   let token = nextToken(sql, 0);
   while (token !== undefined && explainWords.has(token.text)) {
     token = nextToken(sql, token.end);
@@ -156,12 +156,12 @@ export function withExpressions(sql: string, expressions: readonly string[]): st
  * matches no column as a string, so every row would get the text "b" when a migration tool rebuilds a table with a new column. In
  * backquotes, a name is always a column. Other strings in double quotes are not changed.
  */
-export function withCopiedColumns(db: DatabaseSync, sql: string): string {
+export function withCopiedColumnsBackquoted(db: DatabaseSync, sql: string): string {
   if (!sql.includes('"') || !/\bselect\b/i.test(sql)) {
     return sql;
   }
   const tokens = tokenize(sql);
-  const outer = outerTokens(tokens);
+  const outer = topLevelTokenIndexes(tokens);
   const into = outer.find((i) => tokens[i]?.text === 'INTO');
   const names = into === undefined ? [] : targetColumns(db, sql, tokens.slice(into + 1));
   const selects = outer.filter((i) => i > (into ?? tokens.length) && tokens[i]?.text === 'SELECT');
@@ -187,7 +187,7 @@ function targetColumns(db: DatabaseSync, sql: string, tokens: readonly Token[]):
 /** The expressions between SELECT and FROM, each as its tokens; none without FROM. */
 function selectedItems(tokens: readonly Token[], select: number): (readonly Token[])[] {
   const first = /^(?:DISTINCT|ALL)$/.test(tokens[select + 1]?.text ?? '') ? select + 2 : select + 1;
-  const outer = outerTokens(tokens, first);
+  const outer = topLevelTokenIndexes(tokens, first);
   const end = outer.find((i) => /^(?:FROM|SELECT)$/.test(tokens[i]?.text ?? ''));
   if (end === undefined || tokens[end]?.text !== 'FROM') {
     return [];
@@ -208,9 +208,9 @@ function backquoteIfColumn(sql: string, [token, next]: readonly Token[], column:
  * An INSERT with one row of VALUES as `INSERT … SELECT`; undefined for other statements. For a table with a BEFORE trigger, SQLite
  * evaluates the rowid in VALUES twice, and the result of a SELECT only once.
  */
-export function withSelectedValues(sql: string): string | undefined {
+export function asInsertSelectSql(sql: string): string | undefined {
   const tokens = tokenize(sql);
-  const outer = outerTokens(tokens);
+  const outer = topLevelTokenIndexes(tokens);
   const at = outer.findIndex((i) => tokens[i]?.kind === 'word' && tokens[i]?.text === 'VALUES');
   const values = tokens[outer[at] ?? -1];
   const open = tokens[(outer[at] ?? -1) + 1];

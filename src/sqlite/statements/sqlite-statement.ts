@@ -104,7 +104,7 @@ export function collectRows(
   }
   const rows: (readonly SqlValue[])[] = [];
   let bytes = 0;
-  for (const row of stepped(statement, values) as Iterable<readonly SqlValue[]>) {
+  for (const row of iterateStatement(statement, values) as Iterable<readonly SqlValue[]>) {
     rows.push(row);
     bytes += rowBytes(row);
     if (rows.length > maxRows || bytes > maxBytes) {
@@ -121,18 +121,18 @@ export function collectRows(
  * Steps through the rows of a statement. If a value cannot be read (an integer beyond 2^53 as a number), node:sqlite leaves the
  * statement open, and with it a snapshot or a savepoint that cannot be released; so it is closed here.
  */
-export function* stepped(statement: StatementSync, values: readonly SqlValue[]): Generator<unknown> {
+export function* iterateStatement(statement: StatementSync, values: readonly SqlValue[]): Generator<unknown> {
   const rows = statement.iterate(...values);
   try {
     yield* rows as Iterable<unknown>;
   } catch (error) {
-    endQuietly(rows);
+    closeIteratorIgnoringErrors(rows);
     throw error;
   }
 }
 
 /** Ends an iteration and ignores errors, because closing a failed statement reports its error again. */
-export function endQuietly(rows: { return?(): unknown } | undefined): void {
+export function closeIteratorIgnoringErrors(rows: { return?(): unknown } | undefined): void {
   try {
     rows?.return?.();
   } catch {

@@ -5,10 +5,10 @@
  */
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { captureFunctions } from '../capture/capture-triggers.ts';
+import { internalFunctionNames } from '../capture/capture-triggers.ts';
 import { isInternalName } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import { isLasting, pragmaRefusal, triggersPragma } from '../sql/pragmas.ts';
+import { isClientScopedPragma, pragmaRefusal, triggersPragma } from '../sql/pragmas.ts';
 import { identifierOf, tokenize } from '../sql/tokenizer.ts';
 import type { StatementKind } from '../types.ts';
 
@@ -23,7 +23,7 @@ class EffectsRecording {
   /** Those of `writtenTables` that triggers of the schema write to. */
   readonly writtenByTriggers = new Set<string>();
   /** It may insert rows, including rows of TEMP tables. */
-  inserts = false;
+  mayInsert = false;
   /** The table or view into which the statement itself inserts. */
   insertTarget: { readonly name: string; readonly isTemp: boolean } | undefined;
   /** It may change rows of TEMP tables. */
@@ -37,9 +37,9 @@ class EffectsRecording {
   /** Names of the functions that it calls, including those of its triggers. */
   readonly functions = new Set<string>();
   /** It contains a SELECT. */
-  selects = false;
+  hasSelect = false;
   /** How often it mentions columns and functions, including those of its triggers. */
-  mentions = 0;
+  columnAndFunctionMentions = 0;
   /** It inserts and deletes no rows. */
   updatesOnly = true;
   /** It may fire triggers of the schema. */
@@ -57,7 +57,7 @@ class EffectsRecording {
   createsTemp = false;
   createsTrigger = false;
   /** It calls optimize(), which rewrites the index of an FTS3 or FTS4 table, even in a SELECT. */
-  optimizes = false;
+  callsFtsOptimize = false;
   /** Dropping a table drops its capture triggers; dropping one by name is refused. */
   droppedCaptureTrigger: string | undefined;
   /** Connecting a virtual table prepares writes to its shadow tables, which the statement itself does not contain. */
@@ -70,7 +70,7 @@ class EffectsRecording {
 
   /** The table that `CREATE TABLE … AS SELECT` creates. */
   get tableFromSelect(): string | undefined {
-    return this.selects ? this.createdTable : undefined;
+    return this.hasSelect ? this.createdTable : undefined;
   }
 }
 
@@ -193,7 +193,7 @@ export class StatementAuthorizer {
       return sqlite.SQLITE_DENY;
     }
     const pragma = { name: (action.first ?? '').toLowerCase(), argument: action.second };
-    const isSetting = isLasting(pragma) || pragma.name === triggersPragma;
+    const isSetting = isClientScopedPragma(pragma) || pragma.name === triggersPragma;
     if (action.code === sqlite.SQLITE_PRAGMA && pragma.argument !== null && isSetting) {
       if (!recording.appliesPragmas) {
         return sqlite.SQLITE_IGNORE;
@@ -214,9 +214,9 @@ export class StatementAuthorizer {
   #recordEffects(recording: EffectsRecording, action: AuthorizerCall): void {
     const { code, first, second, schema, trigger } = action;
     recording.firesTriggers ||= trigger !== null;
-    recording.inserts ||= code === sqlite.SQLITE_INSERT;
+    recording.mayInsert ||= code === sqlite.SQLITE_INSERT;
     this.#recordTarget(recording, action);
-    recording.mentions += code === sqlite.SQLITE_READ || code === sqlite.SQLITE_FUNCTION ? 1 : 0;
+    recording.columnAndFunctionMentions += code === sqlite.SQLITE_READ || code === sqlite.SQLITE_FUNCTION ? 1 : 0;
     if (schema === 'temp' || (code === sqlite.SQLITE_ALTER_TABLE && first === 'temp')) {
       recordTempChange(recording, code, first as string);
     } else if (schemaCodes.has(code)) {
@@ -225,13 +225,13 @@ export class StatementAuthorizer {
     } else if (rowCodes.has(code) && schema === 'main') {
       this.#recordRowChange(recording, action);
     } else if (code === sqlite.SQLITE_SELECT) {
-      recording.selects = true;
+      recording.hasSelect = true;
     } else if (code === sqlite.SQLITE_READ) {
       recording.readColumns.add(second as string);
     } else if (code === sqlite.SQLITE_FUNCTION) {
       recording.functions.add(second as string);
       recording.isVolatile ||= volatileFunctions.has(second as string);
-      recording.optimizes ||= second?.toLowerCase() === 'optimize';
+      recording.callsFtsOptimize ||= second?.toLowerCase() === 'optimize';
     }
   }
 
@@ -300,7 +300,7 @@ export class StatementAuthorizer {
       case sqlite.SQLITE_CREATE_TEMP_TRIGGER:
         return tempTriggerRefusal();
       case sqlite.SQLITE_CREATE_VTABLE:
-        return moduleRefusal(second as string) ?? internalRefusal(first as string) ?? tempRefusal(schema);
+        return moduleRefusal(second as string) ?? reservedNameRefusal(first as string) ?? tempRefusal(schema);
       case sqlite.SQLITE_FUNCTION:
       case sqlite.SQLITE_READ:
         return readRefusal(code, first, second);
@@ -311,12 +311,12 @@ export class StatementAuthorizer {
       case sqlite.SQLITE_DROP_TEMP_TRIGGER:
         return undefined;
       case sqlite.SQLITE_ALTER_TABLE:
-        return internalRefusal(second as string);
+        return reservedNameRefusal(second as string);
       case sqlite.SQLITE_CREATE_TRIGGER:
       case sqlite.SQLITE_CREATE_INDEX:
-        return internalRefusal(first as string) ?? internalRefusal(second as string);
+        return reservedNameRefusal(first as string) ?? reservedNameRefusal(second as string);
       default:
-        return internalRefusal(first ?? '');
+        return reservedNameRefusal(first ?? '');
     }
   }
 }
@@ -354,7 +354,7 @@ function refusalAfterPrepare(sql: string, recording: EffectsRecording): QuorateE
     return tempTriggerRefusal();
   }
   if (droppedCaptureTrigger !== undefined && alteredTables.size === 0) {
-    return internalRefusal(droppedCaptureTrigger);
+    return reservedNameRefusal(droppedCaptureTrigger);
   }
   return writtenShadowTable !== undefined && mentionsTable(sql, writtenShadowTable)
     ? shadowRefusal(writtenShadowTable)
@@ -368,7 +368,7 @@ function mentionsTable(sql: string, table: string): boolean {
 }
 
 /** The error for a reserved name, or undefined if it is allowed. */
-export function internalRefusal(name: string): QuorateError | undefined {
+export function reservedNameRefusal(name: string): QuorateError | undefined {
   return isInternalName(name)
     ? unsupportedError(`the name ${name} is reserved`, 'Choose a name that does not start with _quorate_.')
     : undefined;
@@ -402,7 +402,7 @@ export function readRefusal(code: number, first: string | null, second: string |
             'pragma_optimize is not allowed in a query, because it writes',
             'Run PRAGMA optimize as a statement.',
           )
-        : internalRefusal(first ?? '');
+        : reservedNameRefusal(first ?? '');
     case sqlite.SQLITE_FUNCTION:
       return functionRefusal(second ?? '');
     default:
@@ -421,8 +421,8 @@ export function moduleRefusal(module: string): QuorateError | undefined {
 }
 
 function functionRefusal(name: string): QuorateError | undefined {
-  if (captureFunctions.has(name)) {
-    return internalRefusal(name);
+  if (internalFunctionNames.has(name)) {
+    return reservedNameRefusal(name);
   }
   return name === 'load_extension'
     ? unsupportedError('load_extension is not allowed', 'Replication does not support extensions.')
@@ -447,7 +447,7 @@ export function refuseInternalNames(sql: string, kind: StatementKind): void {
     return;
   }
   // In schema statements, any mention is refused: they are permanent, and the arguments of virtual tables cannot be parsed here.
-  const refusal = kind === 'schema' ? internalRefusal(found) : internalRefusal(internalNameIn(sql) ?? '');
+  const refusal = kind === 'schema' ? reservedNameRefusal(found) : reservedNameRefusal(internalNameIn(sql) ?? '');
   if (refusal !== undefined) {
     throw refusal;
   }
@@ -460,7 +460,7 @@ const schemaFunctionPattern = /^pragma_(table|index|foreign_key)_/i;
 const keywordsBeforeNewName = new Set(['TABLE', 'VIEW', 'EXISTS', 'TO']);
 
 /** @throws QuorateError UNSUPPORTED_STATEMENT for a schema statement that uses such a name for a table or view */
-export function refuseHiddenFunctions(sql: string): void {
+export function refuseNamesOfPragmaFunctions(sql: string): void {
   const tokens = /pragma_/i.test(sql) ? tokenize(sql) : [];
   const name = tokens.find((token, i) => {
     const before = tokens[i - 1]?.text === '.' ? i - 3 : i - 1;

@@ -1,34 +1,39 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import {
   type CaptureStrategy,
-  captureStrategy,
+  chooseCaptureStrategy,
   type FinalState,
   finalStateOf,
   writtenTables,
 } from '../capture/capture-strategy.ts';
 import type { ChangeCapture } from '../capture/change-capture.ts';
-import { replacesExactly } from '../capture/conflict-triggers.ts';
+import { canPredictReplacedRows } from '../capture/conflict-triggers.ts';
 import { vacuumRefusal } from '../files/compaction.ts';
 import { defaultMaxCachedStatements, type PrimaryOptions } from '../primary-options.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { pragmaToRun } from '../sql/pragmas.ts';
-import { classify, singleStatement } from '../sql/statement-splitter.ts';
+import { classifyStatement, singleStatement } from '../sql/statement-splitter.ts';
 import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
 import type { IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
-import { stabilityOf } from './built-in-functions.ts';
+import { resultStabilityOf } from './built-in-functions.ts';
 import { withLimitAsSubquery } from './limited-write.ts';
 import { type LimitedRunner, StatementMemoryLimit } from './resource-limits.ts';
-import { withCopiedColumns, withSelectedValues, withVisibleSchema, withVisibleSource } from './rewritten-statement.ts';
+import {
+  asInsertSelectSql,
+  withCopiedColumnsBackquoted,
+  withInternalTablesHidden,
+  withInternalTablesHiddenInCreateAs,
+} from './rewritten-statement.ts';
 import { collectRows, type ResultLimits, StatementCache } from './sqlite-statement.ts';
 import {
-  refuseHiddenFunctions,
   refuseInternalNames,
+  refuseNamesOfPragmaFunctions,
   StatementAuthorizer,
   type StatementEffects,
 } from './statement-authorizer.ts';
 import { type BoundParameters, bindParameters, listParameters, type ParameterList } from './value-binding.ts';
-import { type CounterUse, counterUseOf, withClientTotal } from './writer-counters.ts';
+import { type CounterUse, counterUseOf, withClientTotalChanges } from './writer-counters.ts';
 
 /** Why a statement is prepared. Some pragmas take effect when they are prepared, which `describe` prevents. */
 type Purpose = 'run' | 'describe';
@@ -76,13 +81,13 @@ export class StatementPreparer {
   /** Switches a table to net-effect capture until the schema changes. Returns false if it was already captured that way. */
   captureNetEffect({ name }: TableShape): boolean {
     const before = this.#catalogue.current;
-    return this.#invalidateIfChanged(before, { hasChanged: this.#catalogue.captureNet([name]) });
+    return this.#invalidateIfChanged(before, { hasChanged: this.#catalogue.enableNetEffectCapture([name]) });
   }
 
   /** Removes the triggers and statements that were made for another form of capture, if it has changed. */
   #invalidateIfChanged(before: SchemaSnapshot, { hasChanged }: { readonly hasChanged: boolean }): boolean {
     if (hasChanged) {
-      this.#capture.triggers.follow(before);
+      this.#capture.triggers.removeOutdatedTriggers(before);
       this.clear();
     }
     return hasChanged;
@@ -93,13 +98,13 @@ export class StatementPreparer {
     if (firstKeyword(single) === 'VACUUM') {
       throw vacuumRefusal(single);
     }
-    const kind = classify(single);
+    const kind = classifyStatement(single);
     refuseInternalNames(single, kind);
     if (kind === 'schema') {
-      refuseHiddenFunctions(single);
+      refuseNamesOfPragmaFunctions(single);
     }
     const rewritten = this.#rewrite(single, kind);
-    const withTotalRewritten = kind === 'read' || kind === 'write' ? withClientTotal(rewritten) : rewritten;
+    const withTotalRewritten = kind === 'read' || kind === 'write' ? withClientTotalChanges(rewritten) : rewritten;
     // A column without an alias is named after the text of its expression, so the names must come from the text before this rewrite.
     const original =
       withTotalRewritten === rewritten
@@ -111,7 +116,7 @@ export class StatementPreparer {
     }
     const schema = this.#catalogue.current;
     this.#capture.triggers.install(writtenTables(schema, effects).map(({ name }) => name));
-    const runLimited = this.#memoryLimit.limit(sql, kind, effects);
+    const runLimited = this.#memoryLimit.createLimitedRunner(sql, kind, effects);
     const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects, original }, runLimited);
     // Some pragmas take effect when they are prepared, and schema statements run only once.
     if (kind === 'read' || kind === 'write') {
@@ -128,10 +133,10 @@ export class StatementPreparer {
       case 'pragma':
         return pragmaToRun(sql, { writes: true });
       case 'schema':
-        return withVisibleSource(sql);
+        return withInternalTablesHiddenInCreateAs(sql);
       default: {
-        const withColumnsQuoted = kind === 'write' ? withCopiedColumns(this.#db, sql) : sql;
-        return withLimitAsSubquery(this.#db, withVisibleSchema(withColumnsQuoted, { suspendedTriggers: false }));
+        const withColumnsQuoted = kind === 'write' ? withCopiedColumnsBackquoted(this.#db, sql) : sql;
+        return withLimitAsSubquery(this.#db, withInternalTablesHidden(withColumnsQuoted, { suspendedTriggers: false }));
       }
     }
   }
@@ -139,14 +144,15 @@ export class StatementPreparer {
   /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */
   #compileWithStableRowid(sql: string, kind: StatementKind, purpose: Purpose) {
     const compiled = this.#compile(sql, kind, purpose);
-    const mayDiffer = kind === 'write' && /replace/i.test(sql) && stabilityOf(compiled.effects.functions) === 'call';
-    const asInsertSelect = mayDiffer && keywordsOf(sql).has('REPLACE') ? withSelectedValues(sql) : undefined;
+    const mayDiffer =
+      kind === 'write' && /replace/i.test(sql) && resultStabilityOf(compiled.effects.functions) === 'call';
+    const asInsertSelect = mayDiffer && keywordsOf(sql).has('REPLACE') ? asInsertSelectSql(sql) : undefined;
     return asInsertSelect === undefined ? compiled : this.#compile(asInsertSelect, kind, purpose);
   }
 
   /** Prepares a statement. In a database with several primaries, a write is first rewritten to assign keys from this primary's blocks. */
   #compile(sql: string, kind: StatementKind, purpose: Purpose) {
-    const sqlWithKeys = kind === 'write' ? (this.#capture.keys?.addTo(sql) ?? sql) : sql;
+    const sqlWithKeys = kind === 'write' ? (this.#capture.keyBlocks?.rewriteInsert(sql) ?? sql) : sql;
     try {
       return {
         sql: sqlWithKeys,
@@ -171,24 +177,26 @@ export class StatementPreparer {
    * that is exact, otherwise as net effect.
    */
   #chooseReplaceCapture(sql: string, effects: StatementEffects): void {
-    const { keys } = this.#capture;
+    const { keyBlocks } = this.#capture;
     const before = this.#catalogue.current;
     const words = keywordsOf(/replace/i.test(sql) ? sql : '');
-    const triggersReplace = before.triggersReplace && (keys !== undefined || effects.firesTriggers);
+    const triggersReplace = before.hasTriggerUsingReplace && (keyBlocks !== undefined || effects.firesTriggers);
     const replaces = triggersReplace || words.has('REPLACE');
     const tables = writtenTables(before, effects);
-    const replaced = tables.filter((table) => table.kind === 'ordinary' && (replaces || table.replaces));
+    const replaced = tables.filter((table) => table.kind === 'ordinary' && (replaces || table.replacesOnConflict));
     const [firstTable, ...others] = replaced;
     const isExact =
-      keys === undefined &&
+      keyBlocks === undefined &&
       firstTable !== undefined &&
       others.length === 0 &&
-      !before.triggersReplace &&
+      !before.hasTriggerUsingReplace &&
       !effects.firesTriggers &&
       isInsertOrReplace(sql, words) &&
-      replacesExactly(this.#db, firstTable);
+      canPredictReplacedRows(this.#db, firstTable);
     const names = replaced.map(({ name }) => name);
-    const hasChanged = isExact ? this.#catalogue.captureReplaced(names) : this.#catalogue.captureNet(names);
+    const hasChanged = isExact
+      ? this.#catalogue.enableReplacedRowCapture(names)
+      : this.#catalogue.enableNetEffectCapture(names);
     this.#invalidateIfChanged(before, { hasChanged });
   }
 }
@@ -238,7 +246,7 @@ export class ClientStatement {
     statement.setReadBigInts(true);
     statement.setReturnArrays(true);
     const analysis = { sql, kind, effects, returnsRows: this.returnsRows };
-    this.strategy = captureStrategy(db, schema, analysis);
+    this.strategy = chooseCaptureStrategy(db, schema, analysis);
     this.finalState = finalStateOf(schema, analysis);
     this.counterUse = counterUseOf(db, schema, analysis);
   }

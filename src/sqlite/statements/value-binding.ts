@@ -12,9 +12,9 @@ export interface ParameterList {
   /** Name of each parameter with its prefix, including `?` and `?3`, or null for a plain `?`. */
   readonly names: readonly (string | null)[];
   /** Some parameter is not a plain `?` or `?NNN`. */
-  readonly named: boolean;
+  readonly hasNamedParameters: boolean;
   /** EXPLAIN runs nothing, so missing values are NULL. */
-  readonly optional: boolean;
+  readonly allowsMissingValues: boolean;
 }
 
 const minimumInteger = -(2n ** 63n);
@@ -45,8 +45,8 @@ export function listParameters(sql: string): ParameterList {
   }
   return {
     names,
-    named: names.some((name) => name !== null && !name.startsWith('?')),
-    optional: hasParameters && firstKeyword(sql) === 'EXPLAIN',
+    hasNamedParameters: names.some((name) => name !== null && !name.startsWith('?')),
+    allowsMissingValues: hasParameters && firstKeyword(sql) === 'EXPLAIN',
   };
 }
 
@@ -102,7 +102,7 @@ export function bindParameters(
   { exactNumbers = false }: { readonly exactNumbers?: boolean | undefined } = {},
 ): BoundParameters {
   if (parameters === undefined) {
-    if (list.names.length > 0 && !list.optional) {
+    if (list.names.length > 0 && !list.allowsMissingValues) {
       throw wrongCountError(list.names.length, 0);
     }
     return noValues;
@@ -114,24 +114,24 @@ export function bindParameters(
 }
 
 /** Whether a statement accepts this number of values. */
-export function acceptsValues({ names, optional }: ParameterList, valueCount: number): boolean {
-  return valueCount === names.length || (optional && valueCount < names.length);
+export function acceptsValueCount({ names, allowsMissingValues }: ParameterList, valueCount: number): boolean {
+  return valueCount === names.length || (allowsMissingValues && valueCount < names.length);
 }
 
 function bindPositional(list: ParameterList, values: readonly SqlValue[], convert: ValueConverter): BoundParameters {
-  if (!acceptsValues(list, values.length)) {
+  if (!acceptsValueCount(list, values.length)) {
     throw wrongCountError(list.names.length, values.length);
   }
   const bound = new Array<SqlValue>(values.length);
   for (let i = 0; i < values.length; i++) {
     bound[i] = convert(values[i] as SqlValue);
   }
-  return list.named ? positionalToNamed(list, bound) : bound;
+  return list.hasNamedParameters ? positionalToNamed(list, bound) : bound;
 }
 
 /** Values in SQLite's numbering as node:sqlite takes them, without a conversion. */
 export function boundValues(list: ParameterList, values: readonly SqlValue[]): readonly SqlValue[] {
-  return (list.named ? positionalToNamed(list, values) : values) as readonly SqlValue[];
+  return (list.hasNamedParameters ? positionalToNamed(list, values) : values) as readonly SqlValue[];
 }
 
 /** node:sqlite binds arrays to plain `?` and `?NNN` only. */
@@ -155,7 +155,7 @@ function bindNamed(
 ): BoundParameters {
   const bound: Record<string, SqlValue> = {};
   for (const name of list.names) {
-    if (name === null && list.optional) {
+    if (name === null && list.allowsMissingValues) {
       continue;
     }
     if (name === null) {
@@ -164,7 +164,7 @@ function bindNamed(
       });
     }
     const passedValue = Object.hasOwn(values, name) ? values[name] : values[name.slice(1)];
-    const value = passedValue === undefined && list.optional ? null : passedValue;
+    const value = passedValue === undefined && list.allowsMissingValues ? null : passedValue;
     if (value === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `missing value for parameter ${name}`);
     }

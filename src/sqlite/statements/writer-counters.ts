@@ -26,7 +26,7 @@ import { setsChanges } from './connection-counters.ts';
 export interface CounterUse {
   readonly readsChanges: boolean;
   readonly readsRowid: boolean;
-  readonly readsTotal: boolean;
+  readonly readsTotalChanges: boolean;
   /** Whether it sets `changes()`. `maybe`: DROP TABLE, which first deletes the rows if foreign keys need that. */
   readonly setsChanges: boolean | 'maybe';
   /** Whether it sets `last_insert_rowid()`, provided that it changes any rows. `maybe`: an upsert, which may only update. */
@@ -34,7 +34,7 @@ export interface CounterUse {
   /** The ordinary table that it inserts into, unless a trigger may do so, too. */
   readonly insertedTable: TableShape | undefined;
   /** Whether triggers, foreign keys or a virtual table may change further rows. */
-  readonly changesOthers: boolean;
+  readonly changesRowsIndirectly: boolean;
 }
 
 const counterNamePattern = /changes|last_insert_rowid/i;
@@ -57,7 +57,7 @@ function callsWithoutArguments(sql: string): TextEdit[] {
 const totalFunction = '_quorate_total';
 
 /** Makes the calls of `total_changes()` in a statement count only the changes of its client. */
-export function withClientTotal(sql: string): string {
+export function withClientTotalChanges(sql: string): string {
   if (!/total_changes/i.test(sql)) {
     return sql;
   }
@@ -72,11 +72,11 @@ export function withClientTotal(sql: string): string {
  * Applies `withClientTotalChanges` to the definition of a table, view or trigger. A view gets a list of its columns, whose names would
  * otherwise follow the changed text.
  */
-export function definitionWithClientTotal(
+export function definitionWithClientTotalChanges(
   db: DatabaseSync,
   { type, name, sql }: Record<'type' | 'name' | 'sql', string>,
 ): string {
-  const rewritten = withClientTotal(sql);
+  const rewritten = withClientTotalChanges(sql);
   const tokens = type === 'view' && rewritten !== sql ? tokenize(rewritten) : [];
   const next = tokens.find(({ text }) => text === 'AS' || text === '(');
   if (next?.text !== 'AS') {
@@ -108,11 +108,11 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analy
   return {
     readsChanges: calls('changes'),
     readsRowid: calls('last_insert_rowid'),
-    readsTotal: calls('total_changes'),
+    readsTotalChanges: calls('total_changes'),
     setsChanges: isRowChange || (kind === 'schema' && dropsTable(sql) && 'maybe'),
     setsRowid: hasRowid && /update/i.test(sql) && keywordsOf(sql).has('UPDATE') ? 'maybe' : hasRowid,
     insertedTable: table?.kind === 'ordinary' && !effects.writtenByTriggers.has(table.name) ? table : undefined,
-    changesOthers:
+    changesRowsIndirectly:
       effects.firesTriggers ||
       effects.writesTemp ||
       written.length > 1 ||
@@ -121,7 +121,7 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analy
 }
 
 function hasSelfReferencingAction({ foreignKeys, foldedName }: TableShape): boolean {
-  return foreignKeys.some((key) => key.acts && foldCase(key.parent) === foldedName);
+  return foreignKeys.some((key) => key.hasChildChangingAction && foldCase(key.parent) === foldedName);
 }
 
 /** Reads the TEMP tables, which the catalogue lacks. `wr` is 1 for a table WITHOUT ROWID. */
@@ -176,7 +176,7 @@ export class WriterCounters {
   }
 
   /** The current counters of SQLite's connection. */
-  get native(): RawCounters {
+  get connectionCounters(): RawCounters {
     const [changes, totalChanges, lastInsertRowid] = this.#selectCounters.get() as unknown as readonly [
       bigint,
       bigint,
@@ -189,7 +189,7 @@ export class WriterCounters {
    * Runs a statement once. Call this right around it: savepoints, other triggers and attempts that were undone change SQLite's counters.
    * @param run returns SQLite's values after the statement
    */
-  attempt(use: CounterUse, client: ConnectionCounters, run: () => StatementResult): StatementResult {
+  runWithClientCounters(use: CounterUse, client: ConnectionCounters, run: () => StatementResult): StatementResult {
     const { setsRowid, insertedTable } = use;
     // Capture triggers show whether an upsert has inserted a row, which is cheaper than setting the last rowid before.
     const isWatched = setsRowid === 'maybe' && insertedTable !== undefined && this.#capture.watchInserts(insertedTable);
@@ -204,23 +204,27 @@ export class WriterCounters {
     return isSame ? result : { ...result, changes, lastInsertRowid };
   }
 
-  #recordChanges({ setsChanges, changesOthers }: CounterUse, before: RawCounters | undefined): void {
+  #recordChanges({ setsChanges, changesRowsIndirectly }: CounterUse, before: RawCounters | undefined): void {
     this.#hasSetChanges = setsChanges === true;
     this.#totalChanges = undefined;
-    if (before !== undefined && (changesOthers || setsChanges === 'maybe')) {
-      const { changes, totalChanges: total } = this.native;
+    if (before !== undefined && (changesRowsIndirectly || setsChanges === 'maybe')) {
+      const { changes, totalChanges: total } = this.connectionCounters;
       this.#totalChanges = Number(total - before.totalChanges);
       this.#hasSetChanges ||= setsChanges === 'maybe' && (total !== before.totalChanges || changes !== before.changes);
     }
   }
 
   /** The counters of a client after its statement, whose last attempt has given this result. */
-  after(client: ConnectionCounters, { changes, lastInsertRowid }: StatementResult): ConnectionCounters {
+  countersAfterStatement(
+    client: ConnectionCounters,
+    { changes, lastInsertRowid }: StatementResult,
+  ): ConnectionCounters {
     if (!this.#hasSetChanges) {
       return client;
     }
-    const { auditedTotal, spilledRows } = this.#capture;
-    const total = this.#totalChanges === undefined ? (auditedTotal ?? changes) : this.#totalChanges - spilledRows;
+    const { auditedTotalChanges, spilledRows } = this.#capture;
+    const total =
+      this.#totalChanges === undefined ? (auditedTotalChanges ?? changes) : this.#totalChanges - spilledRows;
     return {
       changes,
       totalChanges: client.totalChanges + total,
@@ -241,17 +245,17 @@ export class WriterCounters {
     const sentinelChanges = use.setsChanges === 'maybe' ? 1 : undefined;
     const changes = use.readsChanges ? client.changes : sentinelChanges;
     const rowid = use.readsRowid ? client.lastInsertRowid : needsRowidSentinel ? sentinelRowid : undefined;
-    const needsTotal = use.changesOthers && this.#capture.auditedTotal === undefined;
-    if (changes === undefined && rowid === undefined && !use.readsTotal && !needsTotal) {
+    const needsTotal = use.changesRowsIndirectly && this.#capture.auditedTotalChanges === undefined;
+    if (changes === undefined && rowid === undefined && !use.readsTotalChanges && !needsTotal) {
       return undefined;
     }
-    let rawCounters = this.native;
+    let rawCounters = this.connectionCounters;
     if (
       BigInt(changes ?? rawCounters.changes) !== rawCounters.changes ||
       (rowid ?? rawCounters.lastInsertRowid) !== rawCounters.lastInsertRowid
     ) {
       this.#setConnectionCounters(changes ?? 1, rowid ?? rawCounters.lastInsertRowid);
-      rawCounters = this.native;
+      rawCounters = this.connectionCounters;
     }
     this.#clientTotal.offset = rawCounters.totalChanges - BigInt(client.totalChanges);
     return rawCounters;

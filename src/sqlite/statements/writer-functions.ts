@@ -16,12 +16,12 @@ import { firstKeyword, foldCase } from '../sql/tokenizer.ts';
 import { sqlError } from '../sqlite-errors.ts';
 import { isBuiltIn } from './built-in-functions.ts';
 import {
-  calledByReplicas,
   calledFunctions,
+  createsViewOrTrigger,
+  functionsCalledByReplicas,
   hasSameSignature,
   noFunctions,
   type ProgramFunction,
-  runsOnlyOnPrimary,
   scalarFunction,
 } from './program-functions.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
@@ -78,7 +78,8 @@ export class WriterFunctions {
     for (const called of effects.functions) {
       this.#requireCallable(foldCase(called));
     }
-    const storesDefinition = effects.changesSchema && effects.tableFromSelect === undefined && !runsOnlyOnPrimary(sql);
+    const storesDefinition =
+      effects.changesSchema && effects.tableFromSelect === undefined && !createsViewOrTrigger(sql);
     const inDefinition = storesDefinition ? this.#firstUsableAmong(calledFunctions(sql)) : undefined;
     if (inDefinition !== undefined) {
       throw missingOnReplicasError(`the definition of a table or index cannot call ${inDefinition}() of this program`);
@@ -97,7 +98,7 @@ export class WriterFunctions {
   #requireCallable(name: string): void {
     const sameNamed = this.#clientFunctions.filter((defined) => defined.name === name);
     if (sameNamed.some((defined) => !this.#usableFunctions.includes(defined))) {
-      throw onlyInQueries(name, 'replication needs the function of SQLite with this name');
+      throw functionOnlyInQueriesError(name, 'replication needs the function of SQLite with this name');
     }
     if (sameNamed.length === 0 && this.#registeredFunctions.some((registered) => registered.name === name)) {
       throw noSuchFunctionError(name);
@@ -129,9 +130,9 @@ export class WriterFunctions {
    */
   #selectUsable(functions: readonly ProgramFunction[]): readonly ProgramFunction[] {
     const unreserved = functions.filter((candidate) => !isReserved(candidate));
-    const calls = this.#callsOfSchema(unreserved.filter((candidate) => !candidate.isIndexable));
+    const calls = this.#callsOfSchema(unreserved.filter((candidate) => !candidate.isAllowedInIndex));
     return unreserved.filter(
-      (candidate) => candidate.isIndexable || !calls.some(({ called }) => called.has(candidate.name)),
+      (candidate) => candidate.isAllowedInIndex || !calls.some(({ called }) => called.has(candidate.name)),
     );
   }
 
@@ -142,7 +143,10 @@ export class WriterFunctions {
   #callsOfSchema(functions: readonly ProgramFunction[]): { table: string; called: ReadonlySet<string> }[] {
     const query = "SELECT tbl_name, sql FROM main.sqlite_schema WHERE type IN ('table', 'index') AND sql NOT NULL";
     const rows = functions.some(({ name }) => isBuiltIn(name)) ? this.#db.prepare(query).all() : [];
-    return rows.map(({ tbl_name: table, sql }) => ({ table: String(table), called: calledByReplicas(String(sql)) }));
+    return rows.map(({ tbl_name: table, sql }) => ({
+      table: String(table),
+      called: functionsCalledByReplicas(String(sql)),
+    }));
   }
 
   /** The first of these names that is a usable function of the present client. */
@@ -183,7 +187,7 @@ function missingOnReplicasError(what: string): QuorateError {
 }
 
 /** The error for a function of the program that the writer cannot call. */
-export function onlyInQueries(name: string, reason: string): QuorateError {
+export function functionOnlyInQueriesError(name: string, reason: string): QuorateError {
   return new QuorateError('UNSUPPORTED_STATEMENT', `no such function: ${name} in writes, because ${reason}`, {
     hint: 'Use it only in queries before BEGIN IMMEDIATE or the first write of a transaction, or pass its result as a parameter.',
   });

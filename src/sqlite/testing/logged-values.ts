@@ -4,7 +4,7 @@ import { readRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { operationKinds, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, listOperations, rowChanges, rowId } from '../operations/row-changes.ts';
-import { isSame } from '../operations/row-image.ts';
+import { isSameStoredValue } from '../operations/row-image.ts';
 import type { PrimaryConnection } from '../primary-connection.ts';
 
 interface LoggedRow {
@@ -20,7 +20,7 @@ interface LoggedRow {
  * Rows before a schema change are skipped, because their tables and columns may have moved.
  */
 export function assertLoggedValues(primary: PrimaryConnection, operations: Uint8Array): void {
-  const { db, catalogue } = primary.merging;
+  const { db, catalogue } = primary.mergeConnection;
   for (const { table, key, values } of lastValues(afterSchemaChanges(operations))) {
     const shape = catalogue.current.tables.get(table);
     const stored = shape && readRow(db, shape, key);
@@ -29,7 +29,7 @@ export function assertLoggedValues(primary: PrimaryConnection, operations: Uint8
       ...key.map((logged, i) => ({ logged, found: stored.key[i] })),
       ...Array.from(values, ([column, logged]) => ({ logged, found: stored.values[column] })),
     ];
-    for (const { logged, found } of pairs.filter((pair) => !isSame(pair.logged, pair.found))) {
+    for (const { logged, found } of pairs.filter((pair) => !isSameStoredValue(pair.logged, pair.found))) {
       assert.deepEqual({ table, value: logged }, { table, value: found });
     }
   }
@@ -48,7 +48,7 @@ function lastValues(operations: Uint8Array): Iterable<LoggedRow> {
     rows.delete(id);
     if (change.kind !== rowItems.delete) {
       for (const [i, value] of change.after.entries()) {
-        values.set(change.kind === rowItems.insert ? i : (change.changed[i] as number), value);
+        values.set(change.kind === rowItems.insert ? i : (change.changedColumns[i] as number), value);
       }
       const key = [...(isRekeyed(change) ? change.newKey : change.key)];
       rows.set(rowId(table.name, key), { table: table.name, key, values });

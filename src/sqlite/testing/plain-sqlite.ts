@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { compactFile } from '../files/compaction.ts';
-import { checkParsedSchema } from '../schema/sqlite-tables.ts';
+import { refreshParsedSchema } from '../schema/sqlite-tables.ts';
 import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { SqlValue, Statement, TransactionPragmas } from '../types.ts';
@@ -17,7 +17,7 @@ export interface Success {
 }
 
 export const noChanges: Success = { changes: 0, rows: [] };
-export const violatedKey = 'FOREIGN KEY constraint failed';
+export const foreignKeyErrorMessage = 'FOREIGN KEY constraint failed';
 
 const largestInteger = 2n ** 63n - 1n;
 const exactRows = { readBigInts: true, returnArrays: true };
@@ -66,10 +66,10 @@ export class PlainSqlite implements Disposable {
     if (/^(SAVEPOINT|RELEASE|ROLLBACK)/.test(statement.sql)) {
       return outcomeOf(() => this.#execute(statement));
     }
-    checkParsedSchema(db);
+    refreshParsedSchema(db);
     db.exec('SAVEPOINT one');
     let outcome = outcomeOf(() => this.#execute(statement));
-    if (db.isTransaction && (onPrimary === violatedKey) !== (outcome === violatedKey)) {
+    if (db.isTransaction && (onPrimary === foreignKeyErrorMessage) !== (outcome === foreignKeyErrorMessage)) {
       db.exec('ROLLBACK TO one');
       outcome = this.#withUpdateTriggers(() => outcomeOf(() => this.#execute(statement)));
     }
@@ -121,7 +121,7 @@ export class PlainSqlite implements Disposable {
   }
 
   /** Whether a table refers to itself with ON DELETE or ON UPDATE SET NULL: SQLite may then forget to look for parents. */
-  get setsOwnNull(): boolean {
+  get hasSelfReferencingSetNull(): boolean {
     const sql = `SELECT 1 FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS key
       WHERE s.type = 'table' AND key."table" = s.name COLLATE NOCASE AND 'SET NULL' IN (key.on_update, key.on_delete)`;
     return this.#db.prepare(sql).get() !== undefined;

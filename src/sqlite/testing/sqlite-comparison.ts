@@ -10,7 +10,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { identifierOf, tokenize } from '../sql/tokenizer.ts';
 import type { CapturedTransaction, Statement, TransactionPragmas } from '../types.ts';
 import { assertLoggedValues } from './logged-values.ts';
-import { contentOf, noChanges, type Outcome, PlainSqlite, violatedKey } from './plain-sqlite.ts';
+import { contentOf, foreignKeyErrorMessage, noChanges, type Outcome, PlainSqlite } from './plain-sqlite.ts';
 import { ReplicatedPair } from './replicated-pair.ts';
 
 /** What was compared when a difference was found. */
@@ -81,13 +81,13 @@ export class SqliteComparison implements Disposable {
     return this.#inClient;
   }
 
-  get comparesPlain(): boolean {
+  get comparesWithPlainSqlite(): boolean {
     return this.#plainSqlite !== undefined;
   }
 
   /** SQLite damages its file when a trigger deletes the row that an upsert is about to update. Nothing can be compared after that. */
   get isDamaged(): boolean {
-    return findDamage(this.pair.primary.merging.db, 'integrity') !== undefined;
+    return findDamage(this.pair.primary.mergeConnection.db, 'integrity') !== undefined;
   }
 
   /** Runs one transaction in which nothing may fail, and compares. */
@@ -113,7 +113,7 @@ export class SqliteComparison implements Disposable {
       outcomes.push(this.endClient());
     }
     this.commit();
-    assert.ok(this.comparesPlain, 'SQLite alone has done the same');
+    assert.ok(this.comparesWithPlainSqlite, 'SQLite alone has done the same');
     return outcomes.map((outcome) => (typeof outcome === 'string' ? outcome : outcome.changes));
   }
 
@@ -134,7 +134,7 @@ export class SqliteComparison implements Disposable {
 
   execute(statement: Statement): Outcome {
     this.beginClient();
-    const schema = this.pair.primary.merging.catalogue.current;
+    const schema = this.pair.primary.mergeConnection.catalogue.current;
     const result = this.#catchClientError(() => this.pair.primary.run(statement, { bigint: true }));
     const outcome = isQuorateError(result) ? result.message : result;
     if (this.#plainSqlite !== undefined && !this.#isRefusal(result)) {
@@ -173,7 +173,7 @@ export class SqliteComparison implements Disposable {
     if (this.#plainSqlite !== undefined && !this.#isRefusal(result)) {
       const onPlainSqlite = this.#plainSqlite.commit();
       if (this.#isFailedFts3Commit(onPlainSqlite)) {
-        this.dropPlain();
+        this.stopComparingWithPlainSqlite();
       } else {
         this.#compare(this.#plainSqlite, outcome, onPlainSqlite);
       }
@@ -220,7 +220,7 @@ export class SqliteComparison implements Disposable {
       if (!isQuorateError(error) || !this.#isFailedFts3Commit(error.message)) {
         throw error;
       }
-      this.dropPlain();
+      this.stopComparingWithPlainSqlite();
       this.pair.recover(this.#batch);
     }
   }
@@ -230,7 +230,7 @@ export class SqliteComparison implements Disposable {
    * created. A primary then recovers the transaction from its log.
    */
   #isFailedFts3Commit(outcome: Outcome): boolean {
-    const { tables } = this.pair.primary.merging.catalogue.current;
+    const { tables } = this.pair.primary.mergeConnection.catalogue.current;
     const lacksTable = ({ name, sql }: TableShape) => /USING fts3/i.test(sql) && !tables.has(`${name}_stat`);
     return outcome === 'SQL logic error' && tables.values().some(lacksTable);
   }
@@ -251,7 +251,7 @@ export class SqliteComparison implements Disposable {
   }
 
   /** From now on, only the primary and its replica are compared. */
-  dropPlain(): void {
+  stopComparingWithPlainSqlite(): void {
     this.#plainSqlite?.[Symbol.dispose]();
     this.#plainSqlite = undefined;
   }
@@ -270,7 +270,7 @@ export class SqliteComparison implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.dropPlain();
+    this.stopComparingWithPlainSqlite();
     this.pair[Symbol.dispose]();
   }
 
@@ -292,11 +292,14 @@ export class SqliteComparison implements Disposable {
 
   #compare(plain: PlainSqlite, onPrimary: Outcome, onPlainSqlite: Outcome): void {
     if (plain.choosesRandomRowids) {
-      return this.dropPlain();
+      return this.stopComparingWithPlainSqlite();
     }
-    if ((onPrimary === violatedKey) !== (onPlainSqlite === violatedKey) && (plain.setsOwnNull || plain.hasOrphans)) {
+    if (
+      (onPrimary === foreignKeyErrorMessage) !== (onPlainSqlite === foreignKeyErrorMessage) &&
+      (plain.hasSelfReferencingSetNull || plain.hasOrphans)
+    ) {
       // SQLite has miscounted the rows without a parent (see `PlainSqlite.run`), so it is no model any more.
-      return this.dropPlain();
+      return this.stopComparingWithPlainSqlite();
     }
     if (typeof onPrimary === 'string' || typeof onPlainSqlite === 'string') {
       return expectEqual('outcome', onPrimary, onPlainSqlite);

@@ -1,11 +1,11 @@
-import { checkView } from '../../../src/cluster/coordinator.ts';
+import { checkListingSize } from '../../../src/cluster/coordinator.ts';
 import type {
   CommitAnswer,
   Coordinator,
   CoordinatorChange,
   CoordinatorCondition,
   CoordinatorEntry,
-  CoordinatorView,
+  CoordinatorListing,
   MirrorUpdate,
 } from '../../../src/cluster/interface.ts';
 import type { SimulatedTime } from '../simulated-time.ts';
@@ -84,9 +84,9 @@ export class CoordinatorServer {
   }
 
   /** @throws QuorateError RESULT_TOO_LARGE */
-  list(prefix: string): CoordinatorView {
+  list(prefix: string): CoordinatorListing {
     const entries = [...this.#entries.values()].filter(({ key }) => key.startsWith(prefix));
-    checkView(prefix, entries);
+    checkListingSize(prefix, entries);
     return { revision: this.#revision, entries: entries.sort((a, b) => Buffer.compare(bytes(a), bytes(b))) };
   }
 
@@ -158,7 +158,7 @@ export function directCoordinator(server: CoordinatorServer): Coordinator {
     renew: async (conditions, changes) => server.commit(conditions, changes),
     mirror: (prefix, listener) => {
       const deliver = () => {
-        const update = feed.take((key) => listener.wants(key));
+        const update = feed.take((key) => listener.wantsKey(key));
         if (update !== undefined) {
           listener.update(update);
         }

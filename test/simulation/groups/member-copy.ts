@@ -51,7 +51,7 @@ export class MemberCopy {
 
   /** The database while it is open, and its writer works. */
   get database(): Database | undefined {
-    return this.node.running?.writers.isAlive(this.name) ? this.managed?.opened : undefined;
+    return this.node.running?.writers.isAlive(this.name) ? this.managed?.openDatabase : undefined;
   }
 
   /** Whether it is primary, and may answer for its term. */
@@ -185,11 +185,11 @@ export class MemberCopy {
 
   /** Its state in one line, for a failed seed. */
   describe(): string {
-    const { state = 'missing', opened, idle, replicatorStatus, failure } = this.managed ?? {};
-    const { tip = -1, applied = -1 } = opened?.positions() ?? idle?.positions ?? {};
+    const { state = 'missing', openDatabase, idleSummary, replicatorStatus, failure } = this.managed ?? {};
+    const { tip = -1, applied = -1 } = openDatabase?.positions() ?? idleSummary?.positions ?? {};
     const leader = this.node.running?.server?.node.groups?.find(this.name)?.leader;
     return [
-      `${this.node.name} is ${state} as ${opened?.settings.role} at tip ${tip} applied ${applied}`,
+      `${this.node.name} is ${state} as ${openDatabase?.settings.role} at tip ${tip} applied ${applied}`,
       `knows ${leader?.member.name ?? 'nobody'} of term ${leader?.term ?? 0}`,
       `${replicatorStatus?.state ?? 'no replicator'} ${replicatorStatus?.reason ?? ''} ${failure?.message ?? ''}`,
     ].join(', ');

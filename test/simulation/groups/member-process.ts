@@ -14,7 +14,7 @@ import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
 import { Groups } from '../../../src/node/group/groups.ts';
 import { RoleHooks } from '../../../src/node/group/role-hooks.ts';
 import { OpenDatabases, openLimits } from '../../../src/node/idle/open-databases.ts';
-import { ChangesOfUpstreams } from '../../../src/node/idle/upstream-changes.ts';
+import { UpstreamChangesPool } from '../../../src/node/idle/upstream-changes.ts';
 import { WaitingReplicas } from '../../../src/node/idle/waiting-replicas.ts';
 import type { Node } from '../../../src/node/interface.ts';
 import { NodeDirectory, type NodeIdentity } from '../../../src/node/node-directory.ts';
@@ -22,7 +22,7 @@ import type { NodeOptions } from '../../../src/node/node-options.ts';
 import type { NodeServices } from '../../../src/node/node-services.ts';
 import {
   CoalescedHeartbeats,
-  DirectBudget,
+  DirectConnectionBudget,
   type GrpcReplicationTransport,
   type ReplicationTransport,
 } from '../../../src/replication/interface.ts';
@@ -154,20 +154,20 @@ export class MemberProcess implements HostedProcess {
       }),
       threads: partial<DataThreads>(this.writers),
       scrubbers: new Set(),
-      copies: new Slots(options.replicationLimits.maxSnapshotCopies),
+      snapshotCopySlots: new Slots(options.replicationLimits.maxSnapshotCopies),
       upstreams: partial<UpstreamClients>(new SimulatedUpstreams(this.#world, this.#endpoint)),
-      writers: { failureOf: () => undefined },
+      writerWatch: { failureOf: () => undefined },
       backups: new NodeBackups(runtime),
       backupPeers: partial({}),
-      open: new OpenDatabases(runtime, openLimits(options.limits)),
-      upstreamChanges: new ChangesOfUpstreams({ runtime, transport, limits: options.replicationLimits }),
-      waiting: new WaitingReplicas({
+      openDatabases: new OpenDatabases(runtime, openLimits(options.limits)),
+      upstreamChanges: new UpstreamChangesPool({ runtime, transport, limits: options.replicationLimits }),
+      waitingReplicas: new WaitingReplicas({
         timers: runtime.timers,
         find: (database) => this.#databases?.find(database),
         membership: (database) => this.#groups?.find(database),
       }),
       heartbeats: new CoalescedHeartbeats(runtime.timers, options.replicationLimits.heartbeatIntervalMs),
-      directBudget: new DirectBudget(runtime.clock),
+      directBudget: new DirectConnectionBudget(runtime.clock),
       endReads: async () => {},
       signal: undefined,
       address: () => ({ host: name, port: nodePort }),
@@ -175,8 +175,8 @@ export class MemberProcess implements HostedProcess {
         const config = this.#groups?.find(database)?.config;
         return config === undefined ? [] : memberReplicas(config);
       },
-      otherMembers: (database) => this.#groups?.commands.others(database) ?? [],
-      find: (database) => this.#databases?.findAwake(database),
+      otherMembers: (database) => this.#groups?.commands.otherDataMembers(database) ?? [],
+      findDatabase: (database) => this.#databases?.findAndWake(database),
       httpUrl: () => undefined,
       groups: () => this.#groups,
     };
@@ -220,14 +220,14 @@ export class MemberProcess implements HostedProcess {
   }
 
   #newNode(services: NodeServices, databases: DatabaseCatalog, groups: Groups): Node {
-    const { runtime, options, identity, readers, upstreams, waiting, heartbeats } = services;
+    const { runtime, options, identity, readers, upstreams, waitingReplicas, heartbeats } = services;
     return partial<Node>({
       runtime,
       options,
       identity,
       readers,
       upstreams,
-      waiting,
+      waitingReplicas,
       heartbeats,
       databases,
       groups,
@@ -238,20 +238,20 @@ export class MemberProcess implements HostedProcess {
       authenticator: partial<Node['authenticator']>({ authenticate: () => nodeIdentity }),
       security: partial<Node['security']>({
         counts: () => ({ users: 1, revokedTokens: 0 }),
-        streams: partial<Node['security']['streams']>({ add: () => () => {} }),
+        permissionWatch: partial<Node['security']['permissionWatch']>({ add: () => () => {} }),
       }),
     });
   }
 
   async stop(): Promise<void> {
-    const { waiting, open, upstreamChanges } = this.#services as NodeServices;
+    const { waitingReplicas, openDatabases, upstreamChanges } = this.#services as NodeServices;
     const reason = new QuorateError('UNAVAILABLE', 'the server is stopping');
     this.#server = undefined;
     for (const database of this.#databases?.list() ?? []) {
       database.endStreams(reason);
     }
-    waiting.endStreams(reason);
-    open[Symbol.dispose]();
+    waitingReplicas.endStreams(reason);
+    openDatabases[Symbol.dispose]();
     upstreamChanges[Symbol.dispose]();
     await this.#groups?.[Symbol.asyncDispose]();
     await this.#databases?.closeAll();

@@ -13,7 +13,7 @@ export function partial<T>(parts: Partial<T>): T {
 /** Another node of the cluster. */
 export const nodeIdentity: Identity = {
   user: 'cluster',
-  keyOwner: undefined,
+  idempotencyKeyOwner: undefined,
   isNode: true,
   tokenId: '',
   isUnscoped: true,

@@ -1,5 +1,5 @@
 import { databaseStatus } from '../../../src/node/databases/database-status.ts';
-import { type Node, predict } from '../../../src/node/interface.ts';
+import { assessCluster, type Node } from '../../../src/node/interface.ts';
 import { type EtcdMember, StatusResponse } from '../../../src/proto/interface.ts';
 
 /** What `quorate status` says on a simulated node. */
@@ -10,6 +10,6 @@ export async function predictionOn(node: Node, etcd: readonly EtcdMember[]) {
     .list()
     .map((managed) => ({ ...databaseStatus(managed, undefined, node.options, nowMs), changeStreams: 0 }));
   const status = { ...StatusResponse.decode(new Uint8Array()), ...node.identity, databases };
-  const { outlook, failures, problems, advice, nodes } = predict({ status, groups, survey, etcd, nowMs });
+  const { outlook, failures, problems, advice, nodes } = assessCluster({ status, groups, survey, etcd, nowMs });
   return { outlook, failures, problems, advice, nodes, hasIdleGroups: survey?.idleGroups.length !== 0 };
 }

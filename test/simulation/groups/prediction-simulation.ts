@@ -321,7 +321,7 @@ export class PredictionSimulation {
   #hasCopy({ plan, copies }: SimulatedGroup): boolean {
     const { txId = 0 } = this.#acknowledged.get(plan.name) ?? {};
     return copies.some(
-      ({ managed }) => ((managed?.opened?.positions() ?? managed?.idle?.positions)?.durable ?? -1) >= txId,
+      ({ managed }) => ((managed?.openDatabase?.positions() ?? managed?.idleSummary?.positions)?.durable ?? -1) >= txId,
     );
   }
 

@@ -81,7 +81,7 @@ export class SimulatedCoordinator implements Coordinator {
       }
       const isCut = calls.isCut(this.#server.name, name) || calls.isCut(watchName, name);
       const isReachable = !this.#server.isDown && !isCut;
-      const update = isReachable ? feed.take((key) => listener.wants(key)) : undefined;
+      const update = isReachable ? feed.take((key) => listener.wantsKey(key)) : undefined;
       if (update !== undefined || !isReachable) {
         isWaiting = true;
         time.after(isReachable ? calls.nextDelayMs() : reconnectMs, process, () => deliver(update));

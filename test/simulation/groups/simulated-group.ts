@@ -1,4 +1,4 @@
-import { mayBeElected, promotionNumbers } from '../../../src/cluster/interface.ts';
+import { computeQuorumSizes, mayBeElected } from '../../../src/cluster/interface.ts';
 import { systemDatabaseName } from '../../../src/node/auth/permissions.ts';
 import { logicalDigest } from '../../../src/sqlite/interface.ts';
 import { checkEqualContent } from '../../histories/commits.ts';
@@ -80,7 +80,7 @@ export class SimulatedGroup {
   async probeReplication(): Promise<void> {
     const { txId = 0 } = (await this.clients?.probeWrite()) ?? {};
     const hasWrite = ({ managed }: MemberCopy) =>
-      ((managed?.opened?.positions() ?? managed?.idle?.positions)?.applied ?? 0) >= txId;
+      ((managed?.openDatabase?.positions() ?? managed?.idleSummary?.positions)?.applied ?? 0) >= txId;
     await until(this.#world, () => this.copies.every(hasWrite));
   }
 
@@ -111,7 +111,7 @@ export class SimulatedGroup {
       return false;
     }
     const others = config.members.filter(({ name }) => name !== primary.node.name);
-    const { answers, holders, votes } = promotionNumbers(config);
+    const { answers, holders, votes } = computeQuorumSizes(config);
     return others.some(mayBeElected) && this.copies.length > Math.max(answers, holders) && others.length >= votes;
   }
 

@@ -1,18 +1,18 @@
 import type {
-  AskPurpose,
   Decision,
   GroupMember,
   LeaseConfirmation,
   MemberPosition,
   MemberView,
   NodeContact,
+  ViewRequestPurpose,
 } from '../../../src/cluster/interface.ts';
 import type { DatabaseSettings, Upstream, Writer } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { NodeClient } from '../../../src/grpc-client/interface.ts';
 import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
 import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
-import { positionOf, viewOf } from '../../../src/node/group/group-wire.ts';
+import { fromWirePosition, fromWireView } from '../../../src/node/group/group-wire.ts';
 import { ViewBatches } from '../../../src/node/group/view-batches.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import type { Endpoint } from './calls.ts';
@@ -43,12 +43,12 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     return { host, port, database, username: 'cluster', password: 'secret' };
   }
 
-  async ask(member: GroupMember, database: string, purpose?: AskPurpose): Promise<MemberView> {
+  async requestView(member: GroupMember, database: string, purpose?: ViewRequestPurpose): Promise<MemberView> {
     if (purpose === 'status') {
-      return viewOf(await this.view(member, database));
+      return fromWireView(await this.view(member, database));
     }
     const request = { database, isCandidate: purpose === 'election' };
-    return viewOf(await this.#query(member, ({ membership }) => membership.ask.run(request, caller)));
+    return fromWireView(await this.#query(member, ({ membership }) => membership.ask.run(request, caller)));
   }
 
   view(member: GroupMember, database: string): Promise<wire.MemberView> {
@@ -59,7 +59,10 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     return (await this.#askNode(node, { databases }, limitMs)).views;
   }
 
-  async report(node: NodeContact, unsharedWith: string): Promise<Pick<wire.NodeReport, 'unshared' | 'transactions'>> {
+  async requestNodeReport(
+    node: NodeContact,
+    unsharedWith: string,
+  ): Promise<Pick<wire.NodeReport, 'unshared' | 'transactions'>> {
     const { unshared, transactions } = await this.#askNode(node, { databases: [], unsharedWith }, callLimitMs);
     return { unshared, transactions };
   }
@@ -82,12 +85,17 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     await this.#query(node, ({ membership }) => membership.confirmLease.run(request, caller));
   }
 
-  async promise(member: GroupMember, database: string, term: number, candidate: string): Promise<MemberPosition> {
+  async requestPromise(
+    member: GroupMember,
+    database: string,
+    term: number,
+    candidate: string,
+  ): Promise<MemberPosition> {
     const request = { database, term, candidate, member: member.nodeId };
-    return positionOf(await this.#query(member, ({ membership }) => membership.promise.run(request, caller)));
+    return fromWirePosition(await this.#query(member, ({ membership }) => membership.promise.run(request, caller)));
   }
 
-  async confirm(member: GroupMember, database: string, term: number, forMs: number): Promise<void> {
+  async confirmPrimary(member: GroupMember, database: string, term: number, forMs: number): Promise<void> {
     const request = { database, term, forMs: Math.round(forMs), member: member.nodeId };
     await this.#query(member, ({ membership }) => membership.confirm.run(request, caller));
   }
@@ -96,7 +104,7 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     await this.#command(member, ({ membership }) => membership.takeOver.run({ database }, caller));
   }
 
-  change(member: GroupMember, request: wire.ChangeGroupRequest): Promise<wire.Group> {
+  changeGroup(member: GroupMember, request: wire.ChangeGroupRequest): Promise<wire.Group> {
     return this.#command(member, ({ membership }) => membership.change.run(request, caller));
   }
 

@@ -1,7 +1,7 @@
 /** How a node reaches the simulated etcd: as its administrator, and as a client of its store. */
 import type { EtcdAddress } from '../../../src/cluster/etcd-session.ts';
-import type { FoundCluster, Lineage } from '../../../src/cluster/managed-etcd/etcd-administration.ts';
-import type { Administration } from '../../../src/cluster/managed-etcd/etcd-program.ts';
+import type { EtcdClusterDescription, Lineage } from '../../../src/cluster/managed-etcd/etcd-administration.ts';
+import type { EtcdAdminClient } from '../../../src/cluster/managed-etcd/etcd-program.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { etcd } from '../../../src/proto/interface.ts';
 import type { Timers } from '../../../src/runtime/interface.ts';
@@ -35,7 +35,7 @@ function refusal(reason: string): QuorateError {
   return new QuorateError('COORDINATOR_UNAVAILABLE', reason);
 }
 
-export class SimulatedAdministration implements Administration {
+export class SimulatedAdministration implements EtcdAdminClient {
   readonly #network: EtcdNetwork;
   readonly #addresses: Addresses;
   readonly #timers: Timers;
@@ -46,7 +46,7 @@ export class SimulatedAdministration implements Administration {
     this.#timers = timers;
   }
 
-  async list(): Promise<readonly etcd.Member[]> {
+  async listMembers(): Promise<readonly etcd.Member[]> {
     return (await this.#answering()).data.last.members;
   }
 
@@ -61,7 +61,7 @@ export class SimulatedAdministration implements Administration {
     throw refusal('no member answers');
   }
 
-  async add(peerUrl: string): Promise<readonly etcd.Member[]> {
+  async addLearner(peerUrl: string): Promise<readonly etcd.Member[]> {
     await this.#change(({ members }, connected) => {
       if (members.some(({ isLearner, peerUrls }) => isLearner || peerUrls.includes(peerUrl))) {
         throw refusal('too many learner members, or the address is in use');
@@ -72,7 +72,7 @@ export class SimulatedAdministration implements Administration {
       const added = { ID: this.#network.logs.newId(), name: '', peerUrls: [peerUrl], clientUrls: [], isLearner: true };
       return { members: [...members, added] };
     });
-    return await this.list();
+    return await this.listMembers();
   }
 
   /** Like etcd, this does not ask whether the learner still runs. */
@@ -85,7 +85,7 @@ export class SimulatedAdministration implements Administration {
     });
   }
 
-  remove(id: bigint): Promise<void> {
+  removeMember(id: bigint): Promise<void> {
     return this.#change(({ members, removedIds }, connected) => {
       const others = members.filter(({ ID }) => ID !== id);
       const voters = others.filter(({ isLearner }) => !isLearner);
@@ -99,7 +99,7 @@ export class SimulatedAdministration implements Administration {
     });
   }
 
-  move(id: bigint, peerUrl: string): Promise<void> {
+  updatePeerUrl(id: bigint, peerUrl: string): Promise<void> {
     return this.#change(({ members }) => ({
       members: members.map((one) => (one.ID === id ? { ...one, peerUrls: [peerUrl] } : one)),
     }));
@@ -128,7 +128,7 @@ export class SimulatedAdministration implements Administration {
     return { header, version: '3.5.0', dbSize: 1n, dbSizeInUse: 1n, leader, errors: [] };
   }
 
-  async describe(address: EtcdAddress): Promise<FoundCluster> {
+  async describeCluster(address: EtcdAddress): Promise<EtcdClusterDescription> {
     await this.#timers.sleep(1);
     const [member] = votersAt(this.#network, () => [address]);
     if (member === undefined) {
@@ -146,7 +146,7 @@ export class SimulatedAdministration implements Administration {
   }
 
   /** All members read the store of their leader, so none diverges. One with a conflicting log serves no client. */
-  async revision(): ReturnType<Administration['revision']> {
+  async revision(): ReturnType<EtcdAdminClient['revision']> {
     return { clusterId: 0n, revision: 0n };
   }
 
@@ -155,7 +155,7 @@ export class SimulatedAdministration implements Administration {
     return [];
   }
 
-  async disarm(): Promise<void> {}
+  async disarmSpaceAlarm(): Promise<void> {}
 
   async compact(): Promise<void> {}
 

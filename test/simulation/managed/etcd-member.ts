@@ -67,12 +67,12 @@ export class EtcdMemberProcess implements RunningEtcd {
     return this.#life.alive && !this.#hasEnded && this.damage === undefined;
   }
 
-  get begun(): Promise<QuorateError | undefined> {
+  get startOutcome(): Promise<QuorateError | undefined> {
     return this.#begun.promise;
   }
 
-  begunUnless(): Promise<QuorateError | undefined> {
-    return this.begun;
+  awaitStart(): Promise<QuorateError | undefined> {
+    return this.startOutcome;
   }
 
   store(data: MemberData): void {

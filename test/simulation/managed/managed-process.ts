@@ -81,7 +81,7 @@ export class ManagedProcess extends MemberProcess {
   }
 
   protected override identityIn(directory: NodeDirectory): NodeIdentity {
-    return directory.identity(this.#surroundings.nodeName);
+    return directory.loadIdentity(this.#surroundings.nodeName);
   }
 
   protected override newOptions(): NodeOptions {
@@ -110,7 +110,7 @@ export class ManagedProcess extends MemberProcess {
       await databases.create(name, standalonePrimary);
     }
     // Members count only when they have a transaction. In a server, the first user is one.
-    const users = databases.find(systemDatabaseName)?.opened;
+    const users = databases.find(systemDatabaseName)?.openDatabase;
     if (users?.settings.role === 'primary' && users.positions().tip === 0) {
       await users.writer.transact([{ sql: 'CREATE TABLE users (name)' }]);
     }
@@ -134,7 +134,7 @@ export class ManagedProcess extends MemberProcess {
     return {
       version: async () => '3.5',
       askClusterVersion: async (members) => (members.some(({ host }) => network.serving(host)) ? '3.5' : undefined),
-      administer: (addresses, { timers }) => new SimulatedAdministration(network, addresses, timers),
+      createAdminClient: (addresses, { timers }) => new SimulatedAdministration(network, addresses, timers),
       start(options) {
         const member = new EtcdMemberProcess(options, { life, files }, network.logs);
         network.add(member);

@@ -1,6 +1,6 @@
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
-import { storeBegin } from '../../../src/cluster/interface.ts';
+import { storeEtcdBootstrap } from '../../../src/cluster/interface.ts';
 import { dataFolder, urlOf } from '../../../src/cluster/managed-etcd/member-options.ts';
 import { defaultDatabaseLimits, defaultReplicationLimits } from '../../../src/config/interface.ts';
 import { etcdFolder } from '../../../src/node/admission/node-folder.ts';
@@ -100,8 +100,8 @@ export class SimulatedMachines implements OperatedCluster {
     return node;
   }
 
-  #prepare({ machine }: ManagedNode, begin: Parameters<typeof storeBegin>[1]): void {
-    storeBegin(etcdFolder(machine.directory), begin, partial<Runtime>({ files: machine.files }));
+  #prepare({ machine }: ManagedNode, begin: Parameters<typeof storeEtcdBootstrap>[1]): void {
+    storeEtcdBootstrap(etcdFolder(machine.directory), begin, partial<Runtime>({ files: machine.files }));
   }
 
   async create(name: MachineName): Promise<void> {
@@ -167,13 +167,13 @@ export class SimulatedMachines implements OperatedCluster {
 
   status(name: MachineName): Promise<Status> {
     return this.#ask(name, commandMs, async ({ node }, { admission }) => {
-      const etcd = await admission.members();
+      const etcd = await admission.etcdMembers();
       return { ...(await predictionOn(node, etcd)), etcd };
     });
   }
 
   remove(through: MachineName, name: string, options: { readonly force: boolean }): Promise<LossReport> {
-    return this.#ask(through, commandMs, (_server, { admission }) => admission.remove(name, options));
+    return this.#ask(through, commandMs, (_server, { admission }) => admission.removeLostNode(name, options));
   }
 
   async forceFailover(through: MachineName, database: string, to: string): Promise<void> {

@@ -8,7 +8,7 @@ const rowsKept: Mutation = {
   ...faithful,
   name: 'a publication that keeps rows that no longer match',
   install: () =>
-    patch(CapturedRows.prototype, 'attempt', (original) => {
+    patch(CapturedRows.prototype, 'tryApply', (original) => {
       return function (this: CapturedRows, table, change) {
         return change.kind === rowItems.delete || original.call(this, table, change);
       };

@@ -43,9 +43,9 @@ export class PublishingProcess extends NodeProcess {
     }
   }
 
-  #opened(): { opened: Database | undefined; replicatorStatus: undefined } {
+  #opened(): { openDatabase: Database | undefined; replicatorStatus: undefined } {
     const { isHealthy, database } = this.#source;
-    return { opened: isHealthy ? database : undefined, replicatorStatus: undefined };
+    return { openDatabase: isHealthy ? database : undefined, replicatorStatus: undefined };
   }
 
   /** As the command that creates a publication, which is repeated when it fails. */

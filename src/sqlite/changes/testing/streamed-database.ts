@@ -107,7 +107,7 @@ function contentOf(file: string): Content {
 }
 
 /** Reads the changes of a database from its position at the start on, and replays them. */
-export class ReaderAtWork implements Disposable {
+export class CheckingConsumer implements Disposable {
   readonly #database: StreamedDatabase;
   readonly #reader: ChangeReader;
   position: number;
@@ -128,7 +128,7 @@ export class ReaderAtWork implements Disposable {
     const { log } = this.#database;
     const range = log.slice(this.position, this.#reader.pin().txId);
     const decoded = range.map((record) => [...this.#reader.lookAhead(record)]);
-    while (!this.#reader.complete()) {}
+    while (!this.#reader.fillMissingValues()) {}
     this.#reader.unpin();
     // Long ranges are decoded a second time.
     const readsAgain = range.length > 10;

@@ -9,15 +9,15 @@ import type { StoredRow } from '../../digest/stored-rows.ts';
 import type { StoredValue } from '../../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../../operations/operation-format.ts';
 import {
-  keyBytesOf,
-  keysOf,
+  keyBytesOfRowId,
+  keysOfChange,
   type RowChange,
   rowChanges,
   rowId,
   type SourceRecord,
-  tableOf,
+  tableOfRowId,
 } from '../../operations/row-changes.ts';
-import { decodeValues, isSame, readableValues } from '../../operations/row-image.ts';
+import { decodeValues, isSameStoredValue, readableValues } from '../../operations/row-image.ts';
 import type { TableShape } from '../../schema/table-shape.ts';
 import { type ChangeTime, isLater } from '../merge-positions.ts';
 import { readRules } from '../row-resolver.ts';
@@ -46,7 +46,7 @@ function rowEffectsOf(record: SourceRecord): Map<string, RowEffect> {
     return effect;
   };
   for (const { table, change } of rowChanges(record.operations)) {
-    const isMoved = (change.flags & changeFlags.rekeyed) !== 0;
+    const isMoved = (change.flags & changeFlags.keyChanged) !== 0;
     const old = effectOn(table.name, change.key);
     const target = isMoved ? effectOn(table.name, change.newKey) : old;
     old.isDeleted = isMoved || change.kind === rowItems.delete;
@@ -60,8 +60,8 @@ function rowEffectsOf(record: SourceRecord): Map<string, RowEffect> {
   return rows;
 }
 
-function recordValues(old: RowEffect, target: RowEffect, { kind, changed, before, after }: RowChange): void {
-  const columnOf = (i: number) => (kind === rowItems.update ? (changed[i] as number) : i);
+function recordValues(old: RowEffect, target: RowEffect, { kind, changedColumns, before, after }: RowChange): void {
+  const columnOf = (i: number) => (kind === rowItems.update ? (changedColumns[i] as number) : i);
   for (const [i, value] of kind === rowItems.insert ? [] : before.entries()) {
     for (const row of new Set([old, target])) {
       if (!row.seen.has(columnOf(i)) && !row.written.has(columnOf(i))) {
@@ -70,7 +70,7 @@ function recordValues(old: RowEffect, target: RowEffect, { kind, changed, before
     }
   }
   for (const [i, value] of kind === rowItems.delete ? [] : after.entries()) {
-    if (kind === rowItems.insert || target !== old || !isSame(before[i], value)) {
+    if (kind === rowItems.insert || target !== old || !isSameStoredValue(before[i], value)) {
       target.written.set(columnOf(i), value);
       target.allWrites.push([columnOf(i), value]);
     }
@@ -81,15 +81,15 @@ function recordValues(old: RowEffect, target: RowEffect, { kind, changed, before
  * Merges a transaction, and checks that each write of it and each write that it has overwritten is visible or logged as lost, and
  * that the later one won.
  */
-export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRecord): void {
-  const { db, catalogue } = hub.connection.merging;
-  const tableNamed = (id: string) => catalogue.current.tables.get(tableOf(id)) as TableShape;
+export function mergeAndCheck(hub: MergeNode, member: MergeNode, record: SourceRecord): void {
+  const { db, catalogue } = hub.connection.mergeConnection;
+  const tableNamed = (id: string) => catalogue.current.tables.get(tableOfRowId(id)) as TableShape;
   const read = (id: string) => hub.rowAt(id);
   const changed = rowEffectsOf(record);
   const before = new Map([...changed.keys()].map((id) => [id, read(id)]));
   const last = Number(db.prepare('SELECT max(id) AS id FROM quorate_conflicts').get()?.['id'] ?? 0);
   const tip = hub.lastTxId;
-  const { seen, ...received } = hub.received(member, record);
+  const { seen, ...received } = hub.toReceivedRecord(member, record);
   const time = isLater(received, hub.now) ? hub.now : received;
   const seenTxId = seen?.txId ?? Number.POSITIVE_INFINITY;
   // These rows were deleted meanwhile. What has their keys now are other rows, which a deletion does not concern.
@@ -128,9 +128,11 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
   const logged = new Set(conflicts.map(({ table, key }) => `${table} ${key}`));
   const isLogged = (id: string): boolean => {
     const { keyColumns } = tableNamed(id);
-    const key = readableValues(keyColumns, decodeValues(keyBytesOf(id), keyColumns.length));
+    const key = readableValues(keyColumns, decodeValues(keyBytesOfRowId(id), keyColumns.length));
     const from = changed.get(id)?.movedFrom;
-    return logged.has(`${tableOf(id)} ${JSON.stringify(key)}`) || (from !== undefined && from !== id && isLogged(from));
+    return (
+      logged.has(`${tableOfRowId(id)} ${JSON.stringify(key)}`) || (from !== undefined && from !== id && isLogged(from))
+    );
   };
   for (const [id, effect] of changed) {
     if (effect.isDeleted && replaced.has(id)) {
@@ -148,7 +150,7 @@ export function mergeChecked(hub: MergeNode, member: MergeNode, record: SourceRe
   for (const { id, column, value } of winners) {
     const found = read(id)?.values[column];
     const isRefused = conflicts.some(({ rule }) => !decisionRules.test(String(rule)));
-    const isWanted = isSame(found, value) || (typeof value === 'number' && Number(found) === value);
+    const isWanted = isSameStoredValue(found, value) || (typeof value === 'number' && Number(found) === value);
     assert.ok(isRefused || isWanted, `the wrong write has won: ${inspect([id, column, value, found])}`);
   }
   for (const { table, change } of rowChanges(hub.log.at(-1)?.operations ?? new Uint8Array())) {
@@ -162,7 +164,7 @@ const decisionRules = /^(later|earlier|together|min|max|priority .*|.*\.ts)$/;
 /** The rule of each value column. */
 function rulesOf({ connection }: MergeNode, table: TableShape): string[] {
   const rules: string[] = [];
-  for (const { rule, columns } of readRules(connection.merging, table).groups) {
+  for (const { rule, columns } of readRules(connection.mergeConnection, table).groups) {
     for (const column of columns) {
       rules[column] = rule;
     }
@@ -190,20 +192,20 @@ function expectedSums(
 function contestedColumns(effect: RowEffect, row: StoredRow): number[] {
   const { seen, written, isMoved } = effect;
   const isContested = (column: number) =>
-    !isSame(row.values[column], seen.get(column)) &&
+    !isSameStoredValue(row.values[column], seen.get(column)) &&
     !hasWritten(effect, column, row.values[column]) &&
-    !isSame(seen.get(column), written.get(column));
+    !isSameStoredValue(seen.get(column), written.get(column));
   return isMoved === true ? [] : [...written.keys()].filter((column) => seen.has(column) && isContested(column));
 }
 
 function hasWritten({ allWrites }: RowEffect, column: number, value: StoredValue | undefined): boolean {
-  return allWrites.some((each) => each[0] === column && isSame(each[1], value));
+  return allWrites.some((each) => each[0] === column && isSameStoredValue(each[1], value));
 }
 
 /** Whether the hub has deleted a row after a transaction. */
 function wasDeleted({ log }: MergeNode, id: string, seenTxId: number): boolean {
   return log.some(({ txId, operations }) => {
-    const deletes = ({ kind, flags }: RowChange) => kind === rowItems.delete || (flags & changeFlags.rekeyed) !== 0;
+    const deletes = ({ kind, flags }: RowChange) => kind === rowItems.delete || (flags & changeFlags.keyChanged) !== 0;
     const changes = Array.from(rowChanges(operations), ({ table, change }) => {
       return deletes(change) && rowId(table.name, change.key) === id;
     });
@@ -215,8 +217,8 @@ function wasDeleted({ log }: MergeNode, id: string, seenTxId: number): boolean {
 function lastWrite({ log, merged }: MergeNode, id: string, column: number): ChangeTime | undefined {
   const record = log.findLast(({ operations }) =>
     Array.from(rowChanges(operations), ({ table, change }) => {
-      const isWritten = change.kind !== rowItems.update || change.changed.includes(column);
-      return isWritten && keysOf(change).some((key) => rowId(table.name, key) === id);
+      const isWritten = change.kind !== rowItems.update || change.changedColumns.includes(column);
+      return isWritten && keysOfChange(change).some((key) => rowId(table.name, key) === id);
     }).includes(true),
   );
   return record && (merged.get(record)?.time ?? record);
@@ -235,7 +237,7 @@ function describe(
 
 function isEffectVisible({ isDeleted, seen, written }: RowEffect, row: StoredRow | undefined): boolean {
   const isKept = ([column, value]: readonly [number, StoredValue]) =>
-    isSame(row?.values[column], value) || (row !== undefined && isSame(seen.get(column), value));
+    isSameStoredValue(row?.values[column], value) || (row !== undefined && isSameStoredValue(seen.get(column), value));
   return isDeleted ? row === undefined : [...written].every(isKept);
 }
 
@@ -247,8 +249,8 @@ function hubHadSeenValues(effect: RowEffect, row: StoredRow | undefined): boolea
     isMoved === true ||
     [...seen].every(([column, value]) => {
       const found = row.values[column];
-      const isWritten = isDeleted || (written.has(column) && !isSame(written.get(column), value));
-      return !isWritten || isSame(found, value) || hasWritten(effect, column, found);
+      const isWritten = isDeleted || (written.has(column) && !isSameStoredValue(written.get(column), value));
+      return !isWritten || isSameStoredValue(found, value) || hasWritten(effect, column, found);
     })
   );
 }

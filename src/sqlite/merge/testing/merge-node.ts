@@ -6,12 +6,12 @@ import { createHash } from 'node:crypto';
 import { copyFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Position } from '../../../position/interface.ts';
-import { wholeRow } from '../../apply/table-writer.ts';
+import { wholeRowChange } from '../../apply/table-writer.ts';
 import type { StoredRow } from '../../digest/stored-rows.ts';
 import type { MultiPart } from '../../multi-part.ts';
 import { rowItems, termStartOperations } from '../../operations/operation-format.ts';
 import type { RecordHistory } from '../../operations/row-changes.ts';
-import { keyBytesOf, type SourceRecord, tableOf } from '../../operations/row-changes.ts';
+import { keyBytesOfRowId, type SourceRecord, tableOfRowId } from '../../operations/row-changes.ts';
 import { decodeValues } from '../../operations/row-image.ts';
 import { PrimaryConnection } from '../../primary-connection.ts';
 import type { PrimaryOptions } from '../../primary-options.ts';
@@ -20,14 +20,14 @@ import type { TableShape } from '../../schema/table-shape.ts';
 import type { CapturedTransaction } from '../../types.ts';
 import type { ApplyContinuation } from '../apply-round.ts';
 import { CapturedRows } from '../captured-rows.ts';
-import { certainOffsetMs, type OffsetBounds, onHubClock } from '../clock-offset.ts';
-import { type AppliedRows, HubChangeApplier } from '../hub-change-applier.ts';
-import { appliedHubPositions } from '../hub-changes.ts';
-import { requireInLog } from '../member-history.ts';
-import { type ChangeTime, isLater, lastMerged, MergePositions } from '../merge-positions.ts';
+import { type OffsetBounds, provenClockOffsetMs, toHubClock } from '../clock-offset.ts';
+import { type ApplyResult, HubChangeApplier } from '../hub-change-applier.ts';
+import { hubPositionsInRecord } from '../hub-changes.ts';
+import { requireMergedInLog } from '../member-history.ts';
+import { type ChangeTime, isLater, lastMergedTxId, MergePositions } from '../merge-positions.ts';
 import { initializeMemberFile, type LastKey } from '../part.ts';
 import { type MemberRecord, mergeRecords, RecordMerger } from '../record-merger.ts';
-import { type RowFunction, tablesWithRules } from '../row-resolver.ts';
+import { type ResolverCallback, tablesWithRules } from '../row-resolver.ts';
 
 /** The content and the log of a database at one moment, as another node has them. */
 export interface NodeCopy {
@@ -71,7 +71,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   /** For a subscriber, which has only a subset of the hub: what it may write, as JSON. See `RecordMerger.setScope`. */
   scope: string | undefined;
   /** Decides conflicts whose rule is a file. */
-  rowFunction: RowFunction | undefined;
+  rowFunction: ResolverCallback | undefined;
   /** What each record of this hub has merged, and when that counts as written. */
   readonly merged = new WeakMap<
     SourceRecord,
@@ -85,8 +85,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     this.nowMs = nowMs;
     this.#options = { ...options, multi: partOf(slot) };
     this.connection = PrimaryConnection.open(file, this.#options);
-    this.rows = new CapturedRows(this.connection.merging);
-    this.#positions = new MergePositions(this.connection.merging.db);
+    this.rows = new CapturedRows(this.connection.mergeConnection);
+    this.#positions = new MergePositions(this.connection.mergeConnection.db);
     const { txId, term } = this.connection.readPosition();
     this.firstTxId = txId + 1;
     this.term = term + 1;
@@ -153,7 +153,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
       return undefined;
     }
     for (const { operations } of this.records(record.txId)) {
-      const pulled = appliedHubPositions(operations);
+      const pulled = hubPositionsInRecord(operations);
       if (pulled !== undefined) {
         return pulled.before.txId === 0 ? undefined : pulled.before;
       }
@@ -168,9 +168,9 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   /** A record of a member as this hub gets it. */
-  received(member: MergeNode, record: SourceRecord): MemberRecord {
-    const offsetMs = certainOffsetMs(this.offsetBounds(member));
-    return { ...onHubClock(record, offsetMs), seen: member.seenBefore(record, this) };
+  toReceivedRecord(member: MergeNode, record: SourceRecord): MemberRecord {
+    const offsetMs = provenClockOffsetMs(this.offsetBounds(member));
+    return { ...toHubClock(record, offsetMs), seen: member.seenBefore(record, this) };
   }
 
   /**
@@ -179,14 +179,25 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
    */
   merge(member: MergeNode, ...received: SourceRecord[]): void {
     const { databaseId, scope } = member;
-    requireInLog(this.#positions.ofMember(databaseId), member);
-    const records = received.map((record) => this.received(member, record));
+    requireMergedInLog(this.#positions.ofMember(databaseId), member);
+    const records = received.map((record) => this.toReceivedRecord(member, record));
     const { now, lastTxId } = this;
     const next = { txId: lastTxId + 1, term: this.term, timeMs: now.timeMs };
-    this.#merger ??= new RecordMerger(this.connection.merging, this, (...conflict) => this.rowFunction?.(...conflict));
+    this.#merger ??= new RecordMerger(this.connection.mergeConnection, this, (...conflict) =>
+      this.rowFunction?.(...conflict),
+    );
     const merger = this.#merger;
     const undoesBatch = lastTxId % 2 === 0;
-    this.transact(() => mergeRecords(this.connection, merger, { databaseId, records, scope, now, next, undoesBatch }));
+    this.transact(() =>
+      mergeRecords(this.connection, merger, {
+        databaseId,
+        records,
+        scope,
+        now,
+        nextRecord: next,
+        mayRollBackBatch: undoesBatch,
+      }),
+    );
     const hubRecord = this.log.at(-1);
     const last = records.at(-1);
     if (hubRecord !== undefined && last !== undefined && this.lastTxId > lastTxId) {
@@ -199,47 +210,50 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
   }
 
   /** The last transaction of this log that the hub has merged. */
-  mergedBy(hub: MergeNode): number {
-    return lastMerged(hub.#positions.find(this.databaseId)?.merged, this, this.connection.termStarts());
+  lastTxIdMergedBy(hub: MergeNode): number {
+    return lastMergedTxId(hub.#positions.find(this.databaseId)?.merged, this, this.connection.termStarts());
   }
 
   /** The row with an id of `rowId`. */
   rowAt(id: string): StoredRow | undefined {
     const table = this.#tableOf(id);
-    return this.rows.read(table, decodeValues(keyBytesOf(id), table.keyColumns.length));
+    return this.rows.read(table, decodeValues(keyBytesOfRowId(id), table.keyColumns.length));
   }
 
   #tableOf(id: string): TableShape {
-    return this.connection.merging.catalogue.current.tables.get(tableOf(id)) as TableShape;
+    return this.connection.mergeConnection.catalogue.current.tables.get(tableOfRowId(id)) as TableShape;
   }
 
   /** Whether a row could have this content without violating a constraint. */
-  accepts(id: string, row: StoredRow | undefined): boolean {
+  acceptsRow(id: string, row: StoredRow | undefined): boolean {
     const { connection } = this;
     const table = this.#tableOf(id);
     const current = this.rowAt(id);
     connection.begin({ foreignKeys: false });
     try {
       connection.beginClient();
-      const changes = [current && wholeRow(rowItems.delete, current), row && wholeRow(rowItems.insert, row)];
-      const isAccepted = changes.every((change) => change === undefined || this.rows.attempt(table, change) === true);
-      return isAccepted && connection.merging.db.prepare('PRAGMA foreign_key_check').get() === undefined;
+      const changes = [
+        current && wholeRowChange(rowItems.delete, current),
+        row && wholeRowChange(rowItems.insert, row),
+      ];
+      const isAccepted = changes.every((change) => change === undefined || this.rows.tryApply(table, change) === true);
+      return isAccepted && connection.mergeConnection.db.prepare('PRAGMA foreign_key_check').get() === undefined;
     } finally {
       connection.rollback();
     }
   }
 
   /** Pulls the content of the hub from this node of its group, as a member or a publication. */
-  take(hub: NodeCopy, publication?: Publication): AppliedRows {
-    let pulled = this.takeSome(hub, publication);
-    while (pulled.rest !== undefined) {
-      pulled = this.takeSome(hub, publication, pulled.rest);
+  pull(hub: NodeCopy, publication?: Publication): ApplyResult {
+    let pulled = this.pullOneTransaction(hub, publication);
+    while (pulled.continuation !== undefined) {
+      pulled = this.pullOneTransaction(hub, publication, pulled.continuation);
     }
     return pulled;
   }
 
   /** One transaction of `pull`. */
-  takeSome(hub: NodeCopy, publication?: Publication, rest?: ApplyContinuation): AppliedRows {
+  pullOneTransaction(hub: NodeCopy, publication?: Publication, rest?: ApplyContinuation): ApplyResult {
     const records = (fromTxId: number) => {
       if (fromTxId < hub.firstTxId) {
         throw new Error('the log no longer has these records');
@@ -248,20 +262,23 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     };
     // Some members pull rows in small transactions.
     const maxBytes = this.slot === 2 ? 300 : 1_000_000;
-    this.#applier ??= new HubChangeApplier(this.connection.merging, this, this.databaseId, maxBytes);
+    this.#applier ??= new HubChangeApplier(this.connection.mergeConnection, this, this.databaseId, maxBytes);
     const applier = this.#applier;
     this.#isPublication ||= publication !== undefined;
     const isPublished = this.#isPublication;
-    let pulled: AppliedRows | undefined;
+    let pulled: ApplyResult | undefined;
     this.transact(
       () => {
         this.connection.beginClient();
-        pulled = applier.apply({ databaseId: hub.databaseId, file: hub.file, publication, isPublished, records }, rest);
+        pulled = applier.apply(
+          { databaseId: hub.databaseId, file: hub.file, publication, isPublicationOrCollection: isPublished, records },
+          rest,
+        );
         return this.connection.endClient();
       },
       { foreignKeys: false },
     );
-    return pulled as AppliedRows;
+    return pulled as ApplyResult;
   }
 
   /** Forgets everything that is only in memory. */
@@ -270,7 +287,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     this.#applier = undefined;
     this.#merger = undefined;
     if (this.slot !== 0) {
-      this.connection.logFullRows(tablesWithRules(this.connection.merging));
+      this.connection.logFullRows(tablesWithRules(this.connection.mergeConnection));
     }
   }
 
@@ -312,8 +329,8 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     this[Symbol.dispose]();
     this.file = file;
     this.connection = PrimaryConnection.open(file, this.#options);
-    this.rows = new CapturedRows(this.connection.merging);
-    this.#positions = new MergePositions(this.connection.merging.db);
+    this.rows = new CapturedRows(this.connection.mergeConnection);
+    this.#positions = new MergePositions(this.connection.mergeConnection.db);
     this.restart();
     this.firstTxId = firstTxId;
     this.log = [...log];

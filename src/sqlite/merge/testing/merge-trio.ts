@@ -45,20 +45,20 @@ export class Trio implements Disposable {
   /** The hub merges everything, first from Berlin, and the members pull the result. */
   exchange(members: readonly MergeNode[] = [this.berlin, this.paris]): void {
     for (const member of members) {
-      for (const record of member.records(member.mergedBy(this.hub) + 1)) {
+      for (const record of member.records(member.lastTxIdMergedBy(this.hub) + 1)) {
         if (hasLocalChanges(record.operations)) {
           this.hub.merge(member, record);
         }
       }
     }
     for (const member of members) {
-      member.take(this.hub);
+      member.pull(this.hub);
     }
   }
 
   /** Rows as lists of values. */
   read(sql: string, node = this.paris): unknown[] {
-    const rows = node.connection.merging.db.prepare(sql).all();
+    const rows = node.connection.mergeConnection.db.prepare(sql).all();
     return rows.map((row) => Object.values(row).map((value) => (typeof value === 'bigint' ? Number(value) : value)));
   }
 

@@ -12,11 +12,11 @@ import { hasLocalChanges, type SourceRecord } from '../../operations/row-changes
 import type { Statement } from '../../types.ts';
 import { conflictsTableSql, membersTableSql } from '../conflict-log.ts';
 import { PendingRows } from '../hub-changes.ts';
-import { type RowFunction, resolversTableSql } from '../row-resolver.ts';
-import { SourceSchemas } from '../source-schemas.ts';
-import { mergeChecked } from './merge-check.ts';
+import { type ResolverCallback, resolversTableSql } from '../row-resolver.ts';
+import { SchemaTranslator } from '../schema-translator.ts';
+import { mergeAndCheck } from './merge-check.ts';
 import { databaseIdOf, MergeNode, type NodeCopy } from './merge-node.ts';
-import { RandomShop } from './random-shop.ts';
+import { RandomWorkload } from './random-workload.ts';
 
 const stepsPerRun = 7;
 
@@ -42,7 +42,7 @@ interface NewMember {
  */
 export class MergeWorld implements Disposable {
   readonly #random: RandomSource;
-  readonly #shop: RandomShop;
+  readonly #shop: RandomWorkload;
   readonly #directory: string;
   /** Whether the hub merges transactions together. */
   readonly #mergesTogether: boolean;
@@ -73,7 +73,7 @@ export class MergeWorld implements Disposable {
 
   constructor(seed: number, directory: string) {
     this.#random = new RandomSource(seed);
-    this.#shop = new RandomShop(this.#random);
+    this.#shop = new RandomWorkload(this.#random);
     this.#directory = directory;
     this.#mergesTogether = seed % 5 === 3;
     const file = path.join(directory, 'hub');
@@ -273,18 +273,18 @@ export class MergeWorld implements Disposable {
 
   /** Transactions of clients that the hub lacks. */
   #unmerged(node: MergeNode, repeated = 0): SourceRecord[] {
-    const from = Math.max(node.firstTxId, node.mergedBy(this.#hub) + 1 - repeated);
+    const from = Math.max(node.firstTxId, node.lastTxIdMergedBy(this.#hub) + 1 - repeated);
     return node.records(from).filter(({ operations }) => hasLocalChanges(operations));
   }
 
   #push(member: Member, count: number): void {
     const { node, lost } = member;
-    const { db } = this.#hub.connection.merging;
+    const { db } = this.#hub.connection.mergeConnection;
     if (db.prepare('SELECT 1 FROM quorate_members WHERE database_id = ?').get(node.databaseId) === undefined) {
       // The hub has lost its registration in a failover.
       return this.#replace(member);
     }
-    const merged = node.mergedBy(this.#hub);
+    const merged = node.lastTxIdMergedBy(this.#hub);
     // After a lost answer, a member sends transactions again.
     const repeated = this.#random.chance(0.2) ? this.#random.int(0, 3) : 0;
     const records = this.#unmerged(node, repeated).slice(0, count + repeated);
@@ -296,7 +296,7 @@ export class MergeWorld implements Disposable {
     for (const record of [...records, ...late]) {
       const tip = this.#hub.lastTxId;
       if (record.schemaHash === this.#hub.connection.schemaHash) {
-        mergeChecked(this.#hub, node, record);
+        mergeAndCheck(this.#hub, node, record);
       } else {
         this.#hub.merge(node, record);
       }
@@ -318,21 +318,21 @@ export class MergeWorld implements Disposable {
 
   #pull(member: Member, hub: NodeCopy): void {
     const { node } = member;
-    const pending = new PendingRows(node, new SourceSchemas(node.connection.merging));
-    pending.read(node.mergedBy(this.#hub));
+    const pending = new PendingRows(node, new SchemaTranslator(node.connection.mergeConnection));
+    pending.readLog(node.lastTxIdMergedBy(this.#hub));
     const isSameSchema = node.connection.schemaHash === this.#hub.connection.schemaHash;
     const before = new Map((isSameSchema ? [...pending] : []).map((row) => [row, node.rowAt(row)]));
-    const { rows, pendingRows } = node.take(hub);
+    const { rows, pendingRows } = node.pull(hub);
     member.seen = { term: hub.term, lastTxId: hub.lastTxId };
     this.trace.push(['take', node.slot, 'from', hub.file, hub.lastTxId, { rows, pendingRows }]);
     this.#checkConstraints(node);
     for (const [id, row] of before) {
-      assert.ok(isSameRow(node.rowAt(id), row) || !node.accepts(id, row), `a pending row was overwritten: ${id}`);
+      assert.ok(isSameRow(node.rowAt(id), row) || !node.acceptsRow(id, row), `a pending row was overwritten: ${id}`);
     }
   }
 
   #checkConstraints(node: MergeNode): void {
-    const violations = node.connection.merging.db.prepare('PRAGMA foreign_key_check').all();
+    const violations = node.connection.mergeConnection.db.prepare('PRAGMA foreign_key_check').all();
     assert.deepEqual(violations, [], `node ${node.slot} violates foreign keys`);
   }
 
@@ -345,7 +345,7 @@ export class MergeWorld implements Disposable {
     const content = contentOf(this.#hub);
     const merged = new Set(this.#hub.log.flatMap((record) => this.#hub.merged.get(record)?.records ?? []));
     for (const { node } of this.#members) {
-      const { pendingRows } = node.take(this.#maybeWithoutLog(this.#hub));
+      const { pendingRows } = node.pull(this.#maybeWithoutLog(this.#hub));
       assert.equal(pendingRows, 0);
       this.#checkConstraints(node);
       const { schemaHash } = this.#hub.connection;
@@ -370,7 +370,7 @@ function registrationOf({ slot, file }: NewMember): Statement {
 }
 
 /** The rule `largest.ts` combines both rows; all other functions fail. */
-const largestValueResolver: RowFunction = (file, { current, incoming }) => {
+const largestValueResolver: ResolverCallback = (file, { current, incoming }) => {
   const values = Object.entries(incoming).map(([name, value]) => {
     const other = current[name] ?? null;
     return [name, String(value) > String(other) ? value : other];
@@ -385,7 +385,7 @@ function isRefusal(error: unknown): boolean {
 
 /** All rows of all tables, with their rowids. `quote` also shows types. */
 function contentOf({ connection }: MergeNode): Record<string, readonly unknown[]> {
-  const { db, catalogue } = connection.merging;
+  const { db, catalogue } = connection.mergeConnection;
   const tables = [...catalogue.current.tables.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   return Object.fromEntries(
     tables.map(({ name, keyColumns, valueColumns }) => {

@@ -207,7 +207,9 @@ export class VersionWorld implements Disposable {
 
   #push(member: Member, count = Number.POSITIVE_INFINITY): void {
     const { node, pending } = member;
-    const records = node.records(node.mergedBy(this.#hub) + 1).filter(({ operations }) => hasLocalChanges(operations));
+    const records = node
+      .records(node.lastTxIdMergedBy(this.#hub) + 1)
+      .filter(({ operations }) => hasLocalChanges(operations));
     for (const record of records.slice(0, count)) {
       const write = pending.get(record.txId) as Write;
       this.trace.push(['merge', node.slot, record.txId]);
@@ -330,7 +332,7 @@ export class VersionWorld implements Disposable {
       this.#push(member);
     }
     this.trace.push(['take', member.node.slot]);
-    member.node.take(this.#hub);
+    member.node.pull(this.#hub);
     const changed = new Set(Array.from(member.pending.values(), ({ id }) => id));
     const pendingRows = [...member.rows].filter(([id]) => changed.has(id));
     member.rows = new Map([...[...this.#hubView.rows].filter(([id]) => !changed.has(id)), ...pendingRows]);
@@ -353,7 +355,7 @@ export class VersionWorld implements Disposable {
   }
 
   #select(node: MergeNode, sql: string): unknown[][] {
-    const rows = node.connection.merging.db.prepare(sql).all();
+    const rows = node.connection.mergeConnection.db.prepare(sql).all();
     return rows.map((row) => Object.values(row).map((value) => (typeof value === 'bigint' ? Number(value) : value)));
   }
 

@@ -15,13 +15,13 @@ import { asQuorateError, isQuorateError, QuorateError } from '../../errors/inter
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { NodeIdentity } from '../node-directory.ts';
-import { freeName, hexId } from './group-changes.ts';
+import { availableMemberName, hexDatabaseId } from './group-changes.ts';
 import { prepareReplica } from './group-joining.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
-import { nodeIdInUse } from './group-peers.ts';
+import { detectDuplicateNodeId } from './group-peers.ts';
 import { type MemberStep, nextMemberStep } from './member-plan.ts';
 
-export interface OwnGroupsOptions {
+export interface GroupReconcilerOptions {
   readonly coordinator: Coordinator;
   readonly coordination: Pick<NodeCoordination, 'map' | 'storeOf'>;
   readonly peers: GrpcGroupPeers;
@@ -35,9 +35,9 @@ export interface OwnGroupsOptions {
   /** Resolves when a new copy has become a full member, or after a time limit. */
   readonly awaitPromotion: (database: string) => Promise<void>;
   /** Makes this node take part in a group. */
-  readonly join: (database: string) => void;
+  readonly startMembership: (database: string) => void;
   /** Deletes the local copy of a deleted database if it is in no group here, and removes this node from the group. */
-  readonly deleted: (config: GroupConfig) => Promise<void>;
+  readonly deleteLocalCopy: (config: GroupConfig) => Promise<void>;
   /** Stops this node from taking part in a group. */
   readonly exclude: (database: string, refusal: QuorateError) => Promise<void>;
 }
@@ -56,8 +56,8 @@ const passiveSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle', '
  * `nextMemberStep` for each database. A group is checked when the cluster map, the local cache of the coordinator, shows a relevant change.
  * Most checks need no request to the coordinator.
  */
-export class OwnGroups implements Disposable {
-  readonly #options: OwnGroupsOptions;
+export class GroupReconciler implements Disposable {
+  readonly #options: GroupReconcilerOptions;
   readonly #schedule: Schedule;
   /** Databases that wait for a check. Urgent ones are open, or have just changed. */
   readonly #pendingChecks = { urgent: new Set<string>(), background: new Set<string>() };
@@ -70,16 +70,16 @@ export class OwnGroups implements Disposable {
   /** Groups in which this node has reported that it cannot have its name. */
   readonly #reportedNameConflicts = new Set<string>();
 
-  constructor(options: OwnGroupsOptions) {
+  constructor(options: GroupReconcilerOptions) {
     this.#options = options;
     this.#schedule = new Schedule(options.runtime.timers);
   }
 
   /** Call this with the groups that have changed in the map, and with all of them when it was loaded. */
-  changed({ databases: names, isComplete }: Pick<MapChange, 'databases' | 'isComplete'>): void {
+  onGroupsChanged({ databases: names, isFullReload }: Pick<MapChange, 'databases' | 'isFullReload'>): void {
     const { databases } = this.#options;
-    for (const name of isComplete ? [...databases.creations.interrupted, ...names] : names) {
-      const isUrgent = !isComplete || databases.find(name)?.opened !== undefined;
+    for (const name of isFullReload ? [...databases.creations.interruptedNames, ...names] : names) {
+      const isUrgent = !isFullReload || databases.find(name)?.openDatabase !== undefined;
       if (this.#checkedFingerprints.get(name) !== this.#fingerprintOf(name)) {
         this.#pendingChecks[isUrgent ? 'urgent' : 'background'].add(name);
       }
@@ -174,7 +174,7 @@ export class OwnGroups implements Disposable {
     // Read the coordinator directly: the map may be stale, and some steps delete a database.
     const store = coordination.storeOf(name);
     const state = await store.read();
-    while (databases.creations.of(name) === 'interrupted' && !this.#schedule.hasEnded) {
+    while (databases.creations.stateOf(name) === 'interrupted' && !this.#schedule.hasEnded) {
       await this.#executeStep(this.#nextStep(name, state), name, state);
     }
     await this.#publishAddress(store, state);
@@ -197,31 +197,31 @@ export class OwnGroups implements Disposable {
       idleAt: leader?.idleAt,
       hasNodeLease: leader?.lease !== undefined,
       local: local && {
-        databaseId: hexId(local),
+        databaseId: hexDatabaseId(local),
         isInGroup: local.specification.isInGroup,
-        idleAt: local.idle?.shown,
+        idleAt: local.idleSummary?.shown,
       },
-      creation: databases.creations.of(name),
+      creation: databases.creations.stateOf(name),
       takesPart: takesPart(name),
     });
   }
 
   async #executeStep(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
-    const { databases, join, deleted } = this.#options;
+    const { databases, startMembership, deleteLocalCopy } = this.#options;
     switch (step) {
       case 'wait':
         return this.#retryLater(name);
       case 'take part':
-        return join(name);
+        return startMembership(name);
       case 'open':
         return void (await databases.wake(name));
       case 'belong to the group':
         await databases.get(name).update((current) => ({ ...current, group: { id: name } }));
-        return join(name);
+        return startMembership(name);
       case 'copy from the primary':
-        return config && (await this.#startCopy(config, leader?.nodeId)) ? join(name) : undefined;
+        return config && (await this.#startCopy(config, leader?.nodeId)) ? startMembership(name) : undefined;
       case 'delete the copy':
-        return config && (await deleted(config));
+        return config && (await deleteLocalCopy(config));
       case 'complete the creation':
         return void (await databases.load(name));
       case 'undo the creation':
@@ -235,7 +235,7 @@ export class OwnGroups implements Disposable {
   async #undoCreation(name: string): Promise<void> {
     const { databases, runtime } = this.#options;
     await databases.delete(name, () => {
-      if (databases.creations.of(name) !== 'interrupted') {
+      if (databases.creations.stateOf(name) !== 'interrupted') {
         throw new QuorateError('CANCELLED', 'a user has loaded the database');
       }
     });
@@ -253,7 +253,7 @@ export class OwnGroups implements Disposable {
     if (config === undefined || listed === undefined || config.deleted) {
       return undefined;
     }
-    const desired: GroupMember = { ...listed, ...self(), name: freeName(config, listed, identity.nodeName) };
+    const desired: GroupMember = { ...listed, ...self(), name: availableMemberName(config, listed, identity.nodeName) };
     const mustReportName = desired.name !== identity.nodeName && !this.#reportedNameConflicts.has(config.database);
     return mustReportName || JSON.stringify(desired) !== JSON.stringify(listed) ? { listed, desired } : undefined;
   }
@@ -272,11 +272,11 @@ export class OwnGroups implements Disposable {
       const message = `another member is already named ${identity.nodeName}; in this group, this node keeps the name ${desired.name}`;
       runtime.logger.warn({ database }, message);
     }
-    const refusal = await nodeIdInUse(peers, database, listed, desired);
+    const refusal = await detectDuplicateNodeId(peers, database, listed, desired);
     if (refusal !== undefined) {
       return await exclude(database, refusal);
     }
-    if (JSON.stringify(desired) !== JSON.stringify(listed) && !(await store.amendMember(state, listed, desired))) {
+    if (JSON.stringify(desired) !== JSON.stringify(listed) && !(await store.updateMember(state, listed, desired))) {
       runtime.logger.info(
         { database },
         'the group changed at the same time; publishing the address of this node again',

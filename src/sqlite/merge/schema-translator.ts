@@ -12,32 +12,32 @@ import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
-  copyOf,
-  keysOf,
+  buildUpdate,
+  copyRowChange,
+  keysOfChange,
   type RowChange,
   RowChangeReader,
   rowChanges,
   type SourceRecord,
   type TableReference,
-  updateOf,
 } from '../operations/row-changes.ts';
 import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
-import { type ColumnRename, renamed } from '../schema/schema-statements.ts';
+import { applyColumnRenames, type ColumnRename } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type ColumnShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import { foldCase } from '../sql/tokenizer.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
-import { type Conflict, droppedColumns, renumberedRow, unknownTable } from './conflict-log.ts';
+import { type Conflict, droppedColumnConflicts, renumberedRowConflict, unknownTableConflict } from './conflict-log.ts';
 import { FormerRows } from './former-rows.ts';
-import { withJoinedUpdates } from './net-changes.ts';
+import { coalesceReinserts } from './net-changes.ts';
 import {
-  byPrimaryKey,
   declaredKeyOf,
   hasHiddenRowid,
   type KeyLookup,
-  mergedShape,
-  RowKeys,
+  shapeForMerging,
   type TableChange,
+  TransactionKeyTracker,
+  toPrimaryKeyChange,
 } from './row-identity.ts';
 
 /** A table that a record refers to, as it is now. */
@@ -83,7 +83,7 @@ type ConflictSink = (...conflicts: readonly Conflict[]) => void;
 type VersionedOperations = Pick<SourceRecord, 'operations'> & SchemaReference;
 
 /** Finds the tables of records that were written under an older schema. */
-export class SourceSchemas {
+export class SchemaTranslator {
   readonly #connection: MergeConnection;
   readonly #log: RecordHistory | undefined;
   readonly #publishedTables: PublishedTables | undefined;
@@ -147,7 +147,8 @@ export class SourceSchemas {
   /** How many changes ago the schema was that of a record; undefined if that is not known. */
   #ageOf({ schemaHash, seenTxId }: SchemaReference, current: SchemaSnapshot): number | undefined {
     const known = this.#ages.get(schemaHash);
-    const ages = known ?? (this.#publishedTables === undefined ? this.#schemaHistory.agesOf(schemaHash, current) : []);
+    const ages =
+      known ?? (this.#publishedTables === undefined ? this.#schemaHistory.changeCountsSince(schemaHash, current) : []);
     this.#ages.set(schemaHash, ages);
     // One hash can match several ages, for example when a table is dropped and created again. What the member had seen then decides.
     const changes = ages.length < 2 || seenTxId === undefined ? 0 : this.#schemaChangesSince(seenTxId, schemaHash);
@@ -183,7 +184,7 @@ export class SourceSchemas {
    * @param onConflict called with the conflicts of changes whose table, column or row can no longer be found
    */
   changesOf(record: VersionedOperations, onConflict: ConflictSink): TableChange[] {
-    return withJoinedUpdates(this.loggedChangesOf(record, onConflict), (table) => {
+    return coalesceReinserts(this.loggedChangesOf(record, onConflict), (table) => {
       const unique = this.#uniqueColumns.get(table) ?? uniqueColumns(this.#connection.db, table);
       this.#uniqueColumns.set(table, unique);
       return unique;
@@ -193,15 +194,15 @@ export class SourceSchemas {
   /** Like `changesOf`, but without joining deletions and inserts to updates. */
   loggedChangesOf(record: VersionedOperations, onConflict: ConflictSink): TableChange[] {
     const changes: TableChange[] = [];
-    const keys = new RowKeys(this.#storedKey);
+    const keys = new TransactionKeyTracker(this.#storedKey);
     const { seenTxId } = record;
     const formerValues: FormerValues = (table, update) =>
       seenTxId === undefined ? undefined : this.#formerRows?.valuesOf(table, update, seenTxId);
-    this.#formerRows?.release();
+    this.#formerRows?.evictIdleTables();
     for (const { table: reference, change: logged } of rowChanges(record.operations, this.#reader)) {
       const translated = this.find(reference, record);
       if (translated.table === undefined || (logged.kind !== rowItems.insert && translated.hasOtherKey)) {
-        onConflict(unknownTable(reference.name, logged, translated.before));
+        onConflict(unknownTableConflict(reference.name, logged, translated.before));
         continue;
       }
       const found = this.identify(translated, logged, keys.lookUp);
@@ -225,7 +226,7 @@ export class SourceSchemas {
     }
     const change = translateChange(translated, logged);
     const mayLookUpKey = translated.rebuilt === undefined && this.#publishedTables === undefined;
-    return byPrimaryKey(translated.table as TableShape, change, mayLookUpKey ? lookUp : undefined);
+    return toPrimaryKeyChange(translated.table as TableShape, change, mayLookUpKey ? lookUp : undefined);
   }
 
   readonly #storedKey: KeyLookup = (table, rowid) => {
@@ -251,7 +252,7 @@ export class SourceSchemas {
     if (age === undefined) {
       return { table: current.tables.get(name), sql: undefined, renames: [] };
     }
-    const { name: next, renames, isRebuilt } = this.#schemaHistory.successor(age, name);
+    const { name: next, renames, isRebuilt } = this.#schemaHistory.successorOf(age, name);
     const table = [...current.tables.values()].find(({ foldedName }) => foldedName === foldCase(next ?? ''));
     return { table, sql: this.#schemaHistory.tablesAt(hash, current)?.get(name), renames, isRebuilt };
   }
@@ -299,23 +300,26 @@ function mergeablePartOf(
   const isRenumbered = hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert;
   if (isRenumbered || (formerLayout !== undefined && !hasUsableKey(found))) {
     const known = logged.kind === rowItems.update && hasStaleRowid ? formerValues(before ?? table, logged) : undefined;
-    onConflict(renumberedRow(table.name, before === undefined ? found : byPrimaryKey(before, logged), known));
+    onConflict(
+      renumberedRowConflict(table.name, before === undefined ? found : toPrimaryKeyChange(before, logged), known),
+    );
     return undefined;
   }
   if (dropped !== undefined) {
-    onConflict(...droppedColumns(dropped.table, translateChange(dropped, logged), found));
+    onConflict(...droppedColumnConflicts(dropped.table, translateChange(dropped, logged), found));
   }
   if (hasStaleRowid) {
-    return { table, change: { ...change, hasStaleRowid } };
+    return { table, change: { ...change, rowidMayHaveChanged: hasStaleRowid } };
   }
   const hasStaleKey = rebuilt !== undefined && logged.kind === rowItems.delete;
-  return hasStaleKey ? { table, change: { ...change, hasStaleKey } } : found;
+  return hasStaleKey ? { table, change: { ...change, keyMayHaveChanged: hasStaleKey } } : found;
 }
 
 /** Whether a change names its row by a primary key that its table can have. An INTEGER PRIMARY KEY has only integers. */
 function hasUsableKey({ table, change }: TableChange): boolean {
   return (
-    table.keyedByPrimaryKey || (!hasHiddenRowid(table) && keysOf(change).every(([key]) => typeof key === 'bigint'))
+    table.keyedByPrimaryKey ||
+    (!hasHiddenRowid(table) && keysOfChange(change).every(([key]) => typeof key === 'bigint'))
   );
 }
 
@@ -329,7 +333,7 @@ function translatedTable(
     return hasSameLayout(reference, table) ? { table } : {};
   }
   using schema = new PastSchema(new Map(sql === undefined ? [] : [[reference.name, sql]]));
-  const before = schema.find(reference);
+  const before = schema.findTable(reference);
   return { before, ...(before && stillExists && commonColumns(before, table, renames)) };
 }
 
@@ -345,14 +349,17 @@ function hasSameLayout(reference: TableReference, table: TableShape): boolean {
 function commonColumns(before: TableShape, table: TableShape, renames: readonly ColumnRename[]): TranslatedTable {
   const namesOf = (columns: readonly ColumnShape[]) => columns.map(({ name }) => name);
   const keyCount = before.keyColumns.length;
-  const all = renamed(namesOf([...before.keyColumns, ...before.valueColumns]), renames);
+  const all = applyColumnRenames(namesOf([...before.keyColumns, ...before.valueColumns]), renames);
   const keys = all.slice(0, keyCount);
   const names = all.slice(keyCount);
   if (before.keyedByPrimaryKey !== table.keyedByPrimaryKey || !isDeepStrictEqual(keys, namesOf(table.keyColumns))) {
     return withMovedKey(before, table, renames);
   }
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name));
-  const hasSameKey = isDeepStrictEqual(renamed(before.primaryKey, renames).toSorted(), table.primaryKey.toSorted());
+  const hasSameKey = isDeepStrictEqual(
+    applyColumnRenames(before.primaryKey, renames).toSorted(),
+    table.primaryKey.toSorted(),
+  );
   const isConverted = ({ name, affinity, inPrimaryKey }: ColumnShape) => {
     const was = [...before.keyColumns, ...before.valueColumns][all.indexOf(name)]?.affinity ?? affinity;
     return inPrimaryKey === true && storageAffinity(was) !== storageAffinity(affinity);
@@ -370,16 +377,16 @@ function commonColumns(before: TableShape, table: TableShape, renames: readonly 
  * order and types.
  */
 function withMovedKey(before: TableShape, table: TableShape, renames: readonly ColumnRename[]): TranslatedTable {
-  const names = renamed(
+  const names = applyColumnRenames(
     before.valueColumns.map(({ name }) => name),
     renames,
   );
   const valueColumns = table.valueColumns.filter(({ name }) => names.includes(name) || table.primaryKey.includes(name));
-  const formerShape = mergedShape(before);
-  const currentShape = mergedShape(table);
+  const formerShape = shapeForMerging(before);
+  const currentShape = shapeForMerging(table);
   const typesOf = ({ keyColumns }: TableShape) => keyColumns.map(({ affinity }) => storageAffinity(affinity));
   const hasSameKey =
-    isDeepStrictEqual(renamed(before.primaryKey, renames), table.primaryKey) &&
+    isDeepStrictEqual(applyColumnRenames(before.primaryKey, renames), table.primaryKey) &&
     isDeepStrictEqual(typesOf(formerShape), typesOf(currentShape));
   if (!hasSameKey || hasHiddenRowid(formerShape) || hasHiddenRowid(currentShape)) {
     return {};
@@ -409,11 +416,11 @@ function storageAffinity(affinity: Affinity): Affinity {
 /** A copy of a change for a table whose key has moved. It keeps its former layout if it has only a hidden rowid. */
 function inCurrentLayout(translated: TranslatedTable, former: TableShape, logged: RowChange): TableChange {
   const { table: current = former, positions: all = [] } = translated;
-  const found = byPrimaryKey(former, copyOf(logged));
+  const found = toPrimaryKeyChange(former, copyRowChange(logged));
   if (hasHiddenRowid(found.table)) {
     return { ...found, table: { ...former, name: current.name } };
   }
-  const table = mergedShape(current);
+  const table = shapeForMerging(current);
   const positions = table.stored?.valuePositions.map((position) => all[position] ?? -1) ?? all;
   const { flags, key, newKey } = found.change;
   // The table has no place for the rowid, but it shows which deletions and inserts were one update.
@@ -423,7 +430,7 @@ function inCurrentLayout(translated: TranslatedTable, former: TableShape, logged
 
 /** A copy of a change for the translated table. Conflicts are resolved by merging, so it replaces no other rows. */
 function translateChange({ positions }: TranslatedTable, logged: RowChange): RowChange {
-  const change = copyOf(logged);
+  const change = copyRowChange(logged);
   if (positions === undefined) {
     return change;
   }
@@ -434,8 +441,8 @@ function translateChange({ positions }: TranslatedTable, logged: RowChange): Row
       : { ...change, before: pick(change.before) };
   }
   const kept = positions.flatMap((position, column) => {
-    const at = change.changed.indexOf(position);
+    const at = change.changedColumns.indexOf(position);
     return at < 0 ? [] : [{ column, before: change.before[at] ?? null, after: change.after[at] ?? null }];
   });
-  return updateOf(change, kept);
+  return buildUpdate(change, kept);
 }

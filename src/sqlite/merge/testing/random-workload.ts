@@ -40,7 +40,7 @@ const rules = [
 const conflictClauses = ['', '', '', '', ' OR IGNORE'];
 
 /** Random tables with constraints between them, and random changes of few values, so that members often write the same rows. */
-export class RandomShop {
+export class RandomWorkload {
   readonly #random: RandomSource;
   readonly #tables: ShopTable[] = [];
   #lastTarget: { readonly table: ShopTable; readonly rowKey: number } | undefined;

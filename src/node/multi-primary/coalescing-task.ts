@@ -1,10 +1,10 @@
 import { asQuorateError, errorCodes, type QuorateError } from '../../errors/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
 
-export interface WokenTaskOptions {
+export interface CoalescingTaskOptions {
   readonly runtime: Runtime;
   /** Minimum time between two runs, in milliseconds. What happens meanwhile is handled by the next run. */
-  readonly pauseMs: number;
+  readonly minIntervalMs: number;
   readonly backoffInitialMs: number;
   readonly backoffMaxMs: number;
   /** Delay after an error that needs an administrator, in milliseconds. */
@@ -16,15 +16,15 @@ export interface WokenTaskOptions {
  * A background task that runs soon after it is woken, one run at a time. All wake-ups before a run are coalesced into that run. A run that
  * fails is repeated with backoff.
  */
-export class WokenTask implements AsyncDisposable {
-  readonly #options: WokenTaskOptions;
+export class CoalescingTask implements AsyncDisposable {
+  readonly #options: CoalescingTaskOptions;
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
   #running: Promise<void> | undefined;
   #wasWokenWhileRunning = false;
   #error: QuorateError | undefined;
 
-  constructor(options: WokenTaskOptions) {
+  constructor(options: CoalescingTaskOptions) {
     const { runtime, backoffInitialMs, backoffMaxMs } = options;
     this.#options = options;
     this.#schedule = new Schedule(runtime.timers);
@@ -40,14 +40,14 @@ export class WokenTask implements AsyncDisposable {
   wake(): void {
     if (this.#running === undefined) {
       // If a run is scheduled already, it keeps its time.
-      this.#schedule.within(this.#options.pauseMs, () => this.#start());
+      this.#schedule.within(this.#options.minIntervalMs, () => this.#start());
     } else {
       this.#wasWokenWhileRunning = true;
     }
   }
 
   /** Runs the action soon, and skips the remaining backoff. Call this when the cause of a failure is gone. */
-  retry(): void {
+  retryNow(): void {
     this.#error = undefined;
     this.#schedule.cancel();
     this.wake();

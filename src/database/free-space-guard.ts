@@ -1,12 +1,12 @@
 import { QuorateError } from '../errors/interface.ts';
 import type { Clock, FileSystem } from '../runtime/interface.ts';
-import { failureOf } from './primary/write-errors.ts';
+import { toDatabaseFailure } from './primary/write-errors.ts';
 import type { DatabaseFailure } from './types.ts';
 
 /** Minimum interval between two checks of the free space, in milliseconds. */
 const checkIntervalMs = 500;
 
-export interface DiskFloorOptions {
+export interface FreeSpaceGuardOptions {
   readonly files: FileSystem;
   readonly clock: Clock;
   /** A folder on the disk; it changes when a snapshot replaces the content. */
@@ -21,12 +21,12 @@ export interface DiskFloorOptions {
  * Refuses writes before the disk is full, so that running work can finish and reads continue. Writes resume when space is free
  * again.
  */
-export class DiskFloor {
-  readonly #options: DiskFloorOptions;
+export class FreeSpaceGuard {
+  readonly #options: FreeSpaceGuardOptions;
   #nextCheckAtMs = 0;
   #freeBytes = Number.MAX_SAFE_INTEGER;
 
-  constructor(options: DiskFloorOptions) {
+  constructor(options: FreeSpaceGuardOptions) {
     this.#options = options;
   }
 
@@ -35,7 +35,7 @@ export class DiskFloor {
    * @param neededBytes size of the write, if it is known. The write may use the reserve of `minFreeBytes`
    * @throws QuorateError DISK_FULL while too little is free; IO_ERROR
    */
-  check(neededBytes = 0): void {
+  requireSpace(neededBytes = 0): void {
     const { minFreeBytes, onFull } = this.#options;
     const requiredBytes = Math.max(minFreeBytes, neededBytes);
     if (minFreeBytes > 0 && this.#cachedFreeBytes() < requiredBytes) {
@@ -45,13 +45,13 @@ export class DiskFloor {
   }
 
   /** Whether writes are refused. @throws QuorateError IO_ERROR */
-  get isReached(): boolean {
+  get isBelowMinimum(): boolean {
     const { minFreeBytes } = this.#options;
     return minFreeBytes > 0 && this.#cachedFreeBytes() < minFreeBytes;
   }
 
   /** Whether writes will soon be refused. @throws QuorateError IO_ERROR */
-  get isNear(): boolean {
+  get isNearMinimum(): boolean {
     const { minFreeBytes } = this.#options;
     return minFreeBytes > 0 && this.#cachedFreeBytes() < 2 * minFreeBytes;
   }
@@ -72,7 +72,7 @@ export function diskSpaceFailure(
   { freeBytes, minFreeBytes }: { readonly freeBytes: number; readonly minFreeBytes: number },
   nowMs: number,
 ): DatabaseFailure | undefined {
-  return freeBytes < minFreeBytes ? failureOf(diskFullError(freeBytes, minFreeBytes), nowMs) : undefined;
+  return freeBytes < minFreeBytes ? toDatabaseFailure(diskFullError(freeBytes, minFreeBytes), nowMs) : undefined;
 }
 
 /** @throws QuorateError DISK_FULL when less than `minFreeBytes` would stay free after `neededBytes` are written */

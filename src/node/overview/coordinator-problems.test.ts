@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { EtcdMember } from '../../proto/interface.ts';
 import { spareVoters } from '../group/group-forecast.ts';
-import { agreementProblems, type KnownNode } from './agreement.ts';
+import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
 
 /** `+` for a member that answers, `-` for a lost one, `l` for a learner. */
 function membersOf(text: string): EtcdMember[] {
@@ -16,7 +16,7 @@ function membersOf(text: string): EtcdMember[] {
   }));
 }
 
-const managed = { isManaged: true, forced: [] };
+const managed = { isManaged: true, nodesNeedingForce: [] };
 
 /** @param running indexes of the nodes that are known to run */
 function problemsOf(text: string, count: number, running: readonly number[] = []) {
@@ -24,7 +24,7 @@ function problemsOf(text: string, count: number, running: readonly number[] = []
     name: `node${index}`,
     reachable: running.includes(index),
   }));
-  return agreementProblems({ etcd: membersOf(text), isLost: false }, nodes, managed);
+  return findCoordinatorProblems({ etcd: membersOf(text), isUnreachable: false }, nodes, managed);
 }
 
 test('people are told when nodes can agree on no primary, or one loss away from that', () => {
@@ -65,7 +65,7 @@ test('a recovery is advised on the machine with the most data, after all others 
     { name: 'node2', reachable: true, transactions: 6 },
   ];
   const hintOf = (some: readonly KnownNode[]) =>
-    agreementProblems({ etcd: membersOf('---'), isLost: true }, some, managed)[0]?.hint ?? '';
+    findCoordinatorProblems({ etcd: membersOf('---'), isUnreachable: true }, some, managed)[0]?.hint ?? '';
   assert.match(hintOf(nodes), /^If this lasts a minute.*stop node1, which has more data.*quorate cluster recover$/);
   assert.match(hintOf(nodes.map((node) => ({ ...node, transactions: 5 }))), /stop this server/);
   assert.match(hintOf([...nodes, { name: 'node3', reachable: false }]), /^Start node3 again/);

@@ -59,7 +59,7 @@ export class WriterLock {
   }
 
   /** Whether another thread has taken over the database. */
-  get hasMoved(): boolean {
+  get isFenced(): boolean {
     return !this.#isHeld && this.#positions.lockSequence !== this.#sequence;
   }
 
@@ -76,7 +76,7 @@ export class WriterLock {
  * Runs work on a whole database, such as a compaction, which may take minutes and must not be reported as a stall. The watchdog starts
  * again from zero afterwards.
  */
-export function duringLongWork(positions: SharedPositions, work: () => void): void {
+export function runExemptFromWatchdog(positions: SharedPositions, work: () => void): void {
   positions.set('longWork', 1);
   try {
     work();

@@ -1,6 +1,6 @@
 import { type Runtime, Schedule, tryMeasuring } from '../../runtime/interface.ts';
 import type { NodeHistory } from './node-history.ts';
-import { spanText } from './span-text.ts';
+import { shortDurationText } from './short-duration-text.ts';
 
 /** Milliseconds between two checks. A problem that begins and ends between them appears only in the server log. */
 const pollIntervalMs = 10_000;
@@ -13,19 +13,19 @@ export interface Problem {
   /** What to do. */
   readonly hint: string;
   /** The text of the event that is recorded when the problem has ended. */
-  readonly over: string;
+  readonly resolvedText: string;
   /** The affected database; absent for a problem of the node. */
   readonly database?: string;
 }
 
 interface OpenProblem {
-  readonly over: string;
+  readonly resolvedText: string;
   readonly sinceMs: number;
   readonly databases: readonly string[];
 }
 
 /** Polls for the problems of a node, and records an event in its history when one begins and when it ends. */
-export class LastingProblems implements Disposable {
+export class ProblemRecorder implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
   readonly #history: Pick<NodeHistory, 'record'>;
   readonly #findProblems: () => Iterable<Problem>;
@@ -52,7 +52,7 @@ export class LastingProblems implements Disposable {
     const problemsById = Map.groupBy(this.#findProblems(), ({ id }) => id);
     const open = new Map<string, OpenProblem>();
     for (const [id, problems] of problemsById) {
-      const [{ text, hint, over }] = problems as [Problem];
+      const [{ text, hint, resolvedText }] = problems as [Problem];
       const earlier = this.#openProblems.get(id);
       const databases = problems.flatMap(({ database }) => database ?? []);
       const reported = new Set(earlier?.databases);
@@ -61,15 +61,15 @@ export class LastingProblems implements Disposable {
         this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
       }
       // Keep the databases that were reported earlier: an idle one no longer shows the problem, but the closing event must name it too.
-      open.set(id, { over, sinceMs: earlier?.sinceMs ?? nowMs, databases: [...reported, ...added] });
+      open.set(id, { resolvedText, sinceMs: earlier?.sinceMs ?? nowMs, databases: [...reported, ...added] });
     }
-    for (const [id, { over, sinceMs, databases }] of this.#openProblems) {
+    for (const [id, { resolvedText, sinceMs, databases }] of this.#openProblems) {
       if (!open.has(id)) {
-        const detail = `The problem lasted about ${spanText(Math.round((nowMs - sinceMs) / pollIntervalMs) * pollIntervalMs)}.`;
+        const detail = `The problem lasted about ${shortDurationText(Math.round((nowMs - sinceMs) / pollIntervalMs) * pollIntervalMs)}.`;
         this.#history.record({
           kind: 'solved',
           level: 'fine',
-          text: over,
+          text: resolvedText,
           detail,
           databases: [...databases],
         });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SharedPositions } from './shared-positions.ts';
-import { duringLongWork, fenceWriter, WriterLock, WriterWatchdog } from './writer-pulse.ts';
+import { fenceWriter, runExemptFromWatchdog, WriterLock, WriterWatchdog } from './writer-lock.ts';
 
 test('a writer is silent from when it was first seen at a thing until it is done with it, also with what that began', () => {
   let nowMs = 1_000;
@@ -53,7 +53,7 @@ test('a writer that compacts its file is busy and not silent, and what it does n
   const seen = () => [watchdog.stalledMs(), watchdog.stalledMs({ countsLongWork: true })];
   new WriterLock(positions).run(() => {
     assert.deepEqual(seen(), [0, 0]);
-    duringLongWork(positions, () => {
+    runExemptFromWatchdog(positions, () => {
       nowMs = 90_000;
       assert.deepEqual(seen(), [0, 89_000]);
     });
@@ -72,9 +72,9 @@ test('a writer loses its database only between two turns after which nothing is 
   assert.equal(fenceWriter(positions), undefined);
   isFinished = true;
   lock.run(() => assert.equal(fenceWriter(positions), undefined));
-  assert.equal(lock.hasMoved, false);
+  assert.equal(lock.isFenced, false);
   const next = new WriterLock(positions, fenceWriter(positions));
-  assert.deepEqual([lock.hasMoved, next.hasMoved], [true, false]);
+  assert.deepEqual([lock.isFenced, next.isFenced], [true, false]);
   const ran: string[] = [];
   lock.run(() => ran.push('old'));
   next.run(() => ran.push('new'));

@@ -5,7 +5,7 @@
 import type { EtcdMember, Finding } from '../../proto/interface.ts';
 import { type CoordinatorState, spareVoters } from '../group/group-forecast.ts';
 import { finding } from './findings.ts';
-import { absenceAdvice, type RemovalRules } from './group-advice.ts';
+import { type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** A cluster with at least this many nodes should survive the loss of any one. */
@@ -21,8 +21,8 @@ export interface KnownNode {
 }
 
 /** What is wrong with the coordinator, and what to do. */
-export function agreementProblems(
-  { etcd, isLost }: CoordinatorState,
+export function findCoordinatorProblems(
+  { etcd, isUnreachable }: CoordinatorState,
   nodes: readonly KnownNode[],
   removal: RemovalRules,
 ): Finding[] {
@@ -42,7 +42,7 @@ export function agreementProblems(
     const text = `etcd has NO MAJORITY${withoutVotersText}: no node can become primary`;
     return [finding('broken', text, majorityAdvice(voters, nodes)), ...(voters.length === 0 ? unhealthyFindings : [])];
   }
-  if (isLost) {
+  if (isUnreachable) {
     const hint =
       etcd.length > 0
         ? 'If this lasts, see the log of this server.'
@@ -62,7 +62,7 @@ export function agreementProblems(
   const waitingAdvice = nodes.some(({ reachable }) => reachable === false)
     ? ''
     : (unhealthyFindings[0]?.hint ?? votersAdvice(etcd));
-  const hint = names.length > 0 ? absenceAdvice(names, removal) : waitingAdvice;
+  const hint = names.length > 0 ? unreachableNodesAdvice(names, removal) : waitingAdvice;
   return [finding('at-risk', text, hint), ...unhealthyFindings];
 }
 

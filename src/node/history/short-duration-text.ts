@@ -3,7 +3,7 @@ const secondMs = 1_000;
 const minuteMs = 60 * secondMs;
 
 /** A duration in a sentence: `367 ms`, `1.5 s`, `12 min`. */
-export function spanText(ms: number): string {
+export function shortDurationText(ms: number): string {
   if (ms < secondMs) {
     return `${Math.round(ms)} ms`;
   }
