@@ -153,7 +153,7 @@ async function startMember(options: ServerOptions, serveBeside: ServeBeside): Pr
 /** Starts a node of its own, which listens only if it is told to. */
 async function startNode(options: HostOptions, serveBeside: ServeBeside): Promise<ServedNode> {
   await using opening = new AsyncDisposableStack();
-  const node = opening.use(await Node.openDatabases(nodeOptions(options), runtime));
+  const node = opening.use(await Node.open(nodeOptions(options), runtime));
   opening.use(await serveBeside(node));
   const server = await listen(node, options);
   opening.defer(async () => {

@@ -38,7 +38,7 @@ async function start(directory: string, maxDatabases = 10, surroundings: Runtime
 }
 
 function open(directory: string, maxDatabases = 10, surroundings: Runtime = runtime): Promise<Node> {
-  return Node.openDatabases(
+  return Node.open(
     {
       ...nodeDefaults,
       directory,

@@ -199,7 +199,7 @@ export class Node implements AsyncDisposable {
    * @param signal cancels the startup
    * @throws QuorateError DATABASE_LOCKED, TLS_FAILED, IO_ERROR
    */
-  static async openDatabases(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
+  static async open(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
     const directory = NodeDirectory.open(options.directory, runtime);
     try {
       await renewCertificate(runtime, options.tls, certificateNames(options));

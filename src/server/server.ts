@@ -69,7 +69,7 @@ export class Server implements AsyncDisposable {
     await using resources = new AsyncDisposableStack();
     const advertiseAddress = await advertisedAddress(options.host, options.cluster);
     const cluster = options.cluster && { ...options.cluster, advertiseAddress };
-    const node = resources.use(await Node.openDatabases({ ...options, cluster }, runtime, signal));
+    const node = resources.use(await Node.open({ ...options, cluster }, runtime, signal));
     const beside = await serveBeside?.(node);
     resources.use(beside);
     const eventLoop = resources.use(new EventLoopWatch(runtime));

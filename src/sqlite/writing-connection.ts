@@ -135,7 +135,7 @@ export abstract class WritingConnection implements Disposable {
     return withMappedErrors(() => runCheckpoint(this.#db, mode));
   }
 
-  /** Gives the space of rolled-back pages back to a nearly full disk; see `freeUndonePages`. Call this after a rollback. */
+  /** Gives the space of rolled-back pages back to a nearly full disk; see `truncateUnusedWal`. Call this after a rollback. */
   protected releaseRolledBackPages(): void {
     try {
       truncateUnusedWal(this.#db);

@@ -226,7 +226,7 @@ const options = {
 async function openOffline(context: CommandContext, directory: string, keyFile: string | undefined): Promise<Node> {
   const { runtime, env } = context;
   const { values } = parseOptions(options, { env, files: runtime.files });
-  return await Node.openDatabases(
+  return await Node.open(
     {
       directory,
       replication: noReplication,

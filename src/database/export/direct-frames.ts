@@ -235,6 +235,6 @@ export interface DirectRequest {
 /** What the replica needs to connect. */
 export interface DirectInvitation {
   readonly port: number;
-  /** Two halves of `proofBytes`. */
+  /** Two halves of `secretHalfBytes`. */
   readonly secret: Uint8Array;
 }

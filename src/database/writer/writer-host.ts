@@ -292,7 +292,7 @@ export class HostedWriter {
   #scheduledWork: (() => void) | undefined;
   #immediate: NodeJS.Immediate | undefined;
   #failure: QuorateError | undefined;
-  /** Pending timers of a writer on a program's thread, for `runTimers`. */
+  /** Pending timers of a writer on a program's thread, for `runDueTimers`. */
   readonly #pendingTimers = new Set<{ readonly atMs: number; readonly run: () => void }>();
 
   constructor(context: WriterContext) {

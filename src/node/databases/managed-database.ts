@@ -439,7 +439,7 @@ export class ManagedDatabase {
     });
   }
 
-  /** Registers an inbound stream for this replica, and returns a function that removes it. @throws as `Following.acceptStream` */
+  /** Registers an inbound stream for this replica, and returns a function that removes it. @throws as `DatabaseFollower.acceptInboundStream` */
   acceptStream(stream: InboundStream): () => void {
     this.require();
     return this.following.acceptInboundStream(this.specification, stream);

@@ -31,7 +31,7 @@ async function start(directory: string, maxOpenDatabases: number, given: Surroun
     limits: { ...nodeDefaults.limits, maxOpenDatabases },
     backup: { backupTo: given.backupTo },
   };
-  const node = await Node.openDatabases(options, { ...runtime, files: given.files ?? files });
+  const node = await Node.open(options, { ...runtime, files: given.files ?? files });
   await node.start(undefined);
   return node;
 }

@@ -20,7 +20,7 @@ const clusterSecret = 'the secret that all nodes of this test share';
 /** A primary in this process, and connections of its users. */
 async function primary(t: TestContext) {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-forwarded-'));
-  const node = await Node.openDatabases(
+  const node = await Node.open(
     {
       ...nodeDefaults,
       directory,

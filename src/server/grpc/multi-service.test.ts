@@ -19,7 +19,7 @@ const password = 'a password of this test';
 async function start(t: TestContext, name: string) {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-multi-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
-  const node = await Node.openDatabases(
+  const node = await Node.open(
     {
       ...nodeDefaults,
       directory,

@@ -15,7 +15,7 @@ const clusterSecret = 'the secret that all nodes of this test share';
 
 test('what a node passes on runs with the permissions that the same user has here, and only for that user', async (t) => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-relay-'));
-  const node = await Node.openDatabases(
+  const node = await Node.open(
     {
       ...nodeDefaults,
       directory,

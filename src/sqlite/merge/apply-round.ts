@@ -628,7 +628,7 @@ function readChunk(
   return plain ?? (collectChunk(readRows(db, table, interval), maxRows, maxBytes) as RowChunk);
 }
 
-/** Collects rows up to a limit. Returns undefined if `readPlainRows` could not read one of them exactly. */
+/** Collects rows up to a limit. Returns undefined if `readRowsWithStrings` could not read one of them exactly. */
 function collectChunk(all: Iterable<StoredRow | undefined>, maxRows: number, maxBytes: number): RowChunk | undefined {
   const rows: StoredRow[] = [];
   let bytes = 0;

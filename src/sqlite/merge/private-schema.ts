@@ -34,7 +34,7 @@ interface PrivateSchemaOptions {
 
 /**
  * The schema as only this connection sees it: triggers for several primaries (`privateTrigger`), and calls of `total_changes()` that count
- * for one client (`definitionWithClientTotal`). The file, other connections and queries of the schema have the original one.
+ * for one client (`definitionWithClientTotalChanges`). The file, other connections and queries of the schema have the original one.
  *
  * SQLite parses the schema once and keeps the result until the schema changes. So the definitions are changed in a savepoint, parsed,
  * and restored by rolling back. Whenever SQLite reads the schema again, the next `install` repeats this.

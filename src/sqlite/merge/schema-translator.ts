@@ -96,7 +96,7 @@ export class SchemaTranslator {
   #lastLookup: (SchemaReference & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
   #cachedSchema: SchemaSnapshot | undefined;
   readonly #tables = new Map<string, TranslatedTable>();
-  /** See `SchemaHistory.agesOf`. */
+  /** See `SchemaHistory.changeCountsSince`. */
   readonly #ages = new Map<bigint, readonly number[]>();
   readonly #uniqueColumns = new Map<TableShape, ReadonlySet<number>>();
   /** The schema has not changed after this transaction. */
