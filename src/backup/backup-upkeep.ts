@@ -125,7 +125,7 @@ export class BackupUpkeep implements AsyncDisposable {
 
   async #upload({ folder, chain, end, snapshot: newest }: UploadedLog): Promise<void> {
     const { snapshots, source, runtime, store, schedule, onFailure } = this.#options;
-    using _turn = await limitsOf(store).snapshots.take(1, schedule.signal);
+    using _turn = await limitsOf(store).snapshots.acquire(1, schedule.signal);
     const beganMs = runtime.clock.monotonicMs();
     const truncationCount = source.truncationCount();
     // After a gap, only a snapshot of what follows it is of use.
@@ -147,7 +147,7 @@ export class BackupUpkeep implements AsyncDisposable {
 
   async #renew(log: UploadedLog): Promise<void> {
     const { settings, onReplaced, store, schedule } = this.#options;
-    using _share = await limitsOf(store).log.take(maxMergedBytes, schedule.signal);
+    using _share = await limitsOf(store).log.acquire(maxMergedBytes, schedule.signal);
     const { chain, folder } = log;
     const finished = this.#isAhead(log) ? undefined : this.#finished;
     const isUsable = finished !== undefined && (await this.#isUsable(finished, chain));

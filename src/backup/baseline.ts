@@ -70,7 +70,7 @@ async function upload(
   previous: StoredSnapshot | undefined,
 ): Promise<UnlistedSnapshot | undefined> {
   const { store, snapshots, runtime, signal, prepare } = options;
-  using _turn = await limitsOf(store).snapshots.take(1, signal);
+  using _turn = await limitsOf(store).snapshots.acquire(1, signal);
   const fromTxId = await prepare();
   using lease = await snapshots.acquire('', fromTxId);
   const { position } = lease.header;
@@ -101,7 +101,7 @@ async function publish(
     if (!isUsable) {
       return false;
     }
-    using _share = await limitsOf(store).log.take(maxMergedBytes, signal);
+    using _share = await limitsOf(store).log.acquire(maxMergedBytes, signal);
     const nowMs = retentionClock.nowMs();
     const { retentionMs, snapshotIntervalMs } = settings;
     const serverId = options.serverId?.();

@@ -183,7 +183,7 @@ export class LogUploader {
 
   async #upload(chain: BackupChain, next: NextUpload): Promise<void> {
     const { source, runtime, store, signal } = this.#options;
-    using share = await limitsOf(store).log.take(maxUploadBytes, signal);
+    using share = await limitsOf(store).log.acquire(maxUploadBytes, signal);
     const section = await readCommitted(source, next.after, maxUploadBytes);
     if (section === undefined) {
       return;

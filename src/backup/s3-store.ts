@@ -198,7 +198,7 @@ export class S3Store implements ObjectStore {
   }
 
   async #send<T>(signal: AbortSignal | undefined, request: (options: RequestOptions) => Promise<T>): Promise<T> {
-    using _turn = await this.#requests.take(1, signal);
+    using _turn = await this.#requests.acquire(1, signal);
     try {
       return await request(signal === undefined ? {} : { abortSignal: signal });
     } catch (error) {

@@ -36,7 +36,7 @@ export class Budget {
   }
 
   /** Waits until the amount is free; more than the limit is given to one task alone. @throws QuorateError CANCELLED */
-  async take(amount: number, signal?: AbortSignal): Promise<Share> {
+  async acquire(amount: number, signal?: AbortSignal): Promise<Share> {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const entry = { amount, start: resolve };
     const cancel = () => {

@@ -159,7 +159,7 @@ export class ClusterMap implements Disposable {
 
   /** Reads the current state of a group from the coordinator. @throws QuorateError COORDINATOR_UNAVAILABLE, DATABASE_CORRUPT */
   async read(database: string): Promise<GroupState> {
-    using _slot = await this.#readSlots.take();
+    using _slot = await this.#readSlots.acquire();
     const fullLoadsBeforeRead = this.#fullLoadCount;
     const { revision, entries: found } = await this.#coordinator.list(`${groupsPrefix}${database}/`);
     const entries = new Map(

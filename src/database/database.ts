@@ -129,7 +129,7 @@ export class Database implements AsyncDisposable {
       settings: () => this.settings,
       acks: this.#ackRelay,
       // Appended records are copied to this thread only while a replica is connected.
-      onDemand: (hasSubscribers) => this.#send('stream', hasSubscribers),
+      onDemand: (hasSubscribers) => this.#send('streamRecords', hasSubscribers),
       databaseBytes: () => this.#positions.get('fileBytes') || this.#files.sqliteBytes(),
       isLeaseExpired: () => this.settings.role === 'primary' && !lease.isValid,
       bytesAt: (txId) => client().call('bytesAt', txId),
@@ -142,7 +142,7 @@ export class Database implements AsyncDisposable {
       source: this.#source,
       retentionAgeMs: context.limits.replicaRetentionAgeMs,
       longLogBytes: context.limits.logSegmentBytes,
-      onNeeded: (...needs) => this.#send('hold', ...needs),
+      onNeeded: (...needs) => this.#send('retainLog', ...needs),
     });
     this.#snapshots = new SnapshotStore({
       ...context,

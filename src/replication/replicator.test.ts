@@ -70,7 +70,7 @@ test('a replicator that is stopped while it installs a snapshot ends with that, 
 
 test('a replica copies its snapshot when one of the others on its server has finished', async () => {
   const copies = new Slots(1);
-  const other = await copies.take();
+  const other = await copies.acquire();
   const { replicator, installing, install } = startSeeding(copies);
   await using _ = replicator;
   await until('it waits', () => replicator.status().reason === 'waits because 1 other replicas copy a snapshot');

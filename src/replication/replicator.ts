@@ -283,7 +283,7 @@ export class Replicator implements AsyncDisposable {
       'copying',
       copySlots?.isFull ? `waits because ${copySlots.limit} other replicas copy a snapshot` : '',
     );
-    using _slot = await copySlots?.take(this.#schedule.signal);
+    using _slot = await copySlots?.acquire(this.#schedule.signal);
     this.#setState('copying', '');
     this.#seeding = new Seeding({
       inbox,

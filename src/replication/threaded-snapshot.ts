@@ -55,7 +55,7 @@ export async function* receiveSnapshot(
   call: SnapshotDownload,
   signal: AbortSignal,
 ): AsyncGenerator<ExportSnapshotResponse> {
-  const worker = spareThreads.take();
+  const worker = spareThreads.acquire();
   const streamClosed = Promise.withResolvers<void>();
   const watchForStreamEnd = (event: SnapshotEvent) => ('bytes' in event ? undefined : streamClosed.resolve());
   worker.on('message', watchForStreamEnd);

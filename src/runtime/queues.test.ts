@@ -4,14 +4,14 @@ import { Slots } from './queues.ts';
 
 test('more actions than slots wait in order, and one that is cancelled leaves the queue', async () => {
   const slots = new Slots(1);
-  const first = await slots.take();
+  const first = await slots.acquire();
   const order: string[] = [];
   const cancelled = new AbortController();
-  const second = slots.take(cancelled.signal).then(
+  const second = slots.acquire(cancelled.signal).then(
     () => order.push('second'),
     (error: unknown) => order.push(String(error)),
   );
-  const third = slots.take().then((slot) => {
+  const third = slots.acquire().then((slot) => {
     order.push('third');
     return slot;
   });
@@ -23,5 +23,5 @@ test('more actions than slots wait in order, and one that is cancelled leaves th
   (await third)[Symbol.dispose]();
   assert.deepEqual(order, ['cancelled', 'third']);
   assert.equal(slots.isFull, false);
-  await assert.rejects(slots.take(cancelled.signal), (reason) => reason === 'cancelled');
+  await assert.rejects(slots.acquire(cancelled.signal), (reason) => reason === 'cancelled');
 });

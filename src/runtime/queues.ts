@@ -22,7 +22,7 @@ export class Slots {
   }
 
   /** Resolves when there is a free slot, which is taken until the result is disposed of. @throws the reason of `signal` */
-  async take(signal?: AbortSignal): Promise<Disposable> {
+  async acquire(signal?: AbortSignal): Promise<Disposable> {
     signal?.throwIfAborted();
     if (this.isFull) {
       await this.#next(signal);

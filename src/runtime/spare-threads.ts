@@ -18,7 +18,7 @@ export class SpareThreads {
   }
 
   /** Returns the thread that has worked last, or a new one. The caller handles its errors, and ends or keeps it. */
-  take(): Worker {
+  acquire(): Worker {
     const spare = [...this.#spare.keys()].at(-1);
     if (spare !== undefined) {
       this.#forget(spare);

@@ -408,7 +408,7 @@ export class PrimaryConnection extends WritingConnection {
   #updateRulesForSchema(client: ClientTransaction): void {
     if (client.changesSchema) {
       const { buffer } = this.#capture;
-      this.#multiPrimaryRules?.followTables(buffer, (statement) => this.#run(client, statement, 'number'));
+      this.#multiPrimaryRules?.applyRenamesToRules(buffer, (statement) => this.#run(client, statement, 'number'));
       this.#capture.flush();
     }
   }

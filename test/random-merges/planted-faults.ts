@@ -52,7 +52,7 @@ function keepChangedKey(): Disposable {
 }
 
 function forgetJoinedRows(): Disposable {
-  return patch(LastChanges.prototype, 'unseen', (unseen) => {
+  return patch(LastChanges.prototype, 'unseenChanges', (unseen) => {
     return function (this: LastChanges, ...row) {
       const found = unseen.apply(this, row);
       return found?.isJoined ? undefined : found;
@@ -80,7 +80,7 @@ function dropEqualReinsertions(): Disposable {
 }
 
 function ignoreHashes(): Disposable {
-  return patch(MergePositions.prototype, 'ofMember', (ofMember) => {
+  return patch(MergePositions.prototype, 'lastMergedOf', (ofMember) => {
     return function (this: MergePositions, databaseId) {
       return { ...ofMember.call(this, databaseId), fingerprint: 0 };
     };

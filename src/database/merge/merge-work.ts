@@ -156,7 +156,7 @@ export class MergeWork {
   ): void {
     this.#useConnection(connection);
     this.#positions ??= new MergePositions(connection.mergeConnection.db);
-    if (after !== undefined && !continuesMerged(this.#positions.ofMember(databaseId), after, records)) {
+    if (after !== undefined && !continuesMerged(this.#positions.lastMergedOf(databaseId), after, records)) {
       throw new QuorateError('UNAVAILABLE', 'the hub has merged other transactions of this member meanwhile', {
         hint: 'The member will try again automatically.',
       });

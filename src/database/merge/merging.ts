@@ -144,7 +144,7 @@ export class DatabaseMerging implements Merging {
     const opening = this.#openingIds.get(hub) ?? ++this.#lastOpeningId;
     this.#openingIds.set(hub, opening);
     const logDirectory = logPath(path.dirname(hub.filePath));
-    return this.#writerClient().call('take', {
+    return this.#writerClient().call('pullChanges', {
       databaseId,
       openingId: opening,
       file: hub.filePath,
@@ -158,7 +158,7 @@ export class DatabaseMerging implements Merging {
   }
 
   markForwardedKey(key: string, { mayCommit }: { readonly mayCommit: boolean }): Promise<void> {
-    return this.#writerClient().call('noteHubKey', key, mayCommit);
+    return this.#writerClient().call('markForwardedKey', key, { mayCommit });
   }
 
   async localRecords(after: Position, maxBytes: number): Promise<LocalRecords | undefined> {

@@ -92,7 +92,7 @@ class ManualWriter {
     const start = { directory, name, origin, limits, role, neededFrom, positions: new SharedPositions().buffer };
     this.positions = new SharedPositions(start.positions);
     new WriterCore(runtimeAt(time, runtime), start, port, setImmediate).open();
-    this.call('stream', true);
+    this.call('streamRecords', true);
   }
 
   request(make: (id: number) => WriterRequest): number {
@@ -200,7 +200,7 @@ test('a replica with a schedule shows nothing that it receives until it is refre
     appliesOnlyOnRefresh: true,
   });
   assert.deepEqual([replica.positions.get('commit'), replica.positions.get('applied')], [4, 0]);
-  const shown = replica.call('showAll');
+  const shown = replica.call('applyCommitted');
   await settle();
   assert.ok(replica.succeeded(shown));
   assert.equal(replica.positions.get('applied'), 4);
@@ -212,7 +212,7 @@ test('a refresh stops at the marker of a verification until the state there is p
   const role: RoleSettings = { role: 'replica', term: 0, primary: '', appliesOnlyOnRefresh: true };
   using replica = await received(folder, newTime(), role, marker);
   replica.call('awaitMarker', marker.toString('hex'));
-  const shown = replica.call('showAll');
+  const shown = replica.call('applyCommitted');
   await settle();
   assert.deepEqual([replica.positions.get('applied'), replica.succeeded(shown)], [3, false]);
   replica.call('releaseMarker', marker.toString('hex'));

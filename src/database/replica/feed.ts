@@ -209,7 +209,7 @@ export class DatabaseSink implements ReplicationSink {
 
   /** The positions that the replica reports to its upstream: its last durable record, its last committed one, and samples between. */
   logEnds(): Promise<LogEnds> {
-    return this.#options.client().call('ends');
+    return this.#options.client().call('logEnds');
   }
 
   initialize(databaseId: Uint8Array): Promise<void> {
@@ -251,7 +251,7 @@ export class DatabaseSink implements ReplicationSink {
 
   /** Applies all committed records in one SQLite transaction; for a replica that is refreshed on a schedule. */
   applyAllCommitted(): Promise<void> {
-    return this.#options.client().call('showAll');
+    return this.#options.client().call('applyCommitted');
   }
 
   subscribe(listener: () => void): () => void {

@@ -59,7 +59,7 @@ export class ReplicaRole implements WriterRole {
   #isFailing = false;
   readonly #tolerance: MismatchTolerance;
   readonly #traces: ReplicaTraces;
-  /** The call of a scheduled refresh (`showAll`) that has not finished. */
+  /** The call of a scheduled refresh (`applyCommitted`) that has not finished. */
   #refreshCall: PendingCall | undefined;
 
   constructor(services: WriterServices, log: TransactionLog | undefined, settings: RoleSettings) {
@@ -204,7 +204,7 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** Refreshes a replica with a schedule: applies all records that were committed since its last refresh. */
-  showAll(call: PendingCall): void {
+  applyCommitted(call: PendingCall): void {
     this.#refreshCall = call;
     this.#continueRefresh(this.#requirePipeline());
   }
@@ -299,7 +299,7 @@ export class ReplicaRole implements WriterRole {
   }
 
   /** The log positions that are sent to the upstream on connecting. */
-  ends(): LogEnds {
+  logEnds(): LogEnds {
     if (this.#log === undefined) {
       const zeroPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
       return { durable: zeroPosition, committed: zeroPosition, between: [] };

@@ -327,7 +327,7 @@ class SnapshotThread implements AsyncDisposable {
 
   /** Resolves when the thread has opened the file, so that pinning takes only two messages. */
   static async start(start: VerificationStart): Promise<SnapshotThread> {
-    const thread = new SnapshotThread(spareThreads.take(), start);
+    const thread = new SnapshotThread(spareThreads.acquire(), start);
     try {
       await thread.#request((id) => ({ id, call: 'open', start }));
       return thread;

@@ -17,17 +17,17 @@ test('another thread gets what is unanswered and what stays valid, but no positi
   const nothing = () => {};
   const port = { post: nothing, onMessage: nothing, onClose: nothing, close: nothing };
   const client = new WriterClient(port, { writerQueueLimit: 10, writerQueueBytes: 1000 }, 'shop');
-  client.send('hold', 3);
-  client.send('hold', 5);
+  client.send('retainLog', 3);
+  client.send('retainLog', 5);
   client.send('acksChanged', { connected: { count: 1, missing: [] } });
   client.send('acksChanged', { durable: [9], applied: [9] });
   client.send('commitTo', { txId: 9, term: 1 });
-  const ends = client.call('ends');
+  const ends = client.call('logEnds');
   await Promise.resolve();
   assert.deepEqual(client.requestsToResend, [
-    ['call', 0, 'hold', 5],
+    ['call', 0, 'retainLog', 5],
     ['call', 0, 'acksChanged', { connected: { count: 1, missing: [] } }],
-    ['call', 1, 'ends'],
+    ['call', 1, 'logEnds'],
   ]);
   client.receive([[1, null, 'none']]);
   assert.equal(await ends, 'none');

@@ -155,7 +155,7 @@ const slot = {
    * Odd while the writer is in a critical section (writer-lock.ts). This one counter is its lock, a seqlock for readers, the input of the
    * watchdog and a logical clock for transaction ids. `SharedPositions` has separate accessors for each of these jobs.
    */
-  turns: 13,
+  writerSequence: 13,
   /** Bytes of records that a replica has received but not yet fsynced, and of those in memory that wait to be applied. */
   receivedBytes: 14,
   unappliedBytes: 15,
@@ -294,17 +294,17 @@ export class SharedPositions {
 
   /** Lock: whether the writer is in a critical section. */
   get isWriterBusy(): boolean {
-    return this.get('turns') % 2 === 1;
+    return this.get('writerSequence') % 2 === 1;
   }
 
   /** Lock: the present value of the counter, for `swapLockSequence`. */
   get lockSequence(): number {
-    return this.get('turns');
+    return this.get('writerSequence');
   }
 
   /** Lock: compare-and-swap. Adding 1 acquires the lock, and adding 2 fences the writer. Returns false if the value was not `from`. */
   swapLockSequence(from: number, to: number): boolean {
-    return Atomics.compareExchange(this.#slots, slot.turns, BigInt(from), BigInt(to)) === BigInt(from);
+    return Atomics.compareExchange(this.#slots, slot.writerSequence, BigInt(from), BigInt(to)) === BigInt(from);
   }
 
   /** Lock: releases it, and returns the sequence number that the same writer needs to acquire it again. */
@@ -314,17 +314,17 @@ export class SharedPositions {
 
   /** Seqlock: if this is the same even number before and after a read, the writer has not changed the SQLite file in between. */
   get seqlockVersion(): number {
-    return this.get('turns');
+    return this.get('writerSequence');
   }
 
   /** Seqlock: stores the version that the writer's process has sent, in a process that cannot share its memory. */
   mirrorSeqlockVersion(version: number): void {
-    this.set('turns', version);
+    this.set('writerSequence', version);
   }
 
   /** Watchdog: a writer makes no progress while this stays at the same odd number. */
   get watchdogCount(): number {
-    return this.get('turns');
+    return this.get('writerSequence');
   }
 
   /** Watchdog: reports progress within a long critical section. Adding 2 keeps the counter odd, so the lock stays held. */
@@ -334,11 +334,11 @@ export class SharedPositions {
 
   /** Source of ids: a logical clock that grows with each critical section, also across changes of the writer's role and thread. */
   get logicalClock(): number {
-    return this.get('turns');
+    return this.get('writerSequence');
   }
 
   #advanceCounter(amount: number): number {
-    return Number(Atomics.add(this.#slots, slot.turns, BigInt(amount))) + amount;
+    return Number(Atomics.add(this.#slots, slot.writerSequence, BigInt(amount))) + amount;
   }
 
   /** Adds `amount` to a counter and returns the sum. */

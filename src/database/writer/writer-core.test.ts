@@ -155,7 +155,7 @@ test('a group commits in the turn in which it was written when its acknowledgeme
   using folder = new TestFolder();
   using writer = new DirectWriter(folder, syncOne);
   writer.send(['transact', 1, [{ sql: createTable }], false]);
-  writer.posted.push(['call', noReply, 'hold', 1], acknowledged);
+  writer.posted.push(['call', noReply, 'retainLog', 1], acknowledged);
   writer.work();
   assert.ok(writer.isAnswered(1));
   assert.equal(writer.waits, 2);
@@ -181,7 +181,7 @@ test('what a replica has acknowledged directly is forgotten when the role or the
   for (const change of changes) {
     using folder = new TestFolder();
     using writer = new DirectWriter(folder, syncOne);
-    writer.send(['call', noReply, 'stream', true]);
+    writer.send(['call', noReply, 'streamRecords', true]);
     const link = new DirectPositions();
     writer.send(['call', 1, 'offerDirect', { address: { host: '127.0.0.1', port: 0 }, positions: link.buffer }]);
     await until('the port is open', () => {
@@ -204,7 +204,7 @@ test('what a replica has acknowledged directly is forgotten when the role or the
 /** The records of three transactions. */
 function someRecords(folder: TestFolder): { databaseId: Uint8Array; records: Uint8Array[] } {
   using primary = new DirectWriter(folder);
-  primary.send(['call', noReply, 'stream', true]);
+  primary.send(['call', noReply, 'streamRecords', true]);
   for (const [i, sql] of [createTable, 'INSERT INTO item VALUES (1)', 'INSERT INTO item VALUES (2)'].entries()) {
     primary.write(i + 1, sql);
   }

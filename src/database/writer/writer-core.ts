@@ -104,13 +104,14 @@ export class WriterCore {
     setRole: (settings) => this.#openContent(settings),
     setContent: ({ directory, content, role }) => this.#setContent(directory, content, role),
     initialize: (databaseId) => this.#initialize(databaseId),
-    stream: (isOn) => {
+    streamRecords: (isOn) => {
       this.#outbox.nodeWantsRecords = isOn;
     },
     bytesAt: (txId) => this.#log?.recordBytesAt(txId) ?? 0,
     promise: (term) => this.#promiseTerm(term),
     // Keeps the log that known replicas still need.
-    hold: (neededFrom, earlierVersionReplicas) => this.#retention.setReplicaNeeds(neededFrom, earlierVersionReplicas),
+    retainLog: (neededFrom, earlierVersionReplicas) =>
+      this.#retention.setReplicaNeeds(neededFrom, earlierVersionReplicas),
     awaitMarker: (marker) => this.#services.markers.watchFor(marker),
     releaseMarker: (marker) => this.#services.markers.release(marker),
     freeze: () => (call) => this.#fileFreeze.freeze(call),
@@ -140,23 +141,23 @@ export class WriterCore {
     pauseWrites: (limits) => (call) => this.#requireRole(PrimaryRole).pauseWrites(limits, call),
     repairPrimary: (request) => this.#repairPrimary(request),
     resumeWrites: () => this.#requireRole(PrimaryRole).resumeWrites(),
-    // Multi-primary replication: a hub merges the transactions of its members, and a member applies (`take`) the hub's rows.
+    // Multi-primary replication: a hub merges the transactions of its members, and a member applies the hub's rows.
     merge: (request) => (call) => this.#requireRole(PrimaryRole).merging.merge(request, call),
-    take: (hub) => (call) => this.#requireRole(PrimaryRole).merging.pullChanges(hub, call),
+    pullChanges: (hub) => (call) => this.#requireRole(PrimaryRole).merging.pullChanges(hub, call),
     endMerging: () => (call) => this.#requireRole(PrimaryRole).merging.endMultiPrimary(call),
-    noteHubKey: (key, mayCommit) => (call) =>
-      this.#requireRole(PrimaryRole).merging.markForwardedKey(key, { mayCommit }, call),
+    markForwardedKey: (key, options) => (call) =>
+      this.#requireRole(PrimaryRole).merging.markForwardedKey(key, options, call),
 
     append: (request) => (call) => this.#append(request, call),
     commitTo: (position) => this.#requireRole(ReplicaRole).commitTo(position),
     truncate: ({ txId, term }) => this.#requireRole(ReplicaRole).truncate(txId, term),
-    ends: () => this.#requireRole(ReplicaRole).ends(),
+    logEnds: () => this.#requireRole(ReplicaRole).logEnds(),
     rejoin: (request) => this.#requireRole(ReplicaRole).rejoin(request),
     saveRecords: ({ commonTxId }) => this.#requireRole(ReplicaRole).saveRecords(commonTxId),
     repair: (request) => this.#requireRole(ReplicaRole).repair(request),
     setRepairPhase: (phase) => this.#requireRole(ReplicaRole).setRepairPhase(phase),
     // A replica that is refreshed on a schedule applies all committed records at once.
-    showAll: () => (call) => this.#requireRole(ReplicaRole).showAll(call),
+    applyCommitted: () => (call) => this.#requireRole(ReplicaRole).applyCommitted(call),
   };
 
   /** The client through which feeds on this thread call the writer, without messages. */

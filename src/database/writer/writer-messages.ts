@@ -88,13 +88,13 @@ export interface WriterCalls {
   /** Creates an empty log for a replica. */
   initialize(databaseId: Uint8Array): void;
   /** Turns the event `appended`, which carries new records for replicas, on or off. */
-  stream(isOn: boolean): void;
+  streamRecords(isOn: boolean): void;
   /** Total size of all records up to this one, in bytes. Only the difference between two such values is meaningful. */
   bytesAt(txId: number): number;
   /** Promises to acknowledge nothing of a lower term; answers with the position of this database. */
   promise(term: number): WriterPosition;
   /** Keeps the log from the oldest record that a known replica still needs. Also names the replicas that run an earlier version. */
-  hold(neededFrom: number, earlierVersionReplicas?: readonly ReplicaCapabilities[]): void;
+  retainLog(neededFrom: number, earlierVersionReplicas?: readonly ReplicaCapabilities[]): void;
   /** Makes the writer stop briefly when SQLite reaches this marker (hexadecimal): an empty record at which copies are compared. */
   awaitMarker(marker: string): void;
   releaseMarker(marker: string): void;
@@ -128,11 +128,11 @@ export interface WriterCalls {
   /** On the hub of a multi-primary database: merges the transactions of a member, a copy that accepts writes of its own. */
   merge(request: MergeRequest): Promise<MergedTransaction>;
   /** On a multi-primary member: applies the hub's changes to this database. */
-  take(hub: HubLocation): Promise<PullReport>;
+  pullChanges(hub: HubLocation): Promise<PullReport>;
   /** Removes everything that belongs to multi-primary replication from the content. */
   endMerging(): Promise<void>;
   /** On a multi-primary member: records whether the hub may commit a transaction with this idempotency key, or certainly has not. */
-  noteHubKey(key: string, mayCommit: boolean): Promise<void>;
+  markForwardedKey(key: string, options: { readonly mayCommit: boolean }): Promise<void>;
 
   /** This and the following calls are for a replica. Appends records from its upstream to the log. */
   append(request: AppendRequest): Promise<void>;
@@ -140,7 +140,7 @@ export interface WriterCalls {
   /** Truncates uncommitted records after `txId`; `term` is that of the upstream. */
   truncate(after: { readonly txId: number; readonly term: number }): void;
   /** The last durable and the last committed position of the log, for finding the fork point with the upstream. */
-  ends(): LogEnds;
+  logEnds(): LogEnds;
   /** Rolls a diverged replica back to the fork point with its upstream, or reports that a snapshot is needed. */
   rejoin(request: RejoinRequest): RejoinReport;
   /** Saves the records after the fork point, or all if that is unknown. */
@@ -149,7 +149,7 @@ export interface WriterCalls {
   /** Starts, renews or ends a repair, during which wrong rows do not stop applying. */
   setRepairPhase(phase: RepairPhase): void;
   /** Applies all committed records in one SQLite transaction; in two if a verification needs the state in between. */
-  showAll(): Promise<void>;
+  applyCommitted(): Promise<void>;
 }
 
 export type WriterCall = keyof WriterCalls;
@@ -197,7 +197,7 @@ export interface RoleSettings {
   readonly acks?: AckSettings | undefined;
   /** Delay before a replica applies records, in milliseconds. */
   readonly delayMs?: number | undefined;
-  /** Whether a replica applies records only on the call `showAll`, because it is refreshed on a schedule. */
+  /** Whether a replica applies records only on the call `applyCommitted`, because it is refreshed on a schedule. */
   readonly appliesOnlyOnRefresh?: boolean | undefined;
   /** Whether a new primary must start its term. */
   readonly beginsTerm?: boolean | undefined;

@@ -25,7 +25,7 @@ export class LocalFile {
   #isPinned = false;
   #holds = 0;
   readonly #mayShare: boolean;
-  /** The turns of the writer at the last read, and how many reads in a row have seen this number. */
+  /** The writer's seqlock version at the last read, and how many reads in a row have seen this number. */
   #seenVersion = -1;
   #reads = 0;
   /** Whether these reads share a snapshot. */

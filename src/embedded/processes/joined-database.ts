@@ -118,8 +118,8 @@ export class JoinedDatabase {
     };
   }
 
-  #note({ content, applied, turns, termStarts }: PositionsNews): void {
-    this.#positions.mirrorSeqlockVersion(turns);
+  #note({ content, applied, seqlockVersion, termStarts }: PositionsNews): void {
+    this.#positions.mirrorSeqlockVersion(seqlockVersion);
     this.#positions.set('content', content);
     if (termStarts === undefined) {
       this.#positions.set('applied', applied);

@@ -27,7 +27,7 @@ export type FromOwner =
 export interface PositionsNews {
   readonly content: number;
   readonly applied: number;
-  readonly turns: number;
+  readonly seqlockVersion: number;
   /** Undefined if they are the same as before. */
   readonly termStarts: readonly TermStart[] | undefined;
 }

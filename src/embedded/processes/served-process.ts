@@ -237,15 +237,15 @@ class ServedDatabase implements WriterPort {
     const { positions } = this.#shared;
     const content = positions.get('content');
     const applied = positions.get('applied');
-    const turns = positions.seqlockVersion;
+    const { seqlockVersion } = positions;
     const { termStarts } = positions.history;
-    const isBusy = turns % 2 === 1;
+    const isBusy = seqlockVersion % 2 === 1;
     const hasNewTerms = termStarts !== this.#sentTerms;
     const { content: sentContent, applied: sentApplied, isBusy: wasBusy } = this.#sent;
     if (hasNewTerms || content !== sentContent || applied !== sentApplied || isBusy !== wasBusy) {
       this.#sent = { content, applied, isBusy };
       this.#sentTerms = termStarts;
-      this.#send('positions', { content, applied, turns, termStarts: hasNewTerms ? termStarts : undefined });
+      this.#send('positions', { content, applied, seqlockVersion, termStarts: hasNewTerms ? termStarts : undefined });
     }
   }
 }

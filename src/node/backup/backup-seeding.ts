@@ -58,7 +58,7 @@ export class BackupSeeding implements SnapshotTransport {
     }
     if (chosen !== undefined) {
       try {
-        using _slot = await this.#backups.seedingSlots.take(1, signal);
+        using _slot = await this.#backups.seedingSlots.acquire(1, signal);
         yield* this.#streamSnapshot(found, chosen, request);
       } catch (error) {
         this.#fallBackOrThrow(database, error, signal);
@@ -75,7 +75,7 @@ export class BackupSeeding implements SnapshotTransport {
   ): Promise<readonly FoundSnapshot[]> {
     const { targetStores, seal, seedingSlots } = this.#backups;
     try {
-      using _slot = await seedingSlots.take(1, signal);
+      using _slot = await seedingSlots.acquire(1, signal);
       const store = await targetStores.open(this.#target);
       const backup = await BackupReader.open(store, database, { ...seal, signal });
       return backup.content.snapshots

@@ -30,7 +30,7 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
   await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
 
   {
-    using _otherDatabase = await node.baselineSlots.take(1);
+    using _otherDatabase = await node.baselineSlots.acquire(1);
     backup.update(database);
     await until('it waits', () => node.baselineSlots.waiting === 1 && backup.status()[0]?.state === 'current');
     assert.equal(backup.needsOpenDatabase, true);

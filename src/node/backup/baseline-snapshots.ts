@@ -96,14 +96,14 @@ export class BaselineSnapshots {
   async #acquireSlot(signal: AbortSignal): Promise<Disposable> {
     const { baselineSlots } = this.#options.node;
     using _keepOpen = baselineSlots.waiting < maxDatabasesKeptOpen ? this.#keepDatabaseOpen() : undefined;
-    return await baselineSlots.take(1, signal);
+    return await baselineSlots.acquire(1, signal);
   }
 
   /** Adds a snapshot now, and returns its last transaction. @throws QuorateError as `addBaseline` does */
   async add(target: string, signal: AbortSignal): Promise<number> {
     const { node, database, accessBackup, reloadUploaders } = this.#options;
     using _keepOpen = this.#keepDatabaseOpen();
-    using _lock = await this.#lock.take(1, signal);
+    using _lock = await this.#lock.acquire(1, signal);
     const txId = await addBaseline({
       ...(await accessBackup(target, signal)),
       prepare: () => this.#chooseSnapshotTxId(signal),

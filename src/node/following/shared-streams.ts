@@ -96,7 +96,7 @@ export class SharedStreams implements StreamSharing {
   /** Resolves when a replica may reconnect, with a function that releases its slot. */
   async acquireReconnectSlot(signal: AbortSignal): Promise<() => void> {
     await this.#awaitReachable(signal);
-    const slot = await this.#reconnectSlots.take(signal).catch(() => undefined);
+    const slot = await this.#reconnectSlots.acquire(signal).catch(() => undefined);
     let isReleased = false;
     const release = () => {
       if (!isReleased) {

@@ -66,7 +66,7 @@ export class LeftBehindWrites implements Disposable {
   }
 
   async #saveWritesMissingOn(database: ManagedDatabase, member: GroupMember): Promise<void> {
-    using _slot = await this.#comparisonSlots.take(this.#schedule.signal);
+    using _slot = await this.#comparisonSlots.acquire(this.#schedule.signal);
     const { peers, history, runtime } = this.#options;
     const { name } = database;
     const { transactions, file } = await database.saveDivergence(peers.upstream(member, name));

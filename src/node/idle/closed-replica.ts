@@ -82,7 +82,7 @@ export class ClosedReplica {
     this.#isOutdated = true;
     this.#catchUpQueueAbort = new AbortController();
     const { signal } = this.#catchUpQueueAbort;
-    using _slot = await upstreamChanges.catchUpSlots.take(signal).catch(() => undefined);
+    using _slot = await upstreamChanges.catchUpSlots.acquire(signal).catch(() => undefined);
     this.#catchUpQueueAbort = undefined;
     // If the upstream is gone, stay closed: it reports the replica as outdated again when it returns.
     if (!signal.aborted && this.#upstreamChanges.isConnected) {

@@ -124,7 +124,7 @@ export class OpenDatabases implements Disposable {
    * @throws QuorateError UNAVAILABLE while the node stops
    */
   async withOpenSlot<T>(open: () => Promise<T>): Promise<T> {
-    using _slot = await this.#openSlots.take();
+    using _slot = await this.#openSlots.acquire();
     if (this.#schedule.hasEnded) {
       throw new QuorateError('UNAVAILABLE', 'this server is stopping');
     }

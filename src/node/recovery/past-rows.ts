@@ -88,7 +88,7 @@ export class RowRecovery {
     { source, copy, begin, signal }: Comparison,
   ): Promise<PastRowsResponse & { readonly progress: undefined }> {
     const { runtime, pastStates } = this.#node;
-    using _slot = await pastStates.readerSlots.take(signal);
+    using _slot = await pastStates.readerSlots.acquire(signal);
     // `until` names the earlier state: by a time, by its last transaction, or by the transaction to undo (`undoneTxId`).
     const { until, tables, where, columns, skipRows, unchangedSince } = request;
     const undoneTxId = until?.$case === 'undoneTxId' ? until.value : undefined;

@@ -61,7 +61,7 @@ export class PastStates implements AsyncDisposable {
    * @throws QuorateError as `listTransactions` and `listChanges` do
    */
   async runInChildProcess<Answer>(work: PastWork, signal: AbortSignal): Promise<Answer> {
-    using _slot = await this.readerSlots.take(signal);
+    using _slot = await this.readerSlots.acquire(signal);
     const results = runInWorkProcess<Answer>(
       childProcessModuleUrl,
       work,

@@ -218,7 +218,10 @@ export class ApplyRound {
     const chunk = new ComparedChunk({ db: connection.db, table: this.#localRowsFromHub(table) }, hub, after, maxBytes);
     const { missing, changed } = chunk;
     this.comparedRowCount += chunk.rowCount;
-    const different = this.#addPublishedChildren([...chunk.extra(), ...changed, ...missing.keys()], laterTables);
+    const different = this.#addPublishedChildren(
+      [...chunk.localOnlyRows(), ...changed, ...missing.keys()],
+      laterTables,
+    );
     this.#overwriteAll(this.#insertNewRows(different, missing));
     for (const row of missing.values()) {
       this.#writtenBytes += rowSizeBytes(row) + rowCostFraction * maxBytes;
@@ -328,7 +331,7 @@ export class ApplyRound {
    * that a comparison will read anyway.
    */
   #addPublishedChildren(rows: Iterable<string>, compared: readonly string[] = []): Iterable<string> {
-    return this.#context.snapshot.published?.withChildren(rows, new Set(compared)) ?? rows;
+    return this.#context.snapshot.published?.addPublishedChildren(rows, new Set(compared)) ?? rows;
   }
 
   /** Overwrites these rows regardless of the size limit, except those that another call has overwritten or is about to insert. */
@@ -606,7 +609,7 @@ export class ComparedChunk {
   }
 
   /** Rows that only this database has. */
-  extra(): string[] {
+  localOnlyRows(): string[] {
     return [...this.#extra.keys()];
   }
 }

@@ -69,7 +69,7 @@ export class ClientRules {
    * Gives rules and owners the new names of tables and columns, and marks conflicts whose rowids have lost their meaning. Call this at the
    * end of a transaction that has changed the schema.
    */
-  followTables({ writer, length }: CaptureBuffer, run: MergeConnection['run']): void {
+  applyRenamesToRules({ writer, length }: CaptureBuffer, run: MergeConnection['run']): void {
     if (this.#part.kind !== 'hub') {
       return;
     }

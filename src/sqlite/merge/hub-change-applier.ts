@@ -129,7 +129,7 @@ export class HubChangeApplier implements Disposable {
     }
     // For a publication or collection, `content.of` restricts the snapshot to the rows and columns that this database should have.
     return this.#hubFile.read(hub.file, (snapshot) =>
-      this.#applySnapshot(hub, content?.of(snapshot) ?? snapshot, rest),
+      this.#applySnapshot(hub, content?.restrictSnapshot(snapshot) ?? snapshot, rest),
     );
   }
 
@@ -255,7 +255,7 @@ export class HubChangeApplier implements Disposable {
     // A hub that was restored from a backup has a new id. The position under its old id is removed, because it would retain the log
     // forever.
     const removed = before === undefined ? removePositions(db, hub.source?.name) : [];
-    for (const payload of [...removed, this.#positions.move(mergePositionId(hub), before, after)]) {
+    for (const payload of [...removed, this.#positions.updatePosition(mergePositionId(hub), before, after)]) {
       capture.buffer.append(operationKinds.merge, payload);
     }
   }
@@ -538,7 +538,7 @@ function copyMemberPositions(
     const after = toStoredMemberPosition(source.lastMergedOf(id as Uint8Array));
     if (!isSamePosition(before, after)) {
       const altered = { timeMs: 0, timeCounter: 0, alteredFrom: before.merged.txId + 1 };
-      capture.buffer.append(operationKinds.merge, positions.move(id as Uint8Array, before, after, altered));
+      capture.buffer.append(operationKinds.merge, positions.updatePosition(id as Uint8Array, before, after, altered));
     }
   }
 }

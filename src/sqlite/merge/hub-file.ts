@@ -61,7 +61,7 @@ export interface PublicationContext {
    * changed its key. A parent is written last, so that an interrupted round finds it again.
    * @param except tables whose rows are all compared anyway
    */
-  withChildren(rows: Iterable<string>, except: ReadonlySet<string>): Iterable<string>;
+  addPublishedChildren(rows: Iterable<string>, except: ReadonlySet<string>): Iterable<string>;
 }
 
 /** The extra information for one source of a collection, where the name of the source is the first key value of all its rows. */
@@ -92,7 +92,7 @@ export class HubFile implements Disposable {
     try {
       const position = state.read();
       this.#refreshCatalogueIfChanged();
-      const merged = (databaseId: Uint8Array) => positions.ofMember(databaseId);
+      const merged = (databaseId: Uint8Array) => positions.lastMergedOf(databaseId);
       return action({ db, catalogue, position, termStarts: state.termStarts(), lastMergedOf: merged });
     } finally {
       db.exec('COMMIT');

@@ -95,7 +95,7 @@ test('the rows that changed last are kept, and what others have changed there is
   let members = 0;
   const unseen = (id: bigint, seenTxId: number) => {
     members += 1;
-    return changes.unseen(rowId('t', [id]), seenTxId, Buffer.alloc(16, members))?.hasColumn(0);
+    return changes.unseenChanges(rowId('t', [id]), seenTxId, Buffer.alloc(16, members))?.hasColumn(0);
   };
   log.write(10, 'CREATE TABLE t (id INTEGER PRIMARY KEY, a)');
   assert.equal(unseen(1n, 1), undefined);
@@ -110,7 +110,7 @@ test('a row that was deleted and inserted again is another one, unless one trans
   using pair = new ReplicatedPair();
   const log = new ShortLog(pair);
   const changes = changesOf({ pair, log });
-  const isReplaced = (id: bigint) => changes.unseen(rowId('t', [id]), 2, member)?.isReplaced;
+  const isReplaced = (id: bigint) => changes.unseenChanges(rowId('t', [id]), 2, member)?.isReplaced;
   log.write(10, 'CREATE TABLE t (id INTEGER PRIMARY KEY, a)');
   log.write(20, 'INSERT INTO t VALUES (1, 1), (2, 2)');
   log.write(30, 'DELETE FROM t WHERE id = 1');

@@ -100,7 +100,7 @@ export class LastChanges {
    * What others have changed in a row that a member has changed. Undefined if there is nothing, or the log no longer shows it.
    * @param appliedTxId the last transaction of the hub that the member had applied
    */
-  unseen(row: string, appliedTxId: number, member: Uint8Array): UnseenChanges | undefined {
+  unseenChanges(row: string, appliedTxId: number, member: Uint8Array): UnseenChanges | undefined {
     const { seenTxId, joinedTxId, isRefused } = this.#trackMemberChange(row, appliedTxId, member);
     this.#readOlderUntil(() => this.#fromTxId <= seenTxId + 1);
     const changes = this.#rows.get(row);

@@ -13,7 +13,7 @@ function move(pair: ReplicatedPair, after: MergePosition): CapturedTransaction {
   primary.begin();
   primary.beginClient();
   const positions = new MergePositions(primary.mergeConnection.db);
-  const payload = positions.move(source, positions.find(source), after);
+  const payload = positions.updatePosition(source, positions.find(source), after);
   primary.mergeConnection.capture.buffer.append(operationKinds.merge, payload);
   const captured = primary.endClient();
   primary.commit();

@@ -125,7 +125,7 @@ export class MergePositions {
   }
 
   /** On the hub and its copies: the last merged transaction of a member. */
-  ofMember(databaseId: Uint8Array): MergedTransaction {
+  lastMergedOf(databaseId: Uint8Array): MergedTransaction {
     const found = this.find(databaseId);
     return found === undefined ? noTransaction : { ...found.merged, fingerprint: found.own.term };
   }
@@ -141,7 +141,7 @@ export class MergePositions {
   }
 
   /** Changes a position, and returns the operation for the log. */
-  move(
+  updatePosition(
     source: Uint8Array,
     before: MergePosition | undefined,
     after: MergePosition,
@@ -169,7 +169,7 @@ export function removePositions(db: DatabaseSync, name?: string): Uint8Array[] {
   const sources = db.prepare(sql).all(start.length, start);
   return sources.map((row) => {
     const source = row['source'] as Uint8Array;
-    return positions.move(source, positions.find(source), initialMergePosition);
+    return positions.updatePosition(source, positions.find(source), initialMergePosition);
   });
 }
 

@@ -141,7 +141,7 @@ export function initializeMemberFile(file: string, { source, position, lastKeys 
 
 /** The last transaction of a member that is merged in a file, which may be in use; `txId` 0 if there is none. */
 export function readMergedTransaction(file: string, databaseId: Uint8Array): MergedTransaction {
-  return readPositions(file, (positions) => positions.ofMember(databaseId));
+  return readPositions(file, (positions) => positions.lastMergedOf(databaseId));
 }
 
 /** How far the file of a member or publication, which may be in use, has applied the changes of another database. */

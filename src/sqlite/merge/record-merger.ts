@@ -112,7 +112,7 @@ export function mergeRecords(
   { databaseId, records: received, scope, now, nextRecord, mayRollBackBatch, checkDiskSpace }: MergeRecordsOptions,
 ): CapturedTransaction {
   merger.setScope(scope);
-  const first = received.findIndex((record) => !merger.isKnown(databaseId, record));
+  const first = received.findIndex((record) => !merger.isAlreadyMerged(databaseId, record));
   const records = first < 0 ? [] : received.slice(first);
   const [record] = records;
   if (record === undefined) {
@@ -241,7 +241,7 @@ export class RecordMerger {
    * Whether a transaction was merged before, or was lost in a failover of the member. Call this before `merge`.
    * @throws QuorateError PERMISSION_DENIED for a database that is not a member
    */
-  isKnown(databaseId: Uint8Array, { txId, term }: SourceRecord): boolean {
+  isAlreadyMerged(databaseId: Uint8Array, { txId, term }: SourceRecord): boolean {
     this.#findMember ??= this.#connection.db.prepare(memberSql, { returnArrays: true, readBigInts: false });
     const member = this.#findMember.get(databaseId, this.#subscriberLimits?.publication ?? null) as unknown as
       | readonly SqlValue[]
@@ -349,7 +349,7 @@ export class RecordMerger {
 
   #advancePosition(databaseId: Uint8Array, record: SourceRecord, alteredFrom = record.txId): void {
     const position = toStoredMemberPosition(toMergedTransaction(record));
-    const payload = this.#positions.move(databaseId, this.#positionBefore, position, {
+    const payload = this.#positions.updatePosition(databaseId, this.#positionBefore, position, {
       ...this.#conflictTime,
       alteredFrom,
     });

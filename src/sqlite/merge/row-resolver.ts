@@ -122,7 +122,9 @@ export class RowResolver {
   unseenIn(table: TableShape, { kind, key, changedColumns }: RowChange): UnseenChanges | undefined {
     const { databaseId, seenTxId } = this.#transaction;
     const found =
-      seenTxId === undefined ? undefined : this.#lastChanges.unseen(rowIdentityOf(table, key), seenTxId, databaseId);
+      seenTxId === undefined
+        ? undefined
+        : this.#lastChanges.unseenChanges(rowIdentityOf(table, key), seenTxId, databaseId);
     if (found === undefined) {
       return undefined;
     }

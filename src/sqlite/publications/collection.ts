@@ -265,7 +265,7 @@ export class CollectedContent implements PublicationContext, CollectionContext, 
    * Returns a snapshot of the source as the collection should have it: with the schema of the collection, and rows from the TEMP views.
    * @throws QuorateError INVALID_ARGUMENT if the source does not fit the others
    */
-  of(source: HubSnapshot): HubSnapshot {
+  restrictSnapshot(source: HubSnapshot): HubSnapshot {
     const { hash } = this.#collection.catalogue.current.rows;
     const { source: db, sourceSchema, schemaHash } = this.#views ?? {};
     if (db !== source.db || sourceSchema !== source.catalogue.current || schemaHash !== hash) {
@@ -349,7 +349,7 @@ export class CollectedContent implements PublicationContext, CollectionContext, 
   }
 
   /** Adds nothing. Only a publication has child rows that are included through their parents; a collection has all rows of a source. */
-  withChildren(rows: Iterable<string>): Iterable<string> {
+  addPublishedChildren(rows: Iterable<string>): Iterable<string> {
     return rows;
   }
 

@@ -193,7 +193,7 @@ test('a publication equals the rows of its source that match its conditions', ()
 });
 
 test('the random changes notice when children of published rows are forgotten', () => {
-  using _ = patch(PublishedContent.prototype, 'withChildren', () => (rows) => rows);
+  using _ = patch(PublishedContent.prototype, 'addPublishedChildren', () => (rows) => rows);
   assert.throws(() => {
     for (let seed = 0; seed < 20; seed++) {
       run(seed);

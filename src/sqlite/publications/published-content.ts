@@ -67,7 +67,7 @@ export class PublishedContent implements PublicationContext, Disposable {
   }
 
   /** The published part of a snapshot. @throws QuorateError INVALID_ARGUMENT if the source no longer fits the publication */
-  of(source: HubSnapshot): HubSnapshot {
+  restrictSnapshot(source: HubSnapshot): HubSnapshot {
     if (this.#views?.source !== source.db || this.#views.sourceSchema !== source.catalogue.current) {
       this[Symbol.dispose]();
       this.#views = this.#createViews(source);
@@ -125,7 +125,7 @@ export class PublishedContent implements PublicationContext, Disposable {
    * Returns these row ids, each after the ids of the child rows whose publication depends on it, if it has appeared, disappeared, or
    * changed a referenced value.
    */
-  withChildren(rows: Iterable<string>, exceptTables: ReadonlySet<string>): Iterable<string> {
+  addPublishedChildren(rows: Iterable<string>, exceptTables: ReadonlySet<string>): Iterable<string> {
     const all = new Set<string>();
     const add = (row: string) => {
       if (!all.has(row)) {

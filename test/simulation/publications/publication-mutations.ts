@@ -19,7 +19,7 @@ const hiddenColumns: Mutation = {
   ...faithful,
   name: 'a publication with columns that are not published',
   install: () =>
-    patch(PublishedContent.prototype, 'of', (original) => {
+    patch(PublishedContent.prototype, 'restrictSnapshot', (original) => {
       return function (this: PublishedContent, source) {
         const { definition } = this;
         const tables = definition.tables.map((table) => ({ ...table, columns: undefined }));

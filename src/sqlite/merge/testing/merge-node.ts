@@ -179,7 +179,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
    */
   merge(member: MergeNode, ...received: SourceRecord[]): void {
     const { databaseId, scope } = member;
-    requireMergedInLog(this.#positions.ofMember(databaseId), member);
+    requireMergedInLog(this.#positions.lastMergedOf(databaseId), member);
     const records = received.map((record) => this.toReceivedRecord(member, record));
     const { now, lastTxId } = this;
     const next = { txId: lastTxId + 1, term: this.term, timeMs: now.timeMs };

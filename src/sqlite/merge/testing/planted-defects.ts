@@ -22,7 +22,7 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
       };
     }),
   'a position is stored before its rows': () =>
-    patch(MergePositions.prototype, 'move', (move) => {
+    patch(MergePositions.prototype, 'updatePosition', (move) => {
       return function (this: MergePositions, source, before, { merged, own }, time) {
         return move.call(this, source, before, { merged: { ...merged, txId: merged.txId + 1 }, own }, time);
       };
@@ -40,7 +40,7 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
       }),
     );
     stack.use(
-      patch(MergePositions.prototype, 'move', (move) => {
+      patch(MergePositions.prototype, 'updatePosition', (move) => {
         return function (this: MergePositions, source, before, after, merged) {
           return move.call(this, source, before, after, merged && { ...merged, ...mergedAt });
         };
@@ -48,7 +48,8 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
     );
     return stack;
   },
-  'deletions are forgotten with the old log of the hub': () => patch(ComparedChunk.prototype, 'extra', () => () => []),
+  'deletions are forgotten with the old log of the hub': () =>
+    patch(ComparedChunk.prototype, 'localOnlyRows', () => () => []),
   'the difference of a counter is added twice': () =>
     patch(RowResolver.prototype, 'resolve', (resolve) => {
       return function (this: RowResolver, row, values) {
@@ -66,21 +67,21 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
       };
     }),
   'a transaction is merged twice': () =>
-    patch(RecordMerger.prototype, 'isKnown', (isKnown) => {
+    patch(RecordMerger.prototype, 'isAlreadyMerged', (isKnown) => {
       return function (this: RecordMerger, ...record) {
         isKnown.apply(this, record);
         return false;
       };
     }),
   'a transaction is skipped after a failover of its member': () =>
-    patch(RecordMerger.prototype, 'isKnown', (isKnown) => {
+    patch(RecordMerger.prototype, 'isAlreadyMerged', (isKnown) => {
       return function (this: RecordMerger, databaseId, record) {
         return isKnown.call(this, databaseId, { ...record, term: 1 });
       };
     }),
   'pending rows are overwritten': () => patch(PendingRows.prototype, 'has', () => () => false),
   'the rows of merged transactions are not taken': () =>
-    patch(MergePositions.prototype, 'move', (move) => {
+    patch(MergePositions.prototype, 'updatePosition', (move) => {
       return function (this: MergePositions, source, before, after, merged) {
         return move.call(this, source, before, after, merged && { ...merged, alteredFrom: 0 });
       };
@@ -90,7 +91,7 @@ export const defects: Readonly<Record<string, () => Disposable>> = {
 /** Defects in how conflicts are decided. Only the simulation with a model of the expected winners notices them. */
 export const decisionDefects: Readonly<Record<string, () => Disposable>> = {
   'values are compared, and not what a member had seen': () =>
-    patch(LastChanges.prototype, 'unseen', () => () => undefined),
+    patch(LastChanges.prototype, 'unseenChanges', () => () => undefined),
   'a rule does not follow a renamed table or column': () =>
-    patch(ClientRules.prototype, 'followTables', () => () => {}),
+    patch(ClientRules.prototype, 'applyRenamesToRules', () => () => {}),
 };
