@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
+import { resetSocket } from './faults/reset-socket.ts';
 
 /** Another address of this machine, which servers do not listen on. */
 export const relayHost = '127.0.0.2';
@@ -54,7 +55,7 @@ export class Relay implements AsyncDisposable {
   /** Breaks all connections. New ones are possible. */
   cut(): void {
     for (const socket of [...this.#sockets, ...this.#stalled.splice(0)]) {
-      socket.resetAndDestroy();
+      resetSocket(socket);
     }
   }
 

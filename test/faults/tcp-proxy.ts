@@ -2,6 +2,7 @@ import { EventEmitter, once } from 'node:events';
 import net from 'node:net';
 import { RandomSource } from '../random-source.ts';
 import type { TestScope } from '../server-process.ts';
+import { resetSocket } from './reset-socket.ts';
 
 /** What happens to bytes that go in one direction. */
 export interface LinkConditions {
@@ -148,7 +149,7 @@ export class TcpProxy implements AsyncDisposable {
   #accept(client: net.Socket): void {
     client.on('error', () => {});
     if (this.#isRefusing) {
-      client.resetAndDestroy();
+      resetSocket(client);
       return;
     }
     const { targetHost: host = '127.0.0.1', targetPort: port } = this.#options;
@@ -201,7 +202,7 @@ class ProxiedConnection {
       await way.opened(other);
     }
     if (isBroken && !this.#isHalfOpen) {
-      other.resetAndDestroy();
+      resetSocket(other);
     }
   }
 
@@ -211,7 +212,7 @@ class ProxiedConnection {
       flow.discard();
     }
     for (const side of sides) {
-      this.#sides[side].resetAndDestroy();
+      resetSocket(this.#sides[side]);
     }
   }
 }
