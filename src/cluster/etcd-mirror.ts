@@ -332,7 +332,7 @@ export class EtcdMirror implements Disposable {
       session.switchFrom(watch.member);
     }
     if (isConnectionFailure(error)) {
-      watch.member.disconnect();
+      watch.member.disconnect(error);
     }
     this.#retry(error);
   }

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
-import { EtcdSession } from './etcd-session.ts';
+import { range } from './etcd-requests.ts';
+import { EtcdMember, EtcdSession } from './etcd-session.ts';
 
 /** Milliseconds that a request may take over all members. */
 const timeoutMs = 2_000;
@@ -90,4 +91,12 @@ test('when the others were silent while they chose a leader, they are asked agai
   await assert.rejects(members.request(), { code: 'COORDINATOR_UNAVAILABLE' });
   members.silent = [];
   assert.notEqual(await members.request(), 1);
+});
+
+test('a call whose connection is closed after the failure of another call reports that failure', async () => {
+  const security = { kind: 'plain', beyondLoopback: false } as const;
+  using member = new EtcdMember({ host: '127.0.0.1', port: 1, security }, createNodeRuntime(nullLogger).clock);
+  const waiting = member.send(range({ key: Buffer.from('key'), limit: 1n }), new Metadata(), timeoutMs);
+  member.disconnect(failure(status.UNAVAILABLE, 'connect ECONNREFUSED'));
+  await assert.rejects(waiting, { details: 'connect ECONNREFUSED' });
 });

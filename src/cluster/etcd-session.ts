@@ -187,7 +187,7 @@ export class EtcdSession implements Disposable {
       } catch (thrown) {
         const error = thrown as EtcdError;
         if (isConnectionFailure(error) || !member.isConnected) {
-          member.disconnect();
+          member.disconnect(error);
         }
         if (!(isFirst && this.#options.username !== undefined && failureKind(error) === 'authenticate')) {
           throw error;
@@ -290,6 +290,8 @@ export class EtcdMember implements Disposable {
   #clients: EtcdClients | undefined;
   #forRenewals: EtcdMember | undefined;
   #closed = false;
+  /** The connection failure that made another call close the last connection, if one did. */
+  #disconnectCause: EtcdError | undefined;
 
   constructor(address: EtcdAddress, clock: Clock) {
     this.#address = address;
@@ -321,7 +323,8 @@ export class EtcdMember implements Disposable {
   }
 
   /** Closes the connection. The next call opens a new one without backoff, reads the certificates again and resolves the name again. */
-  disconnect(): void {
+  disconnect(cause?: EtcdError): void {
+    this.#disconnectCause = cause !== undefined && isConnectionFailure(cause) ? cause : undefined;
     this.#clients?.kv.close();
     this.#clients = undefined;
   }
@@ -339,9 +342,14 @@ export class EtcdMember implements Disposable {
     const deadline = this.#clock.nowMs() + timeoutMs;
     return new Promise((resolve, reject) => {
       request(clients, metadata, { deadline }, (error, response) =>
-        error === null ? resolve(response) : reject(error),
+        error === null ? resolve(response) : reject(this.#rootCause(error)),
       );
     });
+  }
+
+  /** A call that was waiting when another one closed the connection learns only that. The user needs to know why it was closed. */
+  #rootCause(error: ServiceError): EtcdError {
+    return closedChannelText.test(error.details) ? (this.#disconnectCause ?? error) : error;
   }
 }
 
@@ -442,6 +450,9 @@ const revisionTexts = /required revision (has been compacted|is a future revisio
 const notEnabledText = /authentication is not enabled/;
 const finalTexts = /permission denied|invalid user ID or password|database space exceeded/;
 const finalStatuses: ReadonlySet<number> = new Set([status.INVALID_ARGUMENT, status.UNIMPLEMENTED]);
+
+/** How grpc-js fails the calls that wait for a connection when their channel is closed. */
+const closedChannelText = /^Channel closed before call started/;
 
 const hints: readonly (readonly [text: RegExp, hint: string])[] = [
   [/user name is empty/, 'etcd requires authentication: set --etcd-username and --etcd-password.'],

@@ -172,7 +172,7 @@ export class EtcdAdministration implements Disposable {
       // Disconnecting makes the next request use the current certificate. A refusal by a learner is no reason: its connection is good, and
       // other requests may be using it.
       if (!isForVoters.test(reasonOf(error as EtcdError))) {
-        member.disconnect();
+        member.disconnect(error as EtcdError);
         this.#connections.delete(name);
       }
       throw error;
