@@ -19,6 +19,7 @@ await useProgram();
 await fillCompileCache();
 const tests = await runTests(findTestFiles(), {
   repeat: true,
+  profile: true,
   recordDurations: process.argv.includes('--record-durations'),
 });
 const noTests = tests.passed + tests.failed === 0 ? ['tests: none found'] : [];

@@ -7,6 +7,7 @@ import { repeatTransientFailures } from './testing/repeats.ts';
 import { runSideBySide } from './testing/schedule.ts';
 import { findQuickTestFiles, findTestFiles, root } from './testing/selection.ts';
 import { type FileOutcome, runFile, type TestCounts } from './testing/test-file.ts';
+import { describeTimeProfile } from './testing/time-profile.ts';
 
 /** The heading under which the reporter lists the failures of a file. */
 const failureHeading = '✖ failing tests:';
@@ -16,16 +17,22 @@ export interface RunOptions {
   readonly repeat: boolean;
   /** Whether the durations of the files that pass are recorded. */
   readonly recordDurations: boolean;
+  /** Whether the run prints where its time went. */
+  readonly profile: boolean;
 }
 
 /** Runs each test file in its own process. Prints the results of each file when it ends, and all failures at the end. */
 export async function runTests(names: readonly string[], options: RunOptions): Promise<TestCounts> {
   await useProgram();
+  const startMs = performance.now();
   const first = await runSideBySide(names, async (name) => {
     const outcome = await runFile(name);
     process.stdout.write(outcome.text);
     return outcome;
   });
+  if (options.profile) {
+    console.log(describeTimeProfile(first, performance.now() - startMs).join('\n'));
+  }
   if (options.recordDurations) {
     recordDurations(first.filter(({ failed }) => failed === 0));
   }
@@ -68,11 +75,15 @@ function selectFiles(paths: readonly string[], flags: { all: boolean; changed: b
 if (import.meta.main) {
   const flag = { type: 'boolean', default: false } as const;
   const { values, positionals } = parseArgs({
-    options: { all: flag, changed: flag, since: { type: 'string' }, 'record-durations': flag },
+    options: { all: flag, changed: flag, since: { type: 'string' }, 'record-durations': flag, profile: flag },
     allowPositionals: true,
   });
   const names = selectFiles(positionals, values);
-  const counts = await runTests(names, { repeat: values.all, recordDurations: values['record-durations'] });
+  const counts = await runTests(names, {
+    repeat: values.all,
+    recordDurations: values['record-durations'],
+    profile: values.profile,
+  });
   if (counts.passed + counts.failed === 0) {
     console.error('No tests found.');
   }

@@ -25,6 +25,9 @@ const nodeFlags = [
 /** Begins the lines of standard error in which test-process.mjs reports an uncaught error. */
 const uncaughtPrefix = '[uncaught] ';
 
+/** Begins the line in which test-process.mjs reports the processor time of a file, in milliseconds. */
+const processorPrefix = '[processor] ';
+
 /** Time limit for each test. */
 const timeoutMs = 6 * 60_000;
 
@@ -69,6 +72,8 @@ export interface FileOutcome extends TestCounts {
   readonly finalReasons: readonly string[];
   readonly hasSharedState: boolean;
   readonly durationMs: number;
+  /** Processor time of the file and its servers; 0 if its process was killed. */
+  readonly processorMs: number;
   /** Output of the reporter. */
   readonly text: string;
 }
@@ -101,7 +106,8 @@ export async function runFile(name: string, only?: readonly string[]): Promise<F
   }
   clearTimeout(timer);
   if (stalled.signal.aborted) {
-    text += `✖ ${name} was stopped: no test has ended for ${fileTimeoutMs / 1000} s\n`;
+    const remark = results.hasBegunToExit ? '; its process hangs after the event "exit"' : '';
+    text += `✖ ${name} was stopped: no test has ended for ${fileTimeoutMs / 1000} s${remark}\n`;
   } else if (results.isEmpty) {
     text += `✖ ${name} has run no test\n`;
   }
@@ -136,6 +142,7 @@ class FileResults {
   #hasFailedOutsideTests = false;
   #hasProcessFailed = false;
   #hasUncaughtError = false;
+  #processorMs = 0;
   /** The first damage that a server has logged during the running test, or on a shared server at any time. */
   #damage: string | undefined;
 
@@ -146,6 +153,10 @@ class FileResults {
 
   get isEmpty(): boolean {
     return !this.#hasFailed && !this.#hasReportedTests;
+  }
+
+  get hasBegunToExit(): boolean {
+    return this.#processorMs > 0;
   }
 
   /** Yields the events that people should see. Totals are left out, because only those of the whole run are printed. */
@@ -181,6 +192,7 @@ class FileResults {
       hasFailedOutsideTests,
       finalReasons,
       hasSharedState: this.#hasSharedState,
+      processorMs: this.#processorMs,
     };
   }
 
@@ -248,6 +260,10 @@ class FileResults {
   #takeNote(line: string): boolean {
     if (line.startsWith(damagePrefix)) {
       this.#damage ??= line.slice(damagePrefix.length).trim();
+      return true;
+    }
+    if (line.startsWith(processorPrefix)) {
+      this.#processorMs = Number(line.slice(processorPrefix.length));
       return true;
     }
     if (line.startsWith(uncaughtPrefix)) {

@@ -1,4 +1,5 @@
 /** Loaded by each test process. Tells the runner what the events of `node:test` leave out. */
+import { existsSync, readFileSync, writeSync } from 'node:fs';
 import process from 'node:process';
 
 /** Less than the runner waits before it ends the process, in milliseconds. */
@@ -6,6 +7,8 @@ const silenceMs = 6 * 60_000;
 
 // A process that has reported nothing for long tells which sockets, processes and timers keep it alive.
 const timer = setTimeout(() => {
+  // Looking up the names of addresses can take longer than the runner waits.
+  process.report.excludeNetwork = true;
   const open = process.report.getReport().libuv.filter((handle) => handle.is_active && handle.is_referenced);
   console.error(`this process is still alive because of ${JSON.stringify(open)}`);
 }, silenceMs).unref();
@@ -21,9 +24,22 @@ function summarize(error) {
   return { name: error?.name, code: error?.code, message: String(error?.message ?? error), cause };
 }
 
+/** Processor time of this process and, on Linux, of the child processes that it has waited for. */
+function processorMs() {
+  const { user, system } = process.cpuUsage();
+  const ownMs = (user + system) / 1000;
+  if (!existsSync('/proc/self/stat')) {
+    return ownMs;
+  }
+  // The fields after the program's name begin with the third. `cutime` and `cstime` are the 16th and 17th, in hundredths of a second.
+  const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1).split(' ');
+  return ownMs + 10 * (Number(fields[13]) + Number(fields[14]));
+}
+
 // `node:test` reports an error outside of a running test only as text, so the runner could not tell its kind. A listener would change how
 // Node.js treats such errors. Child processes inherit the flag that loads this file, but their parent is not the runner.
 if (process.env.QUORATE_TEST_RUNNER === String(process.ppid)) {
+  process.once('exit', () => writeSync(process.stderr.fd, `\n[processor] ${Math.round(processorMs())}\n`));
   const { emit } = process;
   process.emit = (event, ...rest) => {
     if (event === 'uncaughtException' || event === 'unhandledRejection') {
