@@ -209,7 +209,7 @@ export class Exporter {
     const { source } = this.#options;
     const replica = session.status();
     if (replica !== undefined) {
-      // `hold` comes first, because it throws if the identity belongs to another user, whose acknowledgements must not count.
+      // `retainLogForReplica` comes first, because it throws if the identity belongs to another user, whose acknowledgements must not count.
       const { hasRefreshSchedule, latestOperation, indirectReplicas } = session;
       source.retainLogForReplica(
         { ...replica, refreshes: hasRefreshSchedule, latestOperation, indirectReplicas },
