@@ -117,6 +117,17 @@ export class KnownGroup {
     return status === 'held' ? 'alive' : status === 'released' ? 'resigned' : 'expired';
   }
 
+  /**
+   * Whether the lease of the primary has expired, and its node has not begun a new epoch since. A node that has, for example after a
+   * restart, still answers the writes that were forwarded to it. Cancelling those would leave them in doubt for no reason.
+   */
+  get isLeaderSilent(): boolean {
+    const { leader } = this.#state ?? {};
+    const { map } = this.#options.coordination;
+    const nodeLease = leader?.lease && map.lease({ nodeId: leader.nodeId, leaseMs: leader.lease.leaseMs });
+    return this.leaderStatus === 'expired' && nodeLease?.entry.state !== 'held';
+  }
+
   /** Whether the role is free for a member that is not primary. A role that this node had before a restart or step-down does not count. */
   get isVacant(): boolean {
     return this.#state?.leader?.nodeId === this.#options.nodeId || this.leaderStatus !== 'alive';

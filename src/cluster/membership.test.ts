@@ -7,6 +7,7 @@ import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '..
 import type { GroupState } from './group-state.ts';
 import { GroupStore } from './group-store.ts';
 import { LeaderWatch } from './leader-tracker.ts';
+import { type EpochEntry, NodeStore } from './leases/node-store.ts';
 import { Membership } from './membership.ts';
 import { NodeCoordination } from './node-coordination.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
@@ -120,8 +121,48 @@ async function startAnna(database: NotingDatabase, leaseMs = 1_000, peers: Parti
     onDecision: () => {},
     onLeader: () => {},
   });
-  return { time, store, acquiredRevision, heartbeat, membership };
+  return { time, coordinator, store, acquiredRevision, heartbeat, membership };
 }
+
+/** Anna follows bert, who leads under the lease of his node. `replaceEpoch` changes that lease, and lets anna notice it. */
+async function followNodeLease(leaseMs: number) {
+  const database = new NotingDatabase(0);
+  database.role = 'replica';
+  const ask = () => Promise.reject(new QuorateError('UNAVAILABLE', 'it is busy'));
+  const { time, coordinator, store, heartbeat, membership } = await startAnna(database, leaseMs, { ask });
+  const pass = (durationMs: number) => time.run(time.nowMs + durationMs, () => {});
+  const nodes = new NodeStore(coordinator);
+  const name = { nodeId: 'bert', leaseMs };
+  const first: EpochEntry = { state: 'held', host: 'bert', port: 1, incarnation: 'first' };
+  const epoch = (await nodes.replaceEpoch(name, undefined, first)) as number;
+  await store.attachLease(await store.read(), { ...heartbeat, lease: { leaseMs, epoch } });
+  // A node replaces no primary during the first lease after its own start, so that much time has to pass.
+  await pass(leaseMs / 2);
+  const beatRevision = (await nodes.beat(name, epoch, 1)) as number;
+  await pass(leaseMs / 2 + 100);
+  const { gone } = membership.leader ?? assert.fail('anna does not follow bert');
+  const replaceEpoch = async (entry: EpochEntry) => {
+    await nodes.replaceEpoch(name, { ...name, revision: epoch, entry: first, beatRevision }, entry);
+    await pass(100);
+    assert.equal(membership.leader, undefined);
+  };
+  return { gone, pass, replaceEpoch };
+}
+
+test('a primary that has restarted gets a lease of time to answer the writes that were forwarded to it', async () => {
+  const { gone, pass, replaceEpoch } = await followNodeLease(10_000);
+  await replaceEpoch({ state: 'held', host: 'bert', port: 1, incarnation: 'second' });
+  await pass(9_000);
+  assert.equal(gone.aborted, false);
+  await pass(1_000);
+  assert.equal(gone.aborted, true);
+});
+
+test('writes that were forwarded to a silent primary are given up as soon as its lease is ended', async () => {
+  const { gone, replaceEpoch } = await followNodeLease(10_000);
+  await replaceEpoch({ state: 'ended' });
+  assert.equal(gone.aborted, true);
+});
 
 test('a former primary whose disk is full steps down when it can, and follows only then', async () => {
   const database = new NotingDatabase(3);

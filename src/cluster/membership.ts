@@ -665,11 +665,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
   }
 
-  /** Records the current primary. Unless the lease of the previous one has expired, it gets time to answer pending requests. */
+  /** Records the current primary. Unless the previous one has fallen silent, it gets time to answer pending requests. */
   #setLeader(leader: Omit<KnownLeader, 'gone'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
     leader && this.#idle.markAwake();
-    this.#leaderTracker.update(leader, this.#group.leaderStatus === 'expired' ? 0 : leaseMs);
+    this.#leaderTracker.update(leader, this.#group.isLeaderSilent ? 0 : leaseMs);
   }
 
   /** Steps down; from here on, nothing is committed. */
