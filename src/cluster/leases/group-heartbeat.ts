@@ -1,6 +1,6 @@
 import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
-import { leaseEnd, renewalsPerLease, type TermLease } from './term-lease.ts';
+import { leaseEnd, renewalPauseMs, type TermLease } from './term-lease.ts';
 
 export interface GroupHeartbeatOptions {
   readonly runtime: Runtime;
@@ -68,7 +68,8 @@ export class GroupHeartbeat implements TermLease {
   }
 
   async #sendHeartbeat(): Promise<void> {
-    const { isStalled, onLost } = this.#options;
+    const { runtime, isStalled, onLost } = this.#options;
+    const startMs = runtime.clock.monotonicMs();
     try {
       // A primary with a stalled writer stops renewing its lease, so that another member takes over.
       if (!isStalled() || !this.#isPublished) {
@@ -80,7 +81,8 @@ export class GroupHeartbeat implements TermLease {
         return;
       }
     }
-    this.#schedule.after(this.#leaseMs / renewalsPerLease, () => this.start());
+    const renewal = { elapsedMs: runtime.clock.monotonicMs() - startMs, isFailsafe: this.#isFailsafe };
+    this.#schedule.after(renewalPauseMs(this.#leaseMs, renewal), () => this.start());
   }
 
   async #renew(): Promise<void> {

@@ -12,7 +12,7 @@ import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts
 import type { ClusterMap } from '../cluster-map.ts';
 import type { GroupPeers, LeaseEpoch, NodeContact } from '../types.ts';
 import type { LeaseName, LeaseState, NodeStore } from './node-store.ts';
-import { leaseEnd, renewalsPerLease, type TermLease } from './term-lease.ts';
+import { leaseEnd, renewalPauseMs, type TermLease } from './term-lease.ts';
 
 export interface NodeLeaseOptions extends LeaseName {
   readonly store: NodeStore;
@@ -156,10 +156,12 @@ export class NodeLease {
   }
 
   async #run(): Promise<void> {
+    const startMs = this.#nowMs;
     this.#isRunning = true;
     await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
     this.#isRunning = false;
-    this.#schedule.within(this.#options.leaseMs / renewalsPerLease, () => void this.#run());
+    const renewal = { elapsedMs: this.#nowMs - startMs, isFailsafe: this.#isFailsafe };
+    this.#schedule.within(renewalPauseMs(this.#options.leaseMs, renewal), () => void this.#run());
   }
 
   async #beginEpoch(): Promise<void> {

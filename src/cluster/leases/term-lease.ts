@@ -20,6 +20,15 @@ export function leaseEnd(startMs: number, leaseMs: number): number {
   return startMs + leaseMs * (1 - clockMargin);
 }
 
+/**
+ * Milliseconds until the next renewal, after one that took `elapsedMs`. Without the coordinator, each renewal may wait half a lease for it
+ * before it asks the members. A full pause on top of that would let the lease lapse in every round in which they answer a little late.
+ */
+export function renewalPauseMs(leaseMs: number, last: { elapsedMs: number; isFailsafe: boolean }): number {
+  const intervalMs = leaseMs / renewalsPerLease;
+  return last.isFailsafe ? Math.max(0, intervalMs - last.elapsedMs) : intervalMs;
+}
+
 /** A lease that nothing extends. */
 export function fixedLease(untilMs: number): TermLease {
   return { untilMs, isFailsafe: false, stop: () => Promise.resolve() };
