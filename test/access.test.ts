@@ -276,6 +276,7 @@ describe('every method and path', () => {
     await makeUser('deleted', ['admin:*']);
     const expired = await admin.createToken({ user: 'root', scope: [], ttlMs: 1_000 });
     tokens.set('expired', expired.token);
+    // Expiry is under test, and the server measures it by the real clock.
     await until('the token has expired', () => Date.now() > expired.expiresAtMs);
   }
 

@@ -94,6 +94,7 @@ test('a record that diverges is reported across restarts and newer snapshots, un
   assert.match(stderr, new RegExp(`The last one: quorate restore shop .* --to-tx ${broken - 1}\n`));
   assert.match(stderr, /No later state .*: quorate backup snapshot shop/);
   const { snapshotAtMs } = await backupOf(first);
+  // The age of the snapshot is under test: it must exceed the interval of the next server, by the real clock.
   await until('a regular snapshot is due at the next start', () => Date.now() - snapshotAtMs > 1000);
   await first.stop('SIGKILL');
   const killedMs = Date.now();

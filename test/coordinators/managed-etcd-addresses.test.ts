@@ -1,6 +1,6 @@
 /** A managed etcd on machines whose addresses are not what they advertise. */
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import path from 'node:path';
 import { describe, test } from 'node:test';
@@ -8,6 +8,7 @@ import { TestAuthority } from '../certificates.ts';
 import { Machines } from '../cluster/machines.ts';
 import { NetworkNamespaces } from '../faults/namespaces.ts';
 import { TestFolder } from '../test-database.ts';
+import { untilState } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
 import { ManagedCluster } from './managed-cluster.ts';
 
@@ -46,17 +47,22 @@ describe('addresses of a managed etcd', { skip: etcdMissing }, () => {
     const bin = path.join(folder.path, 'bin');
     mkdirSync(bin);
     const { PATH } = process.env;
+    const started = path.join(folder.path, 'started');
     // It runs, and never listens.
-    const script = `case "$1" in --version|--help) PATH='${PATH}' exec etcd "$1";; esac; exec tail -f /dev/null`;
+    const script = `case "$1" in --version|--help) PATH='${PATH}' exec etcd "$1";; esac; : > '${started}'; exec tail -f /dev/null`;
     writeFileSync(path.join(bin, 'etcd'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
     t.after(() => {
       process.env['PATH'] = PATH;
     });
     process.env['PATH'] = `${bin}:${PATH}`;
-    for (const signal of [AbortSignal.timeout(500), AbortSignal.abort()]) {
-      await cluster.change('one', { signal });
-      await assert.rejects(cluster.start('one'), { code: 'CANCELLED' });
-    }
+    const cancellation = new AbortController();
+    await cluster.change('one', { signal: cancellation.signal });
+    await Promise.all([
+      assert.rejects(cluster.start('one'), { code: 'CANCELLED' }),
+      untilState('etcd runs', () => existsSync(started)).finally(() => cancellation.abort()),
+    ]);
+    await cluster.change('one', { signal: AbortSignal.abort() });
+    await assert.rejects(cluster.start('one'), { code: 'CANCELLED' });
   });
 
   test('a port that is taken names the service of the package, which would return at the next boot', async (t) => {

@@ -5,13 +5,12 @@ import { statSync } from 'node:fs';
 import http from 'node:http';
 import http2 from 'node:http2';
 import { after, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { WebSocket as WsSocket } from 'ws';
 import { processorSeconds } from '../../bench/nodes/process-memory.ts';
 import { NodeClient, RemoteTransaction } from '../../src/grpc-client/interface.ts';
 import { QueryService } from '../../src/proto/interface.ts';
 import { ServerFixture, type ServerProcess, sqliteFile } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { patienceMs, untilState, within } from '../until.ts';
 import { peakMemoryBytes, treeMemoryBytes } from './process-memory.ts';
 
 const mebibyte = 1024 * 1024;
@@ -176,14 +175,14 @@ describe('a user who only reads', () => {
       // The head of a message of 16 MiB.
       const head = Buffer.from('0001000000', 'hex');
       const sent = [...connections, ...calls].map(async (stream) => {
-        const isSent = new Promise((resolve) =>
-          stream.write(stream instanceof http.ClientRequest ? part : head, resolve),
-        );
-        const isAllSent = isSent.then(() => new Promise((resolve) => stream.write(part.subarray(mebibyte), resolve)));
+        if (!(stream instanceof http.ClientRequest)) {
+          stream.write(head);
+        }
+        const isAllSent = new Promise((resolve) => stream.write(part, resolve));
         await Promise.race([isAllSent, new Promise((resolve) => stream.once('close', resolve))]);
       });
-      // Under backpressure some writes never finish, and no event says that the server has stopped reading.
-      await Promise.race([Promise.all(sent), sleep(10_000)]);
+      // Each request lacks its last MiB. The server reads what was sent, or refuses the request and drops it.
+      await within(patienceMs, Promise.all(sent));
       const waiting = Array.from({ length: maxRequests }, () => {
         const request = http.request(`${server.httpUrl}/defaultdb/v3/pipeline`, {
           method: 'POST',

@@ -60,7 +60,7 @@ async function sendGarbage(random: RandomSource): Promise<void> {
     socket.end();
     socket.resume();
   }
-  // What says nothing more is only noticed by its silence.
+  // The server may rightly wait for more bytes, so the client hangs up. The delay is the length of this fault.
   setTimeout(() => socket.destroy(), 100);
   await inTime('the end of a connection', closed);
 }

@@ -146,6 +146,7 @@ test('a token does no more than its scope, and nothing when it has expired', asy
     assert.equal(await call('deleteDatabase', { database: 'shop' }), 'PERMISSION_DENIED');
     assert.equal(await call('createToken', { user: 'admin' }), 'PERMISSION_DENIED');
     assert.equal(await call('listUsers', {}), 'PERMISSION_DENIED');
+    // Expiry is under test, and the server measures it by the real clock.
     await until('the token has expired', () => Date.now() > short.expiresAtMs);
     assert.equal(await call('status', { database: 'shop' }, short), 'UNAUTHENTICATED');
     const extended = { ...read(short.token).payload, exp: Date.now() };

@@ -56,6 +56,7 @@ export class ServerCluster implements Cluster {
 
   async transact(node: NodeName, statements: readonly string[]): Promise<Committed | undefined> {
     const lastMs = Date.now();
+    // The later write wins by the real clock, so no two writes may have the same timestamp.
     await until('the clock has advanced', () => Date.now() > lastMs + 1);
     try {
       return await this.#execute(node, statements);

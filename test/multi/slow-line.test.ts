@@ -42,6 +42,7 @@ test('a slow line does not make an earlier change win, in either direction', asy
     link.block(direction);
     await write(earlier, `earlier ${i}`);
     const writtenMs = Date.now();
+    // Real time is under test: the order of the two timestamps, and how late the first one arrives.
     await until('the clock has moved', () => Date.now() > writtenMs);
     await write(later, `later ${i}`);
     await until('messages are late enough to look like a wrong clock', () => Date.now() > writtenMs + delayMs);

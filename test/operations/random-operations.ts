@@ -114,6 +114,7 @@ export class RandomOperations {
     if (observer === undefined) {
       return;
     }
+    // The time itself is under test: by its end, status must have noticed the last operation.
     await this.#cluster.sleep(settleMs);
     const ask = () => this.#cluster.status(observer).catch(() => undefined);
     const before = await ask();

@@ -168,8 +168,9 @@ test('a wrong result is never repeated, also where a time-out would hide it', ()
 test('damage that an earlier test has caused on its own servers does not prevent a repeat', () => {
   const text = counting(`test('diverges', async () => {
       reportDamage('{"state":"diverged"}');
-      // The report and the end of this test reach the runner through different pipes. The pause lets the report arrive first.
-      await new Promise((resolve) => setTimeout(resolve, 200));
+      // The report and the end of this test reach the runner through different pipes. A blank line that is larger than any
+      // pipe's buffer can only be written once the runner has read the report before it.
+      await new Promise((resolve) => process.stderr.write(' '.repeat(2 ** 21) + '\\n', resolve));
     });
     test('unavailable', async () => {
       const refusal = Object.assign(new Error('no'), { code: runs === 1 ? 'UNAVAILABLE' : 'SQL_ERROR' });
