@@ -16,7 +16,7 @@ import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts
 import type { ClusterMap } from '../cluster-map.ts';
 import type { GroupPeers, LeaseEpoch, NodeContact } from '../types.ts';
 import type { LeaseName, LeaseState, NodeStore } from './node-store.ts';
-import { leaseEnd, renewalsPerLease, type TermLease } from './term-lease.ts';
+import { leaseEnd, renewalPauseMs, type TermLease } from './term-lease.ts';
 
 export interface NodeLeaseOptions extends LeaseName {
   readonly store: NodeStore;
@@ -160,10 +160,12 @@ export class NodeLease {
   }
 
   async #renewOrBeginEpoch(): Promise<void> {
+    const startMs = this.#nowMs;
     this.#isRenewing = true;
     await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
     this.#isRenewing = false;
-    this.#schedule.within(this.#options.leaseMs / renewalsPerLease, () => void this.#renewOrBeginEpoch());
+    const renewal = { elapsedMs: this.#nowMs - startMs, isFailsafe: this.#isFailsafe };
+    this.#schedule.within(renewalPauseMs(this.#options.leaseMs, renewal), () => void this.#renewOrBeginEpoch());
   }
 
   async #beginEpoch(): Promise<void> {
