@@ -77,7 +77,7 @@ export class TokenKeys {
     }
     const { privateKey, key } = newKey(runtime.clock.nowMs());
     const tokenKeys = new TokenKeys(path, runtime, privateKey, [key]);
-    tokenKeys.#save();
+    tokenKeys.#save(privateKey, [key]);
     return tokenKeys;
   }
 
@@ -115,15 +115,17 @@ export class TokenKeys {
       });
     }
     const { privateKey, key } = newKey(nowMs);
+    const keys = [...retired, key];
+    // Saving comes first: tokens that were signed with an unsaved key would be invalid after the next start.
+    this.#save(privateKey, keys);
     this.#privateKey = privateKey;
-    this.#keys = [...retired, key];
-    this.#publicKeys = publicKeys(this.#keys);
-    this.#save();
+    this.#keys = keys;
+    this.#publicKeys = publicKeys(keys);
   }
 
-  #save(): void {
-    const privateKey = this.#privateKey.export({ format: 'der', type: 'pkcs8' }).toString('base64');
-    const content = `${JSON.stringify({ privateKey, keys: this.#keys }, null, 2)}\n`;
+  #save(signingKey: KeyObject, keys: readonly PublishedKey[]): void {
+    const privateKey = signingKey.export({ format: 'der', type: 'pkcs8' }).toString('base64');
+    const content = `${JSON.stringify({ privateKey, keys }, null, 2)}\n`;
     this.#runtime.files.writeFileAtomicSync(this.#path, Buffer.from(content), 0o600);
   }
 }
