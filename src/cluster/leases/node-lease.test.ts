@@ -66,7 +66,7 @@ async function startNodeLease({ runtime, leaseMs, confirm, setLease }: Outage): 
   const held = lease.hold(epoch, {
     isOpen: true,
     otherMembers: () => [{ nodeId: 'bert', host: 'bert', port: 1 }],
-    onChanged: () => setLease(held?.untilMs ?? -Infinity),
+    onLeaseEndChanged: () => setLease(held?.untilMs ?? -Infinity),
     onEpochEnded: () => {},
     useHeartbeat: () => {},
   });
