@@ -1,6 +1,7 @@
 /** Loaded by each test process. Tells the runner what the events of `node:test` leave out. */
 import { existsSync, readFileSync, writeSync } from 'node:fs';
 import process from 'node:process';
+import { isMainThread } from 'node:worker_threads';
 
 /** Less than the runner waits before it ends the process, in milliseconds. */
 const silenceMs = 6 * 60_000;
@@ -39,7 +40,9 @@ function processorMs() {
 // `node:test` reports an error outside of a running test only as text, so the runner could not tell its kind. A listener would change how
 // Node.js treats such errors. Child processes inherit the flag that loads this file, but their parent is not the runner.
 if (process.env.QUORATE_TEST_RUNNER === String(process.ppid)) {
-  process.once('exit', () => writeSync(process.stderr.fd, `\n[processor] ${Math.round(processorMs())}\n`));
+  if (isMainThread) {
+    process.once('exit', () => writeSync(process.stderr.fd, `\n[processor] ${Math.round(processorMs())}\n`));
+  }
   const { emit } = process;
   process.emit = (event, ...rest) => {
     if (event === 'uncaughtException' || event === 'unhandledRejection') {
