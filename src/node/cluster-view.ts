@@ -203,6 +203,7 @@ function reportingMember(
     state: reachable ? stateOf(status) : 'unreachable',
     lagMs: isPrimary ? 0 : (replicator?.lagMs ?? null),
     lagTransactions: isPrimary ? 0 : (lagTransactions ?? null),
+    // `isSync` says that writes on the upstream wait for this replica.
     isSync: replicator?.isSync === true,
   };
 }
@@ -290,6 +291,7 @@ function memberOf(
   localStatus: StatusResponse,
   leaderId: string | undefined,
 ): ClusterMember {
+  // A witness votes but has no data. The acknowledgements of a `nosync` member do not count.
   const role = witness ? 'witness' : nodeId === leaderId ? 'primary' : 'replica';
   const unknown = { state: '', lagMs: null, lagTransactions: null, txId: 0, isSync: false };
   const identity = { nodeId, name, httpUrl, zone, role } as const;

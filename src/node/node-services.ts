@@ -120,9 +120,11 @@ export function databaseContext(services: NodeServices, name: string): DatabaseC
     signal,
     directory: directory.databasePath(name),
     name,
+    // `origin` is written into every log record that is created on this node.
     origin: BigInt(`0x${identity.nodeId}`),
     limits: options.databaseLimits,
     startWriter: threads.start,
+    // The URL of the module that runs inbound replication streams on the thread of the writer.
     feedModule: sessionFeedModule,
     onFileReplaced: (oldPath, newPath) => readers.replace(oldPath, newPath),
     withoutReaders: (filePath, action) => readers.withoutReaders(filePath, action),

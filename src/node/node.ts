@@ -243,6 +243,7 @@ export class Node implements AsyncDisposable {
       databases: this.databases,
       nodeId: this.identity.nodeId,
       peers: this.backupPeers,
+      // `seal` has the key with which the backups are encrypted.
       seal: this.backups.seal,
       limits: options.databaseLimits,
       schedule: options.backup?.backupTestSchedule,
@@ -280,6 +281,7 @@ export class Node implements AsyncDisposable {
       transport: this.#transport,
       scrubbers: new Set(),
       heartbeats: this.heartbeats,
+      // Limits the direct connections, which link the thread of a writer to a replica and bypass the main thread.
       directBudget: new DirectConnectionBudget(runtime.clock),
       upstreams,
       writerWatch,

@@ -38,6 +38,7 @@ export class NodeSeries implements Disposable {
     this.#sampleNode = sample;
     this.#schedule = new Schedule(runtime.timers);
     this.#previousCounters = { writes: 0, reads: 0, atMs: runtime.clock.monotonicMs(), cpuMs: cpuMs() };
+    // `tryMeasuring` logs a failure instead of throwing it, which in a timer would end the process.
     this.#schedule.every(intervalMs, () =>
       tryMeasuring(runtime.logger, 'the load of this node', () => this.#measure()),
     );

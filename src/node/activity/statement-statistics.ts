@@ -177,6 +177,7 @@ export class StatementStatistics {
     let normalizedStatement = this.#normalizedByText.get(key);
     if (normalizedStatement === undefined) {
       const plain = sqlWithoutValues(sql);
+      // The dashboard marks its own statements with an SQL comment. That is kept, so that lists can leave them out.
       const normalized = hasDashboardComment(sql) ? withDashboardComment(plain) : plain;
       normalizedStatement = this.#normalizedStatements.get(normalized) ?? {
         sql: normalized,

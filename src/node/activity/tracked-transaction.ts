@@ -115,6 +115,7 @@ export class TrackedTransaction {
     try {
       const result = await action();
       activity.recordAnswer(running, [result]);
+      // The result of a statement that was forwarded to the primary has no `elapsedMs`.
       this.hasWrittenOnThisNode ||= this.lock === 'held' && result.elapsedMs !== undefined;
       return result;
     } catch (error) {

@@ -101,6 +101,7 @@ export class VisibleActivity {
     const holders = new Map<string, StatementOrTransaction>();
     for (const running of statements) {
       const { name } = running.source;
+      // `writingStatements` is the very array of statements that the writer is running now.
       if (running.writes && this.#node.databases.find(name)?.openDatabase?.writingStatements === running.statements) {
         holders.set(name, running);
       }

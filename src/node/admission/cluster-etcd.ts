@@ -44,6 +44,7 @@ interface RecoveryServices extends Pick<ClusterNode, 'program'> {
 /** Starts this node's etcd; undefined if the coordinator is not managed. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
 export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | undefined> {
   const { options, identity, runtime, groups, signal, program } = node;
+  // `managed` means that the nodes run etcd themselves, as opposed to using an external coordinator.
   if (options.cluster?.coordinator !== 'managed') {
     return undefined;
   }
@@ -113,6 +114,7 @@ export async function recoverCluster(
   await using etcd = await ManagedEtcd.open(localEtcdOptions, runtime);
   await using coordinator = await services.openCoordinator(cluster, runtime, etcd);
   assertInvariant(coordinator !== undefined, 'a managed etcd is a coordinator');
+  // `continueAlone` makes this node the only member of each group whose data it has.
   return { ...(await continueAlone(coordinator, nodeId, groups)), unusableEtcd: problem?.message };
 }
 

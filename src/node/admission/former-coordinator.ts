@@ -37,6 +37,7 @@ export async function claimFormerCoordinator(
   files.writeFileAtomicSync(file, Buffer.from(JSON.stringify({ ...settings, ...secrets })), 0o600);
   try {
     await using formerCoordinator = await openFormerCoordinator(file, runtime);
+    // The first list has the conditions of the write in the second; revision 0 means that the key does not exist yet.
     await formerCoordinator.commit(
       [{ key: movingNodeKey, changedRevision: 0 }],
       [{ key: movingNodeKey, value: nodeId }],

@@ -100,6 +100,7 @@ export class JoinTokens {
     if (parseStoredToken(entry).expiresAtMs === undefined) {
       return async () => {};
     }
+    // Deletes the key on condition that it is unchanged since it was read; `done` says whether that condition held.
     const { done } = await this.#coordinator.commit([{ key, changedRevision }], [{ key, value: undefined }]);
     if (!done) {
       throw new QuorateError('UNAUTHENTICATED', 'another node has just used this token', { hint: newTokenHint });

@@ -52,6 +52,7 @@ export function rebuildGroupConfigs({ databasesPath, remembered, self, runtime }
     }
     const { databaseId, term } = copy;
     const rememberedConfig = remembered.get(database);
+    // `newDatabases` is set only in the group of `systemdb`: it gives each new database a group with the same members and rules.
     const newDatabases = database === systemDatabaseName || undefined;
     const placeholderConfig = {
       database,
@@ -66,12 +67,14 @@ export function rebuildGroupConfigs({ databasesPath, remembered, self, runtime }
     // A copy counts although the node remembers itself as a learner: it may have been promoted since, and no other copy remains.
     const selfMember = config.members.find(({ nodeId }) => nodeId === self.nodeId) ?? asMember(self);
     const members = [{ ...selfMember, learner: false }, ...config.members.filter((member) => member !== selfMember)];
+    // A term is `termBase` plus a revision of the coordinator.
     configs.set(database, { ...config, members, termBase: Math.max(config.termBase, term) });
   }
   return [...configs.values()];
 }
 
 function asMember(node: StoppedNode['self']): GroupMember {
+  // An ordinary member: it may become primary automatically, its acknowledgements count, and it has the data and a vote.
   const roles = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };
   return { ...node, port: 0, httpUrl: '', zone: '', ...roles };
 }
@@ -79,6 +82,7 @@ function asMember(node: StoppedNode['self']): GroupMember {
 /** Undefined if the database is in no group, or has no content that can be read. */
 function readLocalCopy(directory: string, { files, logger }: Runtime): LocalCopy | undefined {
   try {
+    // `content` numbers the current content folder. `promise` has the term below which this copy has promised to acknowledge nothing.
     const { settings, content, promise } = readSettings(files, directory);
     if (settings.group === undefined) {
       return undefined;

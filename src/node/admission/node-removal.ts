@@ -74,6 +74,7 @@ function databasesNeedingForce(
   nodes: NodeStates,
   { name, force, runtime }: Removal,
 ): Set<string> {
+  // The forecast assumes a healthy coordinator. Its `forcedRemovals` names the unreachable members that only force can remove.
   const surroundings = { nowMs: runtime.clock.nowMs(), coordinator: workingCoordinator, nodes };
   const forced = groupsOfNode.filter(
     (group) => !group.deleted && groupForecast(group, surroundings).forcedRemovals.includes(name),

@@ -46,6 +46,7 @@ const unrecordedCodes: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'UNAVAILA
 
 /** Whether a failed action gets an entry. Retries get none, so that they cannot push older entries out of the log. */
 function isRecorded({ code, details }: QuorateError): boolean {
+  // `repeated` marks a login with a wrong password that has just failed before.
   return !unrecordedCodes.has(code) && details?.['repeated'] !== true;
 }
 

@@ -174,6 +174,7 @@ export class PasswordAuthenticator implements Authenticator {
     password: string,
     stored: StoredUser | undefined,
   ): Promise<StoredUser | undefined> {
+    // The nodes of a cluster log in to each other as this internal user, with the cluster secret as their password.
     if (user === clusterUserName) {
       return this.#options.users.userForSecret(password);
     }

@@ -168,10 +168,12 @@ export class Security implements Disposable {
 
   /** Checks a password and records the login. @throws QuorateError UNAUTHENTICATED, OVERLOADED, UNAVAILABLE */
   async logIn(user: string, password: string, address: string): Promise<Login> {
+    // `isVital` lets the action run even if the audit log cannot be written.
     const action = { action: 'login', user, address, request: {}, isVital: true } as const;
     try {
       return await this.audit.run(action, () => this.authenticator.login(user, password, address));
     } catch (error) {
+      // `repeated` marks a wrong password that has just failed before, and is therefore recorded already.
       if (isQuorateError(error) && error.code === 'UNAUTHENTICATED' && error.details?.['repeated'] !== true) {
         this.#recordFailedLogin(user, address);
       }
@@ -307,6 +309,7 @@ export class Security implements Disposable {
    * the primary of `systemdb`, that also revokes the tokens of other nodes.
    */
   async rotateKeys({ revokeOld }: { readonly revokeOld: boolean }): Promise<string> {
+    // The argument is how long the tokens of earlier keys stay valid, in milliseconds.
     this.#keys.rotate(revokeOld ? 0 : this.limits.maxTokenTtlMs);
     await this.publishKeys(revokeOld ? 'remove' : 'keep');
     return this.#keys.signingKey.id;

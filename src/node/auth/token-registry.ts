@@ -44,6 +44,7 @@ export class TokenIdentity implements Identity {
   }
 
   get isNode(): boolean {
+    // The nodes of a cluster log in to each other as this internal user.
     return this.#claims.user === clusterUserName;
   }
 

@@ -89,6 +89,7 @@ export class BackupTester implements AsyncDisposable {
   /** All members of a failover group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
     // After a restart, only the saved status of an idle database shows whether this member was its uploader.
+    // A backup is in the state `standby` on the members that leave its uploads to another one.
     const hasUploaded = managed.idleSummary?.backups.some(({ state }) => state !== 'standby') === true;
     await managed.use(async () => {
       await managed.backup.awaitUploadersStarted();
@@ -249,6 +250,7 @@ function verdictOf(database: string, live: LogicalDigest, restored: RestoredStat
       : { kind: 'differs', error: new QuorateError('BACKUP_CORRUPT', message, { hint }) };
   }
   const { code, message, details } = restored;
+  // `failedTxId` is the transaction of the backup that the restore could not apply.
   if (details?.['failedTxId'] !== undefined) {
     return { kind: 'differs', error: new QuorateError(code, message, { cause: restored, hint }) };
   }

@@ -17,10 +17,12 @@ type Message = NonNullable<CompareRowsResponse['message']>;
 
 async function* compare({ live, copy, request, past }: ComparedFiles): AsyncGenerator<Message> {
   const { tables, columns, where } = request;
+  // `kinds` selects which kinds of differing rows to list; `writes` also asks for the SQL that copies them back.
   const kinds = rowKinds.filter((kind) => request.kinds.includes(kind));
   if (!request.writes) {
     lowerThreadPriority();
   }
+  // `past.names` has the present names of the tables of the earlier state.
   using comparison = RowComparison.open(live, copy, past?.names);
   yield { $case: 'liveTxId', value: comparison.tables.history().live.txId };
   const { files } = createNodeRuntime();
@@ -38,6 +40,7 @@ async function* compare({ live, copy, request, past }: ComparedFiles): AsyncGene
     columns,
     kinds,
     where: where || undefined,
+    // Refuses a condition that reads more than its row, which could use unlimited time and memory.
     requiresRowOnlyCondition: past !== undefined,
   });
   for (const value of comparison.differences()) {
@@ -50,6 +53,7 @@ async function* compare({ live, copy, request, past }: ComparedFiles): AsyncGene
     };
   }
   if (request.writes) {
+    // Triggers are paused while the rows are written, because their effects are in the copy, too.
     yield { $case: 'triggers', value: triggerPause(comparison) };
     for (const value of rowWrites(comparison)) {
       yield { $case: 'write', value };

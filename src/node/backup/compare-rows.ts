@@ -52,6 +52,7 @@ export async function compareRows(
   const restored = databases.get(request.copy);
   await database.use((live) =>
     restored.use((copy) => {
+      // Refuses a replica that has not received its content yet.
       live.requireContent();
       copy.requireContent();
       return compareFiles(runtime, { live: live.filePath, copy: copy.filePath, request }, receive, signal);

@@ -187,6 +187,7 @@ export class DatabaseBackup {
   /** Where the database is backed up, according to its settings and those of the node. */
   get targets(): readonly string[] {
     const { specification, node, isCreationPending } = this.#options;
+    // `isOriginal` holds for a primary and for any member of a failover group, but not for a plain replica.
     const { settings, isOriginal } = specification();
     return isCreationPending() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
   }
@@ -388,6 +389,7 @@ class TargetBackup {
       return this.#backup.status();
     }
     const { node, database, target } = this.#options;
+    // The exposure of a backup is what it lacks: the number of those transactions, and the age of the oldest.
     const exposureTransactions = this.isUploading ? database.positions().commit : 0;
     return {
       state: this.isUploading ? 'retrying' : 'standby',

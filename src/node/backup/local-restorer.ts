@@ -93,6 +93,7 @@ export class LocalRestorer implements BackupRestorer {
       });
       content = { databaseId: Buffer.from(newDatabaseId).toString('hex'), term: newTerm };
     };
+    // In a failover group, this member becomes the primary of the restored content, and the others copy it.
     const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, content, swap);
     const restore = () =>
       databases.restore(name, { replace: request.replace }, restoreInto, participatesInGroups ? swapIn : undefined);
@@ -148,6 +149,7 @@ export class LocalRestorer implements BackupRestorer {
     const source = node.databases.find(part.source);
     await source?.openIfPending();
     const sourceId = await source?.use(async ({ databaseId }) => databaseId);
+    // The real source is the one whose transactions were merged into the restored file.
     return sourceId !== undefined && readMergedTransaction(filePath, sourceId).txId > 0;
   }
 
@@ -217,6 +219,7 @@ export class LocalArchive implements BackupArchive {
     options: { readonly point: RestorePoint; readonly signal?: AbortSignal | undefined },
   ): ReturnType<typeof openBackup> {
     return await openBackup(await this.#openStores(target, database), database, {
+      // `seal` has the key with which the backups are encrypted.
       ...this.#backups.seal,
       databaseId: databaseId || undefined,
       serverId: this.#options.serverId ?? this.#backups.serverId,

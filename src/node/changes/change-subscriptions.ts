@@ -167,6 +167,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
         await position?.[Symbol.asyncDispose]();
         throw requestedToken === undefined && position !== undefined ? position.explainLostPosition(error) : error;
       });
+    // The mark in the token says that its consumer keeps a copy.
     const token = rows && after !== '' ? withCopyMark(after) : after;
     subscription = new ChangeSubscription({ stream, position, start: token, onClose });
     return subscription;
@@ -175,6 +176,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
   /** @throws QuorateError OVERLOADED */
   #admit(user: string): void {
     const users = [...this.#subscriptions.keys()].map((subscriber) => subscriber.user);
+    // At the limit, users with less than half as many streams as the user with the most still get one.
     if (exceedsShare(user, countUsers(users), users.length, this.#maxStreams)) {
       throw new QuorateError('OVERLOADED', `limit of ${this.#maxStreams} change streams reached`, {
         hint: 'End unused ones, or raise max-change-streams.',
@@ -209,6 +211,7 @@ function requireTransactionExists(database: Database, position: Position): void 
   const { tip, term } = database.positions();
   const isBeyondLog = position.term > term ? database.settings.group !== undefined : position.txId > tip;
   if (isBeyondLog && database.leadership.isLeaseValid()) {
+    // `missing` creates the error for a token whose transaction is not in the history of the database.
     throw missing(database.name, position);
   }
 }

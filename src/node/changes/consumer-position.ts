@@ -114,6 +114,7 @@ export class ConsumerPosition implements AsyncDisposable {
     this.#isPositionLost = storedToken === lostToken;
     const stored = await this.#updateSelection(String(storedToken), consumerStateOf(String(session)));
     this.#storedTxId = stored === '' ? txId : positionOf(stored).txId;
+    // `lacksRows` says that the stream has yet to send existing rows after this token.
     this.#isInInitialCopy = stored === '' || lacksRows(stored);
     return stored;
   }
@@ -134,6 +135,7 @@ export class ConsumerPosition implements AsyncDisposable {
     }
     const needsNoExtraRows = token === '' || this.#isPositionLost || request.rows !== true || Boolean(request.after);
     const addedTableNames = needsNoExtraRows || previous === undefined ? [] : addedTables(previous, request);
+    // `withoutRows` keeps the position, and notes in the token that the existing rows of these tables (undefined: all) are still due.
     const next = addedTableNames?.length === 0 ? token : withoutRows(token, addedTableNames);
     await this.#storeSession(this.#streamId, next);
     return next;

@@ -99,6 +99,7 @@ function createConsumerPosition(
     throw new QuorateError('INVALID_ARGUMENT', `the name of a consumer has 1 to ${maxNameLength} characters`);
   }
   refusePartialDatabase(node.databases.get(database.name).specification);
+  // `requireContent` returns the id of the database, and refuses a replica that has not received its content yet.
   const databaseId = database.requireContent();
   return new ConsumerPosition({
     ...consumer,

@@ -214,9 +214,11 @@ export class DatabaseAccess {
     { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
+    // Replicas that wait without a stream must connect now, because the write may need their acknowledgements.
     node.waitingReplicas.wakeAll(this.name);
     const { user, idempotencyKeyOwner, isNode } = this.identity;
     const writer = writerOf(node, database, isNode ? 'forwarded' : 'client');
+    // The idempotency key is bound to its user, so that the keys of different users cannot collide.
     const key = keyWithOwner(clientKey, idempotencyKeyOwner);
     const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs };
     const running = node.activity.beginStatement(this, statements, needsWriteLock);

@@ -52,6 +52,7 @@ export class DatabaseCatalog {
     this.#services = services;
     this.#restores = new UnfinishedRestores(services.directory.restoringPath, services.runtime);
     const names = services.directory.databaseNames();
+    // The marker says that the saved summaries of idle databases can be trusted. Up to `minOpen` databases always stay open.
     const mayStayIdle = services.directory.hasIdleMarker && names.length > services.openDatabases.limits.minOpen;
     for (const name of names) {
       this.#databases.set(name, existingDatabase(name, services, { mayStayIdle }));
@@ -318,6 +319,7 @@ export class DatabaseCatalog {
       }
     }
     this.#refuseForGroup(name, 'changed', `quorate group update ${name}`);
+    // `isPartial` means that the database has only a part of another database, or of several.
     const { kind, isPartial } = this.get(name).specification;
     if (request.role === 'primary' && kind === 'replica' && isPartial) {
       // A replica of a publication has only a part of the data, so unlike a replica of a hub it cannot replace its upstream.
@@ -548,6 +550,7 @@ export async function createFromTemplate(
     });
   }
   await databases.get(template).use(async (source) => {
+    // Refuses a replica that has not received its content yet.
     source.requireContent();
     // A copy would inherit the role that is stored in the content, and act as a publication or multi-primary database under another name.
     if (hasMultiPrimaryRole(source)) {

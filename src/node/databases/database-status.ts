@@ -120,6 +120,7 @@ function publicationStatus(
     return undefined;
   }
   // Without a running link, the lag is unknown: this is a replica of a publication, or a closed publication.
+  // `takenTxId` is the source's transaction up to which the rows are here; `isIncomplete` means that some are still missing.
   const unknown = { takenTxId: 0, lagTransactions: 0, isIncomplete: false, sources: [] };
   return {
     ...unknown,
@@ -149,6 +150,7 @@ function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): 
     acks: encodeAckSettings(settings.acks),
     ackStatus: status,
     degradations,
+    // A publication or collection has no rows of its own, so it loses nothing that its sources do not have.
     loss: specification.hasOwnRows ? lossStatus(positions, copyHolders(managed), knownReplicas) : undefined,
     quorum: replicaQuorum(settings, connected),
     upgrade: missing && { replicas: [...missing.replicas], refused: [...missing.refused] },

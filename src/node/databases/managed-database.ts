@@ -432,6 +432,7 @@ export class ManagedDatabase {
   setRepairPhase(phase: RepairPhase): Promise<void> {
     return this.#enqueueWhenOpen(async ({ database }) => {
       await database.setRepairPhase(phase);
+      // `goes-on` is the phase in which the repair is running, and the replica applies records even to rows that differ.
       if (phase === 'goes-on' && this.replicatorStatus?.state === 'diverged') {
         await this.following.stop('this database is being repaired');
         this.#startFollowing(database);
@@ -469,6 +470,7 @@ export class ManagedDatabase {
     const { gauges, differences } = this.openDatabase;
     const { tip, applied } = this.openDatabase.positions();
     const isWorking = gauges.consumers.length > 0 || gauges.isBusy || applied < tip;
+    // `isKnownUpstream`: the upstream may still have reports that this copy differs, and must be told when they have ended.
     const hasReports =
       !differences.isEmpty || (differences.isKnownUpstream && this.specification.upstream !== undefined);
     return isWorking || hasReports || this.failure !== undefined || this.backup.needsOpenDatabase;
@@ -490,14 +492,17 @@ export class ManagedDatabase {
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or if it may not be closed now. */
   unusedSinceMs(latestMs?: number): number | undefined {
     const usedAtMs = this.#lastUseMs(latestMs);
+    // `canEndUntilNextWrite` says that no replica needs its stream before there are new transactions.
     if (usedAtMs === undefined || this.#openParts?.exporter.canEndUntilNextWrite === false) {
       return undefined;
     }
+    // A `leaderless` database may close although it has no upstream at which to wait for changes.
     const rule = this.#closeRule;
     return rule === 'leaderless' || (rule !== 'not now' && this.following.canCloseAsIdle) ? usedAtMs : undefined;
   }
 
   get #closeRule(): CloseRule {
+    // `alone` closes like a database without a group; `with the group` closes on all members, and the primary resigns.
     return this.#services.groups()?.closeRule(this.name) ?? 'alone';
   }
 
@@ -611,7 +616,9 @@ export class ManagedDatabase {
     this.#failure = undefined;
     try {
       const { settings } = this.#idleSummary ?? {};
+      // With `resumes`, the settings from its clean close, a member of a group continues without an election.
       const resumes = settings?.role === 'replica' || this.#keepsTerm ? settings : undefined;
+      // `awaitsReader` keeps the whole log until the backup has said which part it needs.
       const context = { ...this.#context(), awaitsReader: this.backup.targets.length > 0, resumes };
       this.#removeIdleFile(context);
       this.#activate(await Database.open(context));

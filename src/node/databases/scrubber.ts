@@ -252,6 +252,7 @@ export class Scrubber implements AsyncDisposable {
     const comparison = await compareNodes({
       here: localNode,
       reference: upstream,
+      // `writer` writes the marker, `still` compares the current states without one, and `content` would fetch the full rows.
       writer: upstream,
       still: !atMarker,
       marker: Buffer.from(runtime.random.bytes(16)).toString('hex'),

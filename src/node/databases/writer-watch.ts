@@ -130,6 +130,7 @@ export class HungWriters implements Disposable {
     for (const database of databases) {
       if (
         !this.#abandoned.has(database) &&
+        // With `countsLongWork`, the time of a compaction counts, too.
         database.writerStalledMs({ countsLongWork: true }) >= Math.max(drainTimeoutMs, minHangMs)
       ) {
         this.#abandoned.add(database);

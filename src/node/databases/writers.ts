@@ -50,6 +50,7 @@ export function writerOf(node: Node, database: Database, origin: 'client' | 'for
   const { isInGroup, acceptsWrites } = node.databases.get(database.name).specification;
   const groups = isInGroup ? node.requireGroups() : node.groups;
   if (!isInGroup) {
+    // Refuses writes while the database is still being created, and may yet get its group.
     node.databases.creations.requireNotRunning(database.name);
   }
   const isGroupMember = isInGroup || groups?.find(database.name) !== undefined;
@@ -312,6 +313,7 @@ export class GroupWriter implements Writer {
    * would not help it.
    */
   #asNoPrimaryError(error: QuorateError): QuorateError {
+    // An error with the detail `hub` is about the hub of a multi-primary database, not about the primary of this group.
     const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
     return isNoPrimary ? this.#noPrimaryError(error) : error;
   }

@@ -351,6 +351,7 @@ export function replicaQuorum(
   if (role !== 'primary' || acks.level.kind === 'async' || connected === undefined) {
     return undefined;
   }
+  // `durable` is the number of replicas that must have a write on disk before it is answered.
   const { durable: needed } = ackRuleOf(acks.level, acks.members);
   return { needed, connected: connected.count, missing: [...connected.missing] };
 }

@@ -358,6 +358,7 @@ export class DatabaseFollower {
       isNewReason: (reason) => changes.isNewDisconnectReason(reason),
       ...whileClosed,
       repairs: this.#repairOptions(database),
+      // The highest kind of log operation that this version and all replicas of this replica can apply.
       latestOperation: () => {
         const replicas = database.gauges.knownReplicas();
         return Math.min(latestOperation, ...replicas.map((replica) => replica.latestOperation ?? latestOperation));

@@ -78,6 +78,7 @@ export class NodeHistory implements Disposable {
       earlier === undefined ? firstOccurrence(event, atMs) : mergeRepetition(earlier, event, atMs),
     ].slice(-maxEvents);
     this.#isSaved = false;
+    // `within` does nothing while the timer named `save` is pending, so a burst of events is written once.
     this.#schedule.within(saveDelayMs, () => this.#save(), 'save');
   }
 

@@ -39,6 +39,7 @@ export class ClosedReplica {
     this.#options = options;
     this.#closedAtMs = options.runtime.clock.monotonicMs();
     this.#upstreamChanges = options.upstreamChanges.streamTo(upstream);
+    // `shown` is the position of the last transaction that readers could see before the replica was closed.
     this.#stopWaiting = this.#upstreamChanges.register(
       { database: upstream.database, databaseId: idleSummary.databaseId, position: idleSummary.shown, identity },
       () => this.#open(),

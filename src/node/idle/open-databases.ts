@@ -116,6 +116,7 @@ export class OpenDatabases implements Disposable {
 
   delete(database: EvictableDatabase): void {
     this.#open.delete(database);
+    // Prompts the process to free the memory of closed databases, which Node and the C library would otherwise keep.
     noteClosedDatabase();
   }
 
@@ -135,6 +136,7 @@ export class OpenDatabases implements Disposable {
     const { size } = this.#open;
     const { minOpen } = this.limits;
     const close = () => void this.#evict().then(() => this.#scheduleEviction());
+    // `soon` and `later` name two independent timers; `within` does nothing while the timer of that name is pending.
     if (this.#countOverLimit > 0 || this.#groupCountOverLimit > 0) {
       this.#schedule.within(Math.max(minEvictionIntervalMs, size * evictionIntervalPerDatabaseMs), close, 'soon');
     } else if (size > minOpen) {

@@ -106,6 +106,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#registrations.set(number, { replica, onChanged, onOutdated });
     this.#unsentNumbers.push(number);
     this.#connect();
+    // The last argument only names the timer: while that timer is pending, further registrations share it.
     this.#schedule.within(batchMs, () => this.#sendRegistrations(), 'name');
     return () => {
       if (this.#registrations.delete(number)) {
@@ -198,6 +199,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
     this.#schedule.every(limits.upstreamTimeoutMs / 4, check, 'watch');
   }
 
+  /** `changed` and `outdated` have the numbers of waiting replicas; `quiet` has the heartbeats of replication streams with nothing to send. */
   onMessage({ changed, outdated, quiet, versions }: AwaitChangesResponse): void {
     this.#upstreamVersions = sanitizeVersions(versions);
     this.#lastMessageAtMs = this.#options.runtime.clock.monotonicMs();
@@ -260,6 +262,7 @@ export class UpstreamChanges implements ChannelListener<AwaitChangesResponse>, D
 
 function toWaitingReplicaMessage(number: number, { replica, onOutdated }: Registration): WaitingReplica {
   const { database, databaseId, position, identity } = replica;
+  // With `mayDefer`, the upstream reports the replica as outdated instead of waking it, as long as no write needs it.
   const mayDefer = onOutdated !== undefined;
   const { replicaId, replicaName, httpUrl = '', versions } = identity;
   const id = Buffer.from(databaseId ?? []);

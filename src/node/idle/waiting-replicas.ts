@@ -199,6 +199,7 @@ export class WaitingReplicas {
   #subscribe(opened: Database | undefined): void {
     if (opened !== undefined && !this.#subscribed.has(opened)) {
       this.#subscribed.add(opened);
+      // This listener reads no records, so new ones need not be kept in memory for it.
       opened.source.subscribe(() => this.recheckWaiters(opened.name), { readsAtOnce: false });
     }
   }
@@ -223,6 +224,7 @@ function recordVersions({ replicaId, versions }: WaitingReplica, database: Follo
 /** The end of the log; undefined if the database is neither open nor idle. */
 function lastPosition(database: FollowedDatabase | undefined): Position | undefined {
   const { openDatabase, idleSummary } = database ?? {};
+  // `shown` is the position of the last transaction that readers could see before the database was closed.
   // Use the end of the log, not the applied position: a delayed replica has logged more than it has applied.
   return openDatabase?.visiblePosition(openDatabase.positions().tip) ?? idleSummary?.shown;
 }

@@ -164,6 +164,7 @@ function groupRiskOf(group: GroupWithForecast): Problem | undefined {
   if (problem !== '') {
     return { text: `NO FAILOVER: ${problem}`, hint: failoverAdvice(group) };
   }
+  // These unreachable members raise `holders`, the number of members that must have a write before it is acknowledged.
   const { names = [], holders, dataMembers } = findUnreachableQuorumMembers(group) ?? {};
   const verb = names.length === 1 ? 'counts' : 'count';
   return names.length === 0
@@ -225,6 +226,7 @@ function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): P
     return { text: consumers, hint: `See them: quorate consumer list ${database}` };
   }
   // Missing replicas of a publication are no risk, because its source has all of its rows too.
+  // `holds` lists the replicas for which the log is kept, connected or not.
   const holds = publication?.source ? [] : (storage?.holds ?? []);
   // A server can have several replicas, so its name can occur more than once.
   const knownReplicaNames = new Set(holds.map(({ replicaName }) => replicaName));

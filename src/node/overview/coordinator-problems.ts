@@ -26,6 +26,7 @@ export function findCoordinatorProblems(
   nodes: readonly KnownNode[],
   removal: RemovalRules,
 ): Finding[] {
+  // How many more voters may fail: negative without a majority, and infinite if the nodes run no etcd.
   const spareVoterCount = spareVoters(etcd);
   // Without a majority no member reports itself healthy, so a member counts as running if it has reported its size or its node answers.
   const isRunning = ({ name, databaseBytes }: EtcdMember) =>

@@ -79,6 +79,7 @@ function replicaLoss(status: DatabaseStatus): Loss {
 
 /** Transactions that the best backup lacks; undefined if none is known to be restorable. */
 function backupLoss({ backups }: DatabaseStatus): number | undefined {
+  // `restorable` is undefined before the first snapshot. A backup is `standby` if another member of the group uploads it.
   const usable = backups.filter(
     ({ state, restorable, lastTest }) =>
       restorable !== undefined && !['standby', 'conflict', 'differs'].includes(state) && !lastTest?.failure,
@@ -121,6 +122,7 @@ export function lossOutlook(scope: OutlookScope): Finding {
 
 /** Whether another node has, or may have, databases that this one does not know. */
 function mayHaveUnknownDatabases({ unshared }: OutlookScope['otherNodes'][number]): boolean {
+  // `unshared` lists the databases of that node that are in no group with this one.
   return unshared === undefined || unshared.ungrouped.length + unshared.inOtherGroups.length > 0;
 }
 

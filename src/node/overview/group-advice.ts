@@ -49,6 +49,7 @@ export function writesAdvice(group: GroupWithForecast): string {
   }
   // Without `--force`, this is refused if it could lose a write.
   const failover = `quorate failover ${database} --to ${forecast.candidate}`;
+  // `hasForgotten` marks a member whose folder was rolled back. `lacksVoters`: too few members can be reached for an election.
   const membersWithOldDisks = members.filter(({ hasForgotten }) => hasForgotten).map(({ name }) => name);
   if (forecast.lacksVoters && membersWithOldDisks.length > 0) {
     return `Writes may be lost, because ${namesText(membersWithOldDisks)} started from old disk images. To continue: ${failover} --force`;
@@ -83,6 +84,7 @@ export function failoverAdvice(group: GroupWithForecast): string {
       ? unreachableNodesAdvice(forecast.unreachableMembers, removal)
       : `Start ${namesText(forecast.unreachableMembers)} again.`;
   }
+  // A `vacant` group is idle, and its last primary has lost its role without resigning.
   if (!automatic && group.vacant) {
     // Only a primary changes the rules, and whether the last one continues shows when the database is opened.
     return `Open the database, and look again: quorate query ${database} "SELECT 1"`;
@@ -100,6 +102,7 @@ export function failoverAdvice(group: GroupWithForecast): string {
   if (dataMembers < minMembersForFailover) {
     return addMembersAdvice(group);
   }
+  // `maxLag` is the number of transactions that a failover may lose; undefined for none.
   const needsAll = holders === dataMembers || (holders === 1 && maxLag === undefined);
   const policy = acks?.whenShort === 'degrade' ? ' --when-short block' : '';
   return needsAll ? `Let writes wait for a majority: quorate group update ${database} --acks quorum${policy}` : '';

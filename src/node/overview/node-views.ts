@@ -136,6 +136,7 @@ function observationsOfDatabase(
   const isConnected = (id: string) => replicas.some(({ replicaId }) => replicaId === id);
   // Disconnected replicas count only for a primary outside of groups: those of a former primary follow its successor, and a group also
   // keeps its log for members that were removed.
+  // `holds` lists the replicas for which the log is kept, connected or not.
   const knownReplicas = isPrimary && !inGroup ? (storage?.holds ?? []) : [];
   const disconnected = knownReplicas.filter(({ replicaId }) => !isConnected(replicaId));
   const upstreamRoles = { primaryOf: Number(!upstreamIsReplica), replicaOf: Number(upstreamIsReplica) };

@@ -55,18 +55,21 @@ export function askNodeHint(node: string): string {
 function acceptsWrites(subject: OutlookDatabase, scope: OutlookScope): Verdict | 'upstream' {
   const { status, group } = subject;
   if (status !== undefined && writesProblemOf(status, group) !== '') {
+    // In failsafe mode, the coordinator is unavailable but all members confirm the primary, whose lease is then valid intermittently.
     return group?.forecast.mayBeFailsafe ? 'unknown' : 'no';
   }
   if (group !== undefined || status === undefined) {
     return group?.forecast.writes ?? 'unknown';
   }
   if (status.role === 'replica') {
+    // A `scheduled` replica is refreshed at set times, and has no connection in between.
     return isFollowing(status) || status.replicator?.state === 'scheduled' ? 'upstream' : 'unknown';
   }
   return status.state === 'open' || (status.state === 'idle' && !hasUnknownGroup(subject, scope)) ? 'yes' : 'unknown';
 }
 
 export function writesOutlook(scope: OutlookScope): Finding {
+  // An `unloaded` database was closed by a user, and stays closed until it is loaded again.
   const writable = scope.databases.filter(
     ({ status }) => !status || (status.state !== 'unloaded' && !isDerivedDatabase(status)),
   );
@@ -153,6 +156,7 @@ export function failureOutlook(scope: OutlookScope, failures: ReadonlyMap<string
         : `writes stop if ${namesText(indispensableNodes, 'or')} fails`;
     return finding('at-risk', text, failureAdvice(scope));
   }
+  // `spareNodes` is how many nodes can fail, whichever they are, while writes certainly continue.
   const spareNodeCount = groups.reduce((fewest, { forecast }) => Math.min(fewest, forecast.spareNodes), failures.size);
   if (spareNodeCount === 0 || unknownHint !== undefined) {
     return finding('note', 'it is unknown whether a node may fail', unknownHint);

@@ -147,6 +147,7 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const forecasts = all.map((group) => ({ ...group, forecast: forecastOf(group) }));
   const removal = {
     isManaged: etcd.length > 0,
+    // `forcedRemovals` names the unreachable members whose removal may lose acknowledged writes.
     nodesNeedingForce: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
   };
   return { byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };

@@ -146,6 +146,7 @@ export class Summaries {
     const disks = databases.flatMap(({ storage }) => storage ?? []);
     return {
       uptimeMs,
+      // The processor load since the last sample; 1 is a whole core.
       processor: (usedMs - before.usedMs) / Math.max(1, uptimeMs - before.atMs),
       cores: availableParallelism(),
       memoryBytes: process.memoryUsage.rss(),
@@ -247,6 +248,7 @@ function sortDatabases(rated: readonly RatedDatabase[], order: string): readonly
 function databaseSummary(one: RatedDatabase, copies: Report['copies'], identity: Identity): DatabaseSummary {
   const { status, condition, group } = one;
   const { database, state, logSizeBytes, backups } = status;
+  // A backup is `standby` if another member of the group uploads it. Its exposure is the age of the oldest transaction that it lacks.
   const activeBackups = backups.filter((backup) => backup.state !== 'standby');
   return {
     database,
