@@ -134,13 +134,16 @@ export class ClientExecutor {
     request: Statement,
     integerType: IntegerType,
   ): StatementResult {
+    // Triggers cannot tell which row a REPLACE with the rowid -1 deletes, so the rows are compared before and after the statement.
     if (error instanceof AmbiguousRowidError && this.#preparer.captureNetEffect(error.table)) {
       return this.#runWithCaptureFallback(client, request, integerType);
     }
+    // With capture triggers, SQLite refuses an INSERT into a table whose columns a foreign key refers to although they are not unique.
     const parent = parentWithoutUniqueKey(error, request.sql, this.#catalogue.current);
     if (parent !== undefined) {
       const insert = () => this.#prepareAndRun(client, request, integerType);
       return this.#savepoints.atomically(() =>
+        // Both ways run without the table's triggers. One reads the new row by its rowid, the other compares all rows of the table.
         setsLastRowid(parent, request.sql)
           ? this.#capture.withReadBack(parent, insert)
           : this.#capture.withTableDiff(parent, 'unkeyed parent', insert),
@@ -153,9 +156,11 @@ export class ClientExecutor {
     const statement = this.#preparer.prepare(request.sql);
     const bound = statement.bind(request);
     const { effects, finalState } = statement;
+    // `keyBlocks` allocates automatic keys, and exists only in multi-primary and partial replication.
     if (statement.counterUse.readsTotalChanges || (effects.firesTriggers && this.#capture.keyBlocks !== undefined)) {
       this.#privateSchema.install();
     }
+    // `finalState` names what the statement may change and no trigger captures, such as `sqlite_sequence`. It is logged at the end.
     if (finalState !== undefined) {
       client.markForLogging(this.#db, finalState);
     }
@@ -205,6 +210,7 @@ export class ClientExecutor {
    */
   runCapturedWrite<Result extends WriteResult>(writes: WriteSet, statement: () => Result): Result {
     if (writes.virtualTables !== undefined) {
+      // FTS3 and FTS4 must not merge the index segments of these tables during COMMIT, when the record is already in the log.
       this.#capture.automaticMerges.trackWrites(writes.virtualTables);
       this.#capture.shadowTables.open();
     }
@@ -235,6 +241,7 @@ export class ClientExecutor {
       return this.#savepoints.atomically(() => capture.withSpill(spillable, retry));
     }
     const schema = this.#catalogue.current;
+    // Capture triggers can cause an error by changing the order of updates, or by making SQLite check the types of a skipped row.
     const reorderedTable = reorderedByTrigger(error, execution.statement.effects, schema);
     const table = reorderedTable ?? tableOfEarlyTypeCheck(error, schema);
     if (table === undefined || capture.isDiffed(table)) {
@@ -389,6 +396,7 @@ export class ClientExecutor {
     this.#capture.triggers.removeOutdatedTriggers(before);
     if (!after.rows.equals(before.rows)) {
       const loggedSql = this.#isLegacyAlterTableOn() ? legacyAlterSql(sql, before.tables, after.tables) : sql;
+      // The log does not show TEMP tables. The marker, an SQL comment, tells its readers that the dropped rows may be copied back from one.
       const mayRebuild = client.usesTemp && this.#capture.keyBlocks !== undefined && dropsTable(sql);
       this.#logSchemaChange(before, execution.statement, mayRebuild ? loggedSql + tempTableMarker : loggedSql);
     }

@@ -131,6 +131,7 @@ function encodePayload(write: (target: ByteWriter) => void): Uint8Array {
  * can represent such rows in a form that earlier versions read, too.
  */
 function appendAllSequences(db: DatabaseSync, buffer: CaptureBuffer): void {
+  // `readRowsWithStrings` yields undefined for a row whose text a JavaScript string may not represent exactly.
   const rows = hasTable(db, 'sqlite_sequence')
     ? [...readRowsWithStrings(db, sequenceTable, {})].map((row) => row?.values)
     : [];
@@ -148,6 +149,7 @@ function encodeAllSequences(sequences: ReadonlyMap<string, SqlValue>): Uint8Arra
     target.varint(sequences.size);
     for (const [name, seq] of sequences) {
       target.name(name);
+      // This byte says that the table has a row in sqlite_sequence, whose value follows.
       target.byte(1);
       target.value(seq);
     }
@@ -161,6 +163,7 @@ function encodeTouchedSequences(db: DatabaseSync, names: ReadonlySet<string>): U
   return rows.some(({ found }) => found.length > 1)
     ? undefined
     : encodePayload((target) => {
+        // The flags are empty, because these entries are not the whole content of sqlite_sequence.
         target.byte(0);
         target.varint(rows.length);
         for (const { name, found } of rows) {

@@ -70,9 +70,11 @@ export class PrimaryConnection extends WritingConnection {
   /** The role in multi-primary or partial replication: hub, member, publication or collection. Undefined for an ordinary database. */
   readonly multiPrimaryRole: PrimaryOptions['multi'];
   readonly #savepoints: SavepointStack;
+  /** For tests: applies each record to a copy in memory, and compares the contents. */
   readonly #replayCheck: ReplayCheck | undefined;
   readonly #knownReplicas: PrimaryOptions['readers'];
   readonly #functions: WriterFunctions;
+  /** Whether the optimization is on by which a client transaction with `mayUndoBatch` runs without a savepoint. */
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
   #clientTransaction: ClientTransaction | undefined;
   /** Whether `compact` has run since the last commit. */
@@ -90,6 +92,7 @@ export class PrimaryConnection extends WritingConnection {
     const { multi = readMultiPart(db, options.identity) } = options;
     this.multiPrimaryRole = multi;
     this.#knownReplicas = options.readers;
+    // Each primary assigns automatic keys from its own blocks, which its `slot` number selects, so that the keys do not collide.
     const keyBlocks = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keyBlocks, options);
     this.#preparer = new StatementPreparer(db, this.#catalogue, this.#capture, options);
@@ -174,6 +177,7 @@ export class PrimaryConnection extends WritingConnection {
       catalogue: this.#catalogue,
       capture: this.#capture,
       savepoints: this.#savepoints,
+      // Only replicas with an earlier version of Quorate do not report their versions.
       hasEarlierReplicas: () => this.#knownReplicas?.().some(({ versions }) => versions === undefined) === true,
       write: (writes, statement) =>
         this.#runDetectingRollback(() => this.#executor.runCapturedWrite(writes, statement)),
@@ -216,6 +220,7 @@ export class PrimaryConnection extends WritingConnection {
       this.#clientTransaction === undefined,
       'a group commits only changes that were returned for the log',
     );
+    // FTS3 and FTS4 must not merge index segments during COMMIT, because the log would lack these writes.
     withMappedErrors(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#hasJustCompacted = false;
     this.#reclaimSpace();
@@ -318,6 +323,7 @@ export class PrimaryConnection extends WritingConnection {
       this.#checkDeferredForeignKeys(client);
       this.#multiPrimaryRules?.checkWrittenRows(client, this.#capture.buffer);
       this.#sizeLimit?.disable();
+      // This logs what no trigger can capture: sqlite_sequence, sqlite_stat1, `user_version` and `application_id`.
       appendFinalState(this.#db, client, this.#capture.buffer);
       if (keyed !== undefined) {
         this.#idempotencyKeys.add(keyed);

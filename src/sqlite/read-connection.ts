@@ -84,6 +84,7 @@ export class ReadConnection implements Disposable {
   readonly #statements: StatementCache<PreparedStatement>;
   readonly #begin: StatementSync;
   readonly #rollback: StatementSync;
+  /** Quorate's internal table with the position in the log that the content corresponds to. */
   readonly #stateTable: StateTable;
   readonly #settings: ConnectionSettings | undefined;
   /** Present if the file was opened in a special mode, because SQLite cannot write next to it. */
@@ -134,6 +135,7 @@ export class ReadConnection implements Disposable {
     return withMappedErrors(() => {
       const prepared = this.#getOrPrepare(sql);
       prepared.readsBigInts = options.bigint === true;
+      // With `exactNumbers`, every JavaScript number is bound as REAL. Otherwise whole numbers are bound as INTEGER.
       const bound = bindParameters(prepared.parameters, parameters, { exactNumbers });
       const rows = collectRows(prepared.statement, bound, options);
       this.#fallbackAccess?.requireFileUnchanged();
@@ -346,6 +348,7 @@ export class ReadConnection implements Disposable {
   #prepareUncached(text: string, kind: StatementKind): PreparedStatement {
     const sql =
       kind === 'pragma' ? this.#rewritePragma(text) : withInternalTablesHidden(text, { suspendedTriggers: true });
+    // node:sqlite lacks LIMIT on UPDATE and DELETE, so it becomes a subquery. The callback makes SQLite notice a newer schema.
     const supportedSql = withLimitAsSubquery(this.#db, sql, () => this.#stateTable.read());
     const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) => this.#prepareAuthorized(query));
     return new PreparedStatement(statement, sql);
@@ -373,6 +376,7 @@ export class ReadConnection implements Disposable {
         return `SELECT ${this.#settings.valueOf(pragma.name)} AS ${pragma.name}`;
       }
     }
+    // This replaces a pragma that would change the shared connection, or show internal tables, with a harmless statement.
     return pragmaToRun(text, { writes: false });
   }
 
@@ -381,6 +385,7 @@ export class ReadConnection implements Disposable {
    * are detected by their first keyword.
    */
   #authorize(code: number, first: string | null, second: string | null, triggerOrView: string | null): number {
+    // Clients must not learn the path of the database file from the pragma `database_list`. IGNORE makes SQLite leave it out.
     if (revealsPath(code, first, second, { isClientStatement: this.#isPreparing })) {
       return sqlite.SQLITE_IGNORE;
     }

@@ -61,8 +61,10 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     );
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);
+    // An interrupted VACUUM can leave the temporary indexes that keep it from renumbering rows.
     dropRowidPreservingIndexes(db);
     if (primary) {
+      // If the file was a replica, its triggers are in an internal table, so that they do not fire.
       restoreTriggers(db);
     }
     db.exec('COMMIT');
@@ -82,6 +84,7 @@ export function withMappedErrors<Result>(action: () => Result): Result {
 /** What the writing connections of a primary and of a replica have in common. */
 export abstract class WritingConnection implements Disposable {
   readonly #db: DatabaseSync;
+  /** Quorate's internal table with the position in the log that the content corresponds to. */
   readonly #stateTable: StateTable;
   readonly #retentionNeeds: LogRetentionNeedsReader;
   readonly #readWalState: StatementSync;

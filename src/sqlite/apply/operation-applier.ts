@@ -153,6 +153,7 @@ export class OperationApplier {
         return this.#setPragma(payload);
       case operationKinds.termStart:
         return;
+      // A marker changes no data. One with the id `compactionMarker` says that the primary has run VACUUM.
       case operationKinds.marker:
         this.#isCompactionDue ||= payload.view(markerIdBytes).equals(compactionMarker);
         return;
@@ -176,6 +177,7 @@ export class OperationApplier {
       this.#isCompactionDue = true;
       return;
     }
+    // The contents of sqlite_stat1 and sqlite_sequence can be logged as SQL, too. Such SQL changes no definitions.
     if (isStatisticsSql(sql)) {
       this.#statements.run(sql);
       return incrementSchemaVersion(this.#db);
@@ -364,6 +366,7 @@ function readChangesWithOldValues(payload: Uint8Array): ChangeWithOldValues[] | 
   const reader = new RowChangeReader();
   reader.open(new ByteReader(payload));
   while (reader.next()) {
+    // The log lacks the rows that REPLACE has deleted, and records of earlier versions may have outdated old values.
     if ((reader.flags & (changeFlags.replace | changeFlags.staleOldValues)) !== 0) {
       return undefined;
     }

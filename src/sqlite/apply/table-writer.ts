@@ -49,6 +49,7 @@ export class TableWriter {
   apply(change: RowChange): boolean {
     this.#parameters.length = 0;
     this.#rawTextPositions.clear();
+    // Records of earlier versions can flag their old values as outdated. The key alone then identifies the row.
     const checksOldValues = (change.flags & changeFlags.staleOldValues) === 0;
     switch (change.kind) {
       case rowItems.insert:
@@ -165,5 +166,6 @@ function conjunction(terms: readonly string[]): string {
 function exactMatchSql(column: ColumnShape, parameter: string): string {
   const name = quoteIdentifier(column.name);
   const same = `+${name} COLLATE BINARY IS ${parameter}`;
+  // A column without affinity (`untyped`) keeps 1 and 1.0 apart, although they compare as equal.
   return column.untyped ? `${same} AND typeof(${name}) = typeof(${parameter})` : same;
 }

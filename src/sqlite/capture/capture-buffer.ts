@@ -311,6 +311,7 @@ export class RowEncoder {
     ) {
       return false;
     }
+    // `staleOldValues` marks an update whose old values may be outdated, so comparing them does not show which columns change.
     const needsAllColumns = rekeyed || (flags & changeFlags.staleOldValues) !== 0;
     const selection = needsAllColumns || this.#buffer.fullRowTables.has(table.name) ? 'all' : 'changed';
     const changed = this.#writeChangedColumns(table.valueColumns, selection);
@@ -404,6 +405,7 @@ export class RowEncoder {
       const value = this.#arguments[this.#nextArgument++] as SqlValue;
       return isText ? new RawText(value as Uint8Array) : value;
     }
+    // A `textual` column usually contains text, so the trigger passes the length in bytes before its value.
     this.#lastTextBytes = column.textual ? Number(this.#arguments[this.#nextArgument++]) : Number.NaN;
     return this.#arguments[this.#nextArgument++] as SqlValue;
   }

@@ -64,6 +64,7 @@ export class CaptureSpill {
    * @throws QuorateError TRANSACTION_TOO_LARGE
    */
   run<Result>(tables: readonly TableShape[], { fullRows, replacedTables }: SpillOptions, action: () => Result): Result {
+    // The spill table needs one column for each value that a trigger of the widest table passes.
     const columnCount = Math.max(...tables.map((table) => spillColumnCount(table) ?? 0));
     const maxPages = Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
     this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(columnCount).join(', ')})`);
@@ -89,6 +90,7 @@ export class CaptureSpill {
       throw resultCodeOf(error) === sqliteFull ? this.#tooLargeError(error) : error;
     } finally {
       this.#isOpen = false;
+      // This is SQLite's highest page count, so it lifts the limit.
       this.#db.exec(`PRAGMA temp.max_page_count = ${0xfffffffe}`);
     }
   }

@@ -114,6 +114,7 @@ export function chooseCaptureStrategy(
     return { kind: 'schema', writes };
   }
   const insertTable = keywords.has('INSERT') ? tableOfDependentRows(schema, analysis, keywords) : undefined;
+  // `reorderedTable` finds the table of an UPDATE whose result may depend on the order of its rows, which a trigger would change.
   const table = insertTable ?? (kind === 'write' ? reorderedTable(db, schema, analysis) : undefined);
   if (table === undefined) {
     return { kind: 'rows', writes };
@@ -169,6 +170,7 @@ function computeWriteSet(
 ): WriteSet {
   const { kind, effects, returnsRows } = analysis;
   const tables = writtenTables(schema, effects);
+  // `netTables` are the tables that are captured as net effect, which is computed, and can fail, after the statement has ended.
   const keepsChangesOnFailure =
     (kind === 'write' && returnsRows) ||
     keywords.has('FAIL') ||
@@ -201,6 +203,7 @@ function computeWriteSet(
  */
 function hasUnpredictableReplacements(db: DatabaseSync, table: TableShape, effects: StatementEffects): boolean {
   const isRowidKey = !table.keyedByPrimaryKey && table.primaryKey[0] === table.keyColumns[0]?.name;
+  // The stability 'call' means that a function, such as `random()`, may return another result at each call.
   return isRowidKey && (resultStabilityOf(effects.functions) === 'call' || computesUniqueFromRowid(db, table));
 }
 

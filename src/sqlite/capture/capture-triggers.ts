@@ -50,6 +50,7 @@ const triggerEvents = [
 export type ValueForm = 'plain' | 'raw';
 
 function plainValueSql(column: ColumnShape, reference: string): string[] {
+  // A `textual` column usually contains text. Its length in bytes reveals whether node:sqlite has altered the string.
   return column.textual ? [`octet_length(${reference})`, reference] : [reference];
 }
 
@@ -67,6 +68,7 @@ function columnArguments(column: ColumnShape, images: readonly string[], form: V
 
 /** `images`: the qualifiers of the columns (`old`, `new`). */
 function valueArguments(table: TableShape, images: readonly string[], form: ValueForm): string[] {
+  // Unless the primary key identifies the rows, the only key column is the rowid, which is never a text.
   const keys = table.keyedByPrimaryKey
     ? table.keyColumns.flatMap((column) => columnArguments(column, images, form))
     : table.keyColumns.flatMap((column) => images.map((image) => `${image}.${quoteIdentifier(column.name)}`));
@@ -94,6 +96,7 @@ export function captureSql(
   images: readonly string[],
   { source, condition = 'true' }: CapturedRows = { source: '' },
 ): string {
+  // Each call begins with the number of the table in the connection's catalogue, and the code for insert, update or delete.
   const change = [table.number, changeKind];
   const raw = valueArguments(table, images, 'raw');
   if (change.length + raw.length > maximumArguments) {

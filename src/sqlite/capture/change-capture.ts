@@ -398,6 +398,7 @@ export class ChangeCapture {
 
   /** The tables among `names` whose changes `withSpill` can capture; none if a spill is already running. */
   spillableTables(names: readonly string[]): TableShape[] {
+    // `netTables` are the tables that are captured as the net effect of each statement.
     const { tables, netTables } = this.#catalogue.current;
     const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.isDiffed(table);
     const isSupported = (table: TableShape) =>
@@ -410,6 +411,7 @@ export class ChangeCapture {
    * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still need too much memory, or the changes exceed the size of a record
    */
   withSpill<Result>(tables: readonly TableShape[], statement: () => Result): Result {
+    // `replacedTables` have an extra trigger for the rows that REPLACE deletes. Updates of `fullRowTables` are logged with all columns.
     const { replacedTables } = this.#catalogue.current;
     return this.#spill.run(tables, { fullRows: this.buffer.fullRowTables, replacedTables }, statement);
   }
@@ -530,6 +532,7 @@ export class ChangeCapture {
       !usesNetEffect &&
       changeKind === rowItems.insert &&
       !table.keyedByPrimaryKey &&
+      // The third argument of a capture trigger is the rowid.
       values[2] === -1n
     ) {
       throw new AmbiguousRowidError(table);

@@ -38,6 +38,7 @@ export function netEffectTriggers(db: DatabaseSync, table: TableShape): CaptureT
   const after = hasDefaultKey
     ? { image: 'stored', source: `FROM (${newRow}) AS stored` }
     : { image: 'new', source: '' };
+  // `captureSql` builds a statement that reports a row as inserted, updated or deleted. The list has the qualifiers of its columns.
   const insert = captureSql(table, rowItems.insert, ['new']);
   const sameKey = table.keyColumns
     .map(({ name }) => equalsSql(`t.${quoteIdentifier(name)}`, storedValueSql(defaults, name)))
@@ -114,6 +115,7 @@ const typeErrorPattern = /^cannot store \w+ value in \w+ column (.*)$/s;
  */
 export function tableOfEarlyTypeCheck(error: unknown, schema: SchemaSnapshot): TableShape | undefined {
   const [, column] = typeErrorPattern.exec(error instanceof Error ? error.message : '') ?? [];
+  // These are the tables with BEFORE capture triggers: those of `netEffectTriggers`, and those of `replacedRowsTrigger`.
   const names = column === undefined ? [] : [...schema.netTables.keys(), ...schema.replacedTables.keys()];
   return names.flatMap((name) => schema.tables.get(name) ?? []).find(({ name }) => column?.startsWith(`${name}.`));
 }

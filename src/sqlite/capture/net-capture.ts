@@ -77,6 +77,7 @@ export class NetEffectCapture {
       const differences = differencesOf(reader, rows.values());
       for (const { key, before, after, changes } of differences) {
         if (after !== undefined) {
+          // With capture triggers, SQLite can miss a violated foreign key of a written row. This check throws the error instead.
           missingParents.check(key, before && changes.map(({ column }) => column));
         }
       }
@@ -191,6 +192,7 @@ interface RowDifference extends TouchedRow {
 /** The values that the log gets for an update. */
 function loggedValues(target: CaptureBuffer, table: TableShape, row: RowDifference): readonly ChangedValue[] {
   const { before = [], after = [], changes } = row;
+  // Besides the changed values, the log may need the whole row, or the primary key, by which multi-primary replication merges rows.
   const logsAllColumns = target.fullRowTables.has(table.name);
   if (!logsAllColumns && !target.logsPrimaryKeys) {
     return changes;

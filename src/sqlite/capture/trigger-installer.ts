@@ -101,6 +101,7 @@ export class TriggerInstaller {
    * @throws QuorateError UNSUPPORTED_STATEMENT for a new table that cannot be captured
    */
   removeOutdatedTriggers(before: SchemaSnapshot): void {
+    // `netTables` and `replacedTables` list the tables whose triggers depend on their indexes, each with the SQL of these indexes.
     const { tables, netTables, replacedTables } = this.#catalogue.current;
     this.#removeTriggersWhere(
       (name, table) =>
@@ -147,9 +148,11 @@ export class TriggerInstaller {
 
   #triggersOf(table: TableShape): CaptureTrigger[] {
     const { netTables, replacedTables } = this.#catalogue.current;
+    // `netTables` are logged as the difference between their rows before and after a statement, instead of change by change.
     if (netTables.has(table.name)) {
       return netEffectTriggers(this.#db, table);
     }
+    // REPLACE deletes rows without firing triggers, so `replacedTables` get an extra trigger that looks up the conflicting rows.
     const replaced = replacedTables.has(table.name) ? [replacedRowsTrigger(this.#db, table)] : [];
     return [...afterTriggers(table), ...replaced];
   }
@@ -170,6 +173,7 @@ export class TriggerInstaller {
 function requireAllCapturable(tables: SchemaSnapshot['tables'], checkedTables: SchemaSnapshot['tables']): void {
   for (const [name, table] of tables) {
     if (table.kind === 'ordinary' && checkedTables.get(name) !== table) {
+      // This refuses a table with more columns than replication supports.
       requireCapturable(table);
     }
   }

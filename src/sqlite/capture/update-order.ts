@@ -42,6 +42,7 @@ export function reorderedTable(
     changesKey ||
     !effects.updatesOnly ||
     effects.firesTriggers ||
+    // A volatile statement calls a function such as `random()`, so it may find other rows when it runs again.
     effects.isVolatile ||
     returnsRows ||
     isUpdateOrReplace(sql) ||

@@ -236,7 +236,9 @@ function mayMatch(condition: RowExpression, row: RowImage | undefined): boolean 
 }
 
 function compileRowCondition(shape: TableShape, sql: string): RowExpression {
+  // This dummy expression only provides the names of all columns, including generated ones.
   using columns = new RowExpression(shape, 'NULL');
+  // This refuses a condition that depends on more than the columns of one row, or that calls an expensive function.
   checkRowCondition(sql, { name: shape.name, columns: columns.columns });
   return new RowExpression(shape, sql);
 }

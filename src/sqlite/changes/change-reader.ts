@@ -102,6 +102,7 @@ export class ChangeReader implements Disposable {
       }
       this.#tables?.[Symbol.dispose]();
       this.#tables = new StreamedTableTracker(definitions);
+      // `ExistingRows` reads the initial snapshot, for a consumer that starts without a copy of the rows.
       this.#existingRows = rows && new ExistingRows(this.#db, rows);
       this.#filter.start(this.#tables.current, () => new TableCatalogue(this.#db).current.tables);
       this.endRange();
@@ -161,6 +162,7 @@ export class ChangeReader implements Disposable {
     const states = this.#rowStates.incomplete();
     for (const state of states) {
       const table = tables.get(state.table);
+      // A *place* is the index of a column that stays the same when other columns are added or dropped. `width` counts all places.
       const isMissing = table?.places.some((place) => state.values[place] === undefined);
       const row = table && isMissing ? withMappedErrors(() => this.#readerFor(table).read(state.key)) : undefined;
       if (table !== undefined && row !== undefined) {

@@ -65,6 +65,7 @@ export class ExistingRows implements Disposable {
       const after =
         name === lastTable && key !== undefined ? decodeValues(key, table.shape.keyColumns.length) : undefined;
       for (const row of readRows(this.#db, table.shape, { after })) {
+        // The two orders number the changes within a transaction, from 1. An existing row belongs to no transaction.
         events.push({ table, before: undefined, after: row, order: 0, tableOrder: 0 });
         sizeBytes += encodeValues([...row.key, ...row.values]).length;
         if (sizeBytes >= limitBytes) {

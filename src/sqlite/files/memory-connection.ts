@@ -41,6 +41,7 @@ export class MemoryConnection implements Disposable {
   }
 
   prepare(sql: string): PreparedStatement {
+    // node:sqlite lacks `ORDER BY` and `LIMIT` on UPDATE and DELETE, so `withLimitAsSubquery` moves them into a subquery.
     return new PreparedStatement(this.#db.prepare(withLimitAsSubquery(this.#db, sql)), sql);
   }
 
@@ -57,6 +58,7 @@ export class MemoryConnection implements Disposable {
     return this.#db.serialize();
   }
 
+  /** Switches SQLite's defensive mode (SQLITE_DBCONFIG_DEFENSIVE), which forbids SQL that can corrupt the file. */
   set isDefensive(value: boolean) {
     this.#db.enableDefensive(value);
   }

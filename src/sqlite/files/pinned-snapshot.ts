@@ -109,6 +109,7 @@ export class SnapshotConnection implements Disposable {
   private constructor(db: DatabaseSync) {
     this.#db = db;
     this.#begin = db.prepare('BEGIN');
+    // The state table is Quorate's internal table with the position in the log that the content corresponds to.
     this.#stateTable = new StateTable(db);
     // Reads the schema and maps the index of the WAL.
     this.#stateTable.read();
@@ -402,6 +403,7 @@ function* digestSteps(db: DatabaseSync): Generator<void, Uint8Array, void> {
   for (const table of sortedTables(catalogue)) {
     hash.writer.name(table.name);
     for (const row of readRows(db, table)) {
+      // In the hashed bytes, 1 precedes each row and 0 ends a table.
       hash.writer.byte(1);
       hash.add(row, table.kind);
       if (hash.sizeBytes >= nextStepBytes) {

@@ -27,6 +27,7 @@ export async function copySnapshot(sourcePath: string, targetPath: string): Prom
     removeDatabaseFile(targetPath);
     using source = openDatabaseFile(sourcePath, { readOnly: true });
     source.exec('BEGIN');
+    // The state table is Quorate's internal table with the position in the log that the content corresponds to.
     const position = new StateTable(source).read();
     await backup(source, targetPath, { rate: pagesPerStep });
     return position;
@@ -137,6 +138,7 @@ function convertToPlainSqlite(filePath: string): void {
   using db = openDatabaseFile(filePath, { defensive: false, enableForeignKeyConstraints: false });
   db.exec('BEGIN IMMEDIATE');
   restoreTriggers(db);
+  // An interrupted VACUUM can leave the temporary indexes that keep it from renumbering rows.
   dropRowidPreservingIndexes(db);
   const internal = db.prepare(`SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '${internalPrefix}*'`);
   for (const name of [...multiPrimaryTables(db), ...internal.all().map((row) => row['name'])]) {

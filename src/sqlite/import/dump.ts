@@ -251,6 +251,8 @@ export class DumpLoader implements Disposable {
       if (!this.#adapter.beforeStatement(sql)) {
         return noResult;
       }
+      // Backquotes keep SQLite from taking a missing column of INSERT … SELECT for a string.
+      // LIMIT on UPDATE and DELETE, which node:sqlite lacks, becomes a subquery.
       const statement = this.#db.prepare(withLimitAsSubquery(this.#db, withCopiedColumnsBackquoted(this.#db, sql)));
       const bound = bindParameters(listParameters(sql), parameters) as SqlValue[];
       const description = descriptionOf(statement);
@@ -270,6 +272,7 @@ export class DumpLoader implements Disposable {
         this.#adapter.commit();
       }
       this.#db.close();
+      // These are the virtual tables whose rows the dump has twice: as a query shows them, and in their shadow tables.
       for (const table of this.#adapter.duplicatedTables) {
         using db = openDatabaseFile(this.#path);
         rebuildFullTextIndexIfDamaged(db, table);
@@ -321,6 +324,7 @@ export async function* streamFileForImport(filePath: string): AsyncGenerator<Uin
 }
 
 async function copyConsistently(filePath: string, copyPath: string): Promise<void> {
+  // `content: false` checks only the schema, and skips the slow integrity check.
   using source = ImportSource.open(filePath, { content: false });
   try {
     await source.copyTo(copyPath);

@@ -169,8 +169,10 @@ export class ImportSource implements Disposable {
       }
     }
     for (const table of this.ordinaryTables) {
+      // This refuses a table with more columns than replication supports.
       requireCapturable(table);
     }
+    // SQLite miscounts the violations of deferred foreign keys in a table whose BEFORE trigger writes to the table itself.
     const [miscountedTable] = this.#catalogue.current.miscountedTables;
     if (miscountedTable !== undefined) {
       throw miscountedForeignKeysError(miscountedTable);

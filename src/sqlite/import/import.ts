@@ -77,6 +77,7 @@ export function* importDatabase(
     throw new QuorateError('DATABASE_EXISTS', 'the database is not empty', { hint: 'Import into a new database.' });
   }
   using source = ImportSource.open(sourcePath);
+  // `mergeConnection` is the lower-level access to the primary, which imports share with multi-primary merges.
   const importer = new RowImporter(connection.mergeConnection);
   importer.setChecksEnforced(false);
   try {
@@ -97,6 +98,7 @@ function* importChunks(
   let progress: ImportProgress = { table: undefined, rows: 0, bytes: 0 };
   for (let next = source.next(); next.done !== true; ) {
     connection.begin({ foreignKeys: false });
+    // A batch is one SQLite transaction. Each client transaction in it becomes a log record, which `endClient` returns.
     connection.beginClient();
     const endBytes = progress.bytes + chunkBytes;
     for (let count = 0; next.done !== true && count < chunkSteps && progress.bytes < endBytes; count++) {
@@ -229,6 +231,7 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
     normalizePageLayout(targetPath);
     using db = openForWriting(targetPath, { primary: true });
     db.exec('BEGIN IMMEDIATE');
+    // The state table is Quorate's internal table with the position in the log that the content corresponds to.
     new StateTable(db).write(position);
     db.exec('COMMIT');
   });
@@ -294,6 +297,7 @@ export class RowImporter {
       this.#currentTarget = {
         table,
         writer: new TableWriter(db, table),
+        // The write set names the tables whose changes must be captured. The list of tables that foreign keys also change is empty.
         writes: internalWriteSet(catalogue.current, table, []),
       };
     }

@@ -72,6 +72,7 @@ export class RecordDescriber implements Disposable {
           break;
         }
         case operationKinds.marker:
+          // A marker changes no data. The one with the id `compactionMarker` stands for a VACUUM, and is shown as that statement.
           yield compactionMarker.every((byte, i) => byte === payload[i])
             ? { kind: 'schema', sql: compactionSql }
             : { kind: 'marker' };

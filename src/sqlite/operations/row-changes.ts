@@ -27,7 +27,7 @@ export interface RowChange {
   readonly kind: number;
   readonly flags: number;
   readonly key: readonly StoredValue[];
-  /** The key after the change; empty unless the `rekeyed` flag is set. */
+  /** The key after the change; empty unless the `keyChanged` flag is set. */
   readonly newKey: readonly StoredValue[];
   /** Positions of the value columns that an update contains. */
   readonly changedColumns: readonly number[];
@@ -371,7 +371,7 @@ export function buildUpdate(
   };
 }
 
-/** A copy of a change that stays valid when its reader advances. It has no flag but `rekeyed`, so it replaces no other rows. */
+/** A copy of a change that stays valid when its reader advances. It has no flag but `keyChanged`, so it replaces no other rows. */
 export function copyRowChange({
   kind,
   flags,

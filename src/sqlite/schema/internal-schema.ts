@@ -69,6 +69,7 @@ const createSql = `
 /** Creates missing internal tables and upgrades others, inside a transaction. @throws QuorateError FORMAT_VERSION */
 export function createInternalTables(db: DatabaseSync): void {
   db.exec(createSql);
+  // This runs the migration steps after the stored version on `target`. `place` names the file in errors.
   upgradeStored(internalTablesFormat, {
     version: Number(db.prepare(`SELECT format FROM main.${stateTable}`).get()?.format),
     place: db.location() ?? '',

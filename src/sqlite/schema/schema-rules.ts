@@ -20,6 +20,7 @@ export function validateSchemaChange(
       });
     }
   }
+  // SQLite miscounts the violations of deferred foreign keys in these tables; see `miscountedForeignKeysError`.
   const miscounted = after.miscountedTables.find((name) => !before.miscountedTables.includes(name));
   if (miscounted !== undefined) {
     throw miscountedForeignKeysError(miscounted);

@@ -179,6 +179,7 @@ function altersRowidName(statement: SchemaStatement): boolean {
   return [altered.column, rename?.to ?? ''].some((name) => /^(?:rowid|_rowid_|oid)$/i.test(name));
 }
 
+/** What the stored generated columns and indexes of a statement may turn a real into: text, JSON, or both. */
 function conversionsOf(statement: SchemaStatement) {
   return realConversions(statement.sql, (name) => tableOf(statement, name)?.sql);
 }

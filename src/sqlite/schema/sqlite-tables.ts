@@ -10,6 +10,7 @@ import { hasTable, internalPrefix } from './internal-schema.ts';
 
 const clearSequencesSql = 'DELETE FROM main.sqlite_sequence;';
 
+/** A column without a declared type: it may contain text (`textual`), and its values keep their type (`untyped`). */
 const untypedColumn = (name: string) => ({ name, affinity: 'BLOB', textual: true, untyped: true }) as const;
 
 /** For reading sqlite_sequence. Clients can write any values to it. */

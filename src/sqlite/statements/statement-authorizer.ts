@@ -193,6 +193,7 @@ export class StatementAuthorizer {
       return sqlite.SQLITE_DENY;
     }
     const pragma = { name: (action.first ?? '').toLowerCase(), argument: action.second };
+    // These pragmas hold for one client's transaction, such as `defer_foreign_keys`. `triggersPragma` switches triggers off.
     const isSetting = isClientScopedPragma(pragma) || pragma.name === triggersPragma;
     if (action.code === sqlite.SQLITE_PRAGMA && pragma.argument !== null && isSetting) {
       if (!recording.appliesPragmas) {

@@ -104,6 +104,7 @@ export class StatementPreparer {
       refuseNamesOfPragmaFunctions(single);
     }
     const rewritten = this.#rewrite(single, kind);
+    // Clients share this connection, so `total_changes()` is rewritten to count only the changes of the calling client.
     const withTotalRewritten = kind === 'read' || kind === 'write' ? withClientTotalChanges(rewritten) : rewritten;
     // A column without an alias is named after the text of its expression, so the names must come from the text before this rewrite.
     const original =
@@ -135,7 +136,9 @@ export class StatementPreparer {
       case 'schema':
         return withInternalTablesHiddenInCreateAs(sql);
       default: {
+        // In backquotes, a missing column of INSERT … SELECT is an error. In double quotes, SQLite would take it for a string.
         const withColumnsQuoted = kind === 'write' ? withCopiedColumnsBackquoted(this.#db, sql) : sql;
+        // LIMIT on UPDATE and DELETE becomes a subquery. Only replicas have suspended triggers, which would be listed with the schema.
         return withLimitAsSubquery(this.#db, withInternalTablesHidden(withColumnsQuoted, { suspendedTriggers: false }));
       }
     }
@@ -144,6 +147,7 @@ export class StatementPreparer {
   /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */
   #compileWithStableRowid(sql: string, kind: StatementKind, purpose: Purpose) {
     const compiled = this.#compile(sql, kind, purpose);
+    // The stability 'call' means that a function may return another result at each call.
     const mayDiffer =
       kind === 'write' && /replace/i.test(sql) && resultStabilityOf(compiled.effects.functions) === 'call';
     const asInsertSelect = mayDiffer && keywordsOf(sql).has('REPLACE') ? asInsertSelectSql(sql) : undefined;
@@ -256,6 +260,7 @@ export class ClientStatement {
   }
 
   bind({ parameters, exactNumbers }: Statement): BoundParameters {
+    // With `exactNumbers`, every JavaScript number is bound as REAL. Otherwise whole numbers are bound as INTEGER.
     return bindParameters(this.parameters, parameters, { exactNumbers });
   }
 

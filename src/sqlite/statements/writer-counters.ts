@@ -222,6 +222,7 @@ export class WriterCounters {
     if (!this.#hasSetChanges) {
       return client;
     }
+    // SQLite also counts the rows that capture triggers have spilled to a TEMP table to save memory. They are not the client's.
     const { auditedTotalChanges, spilledRows } = this.#capture;
     const total =
       this.#totalChanges === undefined ? (auditedTotalChanges ?? changes) : this.#totalChanges - spilledRows;

@@ -66,6 +66,7 @@ export class PlainSqlite implements Disposable {
     if (/^(SAVEPOINT|RELEASE|ROLLBACK)/.test(statement.sql)) {
       return outcomeOf(() => this.#execute(statement));
     }
+    // After a rollback of schema changes, SQLite could otherwise prepare the statement with the outdated schema.
     refreshParsedSchema(db);
     db.exec('SAVEPOINT one');
     let outcome = outcomeOf(() => this.#execute(statement));
@@ -156,6 +157,7 @@ export class PlainSqlite implements Disposable {
   }
 
   #execute({ sql, parameters = [], exactNumbers = false }: Statement): Success {
+    // With `exactNumbers`, every JavaScript number is bound as REAL, even a whole one.
     const bind = (value: SqlValue) => (isInteger(value) && !exactNumbers ? BigInt(value) : value);
     const values = Array.isArray(parameters)
       ? parameters.map(bind)

@@ -67,6 +67,7 @@ export class SqliteComparison implements Disposable {
     const onDifference = (difference: QuorateError) => {
       this.#replayDifference ??= difference;
     };
+    // `replay` makes the primary apply each of its records to a copy in memory, and report where the contents differ.
     this.pair = new ReplicatedPair({ ...limits, replay: { onDifference } }, parent);
     this.#plainSqlite = new PlainSqlite(path.join(this.pair.directory, 'plain.sqlite'));
     const limitErrorCodes = Object.keys(limits).map((limit) => limitErrors[limit as keyof PrimaryOptions]);
