@@ -42,6 +42,7 @@ export function adoptContent(
   const stored = readSettings(files, directory);
   const { settings, content, promise } = readSettings(files, sourceDirectory);
   const nextContent = stored.content + 1;
+  // `content` is the number of a content folder; the settings name the current one. `promise` is the last vote in an election.
   files.renameSync(contentPath(sourceDirectory, content), contentPath(directory, nextContent));
   files.syncDirectorySync(directory);
   const { term } = settings;
@@ -82,6 +83,7 @@ export async function createFromFile(context: DatabaseContext, imported: Importe
     segmentSizeBytes: limits.logSegmentBytes,
   });
   await using database = await Database.open(context);
+  // `inParts` imports the file as several transactions instead of one.
   await database.importFrom(sqlitePath, { inParts: true });
 }
 

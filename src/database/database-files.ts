@@ -227,7 +227,7 @@ export class DatabaseFiles {
   get role(): RoleSettings {
     const { role, term, replication, acks } = this.#settings;
     const { enabled, upstream, delayMs, snapshotSchedule } = replication;
-    const isHeld = enabled && snapshotSchedule !== undefined;
+    const appliesOnlyOnRefresh = enabled && snapshotSchedule !== undefined;
     const primary = upstream === undefined ? '' : `${upstream.host}:${upstream.port}/${upstream.database}`;
     return {
       role,
@@ -235,7 +235,7 @@ export class DatabaseFiles {
       primary,
       acks,
       delayMs,
-      appliesOnlyOnRefresh: isHeld,
+      appliesOnlyOnRefresh,
       isWholeLogCommitted: this.#isWholeLogCommitted,
     };
   }
@@ -477,6 +477,7 @@ const settingsSchema = v.object({
     delayMs: v.optional(v.pipe(v.number(), v.integer(), v.minValue(0))),
     snapshotSchedule: v.optional(v.string()),
     forwardWrites: v.optional(v.boolean()),
+    // Id of the node whose whole server is followed, if that created this replica.
     followed: v.optional(v.string()),
   }),
 });
@@ -516,6 +517,7 @@ export function readSettings(files: FileSystem, directory: string): StoredSettin
   const text = Buffer.from(files.readFileSync(file)).toString('utf8');
   try {
     const stored = v.parse(versionSchema, JSON.parse(text));
+    // Brings the parsed JSON to the latest format in place; refuses a file of a newer format.
     upgradeStored(settingsFormat, { version: stored.format, place: file, target: stored, save: () => {} });
     const {
       content: name,

@@ -74,6 +74,7 @@ export class DatabaseGauges {
 
   /** Whether this is a publication (chosen rows and columns of another database), or a copy of one. */
   get isPartial(): boolean {
+    // The shared value `partial` is 0 for a whole database, 1 for a publication or its copy, and 2 for a copy that still lacks rows.
     return this.#components.positions.get('partial') > 0;
   }
 
@@ -124,6 +125,7 @@ export class DatabaseGauges {
   /** How far each named consumer of change streams is behind. */
   consumerReports(): ConsumerReport[] {
     const { positions } = this.#components;
+    // `logFirst` and `tip` are the oldest and the newest record in the log; `tipBytes` is the byte position of the newest.
     const firstTxId = positions.get('logFirst');
     const tip = positions.get('tip');
     const tipBytes = positions.get('tipBytes');

@@ -116,6 +116,7 @@ export class Database implements AsyncDisposable {
     this.#context = context;
     this.#files = new DatabaseFiles(context);
     this.#positions = new SharedPositions();
+    // `content` is the number of the current folder with the SQLite file and its log; each installed snapshot takes the next one.
     this.#positions.set('content', this.#files.content);
     this.#watchdog = new WriterWatchdog(this.#positions, context.runtime.clock);
     const client = () => this.#client;
@@ -267,6 +268,7 @@ export class Database implements AsyncDisposable {
         return this.merging.setFailure(event[1]);
       case 'ended':
         return this.#context.onWriterEnded?.(this, event[1]);
+      // The writer has paused at a marker: an empty record at which copies are compared.
       case 'at-marker':
         return this.verifications.onMarkerReached(event[1]);
       case 'consumers':
@@ -278,6 +280,7 @@ export class Database implements AsyncDisposable {
         return this.#ackRelay.setStatus(event[1]);
       // The positions of the log have advanced.
       case 'moved': {
+        // `byProgram`: the commit was made on the thread of an application that embeds the node.
         const [, tip, commit, byProgram] = event;
         this.#checkLogStart();
         this.#source.notifyPositionsMoved({ tip, commit });
@@ -417,6 +420,7 @@ export class Database implements AsyncDisposable {
    * wait, too, but this is undefined.
    */
   get writingStatements(): readonly Statement[] | undefined {
+    // The writer publishes the id of the request that it runs, or 0 for none.
     const request = this.#positions.get('request');
     return request === 0 ? undefined : this.#writer?.client.statementsOf(request);
   }

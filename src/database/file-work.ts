@@ -30,6 +30,7 @@ export const threadedFileWork: FileWork = {
       return (await copySnapshot(task.file, task.target)) as T;
     }
     const isSmall = task.task === 'check' && (task.sizeBytes ?? Number.POSITIVE_INFINITY) <= smallFileBytes;
+    // The task `check` verifies the structure of a SQLite file and returns its position.
     return isSmall ? (checkSnapshot(task.file) as T) : await runMaintenance<T>(task);
   },
   hasher: (handle) => new LazyHasher(handle),

@@ -28,12 +28,14 @@ async function run(task: ThreadTask): Promise<unknown> {
     case 'export':
       return exportDatabase(task.file, task.target);
     case 'adopt':
+      // Turns a copy of a plain SQLite file into the content of a new database.
       return await adoptFile(task);
     case 'check':
       return checkSnapshot(task.file);
     case 'integrity':
       return checkIntegrity(task.file);
     case 'compact':
+      // Rewrites a copy so that no traces of deleted rows remain.
       return compactSnapshot(task.file);
     case 'checkpoint':
       return checkpointFile(task.file);

@@ -30,6 +30,7 @@ export class RestoredContent {
   constructor(context: DatabaseContext) {
     this.#context = context;
     this.inbox = new FileSnapshotInbox(context, {
+      // These two fields matter only to a replica: whether it accepts nothing but a snapshot, and its last vote in an election.
       isRequired: false,
       promisedTerm: 0,
       check: async () => {},
@@ -121,6 +122,7 @@ export interface NewHistory {
 export function startNewHistory({ runtime, directory, limits, name }: DatabaseContext, history: NewHistory): void {
   const { files } = runtime;
   const { databaseId, after, term, earlier } = history;
+  // `content` is the number of the folder with the SQLite file and its log.
   const { content } = readSettings(files, directory);
   writeSettings(files, directory, { settings: { role: 'primary', term, replication: { enabled: false } }, content });
   const contentDirectory = contentPath(directory, content);

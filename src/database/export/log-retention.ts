@@ -194,6 +194,7 @@ function consumerHoldOf(log: TransactionLog, row: ConsumerRow): ConsumerHold {
     return { ...row, cumulativeLogBytes: bytesBefore };
   }
   for (const { operations } of log.records(row.txId + 1)) {
+    // A record with row changes that change streams deliver means that the consumer is really behind.
     if (hasStreamedChanges(operations)) {
       return { ...row, cumulativeLogBytes: bytesBefore };
     }

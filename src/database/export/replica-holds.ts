@@ -34,8 +34,10 @@ const fileSchema = v.array(
     user: v.optional(v.string()),
     durableTxId: v.number(),
     seenAtMs: v.number(),
+    /** The highest kind of log operation that the replica and its own replicas can apply. */
     latestOperation: v.optional(v.number()),
     versions: v.optional(versionsSchema),
+    /** Its own replicas that have another or an unknown version of SQLite. */
     indirectReplicas: v.optional(
       v.pipe(
         v.array(v.object({ replicaId: v.string(), replicaName: v.string(), versions: v.optional(versionsSchema) })),
@@ -219,6 +221,7 @@ export class ReplicaHolds {
     user: ReplicaUser,
   ): void {
     const { database, source } = this.#options;
+    // In a failover group only acknowledgements of the cluster's nodes count, so only the id has an owner, not the name.
     const names = source.countsNodesOnly() ? [] : [replicaName];
     const ownedByOtherUser = [...this.#replicas.values()].find(
       ({ user: owner = user.name, ...replica }) =>

@@ -176,6 +176,7 @@ export class DatabaseSource implements ReplicationSource {
   /** Whether the database has only selected rows and columns of another one. */
   isPartial(): boolean {
     const { positions } = this.#options;
+    // `partial` marks a publication and its copies; `partialPrimary` also covers a subscriber that accepts writes.
     return positions.get('partial') > 0 || positions.get('partialPrimary') === 1;
   }
 
@@ -210,6 +211,7 @@ export class DatabaseSource implements ReplicationSource {
     return this.#options.settings().acks?.members ?? [];
   }
 
+  /** Whether only acknowledgements from nodes of the cluster count, as in a failover group. */
   countsNodesOnly(): boolean {
     return this.#options.settings().group !== undefined;
   }

@@ -32,6 +32,7 @@ export class AnswerLease {
     if (this.#waitingAnswers.length === 0) {
       return;
     }
+    // The remaining grace is 0 both while the lease is valid and when no renewal can be expected any more.
     const { remainingGraceMs } = this.#lease;
     if (remainingGraceMs === 0) {
       this.#answerAll({ isRenewed: this.#lease.isValid });

@@ -48,6 +48,7 @@ export class Leadership {
     this.#answerLease = new AnswerLease(this.#lease, options.context.runtime.timers);
     options.positions.set('promised', options.files.promise?.term ?? 0);
     if (this.#settings.group !== undefined && this.#settings.role === 'primary') {
+      // A primary of a failover group starts with an expired lease, so it commits nothing until it gets a new one.
       this.#lease.set(-Infinity);
     }
   }
@@ -89,6 +90,7 @@ export class Leadership {
       const isPromoted = before.role === 'replica' && settings.role === 'primary';
       if (isPromoted) {
         this.#checkPromotion(before, { startsDatabase });
+        // Outside of a failover group, the lease has no end.
         this.#lease.set(undefined);
       }
       const term = isPromoted ? Math.max(before.term, this.#latestTerm) + 1 : before.term;
@@ -110,6 +112,7 @@ export class Leadership {
   /** If the promotion fails, for example because records of a later term have arrived, the database stays a replica. */
   async #promote(before: DatabaseSettings): Promise<void> {
     try {
+      // `beginsTerm` makes the writer append the empty record with which a term starts.
       await this.#setRole({ beginsTerm: true });
     } catch (error) {
       this.#options.files.saveSettings(before);

@@ -32,6 +32,7 @@ export class AckMonitor {
   #settings: AckSettings;
   #rule: AckRule;
   #state: AckState = { durable: [], applied: [] };
+  /** `reached`: enough replicas acknowledge. `waiting`: a transaction waits for them. `degraded`: writes no longer wait. */
   #status: AckStatus = 'reached';
   #waitingSinceMs: number | undefined;
   /** The last transaction that timed out waiting for acknowledgements. */
@@ -75,6 +76,7 @@ export class AckMonitor {
    * requires must not degrade it for others.
    */
   lacksReplicas({ durable }: AckRule): boolean {
+    // `whenShort` says what happens while too few replicas acknowledge: writes block, or the database degrades.
     const mayDegrade = this.#settings.whenShort === 'degrade' && durable <= this.#rule.durable;
     return this.#gate.lacksReplicas(durable) && !mayDegrade;
   }

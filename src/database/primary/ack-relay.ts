@@ -22,6 +22,7 @@ export class AckRelay {
   #state: AckState = { durable: [], applied: [] };
   #reportedState: AckState = this.#state;
   #ackTarget: AckTarget = { durable: noAckGoal, applied: noAckGoal };
+  /** `reached`: enough replicas acknowledge. `waiting`: a transaction waits for them. `degraded`: writes no longer wait. */
   #status: AckStatus = 'reached';
   #degradations = 0;
 

@@ -21,6 +21,7 @@ export const asyncRule: AckRule = { durable: 0, applied: 0 };
 export const defaultAckSettings: AckSettings = {
   level: { kind: 'async' },
   members: [],
+  // While too few replicas acknowledge, writes wait instead of falling back to `async`.
   whenShort: 'block',
   degradeAfterMs: 10_000,
   timeoutMs: 30_000,

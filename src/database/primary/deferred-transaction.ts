@@ -167,6 +167,7 @@ export class DeferredTransaction implements ClientTransaction {
     this.#snapshot ??= await this.#options.pin();
     return await this.#readSnapshot((snapshot) => {
       const query = () => snapshot.query(statement, { bigint });
+      // A read that depends only on the connection or the time, such as `SELECT random()`, is not repeated for validation.
       return readsContent(statement.sql) ? this.#readHistory.add({ statement, bigint }, query) : query();
     });
   }
@@ -282,6 +283,7 @@ export class DeferredTransaction implements ClientTransaction {
 /** The transaction pragma in a statement, if it is one. */
 function transactionPragmaOf(sql: string): PragmaCall | undefined {
   const [first, second] = readStatements(sql);
+  // A client-scoped pragma, such as `foreign_keys`, is stored for one client instead of being set for all.
   return second === undefined ? first?.clientScopedPragma : undefined;
 }
 

@@ -119,6 +119,7 @@ export class DirectReplicas {
     if (this.#links.size === 0 || durable.count !== 1 || applied.count > 0 || records.length > maxDirectRecordBytes) {
       return false;
     }
+    // `within` sets a timer unless one with the same name, here 'tidy', is already pending.
     this.#schedule.within(staleCheckIntervalMs, () => this.#closeStaleLinks(), 'tidy');
     const firstTxId = decodeRecord(records).txId;
     const ready = [...this.#links].filter((link) => link.canSendWithoutGap(firstTxId));

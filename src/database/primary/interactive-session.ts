@@ -44,6 +44,7 @@ export class InteractiveSession {
     this.id = options.id;
     this.#options = options;
     options.connection.begin(options.begin);
+    // No other client shares this SQLite transaction, so a failure may undo all of it, and no savepoint is needed.
     options.connection.beginClient({ pragmas: options.begin, mayUndoBatch: true });
     const { transactionTotalTimeoutMs: totalMs, transactionIdleTimeoutMs: idleMs } = options.limits;
     this.#totalTimer = options.timers.after(totalMs, () => this.abort(transactionTimeout('total', totalMs)));
@@ -96,6 +97,7 @@ export class InteractiveSession {
     try {
       const keyed = this.#requireUnusedKey(reply.key);
       this.#checkDeferredForeignKeys();
+      // Ends the client's part of the SQLite transaction, without committing, and returns its changes for the log record.
       const captured = connection.endClient(keyed);
       pipeline.requireConnectedReplicas(captured, reply.acks);
       pipeline.commitAlone(captured, reply);
@@ -114,6 +116,7 @@ export class InteractiveSession {
   #checkDeferredForeignKeys(): void {
     const { begin, connection, clock } = this.#options;
     try {
+      // `staysOpen`: the client wants the transaction to stay open when its commit fails on a deferred foreign key.
       if (begin?.staysOpen === true) {
         connection.checkDeferredForeignKeys();
       }

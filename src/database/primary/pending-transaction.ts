@@ -99,7 +99,9 @@ export function runTransaction(
     if (pending.run !== undefined) {
       return { results: [], captured: pending.run(connection, nextRecord, { isFirst }) };
     }
+    // A SAVEPOINT that is the only statement is refused, because it would end at once with its transaction.
     refuseLoneSavepoint(pending.statements);
+    // The first transaction needs no savepoint: if it fails, the whole batch is rolled back, which has nothing else yet.
     connection.beginClient({ pragmas: pending.pragmas, mayUndoBatch: isFirst });
     const results: CompactResult[] = [];
     let sinceMs = clock.monotonicMs();

@@ -227,6 +227,7 @@ export class PrimaryPipeline {
   #executeTransaction(pending: PendingTransaction, { isFirst }: { readonly isFirst: boolean }): ExecutedTransaction {
     const { trace } = pending;
     trace?.endStep('queue');
+    // Publishes the id of the running request, so that the node can tell which statements the writer runs; 0 means none.
     this.#services.positions.set('request', pending.request ?? 0);
     const connection = this.#openConnection;
     const { clock } = this.#services.runtime;
@@ -270,6 +271,7 @@ export class PrimaryPipeline {
       term: this.#term,
       timeMs,
       timeCounter,
+      // The id of this node.
       origin: start.origin,
       schemaHash,
       operations,
@@ -562,16 +564,19 @@ export class PrimaryPipeline {
       identity: { name: start.name, databaseId: log.databaseId },
       readers,
       onTooLarge: () => void positions.add('tooLarge', 1),
+      // Called when a transaction is refused because fewer rows were captured than SQLite has changed.
       onShortfall: ({ message }: QuorateError) =>
         runtime.logger.error({ database: start.name, error: message }, 'the audit has refused a transaction'),
     };
     const connection = openAtLogEnd(file(), log, options, { isTailCommitted });
+    // Instead of a connection, this is the position that readers see: SQLite lacks records that may be uncommitted.
     if ('appliedTxId' in connection) {
       return this.#awaitTailAcks(connection);
     }
     const { multiPrimaryRole } = connection;
     // `multi` is the role of the database in multi-primary replication, or as a publication or collection; `alone` means that it has none.
     positions.set('alone', Number(multiPrimaryRole === undefined));
+    // A partial database has only some rows and columns of another one.
     positions.set('partialPrimary', Number(isPartial(multiPrimaryRole)));
     if (multiPrimaryRole?.kind === 'member') {
       // A multi-primary member logs whole rows for the tables that have a conflict rule.
@@ -683,6 +688,7 @@ export class PrimaryPipeline {
    */
   ensureOpenWithFunctions(functions: readonly ProgramFunction[]): PrimaryConnection {
     if (!this.ensureOpen().canUseFunctions(functions)) {
+      // Closing may checkpoint the WAL, so a WAL whose fsync has failed is repaired first.
       this.#services.beforeClose();
       this.#reopen();
     }

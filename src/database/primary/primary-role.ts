@@ -124,6 +124,7 @@ export class PrimaryRole implements WriterRole {
   acksChanged(update: AckUpdate): void {
     if ('connected' in update) {
       this.#acks.setConnectedReplicas(update.connected);
+      // Requests are parked while they need more replicas than are connected.
       this.#queue.unpark();
     } else {
       this.#acks.updateReplicaPositions(update, this.#log.tip.txId);
@@ -184,6 +185,7 @@ export class PrimaryRole implements WriterRole {
   accept(request: ClientRequest, call: PendingCall): void {
     switch (request[0]) {
       case 'transact': {
+        // `extras` has the options that only some transactions use, such as an idempotency key or their own acknowledgement level.
         const [, id, statements, bigint, extras, user] = request;
         return this.#withLockTimeout(call, extras?.lockTimeoutMs, (timedCall, lockDeadlineMs) => {
           const pending = this.#createPending(timedCall, { statements, bigint, user }, extras);
@@ -457,6 +459,7 @@ export class PrimaryRole implements WriterRole {
     this.#services.wake();
   }
 
+  /** Whether nothing is unfinished, so that another thread could continue as the writer. `reached`: enough replicas acknowledge. */
   get mayMove(): boolean {
     const isIdle = this.#session === undefined && this.#runningImport === undefined && !this.#hasWaiters;
     return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
@@ -468,6 +471,7 @@ export class PrimaryRole implements WriterRole {
       : undefined;
   }
 
+  /** Which old records the log must keep because the content refers to them, for example for consumers of change streams. */
   logNeeds(databaseId: Uint8Array): ReturnType<WriterRole['logNeeds']> {
     return this.#pipeline.connection?.readRetentionNeeds(databaseId);
   }
@@ -653,6 +657,7 @@ function startTerm(services: WriterServices, { log, term, acks }: TermStart): vo
     txId,
     term,
     ...hybridClock.next(),
+    // The id of this node.
     origin: start.origin,
     schemaHash,
     operations: termStartOperations(),

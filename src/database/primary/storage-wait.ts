@@ -74,6 +74,7 @@ export class StorageWait {
       for (const name of ['tip', 'durable', 'commit'] as const) {
         positions.set(name, Math.max(txId, positions.get(name)));
       }
+      // Tells readers on other threads which transaction is applied, and where each term starts.
       positions.publishOpened(txId, connection);
       return true;
     } catch {

@@ -124,6 +124,7 @@ function answerQuery(query: ReaderQuery): ReadAnswer {
       return answerAt(connection.readPosition(), results);
     });
   } finally {
+    // A connection that was opened on a full or read-only disk cannot be reused.
     if (connection.isSingleUse) {
       connections.delete(query.filePath);
       connection.close();

@@ -338,6 +338,7 @@ export class ReaderPool implements AsyncDisposable {
     const { requests, isPreempted } = reader;
     const { outcomes, wasQuick } = outcome.kind === 'done' ? outcome : { outcomes: [], wasQuick: false };
     this.#quickQueries.record(requests, wasQuick);
+    // Only statements that have run quickly in a process may later run on this thread.
     this.#shortReads.recordQuickRuns(wasQuick ? requests : [], outcomes);
     // In a batch it is unknown which query caused the end, and some may not have run.
     const cause = outcome.kind === 'ended' && requests.length === 1 && !isPreempted ? outcome : undefined;

@@ -31,6 +31,7 @@ export class ShortReads implements Disposable {
   #answeredCount = 0;
   /** When the last short read ended, by the monotonic clock in milliseconds. */
   lastAnsweredAtMs = 0;
+  /** Fast paths are on unless the environment variable QUORATE_FAST_PATHS_OFF names them. */
   readonly #isEnabled = isFastPathOn('node-lookups');
   #isClosed = false;
 

@@ -47,7 +47,7 @@ export class Feeds {
     this.#client = client;
   }
 
-  /** Calls `owner.ended` when the stream ends by itself or the writer stops, but not after `close`. */
+  /** Calls `owner.onEnd` when the stream ends by itself or the writer stops, but not after `close`. */
   open(start: unknown, owner: FeedOwner): RunningFeed {
     const client = this.#client();
     this.#lastFeedId += 1;
@@ -202,6 +202,7 @@ export class DatabaseSink implements ReplicationSink {
     return this.#options.positions.read();
   }
 
+  /** Size of the logged records that are not yet applied, in bytes. */
   unappliedBytes(): number {
     const { positions } = this.#options;
     return Math.max(0, positions.get('tipBytes') - positions.get('appliedBytes'));

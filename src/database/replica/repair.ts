@@ -65,6 +65,7 @@ export function isUnappliableRecord({
     // The replica has not diverged: it only needs the SQLite of a newer Node.js.
     return false;
   }
+  // The table `errorCodes` gives the state in which each error leaves a replica.
   return code === 'PROTOCOL_ERROR' || (errorCodes[code].replica === 'diverged' && code !== 'DATABASE_CORRUPT');
 }
 
@@ -87,6 +88,7 @@ export function rejoin(
   const { connection, log } = context;
   const forkPoint = commonTxId === undefined ? undefined : log.positionOf(commonTxId);
   const saved = saveRecords(context, forkPoint);
+  // Without `mayRewind`, the caller wants a snapshot even if the records could be undone.
   const isRewound = mayRewind && forkPoint !== undefined && undoRecords(connection, log, forkPoint);
   if (isRewound) {
     makeDurable();
@@ -246,6 +248,7 @@ export function saveRecords(context: RecordSaveContext, forkPoint: LogPosition |
     applied: connection.readPosition().txId,
   });
   const [previousRecord] = first > log.firstTxId ? log.records(first - 1) : [];
+  // The describer turns encoded operations into readable changes; it starts from the schema before the first saved record.
   using describer = connection.createRecordDescriber(previousRecord?.schemaHash);
   for (const record of log.records(first)) {
     saveRecord(lines, describer, record);
@@ -257,6 +260,7 @@ export function saveRecords(context: RecordSaveContext, forkPoint: LogPosition |
 /** Writes one line for each change, so that a large transaction needs no more memory than a small one. */
 function saveRecord(lines: JsonLinesFile, describer: RecordDescriber, record: LogRecord): void {
   const { txId, term, timeMs, origin } = record;
+  // `origin` is the id of the node that created the transaction.
   const recordFields = { txId, term, time: isoTime(timeMs), origin: origin.toString(16).padStart(16, '0') };
   let count = 0;
   for (const change of describer.describe(record)) {
@@ -358,6 +362,7 @@ export function logEnds(log: TransactionLog, commitTxId: number): LogEnds {
   return { durable: log.durablePosition, committed, between: positionsBetween(log, commitTxId) };
 }
 
+/** The position before the first transaction, whose hash depends only on the database id. */
 function genesisOf(log: TransactionLog): LogPosition {
   return { txId: 0, term: 0, hash: genesisHash(log.databaseId) };
 }

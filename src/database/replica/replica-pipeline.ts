@@ -196,6 +196,7 @@ export class ReplicaPipeline {
         traces.clear();
       }
     });
+    // An applied record may say that the primary has run VACUUM, which this replica then repeats.
     if (connection.consumeCompactionRequest()) {
       onCompacted();
     }
@@ -274,6 +275,7 @@ export class ReplicaPipeline {
     const isAckAwaited = arrivals.some(({ awaited }) => awaited?.durable);
     if (isAckAwaited) {
       this.#deferredUntilMs ??= this.#options.runtime.clock.monotonicMs() + maxApplyDeferralMs;
+      // Lets the inbound stream send the acknowledgement now, instead of after this round of work.
       this.#options.onDurable();
     }
     if (arrivals.some(({ awaited }) => awaited?.applied)) {

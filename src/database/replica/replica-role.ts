@@ -79,6 +79,7 @@ export class ReplicaRole implements WriterRole {
       services.start.name,
       clock,
       (span) => services.outbox.emit(['traced', span]),
+      // Counts traced transactions that get no span for applying, because too many are waiting.
       () => services.positions.add('tracesNotFollowed', 1),
     );
     this.#connection = ReplicaConnection.open(services.file());
@@ -216,6 +217,7 @@ export class ReplicaRole implements WriterRole {
       return;
     }
     try {
+      // A refresh may take long, and must not be reported as a stalled writer.
       runExemptFromWatchdog(positions, () => {
         if (pipeline.applyAllCommitted()) {
           this.#refreshCall = undefined;
@@ -271,6 +273,7 @@ export class ReplicaRole implements WriterRole {
     const { onFailure, wake } = this.#services;
     const pipeline = this.#requirePipeline();
     this.#schedule.cancel('repair');
+    // 'goes-on' starts or renews the repair; the other phases end it. The last argument of `after` names the timer, for `cancel`.
     if (phase === 'goes-on') {
       // Also wakes the role when the repair stops reporting and nobody writes.
       this.#schedule.after(this.#tolerance.renew(), wake, 'repair');
@@ -357,6 +360,7 @@ export class ReplicaRole implements WriterRole {
       this.#schedule.after(Math.min(Math.max(waitMs, 1), maxDelaySleepMs), wake, 'due');
     }
     if (deferralMs > 0) {
+      // `within` keeps a pending timer of the same name, whereas `after` replaces it.
       this.#schedule.within(Math.ceil(deferralMs), wake, 'rest');
     }
   }

@@ -358,7 +358,7 @@ export class SnapshotInstaller implements SnapshotTarget {
 
   /**
    * Replaces the content: everything is prepared and durable before one atomic write switches to it.
-   * @param mayInstall called at the last moment; throws to cancel
+   * @param checkStillAllowed called at the last moment; throws to cancel
    * @throws QuorateError DISK_FULL, IO_ERROR, and the errors of `checkStillAllowed`
    */
   async install(filePath: string, header: SnapshotHeader, checkStillAllowed: () => void): Promise<void> {
@@ -379,6 +379,7 @@ export class SnapshotInstaller implements SnapshotTarget {
     const { durable } = await sink.logEnds();
     const { group, term } = files.settings;
     const isOwnTerm = group === undefined && durable.term === term;
+    // `containsLog`: the sender has confirmed that it has everything that is committed in this log.
     const isContained = (durable.term === position.term && !isOwnTerm) || containsLog === true;
     if (durable.txId === 0 || isContained || files.replaceThrough !== undefined) {
       return;

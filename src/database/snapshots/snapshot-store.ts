@@ -196,6 +196,7 @@ export class SnapshotStore implements SnapshotSource {
     runtime.files.makeDirectorySync(directory);
     const copyPath = path.join(directory, `${snapshotId}.sqlite`);
     const isPartial = source.isPartial();
+    // A partial database is always copied, whatever its size, because the copy is compacted to remove traces of deleted rows.
     const isSmall = source.databaseBytes() <= limits.snapshotCopyBytes;
     const frozen = isSmall || isPartial ? undefined : await this.#freeze(snapshotId, copyPath);
     if (frozen !== undefined) {
@@ -487,6 +488,7 @@ class FrozenContent implements SnapshotContent {
   #watchWalSize(): void {
     const { runtime, databasePath, limits } = this.#options;
     this.#timer = runtime.timers.after(walCheckIntervalMs, () => {
+      // An error would end the process in a timer, so it is logged instead, and the size is undefined.
       const walBytes = tryMeasuring(runtime.logger, 'the WAL', () => runtime.files.fileSizeSync(`${databasePath}-wal`));
       if (walBytes === undefined || walBytes < limits.snapshotWalBytes) {
         this.#watchWalSize();

@@ -24,6 +24,7 @@ const lock = new WriterLock(new SharedPositions(positions));
 
 function commit(txId: number): void {
   primary.begin();
+  // `beginClient` and `endClient` enclose one client's transaction inside the SQLite transaction.
   primary.beginClient();
   primary.run({ sql: `UPDATE latest SET tx = ${txId}` });
   if (txId % schemaInterval === 0) {

@@ -13,11 +13,13 @@ const [directory = '', leaseMs = '0'] = process.argv.slice(2);
 const runtime = createNodeRuntime();
 const { clock } = runtime;
 const database = await Database.create(
+  // `origin` is the id of the node, which goes into each log record.
   { runtime, name: 'shop', directory: `${directory}/shop`, origin: 1n, limits: defaultDatabaseLimits },
   { role: 'primary', term: 1, replication: { enabled: false } },
 );
 await database.writer.transact([{ sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY, v TEXT)' }]);
 const untilMs = clock.monotonicMs() + Number(leaseMs);
+// Becomes the primary of term 2, as the node with the id 'a'.
 await database.leadership.lead({ term: 2, candidate: 'a', leaseUntilMs: untilMs });
 
 async function writeForever(): Promise<void> {

@@ -36,6 +36,7 @@ function handleRequest(message: VerificationRequest): unknown {
       snapshot = undefined;
       return undefined;
     case 'digest':
+      // Hashes the next part of the content; the answer is undefined until the digest is complete.
       return requirePinnedSnapshot().continueDigest();
     case 'overview':
       return requirePinnedSnapshot().overview();

@@ -254,6 +254,7 @@ export class DataThreads implements AsyncDisposable {
     for (const thread of this.#threads) {
       const { busyWriter } = thread;
       isBusy ||= busyWriter !== undefined;
+      // With `countsLongWork` a compaction counts, too, because it blocks the other databases of the thread like any statement.
       thread.busyMs = busyWriter?.watchdog.stalledMs({ countsLongWork: true }) ?? 0;
       if (thread.busyMs > 0) {
         for (const writer of thread.writers) {
@@ -347,6 +348,7 @@ class PlacedWriter {
     const { start, clock } = options;
     this.#options = options;
     this.#advancedAtMs = clock.monotonicMs();
+    // The writer publishes the end of its log in this shared memory, for a successor on another thread.
     this.#start = { ...start, logTail: new SharedLogTail().buffer };
     this.#positions = new SharedPositions(start.positions);
     this.watchdog = new WriterWatchdog(this.#positions, clock);
@@ -365,6 +367,7 @@ class PlacedWriter {
 
   /** Whether this writer probably has work that waits, after another database has blocked its thread for `blockedMs`. */
   hasWork(blockedMs: number): boolean {
+    // A feed is the inbound replication stream of a replica.
     const { client } = this;
     const silentMs = this.#options.clock.monotonicMs() - this.#advancedAtMs;
     return (
@@ -455,6 +458,7 @@ class PlacedWriter {
     this.#firstRequestAtMs = undefined;
     onMessage();
     for (const event of events) {
+      // The event 'moved' says that the log positions have advanced, not the writer's thread; its third item is the commit position.
       if (event[0] === 'moved') {
         this.#advancedAtMs = this.#options.clock.monotonicMs();
         this.#reportedTxId = event[2];

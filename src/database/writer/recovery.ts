@@ -135,6 +135,7 @@ export function openAtLogEnd(
   if (appliedTxId >= log.tip.txId) {
     return connection;
   }
+  // The first transaction of each term; with the applied position, they form the `ShownHistory`, the history that readers see.
   const termStarts = connection.termStarts();
   connection.close();
   if (!isTailCommitted) {

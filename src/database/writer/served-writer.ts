@@ -49,6 +49,7 @@ export class ServedWriter {
   async #run(request: WriterRequest): Promise<unknown> {
     switch (request[0]) {
       case 'transact': {
+        // `extras` has the options that only some transactions use; the trace context is left out.
         const [, , statements, bigint, { trace: _, ...extras } = {}, user] = request;
         const { results, position, acks } = await this.#getWriter().transact(statements, { ...extras, bigint, user });
         return [position.term, position.txId, results.map(compactResult), acks] satisfies TransactReplyValue;

@@ -279,6 +279,7 @@ export class SharedPositions {
 
   /** Whether readers see a transaction already, may see it later, or never will. */
   presenceOf(position: Position): Presence {
+    // The result is `shown` (visible to reads), `ahead` (not applied yet) or `replaced` (lost in a failover).
     return locate(position, this.history);
   }
 

@@ -179,6 +179,7 @@ export class WalLimit {
     // The file does not shrink when the WAL is reset, so only growth shows that the WAL fills the file.
     const isGrowing = bytes > this.#lastWalBytes;
     this.#lastWalBytes = bytes;
+    // Despite its name, `snapshotWalBytes` is the maximum size of the WAL at any time.
     if (isGrowing && bytes >= Math.max(this.#context.limits.snapshotWalBytes * limitFraction, normalWalBytes)) {
       this.#resetUnlessNeeded(bytes);
     }
@@ -190,6 +191,7 @@ export class WalLimit {
    */
   #resetUnlessNeeded(walBytes: number): void {
     const { snapshots, verifications } = this.#components;
+    // `isFreezing`: the database file is kept unchanged to be sent as a snapshot, so commits must stay in the WAL.
     if (!snapshots.isFreezing && verifications.size === 0) {
       this.#nextSizeCheckAtMs = Number.POSITIVE_INFINITY;
       void this.#resetWal(walBytes);

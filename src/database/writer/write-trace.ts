@@ -77,6 +77,7 @@ interface WriteAnswer {
 export function describeWrite(span: Span, { txId, term, acks, parts }: WriteAnswer): void {
   span.set({ 'quorate.tx_id': txId, 'quorate.term': term, 'quorate.acks': acks });
   for (const [step, startMs, endMs] of parts) {
+    // Adds a finished child span.
     span.part(`write ${step}`, startMs, endMs);
   }
 }

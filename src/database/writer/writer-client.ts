@@ -186,6 +186,7 @@ export class WriterClient implements Writer {
     const trace = traceOf(span);
     const hasNoExtras = (level ?? key ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
     const extras = hasNoExtras ? undefined : { acks: level, key, keepsResults, pragmas, lockTimeoutMs, trace };
+    // `parts` are the timed steps of a traced transaction.
     const [term, txId, results, acks, parts = []] = await this.#request<TransactReplyValue>(
       (id) =>
         extras === undefined && user === undefined
@@ -439,6 +440,7 @@ class QueueShares {
     const fractionOf = (share: Share) => Math.max(share.requests / writerQueueLimit, share.bytes / writerQueueBytes);
     const fractions = new Map([...this.#userShares].map(([name, share]) => [name, fractionOf(share)]));
     const total = Math.max(1, fractionOf({ requests: waiting, bytes: waitingBytes + bytes }));
+    // A user with less than half as much as the heaviest one is still admitted, up to a hard limit.
     if (!exceedsShare(user, fractions, total, 1)) {
       return undefined;
     }

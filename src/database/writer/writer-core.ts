@@ -112,8 +112,10 @@ export class WriterCore {
     // Keeps the log that known replicas still need.
     retainLog: (neededFrom, earlierVersionReplicas) =>
       this.#retention.setReplicaNeeds(neededFrom, earlierVersionReplicas),
+    // A marker is an empty record at which the writer pauses briefly, so that copies can be compared at the same transaction.
     awaitMarker: (marker) => this.#services.markers.watchFor(marker),
     releaseMarker: (marker) => this.#services.markers.release(marker),
+    // A frozen SQLite file stays unchanged, with new commits in the WAL, so that it can be sent as a snapshot.
     freeze: () => (call) => this.#fileFreeze.freeze(call),
     thaw: () => this.#fileFreeze.thaw(),
     checkpoint: () => this.#checkpoints.checkpoint(),
@@ -131,6 +133,7 @@ export class WriterCore {
     acksChanged: (update) => (this.#role instanceof PrimaryRole ? this.#role.acksChanged(update) : undefined),
     import: (spec) => (call) => this.#requireRole(PrimaryRole).importFrom(spec, call),
     writeMarker: (marker) => (call) => this.#requireRole(PrimaryRole).writeMarker(marker, call),
+    // Opens a port at which a replica connects to this thread directly, bypassing the node's thread.
     offerDirect: (request) => (call) => {
       this.#requireRole(PrimaryRole);
       this.#directReplicas.inviteReplica(request).then(
@@ -346,6 +349,7 @@ export class WriterCore {
       this.#retention.runIfDue(log, role, () => this.#checkpoints.checkpoint());
       publishLogState(this.#services.positions, log);
       if (this.#retention.hasOutdatedConsumers(log)) {
+        // Sets the timer named 'consumers' unless it is pending, so that the positions of change stream consumers are read again soon.
         this.#backgroundTimers.within(retentionIntervalMs, () => this.#requestWork(), 'consumers');
       }
     }
@@ -361,6 +365,7 @@ export class WriterCore {
     return log;
   }
 
+  /** Replaces the role. Closing SQLite may checkpoint, so a *torn* WAL, one whose fsync may have failed, is repaired first. */
   #switchRole(settings: RoleSettings): void {
     this.#checkpoints.checkpointIfTorn();
     this.#directReplicas.close();

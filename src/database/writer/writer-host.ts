@@ -115,6 +115,7 @@ export class WriterHost {
     }
     this.#writers.delete(id);
     writer?.discard();
+    // Schedules freeing the memory of closed databases, which an idle process would otherwise keep.
     noteClosedDatabase();
     this.#post(id, { discarded: true });
   }

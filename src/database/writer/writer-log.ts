@@ -76,6 +76,7 @@ function publishOpenedLog(services: LogServices, directory: string, log: Transac
   positions.set('durable', log.tip.txId);
   positions.set('term', log.tip.term);
   publishLogState(positions, log);
+  // New records must get later times than the last one, even if the wall clock was set back.
   hybridClock.observeTip(log);
   return log;
 }
@@ -135,6 +136,8 @@ export class Handover {
   }
 
   set role(role: RoleSettings) {
+    // Both flags apply only to the first opening in this role: a successor must neither start the term again nor take its log for
+    // committed.
     this.#latestStart = { ...this.#latestStart, role: { ...role, beginsTerm: false, isWholeLogCommitted: false } };
   }
 

@@ -142,6 +142,7 @@ export class WriterOutbox {
   /** Tells the node that the writer no longer waits for the acknowledgements that its previous role asked for. */
   expectNoAcks(): void {
     this.requestAcks({ durable: noAckGoal, applied: noAckGoal });
+    // 'reached' is the normal status, in which nothing waits for replicas.
     this.emit(['ack-status', 'reached']);
   }
 
@@ -160,6 +161,7 @@ export class WriterOutbox {
     const current = this.#currentPositions();
     if (!this.#arePositionsSent(current)) {
       this.#sentPositions = current;
+      // 'moved' tells the node that the log positions have advanced.
       this.emit(['moved', positions.get('tip'), positions.get('commit')]);
     }
     const events = this.#events;

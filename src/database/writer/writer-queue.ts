@@ -71,6 +71,7 @@ export class WriterQueue {
   }
 
   #ackRuleOf(entry: QueuedRequest): AckRule {
+    // A request without a level of its own gets the rule of the database.
     return 'pending' in entry ? entry.pending.acks : this.#acks.rule(undefined);
   }
 

@@ -20,6 +20,7 @@ export function sampleFields(txId: number, operations: Uint8Array = sampleOperat
     term,
     timeMs: 1_790_000_000_000 + txId,
     timeCounter: txId % 65_536,
+    // The id of the node that created the transaction.
     origin: 0xfedc_ba98_0000_0000n + BigInt(txId),
     schemaHash: 0x8000_0000_0000_0001n,
     operations,
