@@ -87,6 +87,7 @@ export class MergeWork {
    * @param options.combinesRecords whether one transaction of the hub can contain several records
    */
   merge(request: MergeRequest, call: PendingCall, { combinesRecords = true } = {}): void {
+    // `scope` is set only for a subscriber, a member with a subset of the hub, and says what it may write.
     const { databaseId, scope } = request;
     const { runtime, freeSpace } = this.#options.services;
     // This throws if the free disk space is below its minimum.
@@ -129,6 +130,7 @@ export class MergeWork {
           this.#requireContinuesLastMerged(connection, request, runs.flat());
         }
         this.#resolverFunctions.beginTransaction();
+        // The counter orders times within a millisecond, so `maxCounter` makes this the end of the current one.
         const now = { timeMs: Math.floor(runtime.clock.nowMs()), timeCounter: maxCounter };
         return mergeRecords(connection, this.#mergerOf(connection), {
           databaseId,
@@ -197,6 +199,7 @@ export class MergeWork {
     };
     const succeed = () => {
       const { continuation, ...done } = report as ApplyResult;
+      // With `yieldsDuringCopy`, a long copy returns once its progress is stored, and the caller's next pull continues it.
       if (continuation !== undefined && !(hub.yieldsDuringCopy && done.progress !== undefined)) {
         return this.pullChanges(hub, call, continuation);
       }

@@ -85,6 +85,7 @@ export class DatabaseMerging implements Merging {
   /** The role of this database in multi-primary replication. The writer publishes when there is none, which saves opening the file. */
   part(): MultiPart | undefined {
     const { name, filePath, databaseId = new Uint8Array(), sharedPositions } = this.#database;
+    // The writer sets `alone` in shared memory while this is an open primary without such a role.
     const isOrdinary = new SharedPositions(sharedPositions).get('alone') === 1;
     return isOrdinary ? undefined : readMultiPartOfFile(filePath, { name, databaseId });
   }
@@ -134,6 +135,7 @@ export class DatabaseMerging implements Merging {
 
   async requireOwnTransaction(merged: MergedTransaction): Promise<void> {
     const { source } = this.#database;
+    // `source` is this database's own log, as replicas read it, and `tip` is its last transaction.
     const { tip: txId, term } = source.positions();
     const isInLog = merged.txId > 0 && merged.txId <= txId;
     requireOwnTransaction(merged, { txId, term }, isInLog ? await source.positionOf(merged.txId) : undefined);

@@ -98,7 +98,9 @@ export class HubConnection implements Disposable {
       mergedTxId: merged.txId,
       mergedTerm: merged.term,
       mergedFingerprint: merged.fingerprint,
+      // The scope limits what a member may write. Only the server of a publication sets it, when it passes a push on to the hub.
       scope: '',
+      // `seen` says up to which position of the hub the member had pulled before each transaction.
       seen: [...seen],
       sentAtMs,
       minClockOffsetMs: this.#minOffsetMs(sentAtMs),

@@ -130,6 +130,7 @@ export class HubLink implements AsyncDisposable {
       ...limits,
       run: () => this.#pullUnlessForked(),
     });
+    // `source` reports new records of the log. The push reads them later, so they need not be kept in memory (`readsAtOnce`).
     this.#unsubscribe = database.source.subscribe(() => this.#pushTask.wake(), { readsAtOnce: false });
     this.#checkTask = new CoalescingTask({
       runtime,
@@ -295,6 +296,7 @@ export class HubLink implements AsyncDisposable {
       if (!isForkedMemberError(error)) {
         throw error;
       }
+      // `own` is the last transaction of this member that the hub had at the last pull. The error has the exact fork point, if known.
       const { own } = await this.#options.database.merging.pulledPosition(hub.databaseId ?? new Uint8Array());
       const { sharedTxId = own.txId, sharedTerm = own.term } = error.details ?? {};
       this.#pushCursor = laterPosition(this.#pushCursor, { txId: Number(sharedTxId), term: Number(sharedTerm) });
@@ -349,6 +351,7 @@ export class HubLink implements AsyncDisposable {
    * sign is that its merged position has moved back.
    */
   async #hasLostMerges(hub: Database): Promise<boolean> {
+    // Only a subscriber has a partial replica, which is a copy of a publication.
     if (!hub.gauges.isPartial) {
       return false;
     }
@@ -360,6 +363,7 @@ export class HubLink implements AsyncDisposable {
   #subscribeTo(hub: Database): void {
     if (this.#subscription?.hub !== hub) {
       this.#subscription?.unsubscribe();
+      // The `sink` of a replica reports each time that it has applied records.
       this.#subscription = { hub, unsubscribe: hub.sink.subscribe(() => this.#pullTask.wake()) };
     }
   }

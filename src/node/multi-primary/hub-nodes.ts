@@ -88,6 +88,7 @@ export class HubNodes {
   }
 
   async #discoverNodes(hub: Database): Promise<void> {
+    // Asks the node that the replica follows for its failover group. Witnesses only vote and have no data, so they are left out.
     const groups = await this.#options.upstreams.use(hub, (client, name) => client.groups.list(name).catch(() => []));
     const groupMembers = groups.flatMap((group) => group.members).filter(({ witness }) => !witness);
     const { upstream } = hub.settings.replication;

@@ -53,6 +53,7 @@ export class HubSharing {
     if (upstream === undefined) {
       return;
     }
+    // If the upstream is on this node, `resolve` replaces its host with an address that can be dialled.
     const wanted = { upstream: upstreams.resolve(upstream), nodes: hubAddresses() };
     for (const node of otherNodes()) {
       if (!isDeepStrictEqual(this.#sentByNodeId.get(node.nodeId), wanted)) {

@@ -27,9 +27,11 @@ export async function mergePushed(
   records: Uint8Array,
   { isForwarded }: { readonly isForwarded: boolean },
 ): Promise<PushResponse> {
+  // `wake` returns the database, and opens it first if it was closed for being idle.
   const database = await node.databases.wake(start.database);
   const hub = hubOfPublication(node, start.database);
   if (hub !== undefined) {
+    // The scope tells the hub what the subscriber may write: the definition of the publication, and the schemas of these records.
     const scope = JSON.stringify(database.merging.subscriberScope(records));
     const seen = await translateSeenToHub(database, start.seen, hub.databaseId ?? new Uint8Array());
     return await mergePushed(node, { ...start, database: hub.name, scope, seen }, records, { isForwarded: false });

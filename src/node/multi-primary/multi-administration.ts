@@ -126,10 +126,12 @@ export class MultiAdministration {
     const unfinishedMemberId = file.read();
     await (unfinishedMemberId ? this.#rollBackJoin(hub, Buffer.from(unfinishedMemberId, 'hex')) : undefined);
     await this.#requireHubAcceptsJoin(hub, newMember, { isSubscriber });
+    // Throws UNAVAILABLE with the detail `isCopying` while the replica has not received its content.
     hub.requireContent();
     const writer = upstreams.writer(hub);
     file.write(Buffer.from(databaseId).toString('hex'));
     try {
+      // `lastKeys` are the largest keys on the hub. A subscriber cannot see all rows, and would otherwise assign the keys of hidden ones.
       const { lastKeys, ...position } = isSubscriber
         ? await this.#sendSubscribeRequest(hub, newMember)
         : { ...(await registerMember(writer, newMember)), lastKeys: [] };
@@ -160,6 +162,7 @@ export class MultiAdministration {
   }
 
   async #unregister(hub: Database, databaseId: Uint8Array): Promise<void> {
+    // A partial replica is a copy of a publication, so the member is a subscriber.
     if (hub.gauges.isPartial) {
       await this.#sendSubscribeRequest(hub, { name: '', databaseId });
     } else {
@@ -208,6 +211,7 @@ export class MultiAdministration {
     const database = await databases.wake(name);
     const managed = databases.get(name);
     const { kind, isPartial } = managed.specification;
+    // `isPartial` means that the replica has only a part of another database, as a copy of a publication does.
     const isSubscriber = kind === 'replica' && isPartial;
     if (isSubscriber) {
       refuseIfDependedOn(name, databases.list());

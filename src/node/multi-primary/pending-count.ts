@@ -29,6 +29,7 @@ export class PendingCount {
    * few of the hub's rows while the hub merges nothing.
    */
   get transactions(): number {
+    // `tip` is the last transaction in the member's log.
     return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#lastCounted.txId);
   }
 

@@ -23,6 +23,7 @@ const rowidTablesSql = `SELECT t.name FROM pragma_table_list t JOIN quorate_publ
  * @throws QuorateError WRONG_ROLE if its source accepts no writes of others
  */
 export function hubOfPublication({ databases }: Node, name: string): Database | undefined {
+  // `part` is the role of the database: hub, member, publication, or collection (a union of several sources).
   const { part, sources } = databases.get(name).specification;
   if (part?.kind === 'collection') {
     throw new QuorateError('WRONG_ROLE', `${name} collects the rows of other databases, so nobody can write to it`, {
@@ -66,6 +67,7 @@ export async function handleSubscribeRequest(
   requireDistinctId(databaseId, [hub, publication]);
   const writer = upstreams.writerOfPrimary(hub);
   const nowMs = runtime.clock.nowMs();
+  // An empty name means that the subscriber leaves.
   const position =
     member === ''
       ? await unregisterMember(writer, databaseId, name)
@@ -73,6 +75,7 @@ export async function handleSubscribeRequest(
   await hub.waitFor(position, registrationTimeoutMs);
   // Changes of the definition of a publication run one at a time.
   await databases.get(name).publicationChangeQueue.run(async () => {
+    // Without records, `subscriberScope` only reads the current definition of the publication.
     const { publication: current } = publication.merging.subscriberScope(new Uint8Array());
     await publication.merging.pullChanges(hub, {
       isPublicationOrCollection: true,

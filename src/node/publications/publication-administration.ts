@@ -45,8 +45,10 @@ export class PublicationAdministration {
       await database.writer.transact(statements);
       // Reopening makes the database read from its content that it is a publication.
       await database.leadership.reopen();
+      // With `yieldsDuringCopy`, this returns after the first portion of a long copy.
       await database.merging.pullChanges(source, { isPublicationOrCollection: true, yieldsDuringCopy: true });
     };
+    // `use` keeps the source open meanwhile. The new database has the state `importing` until its folder is filled.
     await managed.use((source) =>
       databases.add(request.database, 'importing', (context) => createPublication(source, context)),
     );
@@ -59,6 +61,7 @@ export class PublicationAdministration {
     const managed = this.#node.databases.get(database);
     // Changes of the definition of a publication run one at a time.
     await managed.publicationChangeQueue.run(async () => {
+      // Without records, `subscriberScope` only reads the current definition of the publication.
       const { publication: current } = (await this.#requirePublication(database, source)).subscriberScope(
         new Uint8Array(),
       );
@@ -78,6 +81,7 @@ export class PublicationAdministration {
     const { database } = request;
     const { databases } = this.#node;
     await databases.wake(database);
+    // `part` is the role of the database, such as publication or collection.
     const { part } = databases.get(database).specification;
     if (part?.kind !== 'collection') {
       return (await this.#pull(request, { comparesAllRows: true })).compared;
@@ -157,6 +161,7 @@ export class CollectionAdministration {
     }
     const { part } = databases.get(name).specification;
     if (part?.kind !== 'collection' || !part.sources.includes(source)) {
+      // `empty` adds the source without rows.
       await this.#changeSources(name, async (changeSource) => await changeSource({ name: source, change: 'empty' }));
     }
   }
@@ -175,7 +180,7 @@ export class CollectionAdministration {
         });
       }
       if (sources.length > 1) {
-        // If this is interrupted, the source still exists, and its rows come back.
+        // `empty` deletes its rows, and `removed` the source itself. After an interruption in between, its rows come back.
         await changeSource({ name: source, change: 'empty' });
         await changeSource({ name: source, change: 'removed' });
       }

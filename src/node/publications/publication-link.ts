@@ -125,9 +125,11 @@ export class PublicationLink implements AsyncDisposable {
       // The replica of this source has no content yet.
       return;
     }
+    // `hub` is the position of the source up to which this database has its rows afterwards.
     const { hub, progress } = await database.merging
       .pullChanges(source, {
         isPublicationOrCollection: true,
+        // A long copy returns after each portion with its `progress`, and the next pull continues it.
         yieldsDuringCopy: true,
         source: nameInCollection === undefined ? undefined : { name: nameInCollection },
       })

@@ -9,6 +9,7 @@ import type { OtherDatabase } from '../node-services.ts';
 
 /** Whether a database is a hub, member, publication or collection, or a replica of one, which would exchange rows once it is primary. */
 export function hasMultiPrimaryRole({ merging, gauges }: Database): boolean {
+  // `isPartial` means that it has only a part of another database, or of several.
   return merging.part() !== undefined || gauges.isPartial;
 }
 

@@ -88,11 +88,13 @@ async function* copyFromLog(
       const records = Array.from(readLogRange(files, logPath(path.dirname(source.file)), block.firstTxId, block.end));
       copy.begin();
       for (const { operations } of records.reverse()) {
+        // `rowsOnly` leaves AUTOINCREMENT values and pragmas as they are, instead of refusing a record that changes them.
         copy.undo(operations, { rowsOnly: true });
       }
       copy.commit();
       yield { kind: 'progress', progress: progressOf((i + 1) / blocksToUndo.length) };
     }
+    // `names` lists renamed tables. There are none, because changes of the schema cannot be undone.
     return { file, txId: position.txId, hash: Uint8Array.from(position.hash), names: [] };
   } catch (error) {
     if (isQuorateError(error) && logInsufficientCodes.has(error.code)) {
@@ -145,6 +147,7 @@ async function* copyFromBackup(
   runtime: Runtime,
 ): AsyncGenerator<CopyStep> {
   await using openedBackup = await openPastBackup(source, runtime, point);
+  // `origin` is the node id for new log records. This temporary copy belongs to no node.
   const context = { runtime, name: source.database, directory: path.join(directory, 'restored'), origin: 0n, limits };
   let progress: RestoreProgress | undefined;
   const restoring = restoreDatabase({
@@ -156,6 +159,7 @@ async function* copyFromBackup(
       progress = latest;
     },
   }).catch((error: unknown) => {
+    // If the hint of the error suggests a restore command, it must name the one that the user has run.
     throw withRestoreCommand(error, () => `quorate restore-rows ${source.database}`);
   });
   const isDone = () =>

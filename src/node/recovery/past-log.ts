@@ -104,6 +104,7 @@ function entryOf({ txId, term, timeMs, sizeBytes, operations }: LogRecord): Back
     sizeBytes,
     tables: [...tables],
     schemaChanges: [...schemaChanges],
+    // `lost` marks a transaction that a failover has dropped, and `unreadable` one whose record is malformed.
     lost: false,
     unreadable,
   };
@@ -138,6 +139,7 @@ export async function listTransactions(
   /** Adds an entry if it matches the request. Returns true when the answer is full or the time is up. */
   const addIfWanted = (entry: BackupLogEntry) => {
     const { tables, schemaChanges, atMs } = entry;
+    // With `deletions`, only transactions that have deleted rows or dropped a table are listed.
     const hasWantedRows = tables.some(
       ({ name, deleted }) => (wantedTable === '' || name.toLowerCase() === wantedTable) && (!deletions || deleted > 0),
     );
@@ -150,6 +152,7 @@ export async function listTransactions(
     }
     return transactions.length >= (limit || defaultLimit) || clock.monotonicMs() > deadlineMs;
   };
+  // `nextTxId` is the `beforeTxId` of the next page, or 0 at the end. Transactions before `loggedTxId` come from the backup.
   const answer = (nextTxId: number) => ({ transactions, nextTxId, loggedTxId: log.firstTxId });
   const lastTxId = untilMs === 0 ? log.appliedPosition.txId : ((await log.lastTxIdUntil(untilMs)) ?? log.firstTxId - 1);
   const listBeforeTxId = Math.min(lastTxId + 1, beforeTxId || Infinity);
@@ -202,6 +205,7 @@ export async function listChanges(
     .filter((change) => 'table' in change)
     .filter(({ table: name }) => wantedTable === '' || name.toLowerCase() === wantedTable);
   const page = new RowPage(maxRows || defaultLimit);
+  // `skipRows` is the number of changes on earlier pages. `every` stops when the page is full.
   changes.drop(skipRows).every((change) => page.add(truncatedRowJson(change, ['before', 'after'])));
   return { transaction: entryOf(record), changesJson: page.rows, more: page.hasMore };
 }

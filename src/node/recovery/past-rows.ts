@@ -92,6 +92,7 @@ export class RowRecovery {
     // `until` names the earlier state: by a time, by its last transaction, or by the transaction to undo (`undoneTxId`).
     const { until, tables, where, columns, skipRows, unchangedSince } = request;
     const undoneTxId = until?.$case === 'undoneTxId' ? until.value : undefined;
+    // The kinds of differences are `changed`, `missing` (only the earlier state has the row) and `new`; the default is all.
     const kinds = request.kinds.length === 0 ? [...rowKinds] : request.kinds;
     const page = new RowPage(Math.min(request.maxRows, maxPageLength));
     const answer = { ...emptyResponse, progress: undefined, pastTxId: copy.txId, tables: [...emptyResponse.tables] };
@@ -113,13 +114,17 @@ export class RowRecovery {
         columns,
         kinds,
         maxRows: Math.min(request.maxRows, maxPageLength) + 1,
+        // With `writes`, the comparison also returns the statements that copy the rows back.
         writes: begin !== undefined,
       },
       past: {
         undoneTxId,
+        // `skipRows` is the number of differing rows on earlier pages.
         skipRows,
+        // Rows that a transaction after this one has changed are conflicts, and are not copied back.
         unchangedSinceTxId: unchangedSince || undoneTxId,
         end: copy.hash && { txId: copy.txId, hash: copy.hash },
+        // `names` maps the earlier names of tables to their present ones, if any were renamed.
         names: copy.names,
       },
     };
@@ -146,7 +151,9 @@ export class RowRecovery {
   ): Promise<Answer> {
     const managedDatabase = requestedDatabase(this.#node, name);
     return managedDatabase.use((database) => {
+      // `requireContent` returns the id of the database, and throws for a replica that has not received its content yet.
       const databaseId = Buffer.from(database.requireContent()).toString('hex');
+      // `targets` are the URLs of the backups, and `seal.key` is their encryption key, if they have one.
       const { targets } = managedDatabase.backup;
       const source = { database: name, databaseId, file: database.filePath, targets, key: this.#node.backups.seal.key };
       return action(source, database, managedDatabase);

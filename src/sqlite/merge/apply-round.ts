@@ -143,6 +143,7 @@ export class ApplyRound {
     const others: string[] = [];
     for (const id of rows) {
       const row = inserted.get(id);
+      // A pending row keeps its local content, and is overwritten once the hub has merged its write.
       if (this.#context.pending.postponeIfPending(id)) {
         continue;
       }
@@ -316,6 +317,7 @@ export class ApplyRound {
   #hubTable(table: TableShape): Parameters<typeof readRows>[1] {
     return {
       ...this.#localRowsFromHub(table),
+      // A publication or collection (`published`) reads its source through TEMP views, which show only what it should contain.
       schema: this.#context.snapshot.published === undefined ? 'main' : 'temp',
     };
   }
@@ -361,6 +363,7 @@ export class ApplyRound {
       skipped.push(
         ...(location !== undefined && this.#context.pending.has(id) ? this.#sameKeyRows.hubRowsForLocalRow(id) : []),
       );
+      // If the row is pending, it follows the hub from now on, until a client changes it again.
       this.#context.pending.markDisplaced(id);
       if (location !== undefined) {
         this.#planOverwrite(id, location, deferred);
@@ -392,6 +395,7 @@ export class ApplyRound {
       this.#delete(table, local);
     }
     if (row === undefined) {
+      // On a subscriber, which has only a subset of the hub, the row may still exist on the hub, so its key must not be assigned again.
       retireKey(this.#context, table, key);
     } else {
       this.#trackWrittenChild(id, table);

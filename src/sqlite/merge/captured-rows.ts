@@ -64,6 +64,7 @@ export function retireKey(
   table: TableShape,
   [key]: readonly StoredValue[],
 ): void {
+  // A subscriber has the definition of its publication (`publicationTable`), but is no publication itself.
   const isSubscriber = connection.catalogue.current.tables.has(publicationTable) && snapshot.published === undefined;
   if (isSubscriber && connection.capture.keyBlocks?.retireKey(table, key)) {
     connection.markSequenceChanged(table.name);
@@ -199,6 +200,7 @@ export class CapturedRows {
       prepared = {
         writer: new TableWriter(db, table),
         reader: new RowReader(db, table),
+        // The tables that a write to this one can change, including by foreign-key actions. Their changes must all be captured.
         writes: internalWriteSet(catalogue.current, table, allDependentsOf(table, catalogue.current)),
         hasDependents: dependentsOf(table, catalogue.current).length > 0,
       };

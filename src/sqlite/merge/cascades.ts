@@ -41,6 +41,7 @@ export class CascadeTracker {
       }
       return undefined;
     }
+    // The conflict log stores values as JSON objects by column name, which the `readable…` functions produce.
     const key = readableValues(table.keyColumns, change.key);
     const conflict = { table: table.name, key, rule: 'foreign key' };
     if (change.kind === rowItems.delete) {

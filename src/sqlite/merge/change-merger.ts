@@ -130,6 +130,7 @@ export class ChangeMerger {
     if (this.#skippedChanges.has(change) || this.#cascades.consumeAppliedUpdate({ table, change })) {
       return undefined;
     }
+    // The table may have been rebuilt since the member wrote this, so the rowid may belong to another row now.
     if (change.rowidMayHaveChanged) {
       return this.#applyWithoutMerging(table, change);
     }
@@ -217,6 +218,7 @@ export class ChangeMerger {
   #mergeUpdate(table: TableShape, change: MergedChange, unseen: UnseenChanges | undefined): QuorateError | undefined {
     const current = this.#hubRow(table, change);
     const { key, rowid, isReinserted: isRewritten } = change;
+    // `isRewritten`: the member has deleted the row and inserted it again. `isReplaced`: others have, so the key names another row now.
     if (isRewritten && current === undefined) {
       return this.#apply(table, { ...wholeRowChange(rowItems.insert, { key, values: change.after }), rowid });
     }
@@ -437,6 +439,7 @@ export class ChangeMerger {
     if (isDeletion && current === undefined) {
       return;
     }
+    // For columns with the rule `sum`, the conflict stores the amount that was added instead of the absolute value.
     const differences =
       current &&
       this.#resolver.sumDeltas(

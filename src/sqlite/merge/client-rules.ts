@@ -54,6 +54,7 @@ export class ClientRules {
 
   /** @throws QuorateError UNSUPPORTED_STATEMENT */
   checkSchema(client: ClientTransaction | undefined, before: SchemaSnapshot, after: SchemaSnapshot): void {
+    // `isMerging` is true for a transaction that imports rows or merges those of another primary; these rules do not apply to it.
     if (client?.isMerging === false) {
       this.#refuseIfReadOnly();
       checkSchemaChange(this.#part, before, after);
@@ -123,6 +124,7 @@ function unsupported(message: string, options: ConstructorParameters<typeof Quor
  */
 function checkSchemaChange(part: MultiPart, before: SchemaSnapshot, after: SchemaSnapshot): void {
   if (part.kind === 'member' && !after.rows.equals(before.rows)) {
+    // A member with this table, `quorate_publication`, is a subscriber.
     throw before.tables.has(publicationTable)
       ? unsupported('this database takes its schema from a publication', {
           hint: 'Change the schema on the server of the publication. The change then arrives here.',
@@ -303,6 +305,7 @@ class SubscriptionCheck {
     const { publication, schema, rows } = this.#read();
     for (const { table, change } of rowChanges(operations)) {
       const shape = schema.tables.get(table.name);
+      // The tables named `quorate_…` are reserved: a subscriber may only mark a conflict as applied.
       if (shape !== undefined && isReservedChange(shape, change)) {
         throw unsupported(`a subscriber cannot change ${table.name}`, {
           hint: `Change it on the server of ${publication.source}.`,
@@ -338,6 +341,7 @@ class SubscriptionCheck {
         return false;
       }
     };
+    // `through` names a parent table: a row is published only if its foreign-key parent there is.
     const tables = publication.tables.map(({ name, where, through }) => {
       return { name, through, where: canEvaluateLocally({ name, where }) ? where : undefined };
     });

@@ -120,6 +120,7 @@ export function markStaleConflictRowids(
   { catalogue, run }: Pick<MergeConnection, 'catalogue' | 'run'>,
   table: TableShape,
 ): void {
+  // In the JSON key of each conflict, the name of the rowid is replaced by `formerRowid`, which matches no column.
   const path = quoteString(`$.${table.keyColumns[0]?.name}`);
   if (catalogue.current.tables.has('quorate_conflicts')) {
     run({
@@ -155,6 +156,7 @@ export function withPrimaryKeyValues(
   key: readonly StoredValue[],
   values: ReadableRow,
 ): ReadableRow {
+  // `stored` is set if the table has a hidden rowid, but is merged by its primary key.
   return table.stored === undefined ? values : { ...readableValues(table.keyColumns, key), ...values };
 }
 

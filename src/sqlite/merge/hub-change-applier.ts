@@ -151,6 +151,7 @@ export class HubChangeApplier implements Disposable {
     const mergedTxId = this.#mergedTxId(before, snapshot, termStarts);
     const mergedAtEnd = { txId: mergedTxId, term: termAt(mergedTxId, termStarts) };
     const { isLogTruncated, hubMayLackChanges } = this.#checkLogCoverage(before, snapshot);
+    // `hub.publication` is set only when a publication gets a new definition.
     const mustCompareAllRows = isLogTruncated || hub.publication !== undefined || hub.comparesAllRows;
     const start = rest ? resumeRound(rest, before) : this.#roundStartOf(before, snapshot, { mustCompareAllRows });
     if (isSnapshotBehind(snapshot, start.reached)) {
@@ -316,6 +317,7 @@ export class HubChangeApplier implements Disposable {
   /** Reads from the hub's log which rows have changed since the last round, and releases the pending rows that the hub has merged. */
   #readHubChanges(begin: RoundStart, schema: HubSchemaApplier): ReadChanges {
     const { hub, snapshot, start, mergedBefore, mergedAtEnd, ownHistory } = begin;
+    // Each row counts as `rowBytes` beyond its size. Outside an atomic round, that limits the duration of a transaction with small rows.
     const limits = begin.isAtomic
       ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowIdBytes }
       : { maxBytes: this.#maxBytes, rowBytes: rowCostFraction * this.#maxBytes };
@@ -332,12 +334,14 @@ export class HubChangeApplier implements Disposable {
     });
     const isAtTip = changes === undefined || changes.lastIncluded.txId === snapshot.position.txId;
     const merged = isAtTip ? mergedAtEnd : changes.merged;
+    // No longer pending: the rows that may differ from the hub's, and the primary keys that local writes had deleted or changed.
     const released = {
       rows: this.#pending.release(merged.txId, changes?.alteredTxIds),
       keys: this.#pending.releaseKeys(merged.txId),
     };
     const { collected } = snapshot.published ?? {};
     const changed = changes?.rows ?? new Set();
+    // In a collection (`collected`), the key of each row starts with the name of its source.
     const rows = collected === undefined ? changed : new Set([...changed].map((row) => collected.localRowId(row)));
     return { changes, merged, released, rows };
   }
@@ -364,6 +368,7 @@ export class HubChangeApplier implements Disposable {
         // The definition must be stored with the first rows that depend on it.
         round.compare(comparisonOf([publicationTable]));
       }
+      // Rows of the hub that were skipped because their primary key was pending here are applied first.
       const first = [...round.skippedRowsFor(released, replaced), ...released.rows];
       const isAllApplied = round.apply(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.insertedRows);
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
@@ -383,11 +388,13 @@ export class HubChangeApplier implements Disposable {
         changes === undefined ? positionOf(snapshot) : isAllApplied ? changes.lastIncluded : start.reached;
       const next = { reached, comparison, compared };
       const isComplete = isAllApplied && isCaughtUp(next, snapshot);
+      // Repairs foreign keys: overwrites rows with the hub's content until no applied or pending row lacks its parent.
       round.restoreParents({ isComplete });
       if (isComplete) {
         schema.createIndexesTriggersAndViews((table) => round.overwritePending(table));
         copyMemberPositions(connection, this.#positions, snapshot);
       }
+      // A member logs whole rows for updates in tables with conflict rules, because some rules depend on unchanged columns.
       connection.capture.buffer.fullRowTables = snapshot.published ? new Set() : tablesWithRules(connection);
       return { rows: round.changedRowCount, isAllApplied, next, merged };
     } finally {
@@ -410,6 +417,7 @@ export class HubChangeApplier implements Disposable {
     const { tables } = this.#connection.catalogue.current;
     const isRenamed = changed.size > 0 && [...this.#pending].some((row) => !tables.has(tableOfRowId(row)));
     for (const table of isRenamed ? new Set([...replaced, ...changed]) : replaced) {
+      // The hub will still get the pending rows that disappear here, so new rows must not get their automatic keys.
       round.retirePendingKeys(table);
     }
     return replaced;
@@ -481,7 +489,7 @@ interface RoundStart {
   /** The last transaction of this database that the hub had merged before the round, and at the position of the snapshot. */
   readonly mergedBefore: Position;
   readonly mergedAtEnd: Position;
-  /** The transactions of this database. */
+  /** The last transaction of this database, and where each of its terms starts. */
   readonly ownHistory: ShownHistory;
 }
 
@@ -537,6 +545,7 @@ function copyMemberPositions(
     const before = positions.find(id as Uint8Array) ?? initialMergePosition;
     const after = toStoredMemberPosition(source.lastMergedOf(id as Uint8Array));
     if (!isSamePosition(before, after)) {
+      // `alteredFrom` is the first transaction whose result on the hub counts as different. The time is used only on a hub.
       const altered = { timeMs: 0, timeCounter: 0, alteredFrom: before.merged.txId + 1 };
       capture.buffer.append(operationKinds.merge, positions.updatePosition(id as Uint8Array, before, after, altered));
     }
@@ -596,6 +605,7 @@ function storeCopyProgress(
   const isStored = comparison !== undefined && !comparison.tables.includes(publicationTable);
   const after = comparison?.after && encodeValues(comparison.after).toString('hex');
   const progress = isStored ? JSON.stringify({ reached, compared, tables: comparison.tables, after }) : null;
+  // `publicationTable` holds the definition, with a row for each table. The progress is stored in the first row of the source.
   const first = `"table" = (SELECT min("table") FROM ${publicationTable} WHERE source = ?2)`;
   const condition = `source = ?2 AND ${first} AND progress IS NOT ?1`;
   if (db.prepare(`SELECT ?1 FROM main.${publicationTable} WHERE ${condition}`).get(progress, source) !== undefined) {

@@ -42,7 +42,7 @@ interface ChangeSource {
   readonly isSameSchema: boolean;
   /** Id of this database. */
   readonly databaseId: Uint8Array;
-  /** The transactions of this database. */
+  /** The last transaction of this database, and where each of its terms starts. */
   readonly ownHistory: ShownHistory;
   /** The rows that local transactions have changed and the hub had not merged at the start. */
   readonly pending: Pick<PendingRows, 'has' | 'after'>;
@@ -83,6 +83,7 @@ export class HubChanges {
   /** The changes after a position; undefined if the log does not show them, or the hub has lost the position in a failover. */
   static readAfter(start: Position, source: ChangeSource): HubChanges | undefined {
     const { position, termStarts } = source.snapshot;
+    // `shown` means that the snapshot contains this very transaction: it is neither ahead, nor lost in a failover.
     if (locate(start, { appliedTxId: position.txId, termStarts }) !== 'shown') {
       return undefined;
     }
@@ -166,6 +167,7 @@ export class HubChanges {
     } else if (alteredFrom > 0 && locate({ ...merged, txId: alteredFrom }, ownHistory) === 'shown') {
       throw new Error('only a part of them is lost');
     }
+    // `alteredFrom` is the first merged transaction whose result on the hub differs from the local one; 0 if there is none.
     const from = Math.max(alteredFrom, this.#source.pending.after);
     const through = Math.min(merged.txId, ownHistory.appliedTxId);
     for (let txId = from; alteredFrom > 0 && txId <= through; txId++) {
@@ -349,6 +351,7 @@ export class PendingRows {
       return;
     }
     const { table, change } = this.#schemas.identify(found, this.#reader.withValues(), () => undefined);
+    // `stored` is set if the change was converted from a hidden rowid to the primary key of its row.
     if (table.stored !== undefined && (change.kind === rowItems.delete || isRekeyed(change))) {
       const identity = rowIdentityOf(table, change.key);
       this.#removedKeys.delete(identity);

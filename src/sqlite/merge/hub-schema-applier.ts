@@ -49,6 +49,7 @@ export class HubSchemaApplier {
     if (this.isSameSchema) {
       return new Set();
     }
+    // `published` is set if this database is a publication or a collection (a union of several sources), and not in a member.
     const { published, catalogue: wanted } = this.#snapshot;
     const local = this.#connection.catalogue.current.tables;
     const alterations = published === undefined ? hubAlterStatements : alterationsTo(wanted.current.tables, local);
@@ -104,6 +105,7 @@ export class HubSchemaApplier {
 
   /** Creates the missing indexes, triggers and views. `overwritePendingRows` is called for a table whose rows violate a new index. */
   createIndexesTriggersAndViews(overwritePendingRows: (table: string) => void): void {
+    // A collection (`collected`) has several sources, so it copies the pragmas of none.
     if (this.#snapshot.published?.collected === undefined) {
       this.#applyPragmas();
     }

@@ -101,6 +101,7 @@ export class LastChanges {
    * @param appliedTxId the last transaction of the hub that the member had applied
    */
   unseenChanges(row: string, appliedTxId: number, member: Uint8Array): UnseenChanges | undefined {
+    // `isRefused`: the hub has refused to give this key to a row of the member. `joinedTxId` is 0 unless the row was joined.
     const { seenTxId, joinedTxId, isRefused } = this.#trackMemberChange(row, appliedTxId, member);
     this.#readOlderUntil(() => this.#fromTxId <= seenTxId + 1);
     const changes = this.#rows.get(row);
@@ -407,6 +408,7 @@ export class LastChanges {
         continue;
       }
       const row = found.table.name + logged.slice(table.name.length);
+      // `same`: the member wrote values that the hub had already. `inserted`: its insert became an update. Otherwise its view of the row.
       if (content.kind === 'same') {
         const columns = content.columns.map((column) => this.#reader.positionOf(found, column));
         appendRowHistory(rows, row, historyOfColumnWrite(recordStamp, columns));
@@ -442,5 +444,6 @@ function isWrittenBy(member: Uint8Array, change: WriteStamp | undefined): boolea
 }
 
 function referenceOf({ name, keyedByPrimaryKey, keyColumns, valueColumns }: TableShape): TableReference {
+  // `shadow` marks the tables that store the content of virtual tables, which a hub cannot have.
   return { name, keyedByPrimaryKey, shadow: false, keyCount: keyColumns.length, valueCount: valueColumns.length };
 }

@@ -85,6 +85,7 @@ export function* notesIn(operations: Uint8Array): Generator<MergeNote> {
     return;
   }
   const reader = new ByteReader(payload);
+  // Skips the merge positions, which precede the notes.
   decodeMerge(reader);
   while (!reader.isAtEnd) {
     const note = new ByteReader(reader.sizedView());
@@ -99,6 +100,7 @@ function readNote(reader: ByteReader, kind: NoteContent['kind']): MergeNote {
   const table = {
     name: reader.name(),
     keyedByPrimaryKey: (reader.byte() & tableFlags.keyedByPrimaryKey) !== 0,
+    // A note never concerns a shadow table, in which SQLite stores the content of a virtual table.
     shadow: false,
     keyCount: reader.varint(),
     valueCount: reader.varint(),

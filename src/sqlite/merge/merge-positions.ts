@@ -224,6 +224,7 @@ export function lastMergedTxId(
  * transactions.
  */
 export function lastSharedTxId(position: Position, history: ShownHistory): number {
+  // `replaced` means that the transaction at `position` was lost in a failover.
   const next =
     locate(position, history) === 'replaced' ? history.termStarts.find(({ term }) => term > position.term) : undefined;
   return next === undefined ? position.txId : Math.min(position.txId, next.txId - 1);

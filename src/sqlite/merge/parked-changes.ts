@@ -109,6 +109,7 @@ export function swapUniqueValues(
     // The record may have been written when the table had fewer columns.
     const table = catalogue.current.tables.get(memberTable.name) ?? memberTable;
     const changed = change.changedColumns.map((column) => positionIn(table, memberTable, column));
+    // This is the key by which the log identifies the row: its hidden rowid, if the change names it by a primary key beside that.
     const key = rows.storedKey(memberTable, change.key);
     return { table, ...rowBeforeAndAfter(key && rows.read(table, key), { ...change, changedColumns: changed }) };
   });

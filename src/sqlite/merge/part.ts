@@ -69,6 +69,7 @@ export function readMultiPart(db: DatabaseSync, { name, databaseId } = unknownId
   // Subscribers that write have the definition of the publication, too.
   const source = publicationSource(db);
   if (slot !== null || Number(hasPulledFromHub) === 1) {
+    // `slot` selects the ranges from which it takes automatic keys. `hub` is the name of the hub's replica on the same node.
     return { kind: 'member', slot: Number(slot ?? 0), hub: hubReplicaNameOf(name), isSubscriber: source !== undefined };
   }
   if (source !== undefined) {
@@ -132,6 +133,7 @@ export function initializeMemberFile(file: string, { source, position, lastKeys 
     // The copy contains the hub's positions of the other members, which do not apply to this one.
     db.exec(`DELETE FROM main.${mergeProgressTable}`);
     const { txId, term } = new StateTable(db).read();
+    // `merged` is the last applied transaction of the hub, and `own` the last local one that the hub has.
     new MergePositions(db).set(source, { merged: position, own: { txId, term } });
     for (const { table, key } of lastKeys) {
       raiseSequence(db, table, key);

@@ -55,6 +55,7 @@ export class PrivateSchema {
     this.#catalogue = catalogue;
     this.#keyBlocks = keys;
     this.#savepoints = savepoints;
+    // With `triggersPragma` (`PRAGMA quorate_triggers`), a client switches the triggers off for the rest of its transaction.
     db.function(isClientFunctionName, () => Number(this.#isClientStatement && !appliedPragmas.has(triggersPragma)));
   }
 

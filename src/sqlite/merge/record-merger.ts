@@ -266,6 +266,7 @@ export class RecordMerger {
   merge(databaseId: Uint8Array, records: readonly MemberRecord[], now: ChangeTime): void {
     const { buffer } = this.#connection.capture;
     this.#dropNotes();
+    // The first of these transactions whose result on the hub differs from the member's; 0 if there is none.
     let alteredFrom = 0;
     for (const record of records) {
       const start = buffer.length;

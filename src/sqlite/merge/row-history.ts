@@ -92,6 +92,7 @@ export class RowHistoryReader {
       ) {
         continue;
       }
+      // Beside a hidden rowid, the primary key is among the values, so these must be decoded. `formerLayout` is the table before a rebuild.
       const withValues = primaryKeyShape(translated.formerLayout ?? translated.table) && this.#reader.withValues();
       const { table, change: row } =
         withValues === undefined
@@ -167,6 +168,7 @@ export class RowHistoryReader {
 export function writeStampOf({ txId, timeMs, timeCounter, operations }: SourceRecord): WriteStamp {
   const logged = { timeMs, timeCounter };
   const payload = mergePayload(operations);
+  // The `merge` operation of a record has the id of the member (`source`), and the time of its transaction.
   const { source = undefined, time = logged } = payload === undefined ? {} : decodeMerge(new ByteReader(payload));
   return { txId, ...time, memberId: source, loggedAt: logged };
 }

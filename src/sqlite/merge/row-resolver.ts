@@ -130,6 +130,7 @@ export class RowResolver {
     }
     const has = (column: number) => found.hasColumn(this.#currentColumnPosition(table, column));
     const columns = kind === rowItems.update ? changedColumns : allColumns(table);
+    // `isReplaced`: others have deleted the row, and another one has its key now. `isKeyCreated`: they have given a row this key.
     return found.isReplaced || found.isKeyCreated || columns.some(has) ? { ...found, hasColumn: has } : undefined;
   }
 
@@ -148,6 +149,7 @@ export class RowResolver {
     if (newRow !== undefined) {
       this.#lastChanges.trackRekey(rowIdentityOf(table, change.key), newRow, time, databaseId);
     } else if (change.isReinserted && seenTxId !== undefined) {
+      // The member has deleted the row and inserted it again, so concurrent deletions by others must conflict with this update.
       this.#lastChanges.trackReinsert(rowIdentityOf(table, change.key), seenTxId, databaseId, time);
     }
   }
@@ -480,7 +482,7 @@ function groupColumns(rules: readonly ResolverRow[], groupingRules: readonly str
 export function tablesWithRules({ db, catalogue }: Pick<MergeConnection, 'db' | 'catalogue'>): ReadonlySet<string> {
   const { tables } = catalogue.current;
   if (tables.has(publicationTable)) {
-    // A subscriber does not know the hub's rules, so it must assume that every table has some.
+    // A member with this table is a subscriber, with a subset of the hub. It does not know the hub's rules, so any table may have some.
     return new Set(tables.keys());
   }
   if (!tables.has(resolversTable)) {

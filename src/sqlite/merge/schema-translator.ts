@@ -96,7 +96,7 @@ export class SchemaTranslator {
   #lastLookup: (SchemaReference & { readonly reference: TableReference; readonly found: TranslatedTable }) | undefined;
   #cachedSchema: SchemaSnapshot | undefined;
   readonly #tables = new Map<string, TranslatedTable>();
-  /** See `SchemaHistory.changeCountsSince`. */
+  /** For each schema hash, the ages at which the schema had that hash. */
   readonly #ages = new Map<bigint, readonly number[]>();
   readonly #uniqueColumns = new Map<TableShape, ReadonlySet<number>>();
   /** The schema has not changed after this transaction. */
@@ -252,6 +252,7 @@ export class SchemaTranslator {
     if (age === undefined) {
       return { table: current.tables.get(name), sql: undefined, renames: [] };
     }
+    // The successor says what became of the table in the last `age` schema changes; it has no name if the table was dropped.
     const { name: next, renames, isRebuilt } = this.#schemaHistory.successorOf(age, name);
     const table = [...current.tables.values()].find(({ foldedName }) => foldedName === foldCase(next ?? ''));
     return { table, sql: this.#schemaHistory.tablesAt(hash, current)?.get(name), renames, isRebuilt };
@@ -279,7 +280,7 @@ interface CurrentTable extends PastTable {
   readonly isRebuilt?: boolean | undefined;
 }
 
-/** See `FormerRows.valuesOf`. */
+/** Finds in the hub's log the values that the row of an update had before a rebuild renumbered it. */
 type FormerValues = (table: TableShape, update: RowChange) => ReadableRow | undefined;
 
 interface IdentifiedChange {
@@ -392,6 +393,7 @@ function withMovedKey(before: TableShape, table: TableShape, renames: readonly C
     return {};
   }
   const positions = valueColumns.map(({ name }) => names.indexOf(name));
+  // `stored` is set if the table has a hidden rowid. The log then has its primary key among the value columns, at `keyPositions`.
   const kept = [...positions, ...(formerShape.stored?.keyPositions ?? [])];
   return {
     table: { ...table, valueColumns },

@@ -136,6 +136,7 @@ export class SubscriberLimits {
     return changes.filter((one) => {
       const { table, change } = one;
       const refusals = keysOfChange(change).map((key) => this.refusalOf(table, key));
+      // The tables named `quorate_…` are reserved: a subscriber may only mark a conflict as applied.
       const isRefused = isReservedChange(table, change) || refusals.some((refusal) => refusal !== undefined);
       if (isRefused) {
         conflicts.push(refusedChangeConflict(one, refusals[0]));
@@ -161,6 +162,7 @@ export class SubscriberLimits {
   /** Redacts a conflict and marks it as visible to subscribers, unless its rule is one that only the hub shows. */
   redact(conflict: Conflict): Conflict {
     const { name, publication } = this.#scope;
+    // Subscribers get the conflicts that have the tag of their publication, which is its name and a hash of its definition.
     return hiddenRules.has(conflict.rule)
       ? conflict
       : { ...conflict, rule: this.#redactedRule(conflict), publication: conflictTagOf(name, publication) };

@@ -279,6 +279,7 @@ export class CollectedContent implements PublicationContext, CollectionContext, 
     const { db: collection, catalogue } = this.#collection;
     const stored = storedTables(collection);
     const isOfThisSource = (table: CollectedTable) => table.source === this.source;
+    // With `empty`, the source keeps its stored tables but has no rows. With `removed`, it loses its tables, too.
     const tables =
       this.#transition === undefined
         ? collectedTables(this.source, source)

@@ -86,6 +86,7 @@ function resolveTable(
   found: readonly SourceTable[],
 ): SourceTable {
   const { name, columns, where, through } = published;
+  // `publicationTable` is reserved for the publication's own definition, so a table of that name in the source cannot be published.
   const shape = [...catalogue.current.tables.values()].find(
     ({ foldedName }) => foldedName === foldCase(name) && foldedName !== publicationTable,
   );

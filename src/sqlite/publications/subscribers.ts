@@ -64,6 +64,7 @@ export function withSubscriberTables(name: string, publication: Publication): Pu
  * that are no longer published.
  */
 export function conflictTagOf(name: string, { tables }: Publication): string {
+  // `through` names a parent table: a row is published only if its foreign-key parent there is.
   const definitionJson = ({ name: table, columns, where, through }: PublishedTable) =>
     JSON.stringify([table, columns ?? null, where ?? null, through ?? null]);
   const published = tables.filter((table) => !subscriberTables.has(table.name)).map(definitionJson);

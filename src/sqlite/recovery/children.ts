@@ -44,6 +44,7 @@ export function addChildRows(chosenByTable: ReadonlyMap<string, ChosenRows>): vo
     const { child, rule } = reference;
     // The key was used again after the deletion, or the row was given to another parent before it.
     const isSameChild = rule.columns.map((name) => `${liveRowAlias}.${name} IS ${copyRowAlias}.${name}`).join(' AND ');
+    // Rows of the kind `kept` are only counted, and stay as they are.
     child.addChanged(
       new Set(child.pair.columns),
       `NOT (${isSameChild}) AND ${refersToChosenParentSql(reference, 'missing')}`,
@@ -54,6 +55,7 @@ export function addChildRows(chosenByTable: ReadonlyMap<string, ChosenRows>): vo
   for (const reference of references.filter(({ rule }) => rule.onDelete.startsWith('SET'))) {
     const { child, rule } = reference;
     const columns = new Set(child.pair.columns.filter(({ sql }) => rule.columns.includes(sql)));
+    // A child whose reference was reset by ON DELETE SET … is `unlinked`: only its foreign-key columns are copied back.
     const wasResetSql = [...columns].map(({ sql, defaultSql }) => {
       return `${liveRowAlias}.${sql} IS ${rule.onDelete === 'SET NULL' ? 'NULL' : `(${defaultSql})`}`;
     });

@@ -55,6 +55,7 @@ const maxConcatArguments = 100;
 /** The differing rows of one table, as a TEMP table of their keys. SQLite moves it to disk when it is large. */
 export class ChosenRows {
   readonly pair: TablePair;
+  /** Tells from the log which rows of both sides are the same, although keys can change or be used again. */
   readonly history: RowHistory;
   /**
    * The TEMP table. Its columns `k0`, `k1` … are the key, `o0`, `o1` … the key in the copy; `later` is the number of a later transaction

@@ -53,6 +53,7 @@ export class LaterChanges {
     this.#pair = pair;
     this.#tempTable = `temp._quorate_later_${number}`;
     this.#undoneColumns = isUndo ? new Set() : undefined;
+    // `logKey` has the columns by which the log identifies a row, often the rowid.
     const { live } = pair.logKey;
     const keys = keyColumnNames('k', live);
     db.exec(`CREATE TABLE ${this.#tempTable} (${keys}, ${markColumns}, content, PRIMARY KEY (${keys}))`);
@@ -142,6 +143,7 @@ export class LaterChanges {
 
   /** Marks the chosen rows that a later transaction has changed. */
   markConflicts(chosen: string): void {
+    // Rows that are `changed`, or `unlinked` (reset by ON DELETE SET …), get back only some columns, so only a `clash` is a conflict.
     const changed = `iif(chosen.kind IN ('changed', 'unlinked'), ${marksAlias}.clash, ${marksAlias}.later)`;
     const rowConflict = `nullif(max(coalesce(${changed}, 0), coalesce(${marksAlias}.gone, 0)), 0)`;
     const live = this.#selectMarksSql('live', `max(coalesce(${rowConflict}, 0), coalesce(${marksAlias}.added, 0))`);

@@ -37,6 +37,7 @@ export interface RowChoice {
   readonly requiresRowOnlyCondition?: boolean | undefined;
   /** Compare only these columns of rows that both sides have. Empty for all. */
   readonly columns: readonly string[];
+  /** The kinds of differences to choose. */
   readonly kinds: readonly RowKind[];
 }
 
@@ -221,6 +222,7 @@ export class RowComparison implements Disposable {
       const groups = rows.allGroups();
       const count = (...kinds: Difference[]) =>
         countRows(groups, (candidate) => !candidate.isConflict && kinds.includes(candidate.kind));
+      // `unlinked` rows have lost their reference by ON DELETE SET NULL or SET DEFAULT. A `replaced` row is new, with a missing row's key.
       const counts = {
         changed: count('changed', 'unlinked'),
         missing: count('missing', 'replaced'),

@@ -88,6 +88,7 @@ export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowCompar
     // A child whose key refers to its parent must get its own key back before it can follow the parent.
     for (const table of phase === 'rename' ? orderedTables.toReversed() : orderedTables) {
       for (const write of table[phase]()) {
+        // These phases may leave temporary values, so from then on the transaction must not end with a statement of this loop.
         unfinished ||= phase === 'check' || phase === 'free';
         yield { ...write, unfinished };
       }

@@ -46,6 +46,7 @@ export class TableWrites {
     const cascadingColumns = new Set(
       this.#chosenRows.pair.foreignKeys.flatMap((rule) => (rule.changesOnParentUpdate ? rule.columns : [])),
     );
+    // Both sides have the rows of these kinds: `changed`, `replaced` (another row has the key) and `unlinked` (reset by ON DELETE SET …).
     yield* this.#setInterimValues(
       [...cascadingColumns],
       ({ sql }) => `${this.#quotedTable}.${sql}`,
@@ -82,6 +83,7 @@ export class TableWrites {
    * back.
    */
   #placeholder({ sql, isNullable, freshValue }: PairedColumn): string {
+    // `freshValue` is SQL for a random value of the column's type.
     return isNullable && !this.#referencedColumns.has(sql) ? 'NULL' : freshValue;
   }
 

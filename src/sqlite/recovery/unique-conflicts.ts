@@ -21,6 +21,7 @@ const otherRowAlias = '_quorate_other';
  */
 export function requireNoUniqueConflicts(db: DatabaseSync, rows: ChosenRows): void {
   for (const columns of rows.pair.isDropped ? [] : uniqueIndexes(db, rows.pair.name)) {
+    // `new` rows are deleted and `kept` rows stay as they are, so neither gets a value back.
     for (const group of rows.restorableGroups().filter(({ kind }) => kind !== 'new' && kind !== 'kept')) {
       const conflict = db.prepare(conflictQuerySql(rows, group, columns)).get();
       if (conflict !== undefined) {
@@ -60,6 +61,7 @@ function conflictQuerySql(
     names
       .map((column, i) => `${quoteString(`${pair.keyNames[i]} = `)} || quote(${alias}.${column})`)
       .join(` || ', ' || `);
+  // In the TEMP table of chosen rows, `mask` says which columns differ, and `later` is set if a later transaction has changed the row.
   const isChosen = `SELECT 1 FROM ${tempTable} AS one WHERE ${keyMatchesSql('one', keyColumnNames('k', pair.liveKey), otherRowAlias, pair.liveKey)} AND one.kind <> 'kept' AND one.later IS NULL`;
   return `SELECT ${keyDescriptionSql(otherRowAlias, pair.liveKey)} AS holder, ${keyDescriptionSql(copyRowAlias, pair.copyKey)} AS chosen
     FROM ${tempTable} AS chosen ${joinSideSql(pair, 'copy', 'chosen')} ${kind === 'missing' ? '' : joinSideSql(pair, 'live', 'chosen')}

@@ -89,6 +89,7 @@ export function mergeAndCheck(hub: MergeNode, member: MergeNode, record: SourceR
   const before = new Map([...changed.keys()].map((id) => [id, read(id)]));
   const last = Number(db.prepare('SELECT max(id) AS id FROM quorate_conflicts').get()?.['id'] ?? 0);
   const tip = hub.lastTxId;
+  // `seen` is the last position of the hub that the member had pulled; `received` has its time converted to the hub's clock.
   const { seen, ...received } = hub.toReceivedRecord(member, record);
   const time = isLater(received, hub.now) ? hub.now : received;
   const seenTxId = seen?.txId ?? Number.POSITIVE_INFINITY;

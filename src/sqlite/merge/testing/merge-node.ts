@@ -287,6 +287,7 @@ export class MergeNode implements RecordHistory, NodeCopy, Disposable {
     this.#applier = undefined;
     this.#merger = undefined;
     if (this.slot !== 0) {
+      // A member logs whole rows for updates in tables with conflict rules, because some rules depend on unchanged columns.
       this.connection.logFullRows(tablesWithRules(this.connection.mergeConnection));
     }
   }

@@ -18,6 +18,7 @@ export class Trio implements Disposable {
 
   constructor(schema: readonly string[]) {
     const clock = () => this.#nowMs;
+    // Each database has a slot, the number that selects its ranges of automatic keys. The hub has slot 0.
     this.hub = new MergeNode(path.join(this.#directory, 'hub'), 0, clock);
     this.write(this.hub, membersTableSql, conflictsTableSql, resolversTableSql, ...schema);
     const join = (name: string, slot: number) => {

@@ -79,6 +79,7 @@ export class MergeWorld implements Disposable {
     const file = path.join(directory, 'hub');
     const first = this.#newMembers(this.#random.pick([2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 4, 5]));
     this.#createFile(file, first.map(registrationOf));
+    // Each database has a slot, the number that selects its ranges of automatic keys. The hub has slot 0.
     this.#hub = new MergeNode(file, 0, this.#clock());
     this.#hub.rowFunction = largestValueResolver;
     this.#hub.startTerm();
@@ -318,6 +319,7 @@ export class MergeWorld implements Disposable {
 
   #pull(member: Member, hub: NodeCopy): void {
     const { node } = member;
+    // The pending rows have local writes that the hub has not merged. A pull may overwrite them only to satisfy a constraint.
     const pending = new PendingRows(node, new SchemaTranslator(node.connection.mergeConnection));
     pending.readLog(node.lastTxIdMergedBy(this.#hub));
     const isSameSchema = node.connection.schemaHash === this.#hub.connection.schemaHash;

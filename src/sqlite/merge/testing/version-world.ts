@@ -16,7 +16,7 @@ type Value = string | null;
 
 /** One write of one value. */
 interface Version {
-  /** Slot of the node. */
+  /** Number of the node that wrote it: 0 for the hub, 1 or 2 for a member. */
   readonly writerSlot: number;
   readonly atMs: number;
   readonly value: Value;
