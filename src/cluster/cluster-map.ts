@@ -274,6 +274,7 @@ export class ClusterMap implements Disposable {
 }
 
 function isKeptInMap(key: string): boolean {
+  // The journal is a group's history of elections, which is read on demand.
   return key.startsWith(groupsPrefix)
     ? splitGroupKey(key).name !== journalKey
     : nodePrefixes.some((prefix) => key.startsWith(prefix));

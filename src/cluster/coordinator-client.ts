@@ -44,6 +44,7 @@ export async function openCoordinator(
       const directory = requireOption(settings.coordinatorDir, 'local', 'coordinator-dir');
       return new CoordinatorClient(await LocalCoordinator.open({ directory, timeoutMs }, runtime), runtime);
     }
+    // `managed` is an etcd that the nodes run themselves; `etcd` is one that somebody else operates.
     case 'managed':
     case 'etcd':
       return new CoordinatorClient(openEtcd(settings, runtime, managed), runtime);

@@ -250,6 +250,7 @@ interface MemberAnswer {
 
 /** Whether the candidate is the last primary of a group that was idle. */
 function continuesAfterIdle({ kind, state, self }: CandidacyContext): boolean {
+  // `planned` is set only while a primary hands its role to another member.
   return kind === 'switchover' && state.planned === undefined && state.leader?.nodeId === self.nodeId;
 }
 
@@ -264,6 +265,7 @@ function hasData({ member, view }: MemberAnswer): boolean {
 export function termBaseAbove(promisedTerm: number, { config, revisions }: GroupState): number {
   const termBase = config?.termBase ?? 0;
   const isAbove = termBase + Math.max(...Object.values(revisions)) >= promisedTerm;
+  // `recoveryTermGap` is a jump large enough to pass all terms that a lost coordinator or lost members may have used.
   return isAbove ? termBase : promisedTerm + recoveryTermGap;
 }
 
@@ -639,6 +641,7 @@ class Election {
     if (this.#acquiredRevision === undefined) {
       return;
     }
+    // `idleAt` is the last transaction of a primary that resigned because nobody used the database.
     const idleAt = state.leader?.idleAt ?? (continuesAfterIdle(this.#context) ? local.position()?.durable : undefined);
     const heartbeat = {
       nodeId: self.nodeId,

@@ -64,6 +64,7 @@ export class EtcdCoordinator implements Coordinator {
   }
 
   async keys(prefix: string): Promise<string[]> {
+    // To etcd, a limit of 0 means no limit.
     const { kvs } = await this.#readRange({ ...keyRange(this.#prefix + prefix), limit: 0n, keysOnly: true });
     return kvs.map(({ key }) => key.toString().slice(this.#prefix.length));
   }
@@ -141,6 +142,7 @@ export class EtcdCoordinator implements Coordinator {
     if (isQuorateError(error)) {
       return error;
     }
+    // `elsewhere` is a failure that another member might not have, such as a timeout. The commit may then have been applied.
     const inDoubt = failureKind(error) === 'elsewhere';
     if (inDoubt) {
       this.#session.switchFrom(member);

@@ -98,6 +98,7 @@ export class EtcdMirror implements Disposable {
     this.#keyRange = keyRange(rootPrefix + prefix);
     this.#schedule = new Schedule(runtime.timers);
     this.#backoff = createBackoff(runtime.random, initialRetryMs, maxRetryMs);
+    // The watch moves along when the session fails over to another member.
     this.#switchSubscription = session.onSwitch(() => this.#reopenWatch());
     void this.#connect();
   }
@@ -193,6 +194,7 @@ export class EtcdMirror implements Disposable {
       key: nextKey,
       rangeEnd: this.#keyRange.rangeEnd,
       limit: BigInt(this.#entriesPerPage),
+      // Revision 0 reads the newest state. Later pages use the revision of the first.
       revision: position?.revision ?? 0n,
     });
     const { session, rootPrefix } = this.#options;
@@ -270,6 +272,7 @@ export class EtcdMirror implements Disposable {
         this.#reopenWatch();
       }
     };
+    // `within` does nothing if the timer named 'lag' is already set, so further commits do not postpone the check.
     this.#schedule.within(delayMs, check, 'lag');
   }
 

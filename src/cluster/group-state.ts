@@ -21,9 +21,11 @@ const memberSchema = v.looseObject({
   zone: textSchema,
   priority: v.pipe(v.number(), v.safeInteger()),
   nofailover: v.boolean(),
+  // The member's acknowledgements do not count, and it cannot become primary.
   nosync: v.boolean(),
   witness: v.boolean(),
   learner: v.boolean(),
+  // Set on a learner (a member without a vote) that had a vote until its folder was rolled back.
   hasForgotten: v.optional(v.boolean()),
 });
 
@@ -38,18 +40,22 @@ const ackLevelSchema = v.variant('kind', [
 export const groupConfigSchema = v.looseObject({
   database: textSchema,
   databaseId: textSchema,
+  // Added to a revision of the coordinator to get a term.
   termBase: count,
   members: v.pipe(v.array(memberSchema), v.maxLength(100)),
   acks: v.looseObject({
     level: ackLevelSchema,
+    // What writes do while too few members can acknowledge them.
     whenShort: v.picklist(['block', 'degrade']),
     degradeAfterMs: v.number(),
     timeoutMs: v.number(),
   }),
   failover: v.looseObject({ automatic: v.boolean(), maxLag: v.optional(count), leaseMs: count }),
   pausedUntilMs: v.optional(v.number()),
+  // Only in the group of `systemdb`: whether new databases get a group with the same members and rules.
   newDatabases: v.optional(v.boolean()),
   deleted: v.optional(v.boolean()),
+  // Set when the group continues in another coordinator, with these values.
   moved: v.optional(v.object({ automatic: v.boolean(), termBase: count })),
 });
 

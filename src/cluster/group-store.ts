@@ -261,6 +261,7 @@ export class GroupStore {
       if (self.witness || (self.learner && localDatabaseId !== config.databaseId)) {
         return false;
       }
+      // The survivor must be electable, and its acknowledgements must count, whatever its options were.
       const members = [{ ...asVotingMember(self), nofailover: false, nosync: false }];
       const termBase = config.termBase + revisions.term + recoveryTermGap;
       const acks = withoutFixedAcks(config);
@@ -297,6 +298,7 @@ export class GroupStore {
       if (config === undefined || !members.some(countsForAcks)) {
         return false;
       }
+      // `holders` is the write quorum, and `dataMembers` the number of members that count towards it.
       const { holders, dataMembers } = computeQuorumSizes({ ...config, members });
       const acks = holders > dataMembers ? withoutFixedAcks(config) : config.acks;
       if (await this.updateConfig(state, { ...config, members, acks })) {

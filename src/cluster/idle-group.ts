@@ -27,6 +27,7 @@ const usageQueryTimeoutMs = 1_000;
  * member can take over without loss only because the resignation names the last transaction.
  */
 export function needsIdlePosition(config: GroupConfig): boolean {
+  // `holders` is the write quorum including the primary, and `dataMembers` the number of members that count towards it.
   const { holders, dataMembers } = computeQuorumSizes(config);
   return holders === 1 && dataMembers > 1;
 }
@@ -75,6 +76,7 @@ export class IdleGroup {
   /** Calls `onIdle` once if the group is idle and this member has all its transactions. Returns whether the database is being closed. */
   closeIfIdle(state: GroupState): boolean {
     const { local, onIdle } = this.#options;
+    // `idleAt` is the last transaction of a primary that resigned because nobody used the database.
     const idleAt = state.leader?.idleAt;
     if (onIdle === undefined || idleAt === undefined || local?.isOpen !== true) {
       this.#isClosing = false;
@@ -89,6 +91,7 @@ export class IdleGroup {
   async isUsedByOthers({ members }: GroupConfig, unusedMs: number): Promise<boolean> {
     const { peers, database, nodeId, runtime } = this.#options;
     const isUsedBy = async (member: GroupMember) => {
+      // With 'status', the member answers without opening an idle database.
       const call = peers.requestView(member, database, 'status');
       const answer = answerInTime(runtime.timers, usageQueryTimeoutMs, `the answer of ${member.name}`, call);
       // A member that does not answer counts as not using the database, and wakes the group when it needs it. Earlier versions send no

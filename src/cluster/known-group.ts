@@ -63,6 +63,7 @@ export class KnownGroup {
   /** Asks the coordinator. @throws QuorateError COORDINATOR_UNAVAILABLE, UNAVAILABLE, DATABASE_CORRUPT */
   async readFromCoordinator(): Promise<GroupState> {
     const { store, runtime, coordination } = this.#options;
+    // `slackMs` is extra time while this node is short of processor time.
     const limitMs = (this.#state?.config?.failover.leaseMs ?? defaultLeaseMs) + coordination.slackMs;
     const expectedChanges = this.#expectedChanges;
     const state = await answerInTime(runtime.timers, limitMs, 'the coordinator', store.read());
@@ -118,6 +119,7 @@ export class KnownGroup {
     if (leader?.lease === undefined) {
       return leader?.resigned ? 'resigned' : this.heartbeatRemainingMs < 0 ? 'expired' : 'alive';
     }
+    // An epoch is a period in which a node's lease was never ended. It is `released` when that node has stopped cleanly.
     const status = this.#options.coordination.monitor.epochStatus(leader.nodeId, leader.lease);
     return status === 'held' ? 'alive' : status === 'released' ? 'resigned' : 'expired';
   }

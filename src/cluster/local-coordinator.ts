@@ -57,6 +57,7 @@ export class LocalCoordinator implements Coordinator {
       timeoutMs,
       action: () => LocalFile.open(generations(), runtime, machine),
       progressMarker: () => '',
+      // A generation is one copy of the file. Replacing it leaves behind the process that holds its lock.
       takeOver: () => generations().replaceGeneration(generations().currentGeneration()),
     });
     return new LocalCoordinator(file, runtime, timeoutMs);

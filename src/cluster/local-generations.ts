@@ -174,6 +174,7 @@ export class LocalGenerations {
       if (files.existsSync(`${unfinished}-wal`)) {
         throw new QuorateError('COORDINATOR_UNAVAILABLE', `${unfinished} could not be completed`);
       }
+      // `giveName` creates a hard link unless the name exists, so the first complete copy wins.
       machine.giveName(unfinished, this.path(generation + 1));
     } finally {
       files.removeSync(unfinished);

@@ -131,6 +131,7 @@ export class MemberJobs implements Disposable {
     if (this.#nowMs < this.#dueAtMs) {
       return this.#dueAtMs;
     }
+    // The most urgent priority is `peer` (a candidate on another node waits), then `client`, then `background`.
     const priority = this.#isClientWaiting ? 'client' : 'background';
     coordination.elections.add(this.#queuedJob, this.#isAskedByCandidate ? 'peer' : priority);
     return Infinity;
@@ -228,6 +229,7 @@ export class MemberJobs implements Disposable {
       return await this.#tryElection(state, priority);
     }
     group.markStale();
+    // `idleAt` records the last transaction of a primary that resigns because nobody uses the database.
     const idleAt = local?.isIdle ? local.position()?.durable : undefined;
     const nodeLease = config && coordination.nodeLeaseFor(config);
     if (job === 'attach the lease' && nodeLease !== undefined) {
@@ -253,6 +255,7 @@ export class MemberJobs implements Disposable {
       return false;
     }
     const isAlive = coordination.monitor.isAlive(lastPrimary.nodeId);
+    // `slackMs` is extra time while this node is short of processor time.
     const limitMs = config.failover.leaseMs + coordination.slackMs;
     let continues = false;
     if (leader?.idleAt !== undefined && isAlive !== false && this.#nowMs >= this.#nextWakeMs) {
@@ -292,6 +295,7 @@ export class MemberJobs implements Disposable {
   /** Tries to become primary, unless another member is about to. */
   async #tryElection(state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
     const { nodeId, runtime, runElection } = this.#options;
+    // `planned` is a switchover in progress, which reserves the role for its target until `untilMs`.
     const { planned, leader } = state;
     const isPlanned = planned !== undefined && planned.untilMs > runtime.clock.nowMs();
     if (isPlanned && planned.to !== nodeId) {
@@ -313,6 +317,7 @@ export class MemberJobs implements Disposable {
    * open. So an attempt that another candidate has caused starts no further elections, and a retry that nobody waits for opens no database.
    */
   #askPurpose(priority: ElectionPriority): ViewRequestPurpose | undefined {
+    // With 'election', a member opens its database and runs an election; with no purpose, it only opens it; with 'status', it does neither.
     if (priority === 'peer') {
       return undefined;
     }

@@ -152,6 +152,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Whether the database is closed because nobody uses it. A witness knows that only if the primary has resigned for that reason. */
   get isIdle(): boolean {
+    // `idleAt` is the last transaction of a primary that resigned because nobody used the database.
     return this.#options.local?.isIdle ?? this.#group.state?.leader?.idleAt !== undefined;
   }
 
@@ -294,6 +295,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return 'not now';
     }
     const keepsTerm = !this.#term.lease.hasHeartbeat && coordination.nodeLeaseFor(config) !== undefined;
+    // `needsIdlePosition`: writes need no replica, so only a resignation that names the last transaction lets another member take over
+    // safely.
     return keepsTerm && !needsIdlePosition(config) ? 'alone' : 'with the group';
   }
 
@@ -326,6 +329,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return this.leader && { term: this.leader.term, ageMs: this.#group.primarySilenceMs };
     }
     try {
+      // With 'status', the primary answers without opening an idle database.
       const answer = peers.requestView(this.leader.member, database, 'status');
       const { validLeadership } = await answerInTime(
         runtime.timers,
@@ -470,6 +474,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       this.reloadGroup();
       await local.lead(number, primaryAckSettings(config, nodeId));
       const nodeLease = state.revisions.term === acquiredRevision ? coordination.nodeLeaseFor(config) : undefined;
+      // A valid epoch means that the coordinator renews the node's lease. `attach` puts this term under that lease.
       if (nodeLease?.validEpoch === undefined) {
         this.#startHeartbeat(term);
       } else {
@@ -628,6 +633,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     const term = this.#term;
     this.#term = undefined;
+    // 'race' means that the group changed in the coordinator before this member could acquire the role.
     if (term !== undefined || decision.refusal.rule === 'race') {
       this.#group.markStale();
     }

@@ -51,7 +51,7 @@ export interface CoordinatedMembership {
   dependsOn(nodeId: string): boolean;
   /** Called after a change that may let a failed job succeed, such as one that `dependsOn` accepts. */
   retryNow(): void;
-  /** Called several times a second while it is active. Returns false if its database is idle: it needs no ticks until `activate`. */
+  /** Called several times a second while it is active. Returns false if its database is idle: it needs no ticks until `enableTicks`. */
   tick(tick: Tick): boolean;
   /** Stops all commits and elections for good. */
   halt(): void;
@@ -223,6 +223,7 @@ export class NodeCoordination implements AsyncDisposable {
       }
     } catch (error) {
       runtime.logger.debug({ error: asQuorateError(error).message }, 'could not announce this node');
+      // `within` does nothing while a timer of the same name, here 'announce', is set.
       this.#schedule.within(retryMs, () => void this.announce(), 'announce');
     }
   }

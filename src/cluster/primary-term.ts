@@ -118,6 +118,7 @@ export class PrimaryTerm {
       const txId = await local.pauseWrites(idlePolling.limitMs, 'committed');
       const isBehind = ({ nodeId }: GroupMember) => {
         const durableTxId = local.replicaDurableTxId(nodeId);
+        // A member that is not connected has the position 0, and is not waited for.
         return durableTxId > 0 && durableTxId < txId;
       };
       const hasAll = () => config()?.members.some(isBehind) !== true;
@@ -149,6 +150,7 @@ export class PrimaryTerm {
       await store.configureAsPrimary(this.acquiredRevision, state, next);
     } else {
       try {
+        // With 'logged', the pause waits only until the last transaction is durable here, not until it is committed.
         const txId = await local.pauseWrites(changePolling.limitMs, 'logged');
         await this.#waitForWriteQuorum(next, txId);
         if (this.#countsForAcksIn(next)) {
@@ -173,6 +175,7 @@ export class PrimaryTerm {
 
   async #waitForWriteQuorum(next: GroupConfig, txId: number): Promise<void> {
     const { local, runtime, nodeId } = this.#options;
+    // `holders` is the write quorum: how many members must have a transaction.
     const { holders } = computeQuorumSizes(next);
     const others = next.members.filter((member) => countsForAcks(member) && member.nodeId !== nodeId);
     const ownCopies = this.#countsForAcksIn(next) ? 1 : 0;

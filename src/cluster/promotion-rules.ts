@@ -24,6 +24,7 @@ export interface QuorumSizes {
 
 /** Whether the acknowledgements of a member count. */
 export function countsForAcks({ witness, nosync, learner }: GroupMember): boolean {
+  // `nosync` is the option of a member that has the data, but that writes never wait for.
   return !witness && !nosync && !learner;
 }
 
@@ -97,6 +98,7 @@ export function quorumSizesToReplace(
 
 /** With `degrade`, a transaction may at times be on a single member only. */
 function writeQuorumOf({ level, whenShort }: GroupConfig['acks'], dataMembers: number): number {
+  // `whenShort` says what writes do while too few members can acknowledge them: `block`, or `degrade` to fewer copies.
   if (whenShort === 'degrade' || level.kind === 'async') {
     return 1;
   }

@@ -41,6 +41,8 @@ export async function findCommonPosition(source: ReplicationSource, ends: LogEnd
  * do not count.
  */
 async function maySourceBeBehind(source: ReplicationSource, durable: LogPosition): Promise<boolean> {
+  // The exportable transaction is the last one that the source may send: normally the tip of a primary, or the commit position of a
+  // replica.
   const endTxId = source.exportableTxId();
   if (source.role === 'primary' || durable.txId <= endTxId) {
     return false;

@@ -150,6 +150,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Whether the replica has everything, and needs no stream until there is more. */
   get canEndUntilNextWrite(): boolean {
     const { tip } = this.#options.source.positions();
+    // `awaitsChanges` says that the replica can wait for a notification instead of keeping its stream.
     return this.#startMessage?.awaitsChanges === true && this.durableTxId === tip && this.#appliedTxId === tip;
   }
 
@@ -368,6 +369,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     const clockMs = Math.floor(runtime.clock.nowMs());
     const uncompressedBytes = this.#sentTxId >= tip ? 0 : Math.max(0, source.tipBytes() - this.#sentBytes);
     const unsentBytes = Math.ceil(uncompressedBytes * this.#compressionRatio);
+    // `awaited` tells the replica whether clients wait for records to be durable or applied, so that it acknowledges those at once.
     const awaited = source.awaitedAcks();
     this.#lastHeartbeat = { term, counts: this.#countsForAcks() };
     return { tipTxId: tip, commitTxId: commit, clockMs, unsentBytes, awaited, ...this.#lastHeartbeat };
@@ -391,6 +393,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     if (coalescing === undefined || heartbeats === undefined) {
       this.#schedule.every(limits.heartbeatIntervalMs, sendHeartbeat);
     } else if (!this.#hasEnded) {
+      // The replica's node gets the heartbeats of many databases on the stream `streamId`, in which `number` identifies this session.
       const { streamId, number } = coalescing;
       const session: CoalescedSession = { number, sendHeartbeat, txIdIfQuiet: () => this.#txIdIfQuiet() };
       this.#stopCoalescing = heartbeats.addSession({ user: user.name, streamId }, session);
@@ -454,6 +457,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     if (!isFastestCounted()) {
       direct.end();
     } else if (whoIsAwaited() === 'this' && source.awaitedCount() === 1) {
+      // `awaitedCount` is the number of replicas that must have the records for which clients wait.
       direct.offerIfDue(this.#durableTxId);
     }
     this.#skipDirectlySent();
@@ -501,6 +505,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #sendDelayMs(): number {
     const { source, limits, runtime, whoIsAwaited } = this.#options;
     if (this.#directPath?.hasRecordsInFlight(this.durableTxId)) {
+      // `lingerMs` is the few milliseconds for which records are collected into one batch.
       return lingerMs;
     }
     const isBehind = source.tipBytes() - this.#sentBytes >= limits.exportBatchBytes;

@@ -119,6 +119,7 @@ export class Exporter {
   }
 
   #whoIsAwaited(session: ExportSession): AwaitedReplica {
+    // The count is the number of replicas that must have the records for which clients wait; 0 if none waits.
     const count = this.#options.source.awaitedCount();
     if (count === 0) {
       // This thread does not see clients that wait for a direct connection, so any other replica that has one counts as awaited.
@@ -164,6 +165,8 @@ export class Exporter {
           limits,
           runtime,
           onHigherTerm,
+          // After a repair, a node may discard transactions that it has acknowledged, so it must not get an older snapshot that others
+          // share.
           needsNewest: repair !== undefined && user.isNode,
           send: meteredSend,
           signal: combinedSignal,

@@ -120,6 +120,7 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
     const client = new AdminClient(...upstreamChannelArguments(upstream, this.security));
     const { promise, resolve, reject } = Promise.withResolvers<ListDatabasesResponse>();
     const deadline = this.#clock.nowMs() + shortCallTimeoutMs;
+    // The digest identifies a list of databases, so that an unchanged list is recognized.
     const knownDigest = previousAnswer?.digest ?? Buffer.alloc(0);
     const call = client.listDatabases({ knownDigest }, bearerMetadata(token), { deadline }, (error, response) =>
       error ? reject(errorFromGrpc(error)) : resolve(response),

@@ -39,6 +39,7 @@ export function negotiateProtocolVersion(peer: VersionRange, local = protocolVer
  * and are told apart by the field `refreshes`: the build that can apply `merge` always sends it, the one before never does.
  */
 export function latestOperationOf({ latestOperation: latest, refreshes }: ExportStart): number {
+  // `key` and `merge` are the highest kinds of operation that those two builds know.
   return latest ?? (refreshes === undefined ? operationKinds.key : operationKinds.merge);
 }
 
@@ -101,6 +102,7 @@ export function checkHasLastRepair(
   { repairGeneration, durable, versions }: Pick<ExportStart, 'repairGeneration' | 'durable' | 'versions'>,
   repair: RepairPoint | undefined,
 ): void {
+  // In a repair, an administrator declares the content of one copy right. Its generation numbers the repairs of a database.
   const durableTxId = durable?.txId ?? 0;
   if (
     repair === undefined ||

@@ -139,6 +139,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#armWatchdog();
     try {
       // A snapshot will replace the content, so it need not match the upstream.
+      // `between` has samples of the uncommitted records, with which the upstream finds the last one that both logs have.
       const { durable, committed, between } = wantsSnapshot ? emptyLogEnds : await sink.logEnds();
       const start = {
         ...protocolVersions,
@@ -152,6 +153,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         promisedTerm: latestTermOf(sink, { discardsLog: this.#options.discardsLog }),
         acceptsSnapshot: this.#options.acceptsSnapshot === true,
         httpUrl: identity.httpUrl ?? '',
+        // `refreshes` tells the upstream that this replica connects only on a schedule.
         refreshes: this.#options.maxLogBytes !== undefined,
         awaitsChanges: this.#options.awaitsChanges,
         latestOperation: this.#options.latestOperation ?? latestOperation,
@@ -410,6 +412,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       return;
     }
     const failure = sink.failure();
+    // `replica` is the state in which an error leaves a replica. Only an administrator can end 'diverged'.
     if (failure !== undefined && errorCodes[failure.code].replica === 'diverged') {
       this.end(new QuorateError(failure.code, failure.message, { hint: failure.hint }));
       return;
@@ -439,11 +442,13 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     const hasNewDurable = durable !== this.#lastAcknowledged.durable;
     const hasNewApplied = applied !== this.#lastAcknowledged.applied;
     const isAcknowledgedDirectly = this.#directConnection?.acknowledge(durable) === durable;
+    // `counts` says that the upstream requires acknowledgements, and counts those of this replica.
     const isDurableAwaited =
       !isAcknowledgedDirectly && (this.lag.upstreamPosition.counts || this.#awaitedByClients?.durable);
     if ((hasNewDurable && isDurableAwaited) || (hasNewApplied && this.#awaitedByClients?.applied)) {
       this.#sendAcknowledgement();
     } else if (hasNewDurable || hasNewApplied) {
+      // `within` keeps a timer that is already set, so further progress does not postpone the acknowledgement.
       this.#schedule.within(unawaitedAckDelayMs, () => this.#sendAcknowledgement(), 'acknowledge');
     }
   }

@@ -285,6 +285,7 @@ export class Replicator implements AsyncDisposable {
     );
     using _slot = await copySlots?.acquire(this.#schedule.signal);
     this.#setState('copying', '');
+    // `Seeding` copies and installs the snapshot. The `inbox` stores the received bytes on disk.
     this.#seeding = new Seeding({
       inbox,
       database: upstream.database,
@@ -415,6 +416,7 @@ export class Replicator implements AsyncDisposable {
     const { code, message, hint } = error;
     this.#lastError = { code, message, hint: hint ?? '', atMs: runtime.clock.nowMs() };
     this.#options.refresh?.onFailure(error);
+    // `replica` is the state in which an error leaves a replica, such as `diverged` or `refused`. Transient errors have none.
     const state = errorCodes[code].replica ?? 'backing-off';
     this.#setState(state, message);
     if (state === 'diverged') {

@@ -58,6 +58,7 @@ export class ScheduledReplicator implements AsyncDisposable {
   start(): void {
     const { schedule, replicator } = this.#options;
     const nowMs = this.#nowMs;
+    // `inbox.isRequired` means that the replica accepts only a snapshot, even if it could follow the log.
     if (this.#lastRefresh === undefined || replicator.snapshots?.inbox.isRequired) {
       // The first refresh starts without a timer, so that the status never shows such a replica as refreshed.
       this.#runningRefresh = this.#run();
@@ -78,6 +79,7 @@ export class ScheduledReplicator implements AsyncDisposable {
       ...(asOfMs > 0 && { lagMs: ageMs, staleMs: ageMs }),
       state: isRunning ? this.#runningState(status.state) : this.#waitingState(),
       reason: isRunning ? status.reason : (this.#lastError?.message ?? ''),
+      // The acknowledgements of a replica with a schedule never count.
       isSync: false,
       lastError: this.#lastError,
       refresh: {
@@ -95,6 +97,8 @@ export class ScheduledReplicator implements AsyncDisposable {
   }
 
   #waitingState(): ReplicatorState {
+    // 'scheduled' means waiting for the next refresh. `replica` is the state in which an error leaves a replica; transient errors have
+    // none.
     return this.#lastError === undefined ? 'scheduled' : (errorCodes[this.#lastError.code].replica ?? 'backing-off');
   }
 

@@ -90,6 +90,7 @@ export class Seeding {
       }
       throw new QuorateError('UNAVAILABLE', 'the upstream closed the stream before the snapshot was complete');
     } finally {
+      // Closes the file, and keeps the received bytes for the next attempt.
       await inbox.pause();
     }
   }
@@ -136,6 +137,7 @@ export class Seeding {
       );
     }
     const header = headerOf(message);
+    // `containsLog` says that the snapshot has everything that is committed in this replica's log.
     const containsLog = refresh?.snapshotContainsLog(header.position.term);
     await inbox.begin({ ...header, containsLog }, message.offset, this.#promisedTerm);
     this.#meter = new ProgressMeter(runtime.clock, message.sizeBytes, message.offset);
@@ -148,6 +150,7 @@ export class Seeding {
 
   async #receive(chunk: SnapshotChunk): Promise<void> {
     await this.#write(chunk.offset, chunk.content);
+    // Frees the memory of the chunk at once, instead of leaving it to garbage collection.
     releaseChunk(chunk);
   }
 
@@ -190,6 +193,7 @@ export class Seeding {
       tipTxId: this.#snapshotTxId,
       commitTxId: this.#snapshotTxId,
       unsentBytes,
+      // The acknowledgements of this replica do not count while it copies.
       counts: false,
     });
   }

@@ -72,7 +72,9 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
     await send({ $case: 'backup', value: backup });
     return;
   }
+  // An empty `snapshotId` means that the replica has no interrupted copy to continue.
   const newestTxId = options.needsNewest && request.snapshotId === '' ? source.positions().applied : 0;
+  // The lease keeps the snapshot while it is read. The second argument is a transaction that the snapshot must include.
   using lease = await snapshots.acquire(request.snapshotId, refresh ? refresh.committedTxId + 1 : newestTxId);
   const { header } = lease;
   const durableTxId = header.position.txId;
@@ -287,6 +289,7 @@ export function requireSnapshotIfPreferable(acceptsSnapshot: boolean, options: L
 
 /** Whether receiving this much log takes longer than copying the database. */
 function isSlowerThanSnapshot(logBytes: number, { source, limits }: LogSizeContext): boolean {
+  // A log below `snapshotSeedBytes` is always replayed, however small the database is.
   return logBytes >= limits.snapshotSeedBytes && logBytes > source.databaseBytes();
 }
 

@@ -40,6 +40,7 @@ export class HeartbeatBatch implements Disposable {
       if (this.#pendingHeartbeats.length === maxCommitOperations) {
         this.flush();
       } else {
+        // `within` keeps a timer that is already set, so the window counts from the first heartbeat of a batch.
         this.#schedule.within(batchWindowMs, () => this.flush());
       }
     });

@@ -103,6 +103,7 @@ export class LeaseMonitor implements Disposable {
   /** Whether a node holds a lease; undefined for nodes that use none. */
   isAlive(nodeId: string): boolean | undefined {
     const { map } = this.#options;
+    // `map` is this node's watched copy of the coordinator. `nodeLease` says whether a node has announced that it uses node leases.
     const leases = map.node(nodeId)?.nodeLease === true ? map.leasesOf(nodeId) : [];
     return leases.length === 0 ? undefined : leases.some(({ entry }) => entry.state === 'held');
   }
@@ -125,6 +126,7 @@ export class LeaseMonitor implements Disposable {
       throw new QuorateError('STALE_TERM', `epoch ${epoch} of node ${nodeId} has ended`);
     }
     observation.confirmedUntilMs = this.#nowMs + leaseMs;
+    // `isHeld` says that the lease still holds for all groups of the other node. Only then does it count as a sign of life.
     if (isHeld) {
       observation.confirmedAtMs = this.#nowMs;
     }

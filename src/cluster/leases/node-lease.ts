@@ -150,6 +150,8 @@ export class NodeLease {
 
   /** Call this when the map has another state of this lease. */
   onMapChanged(): void {
+    // The map is this node's watched copy of the coordinator. An epoch is numbered by the revision of its entry, so a later one has ended
+    // it.
     const { revision = 0 } = this.#options.map.lease(this.#options) ?? {};
     if (this.#epoch !== undefined && revision > this.#epoch) {
       this.#endEpoch(this.#epoch);
@@ -165,6 +167,7 @@ export class NodeLease {
     await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
     this.#isRenewing = false;
     const renewal = { elapsedMs: this.#nowMs - startMs, isFailsafe: this.#isFailsafe };
+    // `within` keeps a timer that `onMapChanged` has already set.
     this.#schedule.within(renewalPauseMs(this.#options.leaseMs, renewal), () => void this.#renewOrBeginEpoch());
   }
 

@@ -56,6 +56,7 @@ export class PrimaryLease implements LeaseHolder {
     this.#options = options;
     this.#acquiredRevision = options.acquiredRevision;
     this.#leaseMs = options.leaseMs;
+    // A fixed lease is one that nothing renews. One that ends at -Infinity allows no commits.
     this.#lease = fixedLease(leaseEnd(options.sinceMs, options.leaseMs));
     options.local.setLease(this.#lease.untilMs);
   }
@@ -224,6 +225,7 @@ export class PrimaryLease implements LeaseHolder {
       this.#startTxId = tip.txId;
     }
     const atMs = runtime.clock.nowMs();
+    // `count` numbers the heartbeats; `#sendHeartbeat` sets it.
     return { nodeId, term, tipTxId: tip.txId, startTxId: this.#startTxId, atMs, count: 0, resigned: false };
   }
 

@@ -133,6 +133,7 @@ export class EtcdAdministration implements Disposable {
 
   /** Members that have reached their size limit: etcd refuses writes until their alarms are disarmed. */
   async spaceAlarms(address: EtcdAddress): Promise<readonly bigint[]> {
+    // Action 0 lists the alarms without changing them.
     const request = { action: 0, memberId: 0n, alarm: noSpaceAlarm };
     const { alarms } = await this.#sendToMember<etcd.AlarmResponse>(
       address,

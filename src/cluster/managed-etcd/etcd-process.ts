@@ -42,7 +42,7 @@ export interface EtcdProcessOptions {
   readonly onRemoved: () => void;
 }
 
-/** `closed`: it does not listen yet, or not any more. `silentChecks`: nothing came in time. */
+/** `closed`: it does not listen yet, or not any more. `silent`: nothing came in time. */
 export type LivenessResult = 'answers' | 'closed' | 'silent';
 
 /** An etcd process, started again whenever it ends or hangs. */

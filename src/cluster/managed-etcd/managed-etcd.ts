@@ -123,11 +123,13 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#addresses = this.#currentAddresses();
     this.#administration = programOf(options).createAdminClient(() => this.#addresses, runtime);
     this.#upkeep = new EtcdUpkeep(this.#administration, path.join(options.directory, 'snapshots'), runtime);
+    // `removed` means that this node runs no member, and only uses those of others.
     this.#process = file.content?.removed ? undefined : this.#startProcess(extraFlags);
   }
 
   #startProcess(extraFlags: readonly string[] = []): RunningEtcd {
     const process = {
+      // `begin` says how a member without data bootstraps: it founds a cluster (`found`), or joins one by invitation.
       flags: [...etcdFlagsOf(this.#options, this.#memberFile.content?.begin), ...extraFlags],
       checkBeforeStart: () => this.#installedVersionProblem(),
       checkLiveness: () => this.#liveness.run(),
@@ -239,6 +241,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const stored = await this.#administration.describeCluster(this.#ownAddress);
     const last = Math.max(stored.generation, this.#memberFile.content?.generation ?? 0);
     const generation = nextGeneration(last, this.#runtime.clock.nowMs());
+    // The owner is the id of the cluster of nodes to which this etcd belongs. `storeLineage` writes it into etcd with the generation.
     const owner = this.#options.cluster?.()?.id ?? stored.owner;
     for (let written = 0; written < writesUntilSnapshot; written += 1) {
       await this.#administration.storeLineage({ generation, owner });
@@ -267,6 +270,7 @@ export class ManagedEtcd implements AsyncDisposable {
     await this.#refreshMembers();
     const members = this.#memberFile.content?.members ?? [];
     const found = await Promise.all(members.map((member) => this.#checkMemberHealth(member)));
+    // etcd reports the leader id 0 while a member knows no leader.
     const leader = found.find(({ status }) => status !== undefined && status.leader !== 0n)?.status?.leader;
     return found.map(({ member, status, problem }) => ({
       name: member.name,
@@ -310,6 +314,7 @@ export class ManagedEtcd implements AsyncDisposable {
         return undefined;
       }
       if (members.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
+        // An empty `initialCluster` tells the new node to run no member, and only to use the endpoints.
         return { answer: { initialCluster: '', endpoints: this.endpoints() } };
       }
       const learner = members.find(({ isLearner }) => isLearner);

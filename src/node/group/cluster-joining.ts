@@ -49,6 +49,7 @@ export function mustJoin({ cluster, replication }: NodeOptions, settings: Databa
 /** Whether `quorate cluster` has removed this node permanently. Such a node must not join again at its next start. */
 export function wasRemoved({ cluster }: Pick<NodeOptions, 'cluster'>, settings: DatabaseSettings | undefined): boolean {
   const hasLeft = settings?.role === 'replica' && settings.group === undefined && !settings.replication.upstream;
+  // 'managed' is the etcd that the nodes run themselves, as set up by `quorate cluster`.
   return cluster?.coordinator === 'managed' && hasLeft;
 }
 
@@ -115,7 +116,9 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
     .filter(({ name, specification }) => specification.mayCreateGroup && !builtInDatabases.has(name));
   const create = async (database: string) => {
     if (!groupedNames.has(database)) {
+      // With `newDatabases`, each database that is created later gets a group with the members and rules of this one.
       const newDatabases = database === systemDatabaseName || undefined;
+      // A `leaseMs` of 0 selects the default duration.
       await groups.create({ database, newDatabases, leaseMs: 0 });
     }
   };
@@ -131,6 +134,8 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
   const copies = new CopiesInProgress(node, signal);
   const join = async (database: string) => {
     await copies.awaitSlot();
+    // `replace` takes the place of a lost member with this node's name. Without `self`, this node gets that member's options, or the
+    // defaults.
     await groups.join({ database, self: undefined, replace: true }, { isSysadmin: true });
     copies.add(database);
     onJoined();
@@ -176,12 +181,14 @@ class CopiesInProgress {
   #isCopying(database: string): boolean {
     const membership = this.#node.requireGroups().find(database);
     const own = membership?.config?.members.find(({ nodeId }) => nodeId === this.#node.identity.nodeId);
+    // A member is a learner until it has copied the database.
     return membership !== undefined && own?.learner !== false;
   }
 }
 
 /** Fails before anything is copied if the cluster has more databases than `max-databases` allows here. @throws QuorateError OVERLOADED */
 function checkDatabaseLimit({ databases, identity, options }: JoiningNode, missing: readonly Group[]): void {
+  // A witness votes but has no data, so it needs no database.
   const replacesWitness = ({ members }: Group) =>
     members.some(({ name, witness }) => witness && name === identity.nodeName);
   const added = missing.filter((group) => !databases.has(group.database) && !replacesWitness(group));
@@ -222,6 +229,7 @@ async function warnOfAbsentMembers(node: JoiningNode): Promise<void> {
   const [group] = await groups.commands.health.addHealth(await groups.list(systemDatabaseName));
   const absence = group && findUnreachableQuorumMembers(group);
   if (absence !== undefined) {
+    // `holders` is the write quorum, and `dataMembers` the number of members that count towards it.
     const { names, holders, dataMembers } = absence;
     const hint = `If lost for good: quorate group leave --all --member ${names[0]}`;
     const message = `writes now need ${holders} of ${dataMembers} members, because ${names.join(', ')} cannot be reached but still counts`;
@@ -241,6 +249,7 @@ async function requireNoLocalData({ databases, security }: JoiningNode): Promise
       ? security.counts().users <= 1
       : name === defaultDatabaseName && (await databases.isEmpty(name));
   for (const { name, specification } of databases.list()) {
+    // `isOriginal` excludes replicas outside a group, whose data is also on their upstream.
     if (specification.isOriginal && !specification.isInGroup && !(await isEmpty(name))) {
       found.push(name);
     }

@@ -29,6 +29,7 @@ export function checkExport({ database, membership, replicaId }: ExportRequest):
   const { config, isLeading } = membership;
   const { role } = database.settings;
   const isMember = config === undefined || memberOwningReplica(config, database.name, replicaId) !== undefined;
+  // `promisedTo` is the node for which this copy has durably voted in an election.
   const isCandidate = database.leadership.promisedTo === nodeIdOf(replicaId);
   const isServed = role === 'primary' ? isLeading : !isMember || isCandidate;
   if (!isServed) {

@@ -25,7 +25,7 @@ import { maxViewsPerCall } from './view-batches.ts';
 interface GroupAdministrationOptions {
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
   readonly membershipOf: (database: string) => Membership;
-  /** Like `get`, but opens an idle database and waits for its primary. */
+  /** Like `membershipOf`, but opens an idle database and waits for its primary. */
   readonly wakeAndAwaitPrimary: (database: string) => Promise<Membership>;
   /** Undefined if this node is in no group of the database. */
   readonly config: (database: string) => GroupConfig | undefined;
@@ -68,6 +68,7 @@ export class GroupAdministration {
   async view(database: string): Promise<wire.MemberView> {
     const { membershipOf, local } = this.#options;
     const view = await membershipOf(database).view();
+    // A witness votes but has no data. `quorum` describes the replicas that writes wait for.
     const { quorum, lagMs, isDiskFull: diskFull = false } = view.role === 'witness' ? {} : local(database);
     return toWireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull });
   }
@@ -135,6 +136,7 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
     return await peers.changeGroup(leader.member, request);
   }
   const nowMs = runtime.clock.nowMs();
+  // Pausing automatic failover is the only change that needs no primary.
   if (!membership.isLeading && isPauseRequest(request) && config !== undefined) {
     const { store } = membership;
     const state = await store.read();
@@ -148,6 +150,7 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
     return toWireGroup(paused, leader);
   }
   const local = context.local();
+  // `onlyIfGone` makes the removal fail if the member can still be reached.
   const lostMember = request.onlyIfGone ? config?.members.find(({ nodeId }) => nodeId === request.remove) : undefined;
   if (lostMember !== undefined) {
     await requireMemberStopped(peers, local, name, lostMember);

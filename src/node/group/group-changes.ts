@@ -55,12 +55,15 @@ export function newGroupConfig(
   database: Database,
 ): GroupConfig {
   const { self, acks, automatic = true, maxLag, leaseMs, newDatabases } = request;
+  // `newDatabases` makes databases that are created later inherit the members and rules of this group.
   checkNewDatabases({ database: request.database, newDatabases });
   const { priority = 0, nofailover = false } = self ?? {};
   return {
     database: request.database,
     databaseId: hexDatabaseId(database),
+    // The terms of the group are `termBase` plus a revision of the coordinator, so they exceed those that the database has had.
     termBase: database.positions().term,
+    // A `nofailover` member is never elected automatically. The acknowledgements of a `nosync` member do not count.
     members: [{ ...ownMember, priority, nofailover, nosync: false, witness: false, learner: false }],
     acks: mergeGroupAcks(acks),
     failover: { automatic, maxLag, leaseMs: checkLease(leaseMs || leaseLimitsMs.default) },
@@ -106,6 +109,7 @@ export function applyGroupChange(config: GroupConfig, request: ChangeGroupReques
       ...failover,
       automatic: automatic ?? failover.automatic,
       maxLag: clearMaxLag ? undefined : (maxLag ?? failover.maxLag),
+      // In a request, 0 and the empty string mean that a field is not set.
       leaseMs: leaseMs === 0 ? failover.leaseMs : checkLease(leaseMs),
     },
     pausedUntilMs: pauseMs === undefined ? pausedUntilMs : pauseEnd(pauseMs, nowMs),

@@ -106,6 +106,7 @@ async function markDeleted(
     } catch (error) {
       const state = await store.read();
       if (!state.config?.members.some(({ nodeId }) => nodeId === identity.nodeId)) {
+        // `get` throws DATABASE_NOT_FOUND, which is the better error if this node has no such database.
         databases.get(database);
         throw error;
       }

@@ -53,6 +53,7 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   if (!member.witness) {
     await checkCanCreateReplica(databases, name, config);
   }
+  // An empty `remove` removes nobody. With `onlyIfGone`, the primary refuses to remove a member that it can still reach.
   const remove = replaced?.nodeId ?? '';
   const change = { ...emptyChangeRequest, database: name, member, remove, onlyIfGone: replaced !== undefined };
   const group = await peers
@@ -104,6 +105,7 @@ async function findReachableMember(
   const failures: unknown[] = [];
   for (const member of candidates.toSorted((a, b) => rank(a) - rank(b))) {
     try {
+      // With 'status', the member answers without opening an idle database.
       await peers.requestView(member, database, 'status');
       return member;
     } catch (error) {
@@ -132,6 +134,7 @@ async function planJoin(
       details: { nodeId: replaced.nodeId, host: replaced.host, port: replaced.port },
     });
   }
+  // A `nofailover` member is never elected automatically. The acknowledgements of a `nosync` member do not count.
   const { priority = 0, nofailover = false, nosync = false, witness = false } = requestedOptions ?? replaced ?? {};
   return {
     member: { ...thisNode, priority, nofailover, nosync, witness, learner: !witness },

@@ -118,6 +118,7 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
   const without = new Map([...names].map((name) => [name, writesVerdict(situation, [name])]));
   const primary = members.filter(({ nodeId }) => nodeId === leader).map(({ name }) => name);
   const survivesAnyOne = writes === 'yes' && [...without.values()].every((verdict) => verdict === 'yes');
+  // A witness votes but has no data, and a learner is still copying it.
   const copies = members.filter(({ witness, learner, state }) => !witness && !learner && !state?.lacksData);
   return {
     writes,
@@ -154,6 +155,7 @@ function quorumSizesOf({ members, acks }: Pick<Group, 'members' | 'acks'>): Quor
  */
 function forcedRemovals(scenario: Scenario): string[] {
   const { group, members, runningMembers } = scenario;
+  // `vacant`: the last primary of an idle group has lost its role without resigning, so the next request may need an election.
   const hasPrimary = runningMembers.some(({ nodeId }) => nodeId === group.leader) && !group.vacant;
   const lacksWriteQuorumWithout = (lost: MemberWithState) =>
     runningMembers.filter(hasData).length <
@@ -198,6 +200,7 @@ function hasData(member: MemberWithState): boolean {
 }
 
 function canAcknowledge(member: MemberWithState): boolean {
+  // Unlike `countsForAcks`, this includes a member that catches up after its folder was rolled back: its new acknowledgements are valid.
   return countsInQuorumSize(member) && !member.state?.lacksData && !member.state?.diskFull;
 }
 
@@ -252,6 +255,7 @@ function electionObstacle(scenario: Scenario): string {
 /** Why too few members with data can answer a candidate to guarantee that one has every acknowledged write; empty if enough can. */
 function answersObstacle(scenario: Scenario): string {
   const { group, numbers, runningMembers, isBestCase } = scenario;
+  // `maxLag` is the number of transactions that a failover may lose.
   const { maxLag, idle } = group;
   const answering = runningMembers.filter(hasData);
   const isWithinLag =

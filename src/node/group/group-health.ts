@@ -102,9 +102,11 @@ export function groupHealth(
   nowMs: number,
   coordinator = workingCoordinator,
 ): wire.GroupHealth {
+  // `leadsTerm` is 0 unless the member is primary with a valid lease.
   const leader = views.find((view) => (view?.leadsTerm ?? 0) > 0);
   const members = group.members.map((member, index) => memberHealth(member, views[index], leader));
   const observed = { members, writesProblem: writesProblemOf(group, leader), failoverProblem: '', spareMembers: 0 };
+  // The forecast applies the rules of elections to this state. `spareNodes` is how many nodes can fail while writes continue.
   const forecast = groupForecast({ ...group, health: observed }, { nowMs, coordinator });
   const { writesProblem, failoverProblem, spareNodes } = forecast;
   return { members, writesProblem, failoverProblem, spareMembers: spareNodes };
@@ -143,6 +145,7 @@ function writesProblemOf({ acks, members, leader }: wire.Group, view: wire.Membe
     return 'the disk of the primary is full';
   }
   const { needed = 0, connected = 0, missing = [] } = view.quorum ?? {};
+  // With the policy `degrade`, writes continue while too few members are connected.
   return connected >= needed || acks?.whenShort === 'degrade'
     ? ''
     : `too few members are connected to the primary; missing: ${missing.join(', ')}`;

@@ -118,6 +118,7 @@ export class GroupMaintenance {
    */
   #wakeDisconnected(name: string, { members }: GroupConfig): void {
     const { identity, peers, local, isAlive } = this.#options;
+    // A witness has no data, so it never connects. The position of a member that is not connected is 0.
     const others = members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness);
     for (const member of others.filter(
       ({ nodeId }) => local(name).replicaDurableTxId(nodeId) === 0 && isAlive(nodeId) !== false,
@@ -161,6 +162,7 @@ export class GroupMaintenance {
       answer.status === 'fulfilled' ? answer.value : [],
     );
     const [best] = membersWithSpace.filter(({ member }) => mayBeElected(member)).toSorted(compareCandidates);
+    // `holders` is the write quorum: how many members must have a transaction.
     const { holders } = computeQuorumSizes(config);
     if (best === undefined || membersWithSpace.length < holders) {
       throw new QuorateError(

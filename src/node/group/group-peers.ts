@@ -100,6 +100,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
   }
 
   async requestView(member: GroupMember, database: string, purpose?: ViewRequestPurpose): Promise<MemberView> {
+    // With 'election', the member opens an idle database and runs an election of its own. With 'status', it leaves the database closed.
     const isCandidate = purpose === 'election';
     return fromWireView(
       await (purpose === 'status' ? this.view(member, database) : this.#requestView(member, { database, isCandidate })),
@@ -252,6 +253,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     limitMs: number,
     start: StartCall<MembershipClient, Response>,
   ): Promise<Response> {
+    // The upstream only serves to log in to the node, so it names no database.
     const upstream = this.upstream(member, '');
     const token = await this.#transport.tokens.get(upstream);
     const metadata = new Metadata();

@@ -78,6 +78,7 @@ export class GroupReconciler implements Disposable {
   /** Call this with the groups that have changed in the map, and with all of them when it was loaded. */
   onGroupsChanged({ databases: names, isFullReload }: Pick<MapChange, 'databases' | 'isFullReload'>): void {
     const { databases } = this.#options;
+    // A database whose creation was interrupted may have no group, and must still be completed or undone.
     for (const name of isFullReload ? [...databases.creations.interruptedNames, ...names] : names) {
       const isUrgent = !isFullReload || databases.find(name)?.openDatabase !== undefined;
       if (this.#checkedFingerprints.get(name) !== this.#fingerprintOf(name)) {
@@ -118,6 +119,7 @@ export class GroupReconciler implements Disposable {
   #fingerprintOf(name: string): string {
     try {
       const { revisions, leader } = this.#options.coordination.map.group(name);
+      // `lease` is set if the primary uses the lease of its node, and `idleAt` if it has resigned because nobody uses the database.
       return `${revisions.config} ${leader?.lease !== undefined} ${leader?.idleAt?.txId}`;
     } catch {
       // `#reconcileGroup` fails on the same entry, and logs the error.
@@ -199,6 +201,7 @@ export class GroupReconciler implements Disposable {
       local: local && {
         databaseId: hexDatabaseId(local),
         isInGroup: local.specification.isInGroup,
+        // `idleSummary` exists while the database is closed as unused; `shown` is the last transaction that its readers could see.
         idleAt: local.idleSummary?.shown,
       },
       creation: databases.creations.stateOf(name),
@@ -215,6 +218,7 @@ export class GroupReconciler implements Disposable {
         return startMembership(name);
       case 'open':
         return void (await databases.wake(name));
+      // A crash has interrupted the creation of the group before the database's settings named it.
       case 'belong to the group':
         await databases.get(name).update((current) => ({ ...current, group: { id: name } }));
         return startMembership(name);
@@ -304,6 +308,7 @@ export class GroupReconciler implements Disposable {
 
   #retryLater(name: string): void {
     this.#awaitingRetry.add(name);
+    // `within` keeps a timer that is already set, so all failed checks share one retry.
     this.#schedule.within(retryMs, () => {
       for (const failed of this.#awaitingRetry) {
         this.#pendingChecks.background.add(failed);

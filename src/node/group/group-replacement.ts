@@ -41,6 +41,7 @@ export async function replaceInGroup(
     const config = state.config as GroupConfig;
     // Nobody else can become primary until it has the new content.
     const members = config.members.map((one) => (one.nodeId === nodeId ? one : { ...one, learner: !one.witness }));
+    // The terms of a group are `termBase` plus a revision of the coordinator, so the next one exceeds that of the new content.
     const next = { ...config, databaseId, members, termBase: Math.max(config.termBase, term) };
     await membership.store.configureAsPrimary(primaryTerm.acquiredRevision, state, next);
     await primaryTerm.resign();

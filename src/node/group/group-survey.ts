@@ -53,6 +53,7 @@ export class GroupSurveyor {
   async survey(etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.ListGroupsResponse> {
     const { groups, health, nodeId } = this.#options;
     const idleGroups = groups.listIdle();
+    // The empty name lists all groups that are not idle.
     const active = await groups.list('');
     const listed = [...idleGroups, ...active].flatMap((group) => group.members);
     // A node knows no group until it has reached the coordinator, so fall back to the members that it has saved on disk.
@@ -79,6 +80,7 @@ export class GroupSurveyor {
 
   /** Total of durable transactions in all databases of groups. The node with the highest total loses the least if it continues alone. */
   get #durableTransactionTotal(): number {
+    // `idleSummary` has the positions of a database while it is idle.
     const grouped = this.#options.databases.list().filter(({ specification }) => specification.isInGroup);
     return grouped.reduce(
       (sum, { openDatabase, idleSummary }) =>
@@ -91,6 +93,7 @@ export class GroupSurveyor {
   #unsharedWith(nodeId: string): wire.UnsharedDatabases {
     const { databases, groups } = this.#options;
     const own = databases.list().filter(({ name }) => name !== systemDatabaseName);
+    // These are primaries without a group that have committed something, and whose rows would be lost with this node.
     const ungrouped = own.filter(({ specification: { mayCreateGroup, hasOwnRows }, openDatabase, idleSummary }) => {
       return mayCreateGroup && hasOwnRows && (openDatabase?.positions() ?? idleSummary?.positions)?.commit !== 0;
     });

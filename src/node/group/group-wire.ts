@@ -23,9 +23,11 @@ export function toWireGroup(
     acks,
     failover,
     pausedUntilMs = 0,
+    // Whether databases that are created later inherit the members and rules of this group.
     newDatabases = false,
     deleted = false,
   } = config;
+  // Of the `dataMembers` whose acknowledgements count, a write needs `holders`. An election needs `answers` with data, and `votes` in all.
   const { dataMembers, holders, answers, votes } = computeQuorumSizes(config);
   return {
     database,
@@ -60,6 +62,7 @@ export function mergeGroupAcks(requested: wire.GroupAcks | undefined, before?: G
   if (requested === undefined) {
     return { level, whenShort, degradeAfterMs, timeoutMs };
   }
+  // `whenShort` says what writes do while too few members can acknowledge them. Empty and 0 keep the current value of a field.
   if (requested.whenShort !== '' && requested.whenShort !== 'block' && requested.whenShort !== 'degrade') {
     throw new QuorateError(
       'INVALID_ARGUMENT',

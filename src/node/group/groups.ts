@@ -122,6 +122,7 @@ export class Groups implements AsyncDisposable {
         this.#rememberConfigs(change.databases);
       },
     });
+    // These three handle a folder restored from an old copy, lost data of etcd, and writes that only a removed node has.
     const { managedDirectory: directory, coordinator } = options;
     if (directory !== undefined) {
       const isDuplicateNode = () => this.#isDuplicateNode();
@@ -352,6 +353,7 @@ export class Groups implements AsyncDisposable {
   async #awaitPromotion(name: string): Promise<void> {
     const { nodeId } = this.#options.identity;
     await this.#waitUntil(name, ({ config, leader }) => {
+      // A learner is still copying the database, and gets its vote by a promotion.
       const isLearner = config?.members.some((member) => member.nodeId === nodeId && member.learner) ?? true;
       return !isLearner && leader !== undefined;
     });
@@ -479,6 +481,7 @@ export class Groups implements AsyncDisposable {
   /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
   async checkCanCreateGroup(name: string): Promise<void> {
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
+    // `newDatabases` says whether new databases inherit the group of `systemdb`.
     await (systemGroup?.newDatabases ? requireNoGroup(this.#options, name) : undefined);
   }
 
@@ -600,6 +603,8 @@ export class Groups implements AsyncDisposable {
     if (becomesPrimary) {
       await database?.update((current) => ({ ...current, role: 'primary' }));
     } else if (database?.openDatabase?.merging.part()?.kind === 'member') {
+      // Here `member` is the role in multi-primary replication. With its replica of the hub, this node could still write in that member's
+      // name.
       await databases.deleteHubReplica(name);
     }
   }
@@ -676,6 +681,7 @@ export class Groups implements AsyncDisposable {
       return toWireGroup(config, membership?.leader);
     }
     const last = leader === undefined ? membership?.leader : { member: leader, term: leader.term };
+    // A group is `vacant` if its last primary has lost the role without resigning. `idleAt` is set by one that resigned as unused.
     const vacant = membership?.leader === undefined && leader?.idleAt === undefined;
     return { ...toWireGroup(config, last, { idle: true }), vacant };
   }

@@ -50,6 +50,7 @@ export class LeftBehindWrites implements Disposable {
     }
     const backoff = createBackoff(runtime.random, retryBackoffMs.initial, retryBackoffMs.max);
     for (let attempt = 0; ; attempt += 1) {
+      // The map is this node's watched copy of the coordinator, which lists the current members.
       const members = this.#options.map.group(database.name).config?.members.filter(countsForAcks) ?? [];
       const member = members[attempt % members.length];
       try {

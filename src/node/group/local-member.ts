@@ -63,6 +63,7 @@ export class LocalMember implements MemberDatabase {
   }
 
   get role(): 'primary' | 'replica' {
+    // `keepsTerm` is true for an idle primary that will reopen in the same term.
     return this.#managed.openDatabase?.settings.role ?? (this.#managed.keepsTerm ? 'primary' : 'replica');
   }
 
@@ -102,6 +103,7 @@ export class LocalMember implements MemberDatabase {
     if (idleSummary !== undefined) {
       // The term of the last transaction stands in for the promised term, which is on disk. Elections do not rely on it: a member opens the
       // database before it answers a candidate.
+      // `shown` is the last transaction that readers could see when the database was closed.
       const { shown, positions } = idleSummary;
       return {
         promisedTerm: shown.term,
@@ -162,6 +164,7 @@ export class LocalMember implements MemberDatabase {
   }
 
   async stepDown(): Promise<void> {
+    // Any call of `updateIdleSettings` makes an idle primary give up its term. It returns false if the database is not idle.
     if (!(await this.#managed.updateIdleSettings((current) => current))) {
       await this.#managed.reconfigure((database) => database.leadership.stepDown());
     }
@@ -217,6 +220,7 @@ export class LocalMember implements MemberDatabase {
   get hasDiverged(): boolean {
     const { replicatorStatus, openDatabase } = this.#managed;
     // A member whose content differs may have the only copy of some rows, so it waits for `quorate repair`.
+    // `ownReport` is set when this copy has found such a difference in itself.
     return replicatorStatus?.state === 'diverged' && openDatabase?.differences.ownReport === undefined;
   }
 

@@ -66,5 +66,6 @@ export async function openGroups(
   const peers = new GrpcGroupPeers(transport, runtime.clock, clusterSecret);
   const { onRoleChange: command, roleChangeWebhook: webhook } = settings;
   const hooks = new RoleHooks({ command, webhook, listener, nodeName: identity.nodeName, runtime });
+  // With `nodeLease`, the node renews one lease for many groups, instead of sending a heartbeat for each.
   return new Groups({ ...options, coordinator, peers, self, hooks, nodeLease: settings.nodeLease });
 }

@@ -48,6 +48,7 @@ export class RememberedGroups implements Disposable {
     if (liveConfig !== this.#configs.get(database)) {
       liveConfig === undefined ? this.#configs.delete(database) : this.#configs.set(database, liveConfig);
       this.#hasChanged = true;
+      // `within` keeps a timer that is already set, so further changes do not postpone the save.
       this.#schedule.within(saveDelayMs, () => this.#save());
     }
   }
