@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
-import { mkdirSync } from 'node:fs';
+import { globSync, mkdirSync } from 'node:fs';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { TestFolder } from '../../../test/test-database.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import { TransactionLog } from '../../log/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
 import { WriterCore } from '../writer/writer-core.ts';
@@ -247,4 +250,19 @@ test('a delayed replica that starts again without its upstream shows what is old
   advance(time, hour);
   await settle();
   assert.equal(again.positions.get('applied'), 4);
+});
+
+test('a replica that has undone records but cannot truncate its log does not take them for applied', async (t) => {
+  using folder = new TestFolder();
+  using replica = await received(folder, newTime(), { ...delayed, delayMs: 0 });
+  t.mock.method(TransactionLog.prototype, 'truncateAfter', () => {
+    throw new QuorateError('DISK_FULL', 'no space left');
+  });
+  const rejoin = replica.call('rejoin', { commonTxId: 2, mayRewind: true });
+  await settle();
+  assert.equal(replica.succeeded(rejoin), false);
+  const [file = ''] = globSync(`${folder.path}/replica/**/*.sqlite`);
+  using content = new DatabaseSync(file, { readOnly: true });
+  // The first transaction creates the table, and each later one inserts a row.
+  assert.equal(content.prepare('SELECT count(*) AS n FROM t').get()?.['n'], replica.positions.get('applied') - 1);
 });

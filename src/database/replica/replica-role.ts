@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { asQuorateError, assertInvariant, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
+import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileSystem, Schedule } from '../../runtime/interface.ts';
 import { type LogRetentionNeeds, ReplicaConnection } from '../../sqlite/interface.ts';
@@ -236,19 +236,36 @@ export class ReplicaRole implements WriterRole {
 
   /** Goes back to the fork point, or reports that a snapshot is needed. */
   rejoin(request: RejoinRequest): RejoinReport {
-    const { positions, onFailure } = this.#services;
     const saveContext = this.#recordSaveContext();
-    const { log } = saveContext;
-    const report = rejoin(saveContext, request, () => this.#syncContent());
-    if (!report.snapshot) {
+    try {
+      const report = rejoin(saveContext, request, () => this.#syncContent());
+      if (!report.snapshot) {
+        this.#continueAfterUndo(saveContext.log);
+        this.#isFailing = false;
+        this.#services.onFailure(undefined);
+      }
+      return report;
+    } catch (error) {
+      // If the records were undone but the log was not truncated, they would count as applied, and their rows would be missing (I4).
+      if (this.#connection.readPosition().txId < this.#services.positions.get('applied')) {
+        this.#continueAfterUndo(saveContext.log);
+      }
+      throw error;
+    }
+  }
+
+  /** Takes all positions from the log and from SQLite again. @throws FatalError if they do not fit together */
+  #continueAfterUndo(log: TransactionLog): void {
+    const { positions } = this.#services;
+    try {
       positions.set('tip', log.tip.txId);
       positions.set('durable', log.tip.txId);
       positions.set('term', log.tip.term);
       this.useLog(log);
-      this.#isFailing = false;
-      onFailure(undefined);
+    } catch (cause) {
+      const { code, message } = asQuorateError(cause);
+      throw new FatalError(code, message, { cause });
     }
-    return report;
   }
 
   #syncContent(): void {

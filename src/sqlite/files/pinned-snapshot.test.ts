@@ -149,3 +149,14 @@ test('a file that is not there is said to be replaced just now', () => {
   using pair = new ReplicatedPair();
   assert.throws(() => SnapshotConnection.open(`${pair.directory}/missing.sqlite`), { code: 'UNAVAILABLE' });
 });
+
+test('the sign of a zero in a shadow table, which is not replicated, makes no ranges differ', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE VIRTUAL TABLE notes USING fts5(text)');
+  pair.run('INSERT INTO notes VALUES (0.0)');
+  pair.run('UPDATE notes SET text = -0.0');
+  using one = PinnedSnapshot.open(pair.primaryFile);
+  using two = PinnedSnapshot.open(pair.replicaFile);
+  const ranges = one.splitIntoRanges('notes_content', nothing, limits);
+  assert.deepEqual(digests(two.digestRanges('notes_content', ranges)), digests(ranges));
+});

@@ -266,7 +266,8 @@ export class PinnedSnapshot implements Disposable {
 
   #readRows(table: TableShape, range: KeyRange): Iterable<ComparedRow> {
     const valueColumns = [...table.valueColumns, ...storedGeneratedColumns(this.#db, table)];
-    const rows = readRows(this.#db, { ...table, valueColumns }, intervalOf(table, range));
+    const stored = readRows(this.#db, { ...table, valueColumns }, intervalOf(table, range));
+    const rows = table.kind === 'shadow' ? stored.map(withUnsignedZeros) : stored;
     const count = table.valueColumns.length;
     return valueColumns.length === count
       ? rows
@@ -280,6 +281,11 @@ export class PinnedSnapshot implements Disposable {
     }
     return table;
   }
+}
+
+/** The sign of zero is not replicated in shadow tables, so it must not make two copies differ. */
+function withUnsignedZeros({ key, values }: ComparedRow): ComparedRow {
+  return { key, values: values.map((value) => (value === 0 ? 0 : value)) };
 }
 
 /** Hashes values in large pieces, because each call of the hash costs as much as a small row. */
