@@ -191,7 +191,7 @@ test('a file whose tests pass fails for good if a primary has logged something e
     test('notices nothing', () => {
       using pair = new ReplicatedPair();
       pair.run('CREATE TABLE t (a)');
-      if (runs === 1) pair.primary.merging.db.exec('INSERT INTO t VALUES (1)');
+      if (runs === 1) pair.primary.mergeConnection.db.exec('INSERT INTO t VALUES (1)');
       pair.run('SELECT 1');
     });`);
   const { code, lines } = run(['--all'], [unlogged]);

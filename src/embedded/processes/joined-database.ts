@@ -118,7 +118,7 @@ export class JoinedDatabase {
     };
   }
 
-  #note({ content, applied, seqlockVersion, termStarts }: PositionsNews): void {
+  #note({ content, applied, turns: seqlockVersion, termStarts }: PositionsNews): void {
     this.#positions.mirrorSeqlockVersion(seqlockVersion);
     this.#positions.set('content', content);
     if (termStarts === undefined) {

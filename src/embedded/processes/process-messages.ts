@@ -27,7 +27,8 @@ export type FromOwner =
 export interface PositionsNews {
   readonly content: number;
   readonly applied: number;
-  readonly seqlockVersion: number;
+  /** The version of the writer's seqlock. Processes of released versions read it under this name. */
+  readonly turns: number;
   /** Undefined if they are the same as before. */
   readonly termStarts: readonly TermStart[] | undefined;
 }

@@ -245,7 +245,12 @@ class ServedDatabase implements WriterPort {
     if (hasNewTerms || content !== sentContent || applied !== sentApplied || isBusy !== wasBusy) {
       this.#sent = { content, applied, isBusy };
       this.#sentTerms = termStarts;
-      this.#send('positions', { content, applied, seqlockVersion, termStarts: hasNewTerms ? termStarts : undefined });
+      this.#send('positions', {
+        content,
+        applied,
+        turns: seqlockVersion,
+        termStarts: hasNewTerms ? termStarts : undefined,
+      });
     }
   }
 }

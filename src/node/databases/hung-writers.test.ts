@@ -9,7 +9,7 @@ const program = `
   import { createNodeRuntime } from ${JSON.stringify(new URL('../../runtime/interface.ts', import.meta.url))};
   const abandonWriter = () => { console.log('abandoned'); hung[Symbol.dispose](); };
   const databases = [{ name: 'shop', writerStalledMs: () => 60_000, abandonWriter }];
-  const hung = new HungWriters({ runtime: createNodeRuntime(), databases, patienceMs: 10 });
+  const hung = new HungWriters({ runtime: createNodeRuntime(), databases, drainTimeoutMs: 10 });
 `;
 
 test('a process stays alive until stuck writers are abandoned, because it could not exit before', () => {

@@ -3,6 +3,7 @@
  * applies a snapshot of the hub, it reads two sets of rows from logs: those that the hub has changed (`HubChanges`), and those with local
  * writes that the hub has not merged yet (`PendingRows`). Rows are named by strings made of table name and key (`rowId`).
  */
+import { rethrowIfFatal } from '../../errors/interface.ts';
 import { locate, type Position, type ShownHistory } from '../../position/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
@@ -90,7 +91,8 @@ export class HubChanges {
     const changes = new HubChanges(start, source);
     try {
       changes.#read(start);
-    } catch {
+    } catch (error) {
+      rethrowIfFatal(error);
       return undefined;
     }
     return changes;
