@@ -36,6 +36,22 @@ const ackLevelSchema = v.variant('kind', [
   v.looseObject({ kind: v.literal('applied'), acks: count }),
 ]);
 
+const textsSchema = v.array(textSchema);
+
+const clusterPlacementSchema = v.looseObject({
+  copies: v.optional(count),
+  repairAfterMs: v.optional(count),
+  paused: v.optional(v.boolean()),
+  drains: v.optional(v.record(textSchema, v.picklist(['primaries', 'copies']))),
+});
+
+const placementRuleSchema = v.looseObject({
+  copies: v.optional(count),
+  zones: v.optional(textsSchema),
+  pinnedNodes: v.optional(textsSchema),
+  chosenPrimary: v.optional(textSchema),
+});
+
 /** The configuration of a group, as it is stored. */
 export const groupConfigSchema = v.looseObject({
   database: textSchema,
@@ -57,6 +73,10 @@ export const groupConfigSchema = v.looseObject({
   deleted: v.optional(v.boolean()),
   // Set when the group continues in another coordinator, with these values.
   moved: v.optional(v.object({ automatic: v.boolean(), termBase: count })),
+  clusterPlacement: v.optional(clusterPlacementSchema),
+  placement: v.optional(placementRuleSchema),
+  target: v.optional(v.looseObject({ joining: textsSchema, leaving: textsSchema, primary: v.optional(textSchema) })),
+  released: v.optional(v.array(v.looseObject({ member: memberSchema, databaseId: textSchema, term: count }))),
 });
 
 /**

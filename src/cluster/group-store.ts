@@ -154,6 +154,25 @@ export class GroupStore {
   }
 
   /**
+   * Changes the group in a way that needs no primary, because it leaves the voting members and the write quorum as they are. Tries again
+   * while others change the group. Returns false if there is no group, its database is deleted, or `change` returns undefined.
+   */
+  async amendConfig(change: (config: GroupConfig, state: GroupState) => GroupConfig | undefined): Promise<boolean> {
+    for (;;) {
+      const state = await this.read();
+      const next = state.config === undefined || state.config.deleted ? undefined : change(state.config, state);
+      if (next === undefined) {
+        return false;
+      }
+      if (await this.updateConfig(state, next)) {
+        // This read brings the change into the node's map, so that the caller does not decide on the former state.
+        await this.read();
+        return true;
+      }
+    }
+  }
+
+  /**
    * Replaces the entry of one member, for example to publish its address. A conflict with an election or another member's change is retried
    * at once: a node that restarts at a new address usually races with its own election, and nobody reaches it until its entry has changed.
    * Returns false if the entry itself has changed meanwhile, or after `maxAmendAttempts`.
@@ -268,7 +287,7 @@ export class GroupStore {
       const { done } = await this.#coordinator.commit(
         [this.#unchangedCondition('config', state), this.#unchangedCondition('term', state)],
         [
-          ...this.#configChanges({ ...config, members, termBase, acks }),
+          ...this.#configChanges({ ...config, members, termBase, acks, target: undefined }),
           ...[
             this.#changeOf('term', { nodeId }),
             this.#changeOf('leader', undefined),
@@ -399,7 +418,19 @@ export class GroupStore {
     }
     // Without automatic failover, members that do not know of the deletion elect no primary.
     const failover = { ...config.failover, automatic: false };
-    return [this.#changeOf('config', { ...config, failover }), { key: this.#prefix + deletionMarkKey, value: '' }];
+    // Former members that still have a copy must learn of the deletion, too. Otherwise one that returns would serve the database again.
+    const isListed = ({ nodeId }: GroupMember) => config.members.some((member) => member.nodeId === nodeId);
+    const former = (config.released ?? [])
+      .map(({ member }) => ({ ...member, learner: true }))
+      .filter((one) => !isListed(one));
+    const deleted = {
+      ...config,
+      failover,
+      members: [...config.members, ...former],
+      released: undefined,
+      target: undefined,
+    };
+    return [this.#changeOf('config', deleted), { key: this.#prefix + deletionMarkKey, value: '' }];
   }
 
   #stillPrimaryCondition(acquiredRevision: number): CoordinatorCondition {

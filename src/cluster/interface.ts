@@ -49,6 +49,7 @@ export {
   type Vote,
 } from './promotion-rules.ts';
 export type {
+  ClusterPlacement,
   FailoverSettings,
   GroupAcks,
   GroupConfig,
@@ -59,7 +60,10 @@ export type {
   MemberDatabase,
   MemberPosition,
   MemberView,
+  MoveTarget,
   NodeContact,
+  PlacementRule,
   PlannedSwitch,
+  ReleasedCopy,
   ViewRequestPurpose,
 } from './types.ts';

@@ -95,10 +95,10 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   #isReconcileScheduled = false;
   #tickCount = 0;
   /**
-   * Whether this member was the primary of a group with learners at its last reconciliation. If so, `onLeading` is called at every tick, so
-   * that learners are promoted soon.
+   * Whether this member was the primary of a group with learners or a move at its last reconciliation. If so, `onLeading` is called at every
+   * tick, so that the group changes soon.
    */
-  #promotesLearners = false;
+  #isChangingMembers = false;
   /** Functions that end the waits of `waitForReconcile`. */
   #reconcileWaiters: Set<() => void> | undefined;
   #isHalted = false;
@@ -262,7 +262,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (hasBusyWriter && term?.lease.nodeLease !== undefined && term.lease.isWriterStalled) {
       term.lease.useHeartbeat();
     }
-    if (!isReconcileDue && !this.#promotesLearners) {
+    if (!isReconcileDue && !this.#isChangingMembers) {
       return true;
     }
     const { config } = this;
@@ -281,7 +281,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   get closeRule(): CloseRule {
     const { local, coordination } = this.#options;
     const { config } = this;
-    if (this.#pendingActions > 0) {
+    if (this.#pendingActions > 0 || config?.target !== undefined) {
       return 'not now';
     }
     if (config === undefined || this.leader === undefined) {
@@ -492,8 +492,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     try {
       if (!this.#schedule.hasEnded) {
         await this.#reconcile();
-        this.#promotesLearners =
-          this.#term !== undefined && this.config?.members.some(({ learner }) => learner) === true;
+        this.#isChangingMembers =
+          this.#term !== undefined &&
+          (this.config?.target !== undefined || this.config?.members.some(({ learner }) => learner) === true);
         this.#planNextWork();
       }
     } catch (error) {
@@ -507,7 +508,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   async #reconcile(): Promise<void> {
-    const { local, onRemoved } = this.#options;
+    const { local, nodeId, onRemoved } = this.#options;
     const state = await this.#group.load(this.#term?.acquiredRevision);
     if (state === undefined) {
       return;
@@ -524,8 +525,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       // Retries a step-down that has failed.
       await local.stepDown();
     }
-    if (config !== undefined) {
-      await (ownMember === undefined ? onRemoved?.() : this.#followLeader(config, state));
+    if (config === undefined) {
+      return;
+    }
+    if (ownMember === undefined) {
+      onRemoved?.();
+    }
+    // A released copy follows until its running requests have ended: their forwarded writes are answered only once they are visible here.
+    if (ownMember !== undefined || config.released?.some(({ member }) => member.nodeId === nodeId)) {
+      await this.#followLeader(config, state);
     }
   }
 

@@ -65,6 +65,52 @@ export interface GroupConfig {
   readonly deleted?: boolean | undefined;
   /** The group has ended in this coordinator and continues in another one, with these values. */
   readonly moved?: { readonly automatic: boolean; readonly termBase: number } | undefined;
+  /** Only in the group of `systemdb`, whose members are all nodes of the cluster: how databases are spread over them. */
+  readonly clusterPlacement?: ClusterPlacement | undefined;
+  /** Where this database may and must be, beyond the settings of the cluster. */
+  readonly placement?: PlacementRule | undefined;
+  /** The move that the primary is carrying out. */
+  readonly target?: MoveTarget | undefined;
+  /** Copies of former members that are to be deleted. Each of these nodes removes its entry when it has done so. */
+  readonly released?: readonly ReleasedCopy[] | undefined;
+}
+
+export interface ClusterPlacement {
+  /** Number of nodes that have each database. Default: all. */
+  readonly copies?: number | undefined;
+  /** Milliseconds for which a node may be away before its copies are replaced. */
+  readonly repairAfterMs?: number | undefined;
+  /** Whether no move starts. */
+  readonly paused?: boolean | undefined;
+  /** What must leave a node, by its id. */
+  readonly drains?: Readonly<Record<string, 'primaries' | 'copies'>> | undefined;
+}
+
+export interface PlacementRule {
+  /** Default: the number of the cluster. */
+  readonly copies?: number | undefined;
+  /** The only zones in which the database may have copies. */
+  readonly zones?: readonly string[] | undefined;
+  /** Ids of the nodes that keep a copy, because an application that embeds them has opened the database. */
+  readonly pinnedNodes?: readonly string[] | undefined;
+  /** Id of the node to which somebody has switched over. While it is primary, only a drain moves its role. */
+  readonly chosenPrimary?: string | undefined;
+}
+
+/** A change of the members or the primary of a group, by node ids. The joining nodes are learners until it is made. */
+export interface MoveTarget {
+  readonly joining: readonly string[];
+  readonly leaving: readonly string[];
+  readonly primary?: string | undefined;
+}
+
+/** The permission for a former member to delete its copy. */
+export interface ReleasedCopy {
+  readonly member: GroupMember;
+  /** Id of the database that the copy belongs to. */
+  readonly databaseId: string;
+  /** The term in which it was released. */
+  readonly term: number;
 }
 
 /** Names one epoch of a node's lease: a period in which the lease was never ended. */

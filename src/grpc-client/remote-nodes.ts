@@ -1,9 +1,12 @@
 import type { CallOptions, Metadata } from '@grpc/grpc-js';
 import type {
+  ChangePlacementRequest,
   CreateJoinTokenResponse,
   EtcdMember,
   ListEtcdResponse,
   NodesClient,
+  PlacementRequest,
+  PlacementStatus,
   RemoveNodeRequest,
   RemoveNodeResponse,
   RevokeJoinTokensResponse,
@@ -41,6 +44,21 @@ export class RemoteNodes {
   /** It has no time limit, because the node can be in thousands of groups. */
   remove(request: RemoveNodeRequest): Promise<RemoveNodeResponse> {
     return unary<RemoveNodeResponse>((callback) => this.#client.remove(request, this.#metadata, callback));
+  }
+
+  /** What each node has, and what is moving. */
+  placement(request: PlacementRequest): Promise<PlacementStatus> {
+    return unary<PlacementStatus>((callback) =>
+      this.#client.placement(request, this.#metadata, this.#options(), callback),
+    );
+  }
+
+  /** Absent fields keep their values. */
+  changePlacement(change: Partial<ChangePlacementRequest>): Promise<PlacementStatus> {
+    const request = { drain: undefined, database: undefined, dryRun: false, ...change };
+    return unary<PlacementStatus>((callback) =>
+      this.#client.changePlacement(request, this.#metadata, this.#options(), callback),
+    );
   }
 
   /** Members of the managed etcd; none if there is no such etcd. */

@@ -60,6 +60,7 @@ export interface NodeIdentity {
  *     databases/NAME/unloaded   marks a database that a user has unloaded
  *     databases/NAME/idle       what is known about a database that was closed cleanly
  *     restoring/NAME/   an unfinished restore
+ *     released/         the files of databases that have moved to other nodes, for a day
  *     creating/NAME     marks a database whose creation is not complete
  *     work/             unfinished imports, exports and deletions; emptied at each start
  *     processes/        the socket for other processes that use the folder
@@ -240,6 +241,18 @@ export class NodeDirectory implements Disposable {
   /** Parent folder of unfinished restores. */
   get restoringPath(): string {
     return path.join(this.#root, 'restoring');
+  }
+
+  /** Parent folder of the copies that have moved to other nodes. */
+  get releasedPath(): string {
+    return path.join(this.#root, 'released');
+  }
+
+  /** Takes the folder of a database out of those that this node opens. */
+  moveDatabaseAway(name: string, targetPath: string): void {
+    this.#runtime.files.renameSync(this.databasePath(name), targetPath);
+    this.#runtime.files.syncDirectorySync(path.dirname(targetPath));
+    this.#runtime.files.syncDirectorySync(this.databasesPath);
   }
 
   /** Moves a completed database folder to its final place. */

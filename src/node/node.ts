@@ -56,6 +56,7 @@ import { WaitingReplicas } from './idle/waiting-replicas.ts';
 import { NodeDirectory, type NodeIdentity } from './node-directory.ts';
 import type { NodeOptions } from './node-options.ts';
 import type { NodeServices } from './node-services.ts';
+import type { Placement } from './placement/placement.ts';
 import { PastStates } from './recovery/past-states.ts';
 import { version, versions } from './version.ts';
 
@@ -445,6 +446,12 @@ export class Node implements AsyncDisposable {
       etcd: this.#etcd,
       managedDirectory: this.#etcd && options.directory,
       history: this.history,
+      placement: {
+        directory: this.#directory,
+        maxDatabases: options.limits.maxDatabases,
+        minFreeBytes: options.databaseLimits.minFreeBytes,
+        spreadsByDefault: this.#etcd !== undefined,
+      },
     });
   }
 
@@ -493,6 +500,11 @@ export class Node implements AsyncDisposable {
   /** The groups of this node; undefined without a coordinator. */
   get groups(): Groups | undefined {
     return this.#groups;
+  }
+
+  /** @throws QuorateError as `requireGroups` does */
+  requirePlacement(): Placement {
+    return this.requireGroups().placement as Placement;
   }
 
   /** Lets other nodes join. @throws QuorateError NOT_IN_GROUP if this node runs no etcd, UNAVAILABLE during startup */

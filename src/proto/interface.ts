@@ -6,6 +6,7 @@ export * from './generated/quorate/v1/admin.ts';
 export * from './generated/quorate/v1/backups.ts';
 export * from './generated/quorate/v1/cluster.ts';
 export * from './generated/quorate/v1/multi.ts';
+export * from './generated/quorate/v1/placement.ts';
 export * from './generated/quorate/v1/publications.ts';
 export * from './generated/quorate/v1/query.ts';
 export * from './generated/quorate/v1/recovery.ts';

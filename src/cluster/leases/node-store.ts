@@ -19,6 +19,8 @@ const nodeSchema = v.object({
   zone: v.string(),
   /** Whether the node takes part in groups whose primary has a node lease. */
   nodeLease: v.boolean(),
+  /** Whether it takes part in moves of databases, and passes on requests for those that it does not have. */
+  placement: v.optional(v.boolean()),
 });
 
 /** What a node publishes about itself. Nodes of earlier versions publish nothing. */

@@ -387,11 +387,24 @@ export class DatabaseCatalog {
 
   /** @param check throws to prevent the deletion; called while nothing else can change the database */
   async delete(name: string, check: (database: ManagedDatabase) => void = () => {}): Promise<void> {
+    await this.#remove(name, check, () => this.#services.directory.deleteDatabase(name));
+  }
+
+  /** Like `delete`, but renames the folder of the database instead of deleting it. */
+  async moveAway(name: string, targetPath: string): Promise<void> {
+    await this.#remove(
+      name,
+      () => {},
+      () => this.#services.directory.moveDatabaseAway(name, targetPath),
+    );
+  }
+
+  async #remove(name: string, check: (database: ManagedDatabase) => void, removeFolder: () => void): Promise<void> {
     const database = this.get(name);
     this.checkDeletion(name);
     this.#refuseForGroup(name, 'deleted', `quorate database delete ${name}`);
     const remove = () => {
-      this.#services.directory.deleteDatabase(name);
+      removeFolder();
       this.#setOrDelete(name, undefined);
       database.onDeleted();
     };

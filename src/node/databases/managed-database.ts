@@ -19,7 +19,7 @@ import {
   type Upstream,
 } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { type AttachedReplica, Exporter, type ReplicatorStatus } from '../../replication/interface.ts';
+import { type AttachedReplica, Exporter, type ForkPoint, type ReplicatorStatus } from '../../replication/interface.ts';
 import type { MultiPart } from '../../sqlite/interface.ts';
 import { DatabaseBackup, type TestedBackupStatus } from '../backup/database-backup.ts';
 import { DatabaseFollower, type InboundStream } from '../following/following.ts';
@@ -156,6 +156,16 @@ export class ManagedDatabase {
   /** 16 bytes; undefined if unknown. */
   get databaseId(): Uint8Array | undefined {
     return (this.openDatabase ?? this.#idleSummary)?.databaseId;
+  }
+
+  /** Size of its SQLite file; 0 while it is neither open nor idle. */
+  get sizeBytes(): number {
+    return this.#idleSummary?.databaseBytes ?? this.openDatabase?.source.databaseBytes() ?? 0;
+  }
+
+  /** Whether a request, a transaction or a stream of changes is using it now. */
+  get isInUse(): boolean {
+    return this.#usage.isActive;
   }
 
   /** Free space on the disk, at most a second old. */
@@ -393,6 +403,11 @@ export class ManagedDatabase {
       const { commonTxId, certain } = await findForkPointOf(database, this.#services.upstreams, other);
       return await database.saveRecords(certain ? commonTxId : undefined);
     });
+  }
+
+  /** Finds the last transaction that this copy has in common with another one. @throws QuorateError UNAVAILABLE … */
+  findForkPointWith(other: Upstream): Promise<ForkPoint> {
+    return this.use((database) => findForkPointOf(database, this.#services.upstreams, other));
   }
 
   /** How often this replica was rewound or copied again to follow its upstream, since this node started. */

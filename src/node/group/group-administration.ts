@@ -33,6 +33,8 @@ interface GroupAdministrationOptions {
   readonly nodeId: string;
   readonly runtime: Runtime;
   readonly local: (database: string) => LocalMember;
+  /** Called when somebody has moved the primary role to a node. */
+  readonly onPrimaryChosen: (database: string, nodeId: string) => Promise<void>;
 }
 
 /** Group commands and queries, which any member accepts and forwards to the member that must execute them. */
@@ -93,7 +95,12 @@ export class GroupAdministration {
     if (!leader.isSelf) {
       return await peers.switchOver(leader.member, { database, to, dryRun });
     }
-    return await membership.asPrimary((term, state) => term.switchOver(state, { to, dryRun, reason }));
+    const report = await membership.asPrimary((term, state) => term.switchOver(state, { to, dryRun, reason }));
+    const chosen = membership.config?.members.find(({ name }) => name === report.to);
+    if (chosen !== undefined && !dryRun && reason === undefined) {
+      await this.#options.onPrimaryChosen(database, chosen.nodeId);
+    }
+    return report;
   }
 
   /**

@@ -76,7 +76,7 @@ export function newGroupConfig(
  * until they have copied the database.
  */
 export function inheritedConfig(
-  systemGroup: GroupConfig,
+  systemGroup: Pick<GroupConfig, 'members' | 'acks' | 'failover' | 'placement'>,
   ownMember: GroupMember,
   database: Database,
   name: string,
@@ -89,6 +89,7 @@ export function inheritedConfig(
     members: [ownMember, ...others.map((member) => ({ ...member, learner: !member.witness }))],
     acks: systemGroup.acks,
     failover: systemGroup.failover,
+    ...(systemGroup.placement && { placement: systemGroup.placement }),
   };
 }
 

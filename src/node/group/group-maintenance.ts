@@ -13,6 +13,7 @@ import {
   mayBeElected,
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { MoveRunner, type MoveRunnerOptions } from '../placement/move-steps.ts';
 import type { GroupReconcilerOptions } from './group-reconciler.ts';
 import { fromWirePosition } from './group-wire.ts';
 import type { LocalMember } from './local-member.ts';
@@ -21,7 +22,7 @@ export interface GroupMaintenanceOptions
   extends Pick<GroupReconcilerOptions, 'databases' | 'identity' | 'peers' | 'runtime'> {
   readonly local: (database: string) => LocalMember;
   /** Changes a group as its primary. */
-  readonly reconfigure: (database: string, change: (config: GroupConfig) => GroupConfig) => Promise<unknown>;
+  readonly reconfigure: MoveRunnerOptions['reconfigure'];
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Moves the primary role to another member. The reason appears in the history. */
@@ -38,11 +39,12 @@ const checkIntervalMs = 2_000;
 const fullDiskGraceMs = 10_000;
 
 /**
- * Periodic work of a primary for its groups: it promotes learners that have caught up, wakes disconnected members, and hands its role to
+ * Periodic work of a primary for its groups: it promotes learners that have caught up, carries out moves, wakes disconnected members, and hands its role to
  * another member when its disk stays full.
  */
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
+  readonly #moves: MoveRunner;
   readonly #groupsPromotingLearners = new Set<string>();
   /** Since when some learners of a database have been ready, in milliseconds of the monotonic clock. */
   readonly #learnersReadySinceMs = new Map<string, number>();
@@ -54,11 +56,16 @@ export class GroupMaintenance {
 
   constructor(options: GroupMaintenanceOptions) {
     this.#options = options;
+    const hasCaughtUp = (name: string, nodeId: string) => this.#hasCaughtUp(name, nodeId);
+    this.#moves = new MoveRunner({ ...options, nodeId: options.identity.nodeId, hasCaughtUp });
   }
 
   /** Call this regularly while this node is primary. */
   run(name: string, config: GroupConfig): void {
     this.#promoteLearners(name, config);
+    if (config.target !== undefined) {
+      this.#moves.advance(config);
+    }
     const nowMs = this.#options.runtime.clock.monotonicMs();
     // The members of a new primary need a moment to connect by themselves.
     const checkedAtMs = this.#checkedAtMs.get(name) ?? nowMs;
@@ -77,26 +84,37 @@ export class GroupMaintenance {
     this.#diskFull.delete(name);
   }
 
-  /** Turns learners that have caught up into full members. */
-  #promoteLearners(name: string, config: GroupConfig): void {
-    const { databases, runtime, local, reconfigure } = this.#options;
+  #hasCaughtUp(name: string, nodeId: string): boolean {
+    const { databases, local } = this.#options;
     const { openDatabase } = databases.find(name) ?? {};
-    const learners = config.members.filter((member) => member.learner && !member.witness);
-    if (openDatabase === undefined || learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
+    const durableTxId = openDatabase === undefined ? 0 : local(name).replicaDurableTxId(nodeId);
+    return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= (openDatabase?.positions().durable ?? 0);
+  }
+
+  /** Turns learners that have caught up into full members. Those that a move has added get their votes by its steps. */
+  #promoteLearners(name: string, config: GroupConfig): void {
+    const { runtime, reconfigure } = this.#options;
+    const learnersOf = ({ members, target }: GroupConfig) =>
+      members.filter(({ nodeId, learner, witness }) => learner && !witness && !target?.joining.includes(nodeId));
+    const learners = learnersOf(config);
+    if (learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
       return;
     }
-    const hasCaughtUp = ({ nodeId, learner, witness }: GroupMember) => {
-      const durableTxId = learner && !witness ? local(name).replicaDurableTxId(nodeId) : 0;
-      return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= openDatabase.positions().durable;
-    };
+    const hasCaughtUp = ({ nodeId }: GroupMember) => this.#hasCaughtUp(name, nodeId);
     const ready = learners.filter(hasCaughtUp);
     if (ready.length === 0 || (ready.length < learners.length && this.#shouldWaitForOtherLearners(name))) {
       return;
     }
     this.#learnersReadySinceMs.delete(name);
     this.#groupsPromotingLearners.add(name);
-    const promoted = (member: GroupMember) => (hasCaughtUp(member) ? asVotingMember(member) : member);
-    reconfigure(name, (current) => ({ ...current, members: current.members.map(promoted) }))
+    const promote = (current: GroupConfig) => {
+      const promoted = learnersOf(current).filter(hasCaughtUp);
+      return {
+        ...current,
+        members: current.members.map((one) => (promoted.includes(one) ? asVotingMember(one) : one)),
+      };
+    };
+    reconfigure(name, promote)
       .catch((error: unknown) => {
         const { code, message } = asQuorateError(error);
         const names = ready.map((member) => member.name).join(', ');

@@ -23,8 +23,10 @@ import {
   type FailoverRequest,
   type Group,
   GroupsClient,
+  type InventoryRequest,
   type MemberRequest,
   MembershipClient,
+  type NodeInventory,
   type NodeReport,
   type RelayRequest,
   type RelayResponse,
@@ -160,6 +162,17 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     );
     checkNodeId(node.nodeId, response.nodeId);
     return response;
+  }
+
+  /** Asks a node for the room on its disk, and the sizes of its databases. */
+  async requestInventory(node: NodeContact, request: InventoryRequest): Promise<NodeInventory> {
+    const inventory = await this.#call<NodeInventory>(
+      node,
+      queryTimeoutMs,
+      (client, metadata, options) => (callback) => client.inventory(request, metadata, options, callback),
+    );
+    checkNodeId(node.nodeId, inventory.nodeId);
+    return inventory;
   }
 
   async probe(node: NodeContact, limitMs: number): Promise<void> {

@@ -38,6 +38,8 @@ export interface GroupReconcilerOptions {
   readonly startMembership: (database: string) => void;
   /** Deletes the local copy of a deleted database if it is in no group here, and removes this node from the group. */
   readonly deleteLocalCopy: (config: GroupConfig) => Promise<void>;
+  /** Deletes the local copy of a database that has moved to other nodes. */
+  readonly removeReleasedCopy: (store: GroupStore, state: GroupState) => Promise<void>;
   /** Stops this node from taking part in a group. */
   readonly exclude: (database: string, refusal: QuorateError) => Promise<void>;
 }
@@ -209,8 +211,9 @@ export class GroupReconciler implements Disposable {
     });
   }
 
-  async #executeStep(step: MemberStep, name: string, { config, leader }: GroupState): Promise<void> {
-    const { databases, startMembership, deleteLocalCopy } = this.#options;
+  async #executeStep(step: MemberStep, name: string, state: GroupState): Promise<void> {
+    const { databases, coordination, startMembership, deleteLocalCopy, removeReleasedCopy } = this.#options;
+    const { config, leader } = state;
     switch (step) {
       case 'wait':
         return this.#retryLater(name);
@@ -226,6 +229,8 @@ export class GroupReconciler implements Disposable {
         return config && (await this.#startCopy(config, leader?.nodeId)) ? startMembership(name) : undefined;
       case 'delete the copy':
         return config && (await deleteLocalCopy(config));
+      case 'remove the released copy':
+        return await removeReleasedCopy(coordination.storeOf(name), state);
       case 'complete the creation':
         return void (await databases.load(name));
       case 'undo the creation':

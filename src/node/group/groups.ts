@@ -19,15 +19,19 @@ import {
   type LeaseConfirmation,
   Membership,
   NodeCoordination,
+  type PlacementRule,
 } from '../../cluster/interface.ts';
 import type { DataThreads } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
-import type { Runtime } from '../../runtime/interface.ts';
+import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import { builtInDatabases } from '../databases/database-names.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
+import { Placement, type PlacementResources } from '../placement/placement.ts';
+import { belongsOnEveryNode, releaseDeletedCopies, releaseOf } from '../placement/placement-rules.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, GroupAdministration } from './group-administration.ts';
 import { emptyChangeRequest, emptyGroupConfig, inheritedConfig, newGroupConfig } from './group-changes.ts';
@@ -65,6 +69,8 @@ export interface GroupsOptions {
    * or restored from an old copy.
    */
   readonly managedDirectory?: string | undefined;
+  /** Without it, this node takes no part in the placement of databases, like one of an earlier version. */
+  readonly placement?: PlacementResources | undefined;
   /** Called when this node has become primary. */
   readonly onPrimary: (database: string) => void;
   /** Called when this node has deleted its copy of a database that was deleted on all members. */
@@ -84,6 +90,9 @@ const groupWaitTimeoutMs = 5_000;
 /** Milliseconds between two checks of such a wait, unless the group changes. */
 const groupWaitPollMs = 250;
 
+/** How long a copy that has moved away waits for its running requests and transactions, and how often it checks, in milliseconds. */
+const releasePolling = { limitMs: 30_000, tickMs: 50 } as const;
+
 /** Memberships of this node in its groups, whether their databases are open or idle. */
 export class Groups implements AsyncDisposable {
   readonly #options: GroupsOptions;
@@ -101,7 +110,10 @@ export class Groups implements AsyncDisposable {
   readonly #rollbackGuard: RollbackGuard | undefined;
   readonly #rememberedGroups: RememberedGroups | undefined;
   readonly #leftBehindWrites: LeftBehindWrites | undefined;
+  #isDisposed = false;
 
+  /** Spreads databases over the nodes of a cluster. */
+  readonly placement: Placement | undefined;
   /** Throttles the writes to all databases of groups, so that overload does not delay the renewal of leases. */
   readonly pacer: WritePacer;
   /** Group commands from users. */
@@ -115,9 +127,14 @@ export class Groups implements AsyncDisposable {
     this.#coordination = new NodeCoordination({
       ...options,
       nodeId: identity.nodeId,
-      describeNode: () => ({ name: identity.nodeName, ...options.self() }),
+      describeNode: () => ({
+        name: identity.nodeName,
+        ...options.self(),
+        ...(options.placement && { placement: true }),
+      }),
       hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => {
+        this.placement?.onGroupsChanged(change.databases);
         this.#reconciler.onGroupsChanged(change);
         this.#rememberConfigs(change.databases);
       },
@@ -136,6 +153,7 @@ export class Groups implements AsyncDisposable {
       this.#rememberedGroups = new RememberedGroups(directory, runtime);
       this.#leftBehindWrites = new LeftBehindWrites({ ...options, map: this.#coordination.map });
     }
+    this.placement = options.placement && this.#newPlacement(options.placement);
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#localMemberOf(database);
@@ -147,11 +165,13 @@ export class Groups implements AsyncDisposable {
       startMembership: (name) => void this.#startMembership(name),
       exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
       deleteLocalCopy: (config) => deleteOwnCopy(options, config),
+      removeReleasedCopy: async (store, state) => await this.placement?.removeReleasedCopy(store, state),
     });
     this.#maintenance = new GroupMaintenance({
       ...options,
       local,
-      reconfigure: (database, change) => this.get(database).asPrimary((term, state) => term.reconfigure(state, change)),
+      reconfigure: (database, change) =>
+        this.get(database).asPrimary((term, state) => term.reconfigure(state, (config) => change(config, term.number))),
       isAlive: (nodeId) => this.isAlive(nodeId),
       switchOver: (database, to, reason) => this.commands.switchOver(database, { to, dryRun: false, reason }),
     });
@@ -164,9 +184,21 @@ export class Groups implements AsyncDisposable {
       runtime,
       nodeId: identity.nodeId,
       local,
+      onPrimaryChosen: async (database, nodeId) => await this.placement?.recordChosenPrimary(database, nodeId),
     });
     const { health } = this.commands;
     this.surveyor = new GroupSurveyor({ ...options, groups: this, health, nodeId: identity.nodeId });
+  }
+
+  #newPlacement(resources: PlacementResources): Placement {
+    return new Placement({
+      ...this.#options,
+      ...resources,
+      nodeId: this.#options.identity.nodeId,
+      coordination: this.#coordination,
+      isAlive: (nodeId) => this.isAlive(nodeId),
+      isPlanner: () => this.find(systemDatabaseName)?.isLeading === true,
+    });
   }
 
   /** Joins the groups of this node's databases, and those where it is a witness. */
@@ -380,7 +412,8 @@ export class Groups implements AsyncDisposable {
     if (!this.#departures.has(membership)) {
       const deleted = membership.config?.deleted === true ? membership.config : undefined;
       const what = deleted ? 'the database was deleted' : 'this node was removed from the group and stops replicating';
-      this.#options.runtime.logger.warn({ database }, what);
+      const isReleased = releaseOf(membership.config, this.#options.identity.nodeId) !== undefined;
+      this.#options.runtime.logger[isReleased ? 'debug' : 'warn']({ database }, what);
       this.#groupsBeingLeft.add(database);
       const wasMember = this.#options.databases.isInGroup(database);
       const forgotten = this.#leaveOnce(database, membership, { becomesPrimary: false });
@@ -490,7 +523,7 @@ export class Groups implements AsyncDisposable {
    * for acknowledgements, or after a time limit.
    * @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE …
    */
-  async createInheritedGroup(name: string): Promise<void> {
+  async createInheritedGroup(name: string, rule?: PlacementRule): Promise<void> {
     const { databases, identity, runtime } = this.#options;
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
     const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
@@ -503,8 +536,9 @@ export class Groups implements AsyncDisposable {
         hint: `Create it on another member of the group ${systemDatabaseName}.`,
       });
     }
-    await this.#createAndLead(inheritedConfig(systemGroup, own, database, name));
-    await awaitMajority(runtime, systemGroup, () => {
+    const template = { ...systemGroup, ...this.placement?.placeNewDatabase(systemGroup, { name, rule }) };
+    await this.#createAndLead(inheritedConfig(template, own, database, name));
+    await awaitMajority(runtime, template, () => {
       const { config } = this.find(name) ?? {};
       config && this.#maintenance.run(name, config);
       return config;
@@ -515,7 +549,7 @@ export class Groups implements AsyncDisposable {
     const { databases, runtime } = this.#options;
     const name = config.database;
     const sinceMs = runtime.clock.monotonicMs();
-    const acquiredRevision = await createGroup(this.#options, config);
+    const acquiredRevision = await createGroup(this.#options, config, { isPlaced: this.placement?.isEnabled === true });
     // From here on, the group decides who is primary: this node, in a term of the group.
     await databases.get(name).update((current) => ({ ...current, role: 'replica', group: { id: name } }));
     await this.#startMembership(name).startAsFirstPrimary(acquiredRevision, sinceMs);
@@ -589,14 +623,23 @@ export class Groups implements AsyncDisposable {
   }
 
   async #leaveGroup(name: string, membership: Membership, { becomesPrimary }: LeaveOptions): Promise<void> {
+    const { databases, identity, runtime } = this.#options;
+    const isReleased = releaseOf(membership.config, identity.nodeId) !== undefined;
+    if (isReleased) {
+      // New requests go to the members already.
+      await holdsInTime(runtime, releasePolling, () => this.#isDisposed || databases.find(name)?.isInUse !== true);
+      if (this.#isDisposed) {
+        return;
+      }
+    }
     this.#memberships.delete(name);
     this.#events.forget(name);
     this.#maintenance.forget(name);
     await membership[Symbol.asyncDispose]();
-    const { databases } = this.#options;
     // A witness can have a different database with that name.
     const database = databases.isInGroup(name) ? databases.get(name) : undefined;
-    if (database !== undefined && membership.config !== undefined) {
+    // A released copy is compared with the members before it is deleted.
+    if (database !== undefined && membership.config !== undefined && !isReleased) {
       await this.#leftBehindWrites?.save(database, membership.config);
     }
     await database?.update(withoutGroup);
@@ -620,6 +663,17 @@ export class Groups implements AsyncDisposable {
   async list(name: string): Promise<wire.Group[]> {
     const wanted = name === '' ? this.#activeMemberships.map(([database]) => database).sort() : [name];
     return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#describeLoadedGroup(one)]));
+  }
+
+  /** Whether this node copies a database when it joins the cluster. The planner places the others. */
+  belongsOnThisNode(name: string): boolean {
+    const { map } = this.#coordination;
+    const { config: systemGroup } = map.group(systemDatabaseName);
+    const { config } = map.group(name);
+    if (systemGroup === undefined || config === undefined || builtInDatabases.has(name)) {
+      return true;
+    }
+    return belongsOnEveryNode(systemGroup, config, this.#options.self().zone);
   }
 
   /** The groups of this node that `list` leaves out. */
@@ -697,6 +751,8 @@ export class Groups implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#isDisposed = true;
+    this.placement?.[Symbol.dispose]();
     this.#rollbackGuard?.[Symbol.dispose]();
     this.#rememberedGroups?.[Symbol.dispose]();
     this.#leftBehindWrites?.[Symbol.dispose]();
@@ -752,14 +808,19 @@ async function requireNoGroup(
  * Creates a group with this node as primary. Returns the coordinator's revision at which it acquired that role.
  * @throws QuorateError as `requireNoGroup` does
  */
-async function createGroup(context: GroupCreationContext, config: GroupConfig): Promise<number> {
+async function createGroup(
+  context: GroupCreationContext,
+  config: GroupConfig,
+  { isPlaced }: { readonly isPlaced: boolean },
+): Promise<number> {
   const { coordinator, identity } = context;
   const store = new GroupStore(coordinator, config.database);
   for (;;) {
     const deletedGroup = await requireNoGroup(context, config.database);
     // Offline members may have promised terms of the deleted group, and refuse lower ones (I5), so the new terms must not start below them.
     const termBase = Math.max(config.termBase, deletedGroup.config?.termBase ?? 0);
-    const acquiredRevision = await store.create({ ...config, termBase }, identity.nodeId, deletedGroup);
+    const created = isPlaced ? releaseDeletedCopies(config, deletedGroup.config) : config;
+    const acquiredRevision = await store.create({ ...created, termBase }, identity.nodeId, deletedGroup);
     if (acquiredRevision !== undefined) {
       return acquiredRevision;
     }

@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Position } from '../../database/interface.ts';
 import type { CreationState } from '../node-directory.ts';
+import { releaseOf } from '../placement/placement-rules.ts';
 
 /** The desired state of a database on this node, from the coordinator, and its actual state. */
 export interface MemberPlanInput {
@@ -41,7 +42,7 @@ export type MemberStep =
   | 'take part'
   /** The database is unused here, and either has all transactions or will be woken when it lacks one. */
   | 'stay idle'
-  /** Others have used or deleted the database while this node was away. */
+  /** Others have used or deleted the database while this node was away, or it is being moved. */
   | 'open'
   /** A crash has interrupted the creation of the group, in which this node was the only member with data. */
   | 'belong to the group'
@@ -49,6 +50,8 @@ export type MemberStep =
   | 'copy from the primary'
   /** The database was deleted while this node was away. */
   | 'delete the copy'
+  /** The database has moved to other nodes, and this one has left its group. */
+  | 'remove the released copy'
   | 'complete the creation'
   /** No user was told that the database exists. */
   | 'undo the creation'
@@ -65,16 +68,21 @@ export function nextMemberStep(input: MemberPlanInput): MemberStep {
     return stepAfterInterruptedCreation(input, ownMember);
   }
   if (config === undefined || ownMember === undefined) {
-    return 'nothing';
+    return stepOutsideGroup(input);
   }
   if (config.deleted && local?.isInGroup !== true) {
     return 'delete the copy';
   }
   if (local?.idleAt !== undefined && !ownMember.witness) {
     const isCurrent = input.hasNodeLease ? !ownMember.learner : isDeepStrictEqual(local.idleAt, input.idleAt);
-    return isCurrent && local.isInGroup && !config.deleted ? 'stay idle' : 'open';
+    return isCurrent && local.isInGroup && !config.deleted && config.target === undefined ? 'stay idle' : 'open';
   }
   return takesPart ? 'nothing' : stepToEnterGroup(input, ownMember);
+}
+
+/** A released copy that is still in the group has a membership, which leaves it first. */
+function stepOutsideGroup({ nodeId, config, local }: MemberPlanInput): MemberStep {
+  return releaseOf(config, nodeId) !== undefined && local?.isInGroup !== true ? 'remove the released copy' : 'nothing';
 }
 
 function stepAfterInterruptedCreation(

@@ -32,6 +32,7 @@ export interface OpenGroupsOptions {
   readonly etcd: ManagedEtcd | undefined;
   readonly managedDirectory: GroupsOptions['managedDirectory'];
   readonly history: GroupsOptions['history'];
+  readonly placement: GroupsOptions['placement'];
 }
 
 /** Opens the groups of a node; undefined without a coordinator. @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE */

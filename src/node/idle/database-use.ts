@@ -14,6 +14,11 @@ export class DatabaseUse {
     this.#usedAtMs = clock.monotonicMs();
   }
 
+  /** Whether a longer use is running. */
+  get isActive(): boolean {
+    return this.#activeUses > 0;
+  }
+
   /** Marks the database as used now. */
   touch(): void {
     this.#usedAtMs = this.#clock.monotonicMs();

@@ -91,6 +91,7 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
           : node.requireGroups().surveyor.reportFor(unsharedWith)),
       }),
     },
+    inventory: { may, run: (request) => node.requirePlacement().inventory(request) },
     promise: {
       may,
       async run({ database, term, candidate, member }) {

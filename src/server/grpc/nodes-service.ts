@@ -20,6 +20,15 @@ export function nodesService({ node }: RpcContext): Methods<NodesServer> {
       audit: 'node.remove',
       run: ({ name, force }) => node.requireAdmission().removeLostNode(name, { force }),
     },
+    placement: {
+      may: (identity) => identity.require(everyDatabase, 'read'),
+      run: (request) => node.requirePlacement().commands.status(request),
+    },
+    changePlacement: {
+      may: sysadminOnly,
+      audit: 'node.change-placement',
+      run: (request) => node.requirePlacement().commands.change(request),
+    },
     listEtcd: {
       may: (identity) => identity.require(everyDatabase, 'read'),
       run: async () => ({ members: await node.etcdMembers() }),

@@ -117,6 +117,10 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     return JSON.parse(decision) as Decision;
   }
 
+  requestInventory(): Promise<never> {
+    return Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'this simulation places no databases'));
+  }
+
   relay(): Promise<never> {
     return Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'the simulation has no users to relay for'));
   }

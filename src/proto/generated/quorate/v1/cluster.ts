@@ -18,6 +18,13 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
+import {
+  ChangePlacementRequest,
+  InventoryRequest,
+  NodeInventory,
+  PlacementRequest,
+  PlacementStatus,
+} from "./placement.ts";
 import { NodeVersions, Position } from "./replication.ts";
 
 /** Replication groups: elections and group management. docs/failover.md describes the rules. */
@@ -4580,6 +4587,15 @@ export const MembershipDefinition = {
       responseStream: false,
       options: {},
     },
+    /** The room of a node and the sizes of its databases, for placing databases. */
+    inventory: {
+      name: "Inventory",
+      requestType: InventoryRequest as typeof InventoryRequest,
+      requestStream: false,
+      responseType: NodeInventory as typeof NodeInventory,
+      responseStream: false,
+      options: {},
+    },
   },
 } as const;
 
@@ -4666,6 +4682,16 @@ export const MembershipService = {
     responseSerialize: (value: RelayResponse): Buffer => Buffer.from(RelayResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RelayResponse => RelayResponse.decode(value),
   },
+  /** The room of a node and the sizes of its databases, for placing databases. */
+  inventory: {
+    path: "/quorate.v1.Membership/Inventory" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: InventoryRequest): Buffer => Buffer.from(InventoryRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): InventoryRequest => InventoryRequest.decode(value),
+    responseSerialize: (value: NodeInventory): Buffer => Buffer.from(NodeInventory.encode(value).finish()),
+    responseDeserialize: (value: Buffer): NodeInventory => NodeInventory.decode(value),
+  },
 } as const;
 
 export interface MembershipServer extends UntypedServiceImplementation {
@@ -4685,6 +4711,8 @@ export interface MembershipServer extends UntypedServiceImplementation {
   change: handleUnaryCall<ChangeGroupRequest, Group>;
   /** Runs a method of another service for a user of the calling node who is the same here: both nodes share their `systemdb`. */
   relay: handleUnaryCall<RelayRequest, RelayResponse>;
+  /** The room of a node and the sizes of its databases, for placing databases. */
+  inventory: handleUnaryCall<InventoryRequest, NodeInventory>;
 }
 
 export interface MembershipClient extends Client {
@@ -4809,6 +4837,22 @@ export interface MembershipClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RelayResponse) => void,
+  ): ClientUnaryCall;
+  /** The room of a node and the sizes of its databases, for placing databases. */
+  inventory(
+    request: InventoryRequest,
+    callback: (error: ServiceError | null, response: NodeInventory) => void,
+  ): ClientUnaryCall;
+  inventory(
+    request: InventoryRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: NodeInventory) => void,
+  ): ClientUnaryCall;
+  inventory(
+    request: InventoryRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: NodeInventory) => void,
   ): ClientUnaryCall;
 }
 
@@ -5154,6 +5198,24 @@ export const NodesDefinition = {
       responseStream: false,
       options: {},
     },
+    /** What each node has, and what is moving. Like `ChangePlacement`, it works in each cluster whose new databases get groups. */
+    placement: {
+      name: "Placement",
+      requestType: PlacementRequest as typeof PlacementRequest,
+      requestStream: false,
+      responseType: PlacementStatus as typeof PlacementStatus,
+      responseStream: false,
+      options: {},
+    },
+    /** Changes the number of copies, drains a node, or gives a database a rule of its own. The moves follow in the background. */
+    changePlacement: {
+      name: "ChangePlacement",
+      requestType: ChangePlacementRequest as typeof ChangePlacementRequest,
+      requestStream: false,
+      responseType: PlacementStatus as typeof PlacementStatus,
+      responseStream: false,
+      options: {},
+    },
   },
 } as const;
 
@@ -5204,6 +5266,27 @@ export const NodesService = {
     responseSerialize: (value: ListEtcdResponse): Buffer => Buffer.from(ListEtcdResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListEtcdResponse => ListEtcdResponse.decode(value),
   },
+  /** What each node has, and what is moving. Like `ChangePlacement`, it works in each cluster whose new databases get groups. */
+  placement: {
+    path: "/quorate.v1.Nodes/Placement" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PlacementRequest): Buffer => Buffer.from(PlacementRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PlacementRequest => PlacementRequest.decode(value),
+    responseSerialize: (value: PlacementStatus): Buffer => Buffer.from(PlacementStatus.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PlacementStatus => PlacementStatus.decode(value),
+  },
+  /** Changes the number of copies, drains a node, or gives a database a rule of its own. The moves follow in the background. */
+  changePlacement: {
+    path: "/quorate.v1.Nodes/ChangePlacement" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ChangePlacementRequest): Buffer =>
+      Buffer.from(ChangePlacementRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ChangePlacementRequest => ChangePlacementRequest.decode(value),
+    responseSerialize: (value: PlacementStatus): Buffer => Buffer.from(PlacementStatus.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PlacementStatus => PlacementStatus.decode(value),
+  },
 } as const;
 
 export interface NodesServer extends UntypedServiceImplementation {
@@ -5215,6 +5298,10 @@ export interface NodesServer extends UntypedServiceImplementation {
   remove: handleUnaryCall<RemoveNodeRequest, RemoveNodeResponse>;
   /** The members of etcd with their health; none if it is not managed. */
   listEtcd: handleUnaryCall<ListEtcdRequest, ListEtcdResponse>;
+  /** What each node has, and what is moving. Like `ChangePlacement`, it works in each cluster whose new databases get groups. */
+  placement: handleUnaryCall<PlacementRequest, PlacementStatus>;
+  /** Changes the number of copies, drains a node, or gives a database a rule of its own. The moves follow in the background. */
+  changePlacement: handleUnaryCall<ChangePlacementRequest, PlacementStatus>;
 }
 
 export interface NodesClient extends Client {
@@ -5281,6 +5368,38 @@ export interface NodesClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListEtcdResponse) => void,
+  ): ClientUnaryCall;
+  /** What each node has, and what is moving. Like `ChangePlacement`, it works in each cluster whose new databases get groups. */
+  placement(
+    request: PlacementRequest,
+    callback: (error: ServiceError | null, response: PlacementStatus) => void,
+  ): ClientUnaryCall;
+  placement(
+    request: PlacementRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PlacementStatus) => void,
+  ): ClientUnaryCall;
+  placement(
+    request: PlacementRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PlacementStatus) => void,
+  ): ClientUnaryCall;
+  /** Changes the number of copies, drains a node, or gives a database a rule of its own. The moves follow in the background. */
+  changePlacement(
+    request: ChangePlacementRequest,
+    callback: (error: ServiceError | null, response: PlacementStatus) => void,
+  ): ClientUnaryCall;
+  changePlacement(
+    request: ChangePlacementRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PlacementStatus) => void,
+  ): ClientUnaryCall;
+  changePlacement(
+    request: ChangePlacementRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PlacementStatus) => void,
   ): ClientUnaryCall;
 }
 

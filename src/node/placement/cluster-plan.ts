@@ -1,0 +1,106 @@
+/** Describes the present cluster to the planner, from the groups in the coordinator and the inventories of the nodes. */
+import {
+  computeQuorumSizes,
+  countsForAcks,
+  type GroupConfig,
+  type GroupMember,
+  mayBeElected,
+} from '../../cluster/interface.ts';
+import type { ClusterInventory } from './inventories.ts';
+import type { NodePresence } from './node-presence.ts';
+import type { IndexedGroup } from './placement-index.ts';
+import { defaultRepairAfterMs, isPlacedMember, wantedCopies } from './placement-rules.ts';
+import { planPlacement } from './planner/placement-plan.ts';
+import type { Move, PlacementPlan, PlannedDatabase, PlannedNode } from './planner/types.ts';
+
+export interface ClusterState {
+  /** The group of `systemdb`, which lists the nodes and has the settings of the cluster. */
+  readonly systemGroup: GroupConfig;
+  readonly groups: Iterable<IndexedGroup>;
+  /** The groups of the built-in databases. They are on every node, so only their primaries move, and only to drain a node. */
+  readonly builtInGroups: readonly IndexedGroup[];
+  readonly presence: Pick<NodePresence, 'presenceOf'>;
+  readonly inventory: ClusterInventory;
+  /** Milliseconds since 1970. */
+  readonly nowMs: number;
+}
+
+/** The moves that the cluster needs now. */
+export function planCluster(state: ClusterState): PlacementPlan {
+  const nodes = describeNodes(state);
+  const runningNodes = new Set(nodes.filter(({ presence }) => presence === 'up').map(({ id }) => id));
+  const describe = (group: IndexedGroup) => describeDatabase(state, runningNodes, group);
+  const plan = planPlacement(nodes, Array.from(state.groups, describe));
+  const builtIn = state.builtInGroups.map(
+    (group): PlannedDatabase => ({ ...describe(group), copies: 'unchanged', isPrimaryPinned: true }),
+  );
+  // A separate plan keeps them out of the balance.
+  const builtInPlan = planPlacement(nodes, builtIn);
+  const moves: Move[] = [...builtInPlan.moves, ...plan.moves];
+  return { ...plan, moves, obstacles: [...builtInPlan.obstacles, ...plan.obstacles] };
+}
+
+/** A node whose inventory is unknown has no room. */
+export function describeNodes(state: Pick<ClusterState, 'systemGroup' | 'presence' | 'inventory'>): PlannedNode[] {
+  const { members, clusterPlacement } = state.systemGroup;
+  const { repairAfterMs = defaultRepairAfterMs, drains = {} } = clusterPlacement ?? {};
+  return members.filter(isPlacedMember).map(({ nodeId, zone }) => {
+    const { roomBytes = 0, roomDatabases = 0 } = state.inventory.rooms.get(nodeId) ?? {};
+    const presence = state.presence.presenceOf(nodeId, repairAfterMs);
+    return { id: nodeId, zone, presence, drain: drains[nodeId], roomBytes, roomDatabases };
+  });
+}
+
+function describeDatabase(
+  state: ClusterState,
+  runningNodes: ReadonlySet<string>,
+  group: IndexedGroup,
+): PlannedDatabase {
+  const { config, primary } = group;
+  const { database: name, placement, target, released, failover, pausedUntilMs = 0 } = config;
+  const members = config.members.filter((member) => isPlacedMember(member) && !target?.leaving.includes(member.nodeId));
+  // Whoever has turned off or paused failover wants the primary to stay, and so does an application that runs beside it.
+  const isChosen = placement?.chosenPrimary === primary || placement?.pinnedNodes?.includes(primary ?? '') === true;
+  return {
+    name,
+    bytes: state.inventory.bytes.get(name) ?? 0,
+    members: members.map(({ nodeId }) => nodeId),
+    primary: target?.primary ?? primary,
+    copies: wantedCopies(state.systemGroup, config),
+    zones: placement?.zones,
+    pinnedNodes: placement?.pinnedNodes,
+    excludedNodes: released?.map(({ member }) => member.nodeId),
+    priorities: prioritiesOf(members),
+    isPrimaryPinned: isChosen || !failover.automatic || pausedUntilMs > state.nowMs,
+    hold: holdOf(state, runningNodes, config),
+  };
+}
+
+/** Undefined if all members have the default, as in most groups. */
+function prioritiesOf(members: readonly GroupMember[]): PlannedDatabase['priorities'] {
+  if (members.every(({ priority, nofailover }) => priority === 0 && !nofailover)) {
+    return undefined;
+  }
+  const priorityOf = (member: GroupMember) =>
+    mayBeElected({ ...member, learner: false }) ? member.priority : undefined;
+  return new Map(members.map((member) => [member.nodeId, priorityOf(member)]));
+}
+
+function holdOf(
+  { inventory }: ClusterState,
+  runningNodes: ReadonlySet<string>,
+  config: GroupConfig,
+): PlannedDatabase['hold'] {
+  const isRunning = ({ nodeId }: GroupMember) => runningNodes.has(nodeId);
+  // A running learner outside a move is the member of a new database, or of one that a joining node copies.
+  if (config.target !== undefined || config.members.some((member) => member.learner && isRunning(member))) {
+    return 'moving';
+  }
+  const runningVoters = config.members.filter((member) => countsForAcks(member) && isRunning(member)).length;
+  const { answers, holders } = computeQuorumSizes(config);
+  // Either a new primary can be elected, or the old one can go on. Without an inventory, the database might be linked.
+  if (runningVoters < Math.min(answers, holders) || !inventory.bytes.has(config.database)) {
+    return inventory.bytes.has(config.database) || runningVoters === 0 ? 'unavailable' : 'moving';
+  }
+  return inventory.linked.has(config.database) ? 'linked' : undefined;
+}

@@ -1,0 +1,70 @@
+/** What only each node knows about itself: the room on its disk, the sizes of its databases, and which of them must stay together. */
+import type { GroupMember } from '../../cluster/interface.ts';
+import type * as wire from '../../proto/interface.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { GrpcGroupPeers } from '../group/group-peers.ts';
+
+/** Maximum number of databases in one answer. */
+const pageSize = 10_000;
+
+/** The room of a node. */
+export type NodeRoom = Pick<wire.NodeInventory, 'roomBytes' | 'roomDatabases' | 'totalBytes'>;
+
+/** The inventories of all nodes that have answered. */
+export interface ClusterInventory {
+  readonly rooms: ReadonlyMap<string, NodeRoom>;
+  /** The size of the largest copy of each database. */
+  readonly bytes: ReadonlyMap<string, number>;
+  /** Databases that exchange rows with another one on the same node: publications, multi-primary databases, and their sources. */
+  readonly linked: ReadonlySet<string>;
+}
+
+interface LocalInventory {
+  readonly nodeId: string;
+  readonly databases: Pick<DatabaseCatalog, 'list'>;
+  readonly roomBytes: number;
+  readonly maxDatabases: number;
+}
+
+/** The answer of this node. */
+export function localInventory(
+  local: LocalInventory,
+  { withDatabases, after }: wire.InventoryRequest,
+): wire.NodeInventory {
+  const all = local.databases.list();
+  const sources = new Set(withDatabases ? all.flatMap(({ specification }) => specification.sources) : []);
+  const remaining = withDatabases ? all.filter(({ name }) => name > after) : [];
+  return {
+    nodeId: local.nodeId,
+    roomBytes: local.roomBytes,
+    roomDatabases: Math.max(0, local.maxDatabases - all.length),
+    totalBytes: all.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+    databases: remaining.slice(0, pageSize).map(({ name, sizeBytes, specification }) => ({
+      name,
+      bytes: sizeBytes,
+      linked: sources.has(name) || specification.part !== undefined || specification.isPartial,
+    })),
+    hasMore: remaining.length > pageSize,
+  };
+}
+
+/** Asks nodes for their inventories. One that does not answer is left out: it gets no copies, and the others can still be drained. */
+export async function collectInventories(
+  peers: Pick<GrpcGroupPeers, 'requestInventory'>,
+  nodes: readonly GroupMember[],
+  { withDatabases }: Pick<wire.InventoryRequest, 'withDatabases'>,
+): Promise<ClusterInventory> {
+  const rooms = new Map<string, NodeRoom>();
+  const bytes = new Map<string, number>();
+  const linked = new Set<string>();
+  const collect = async (node: GroupMember, after = ''): Promise<void> => {
+    const { databases, hasMore, ...room } = await peers.requestInventory(node, { withDatabases, after });
+    for (const database of databases) {
+      bytes.set(database.name, Math.max(database.bytes, bytes.get(database.name) ?? 0));
+      database.linked && linked.add(database.name);
+    }
+    await (hasMore ? collect(node, databases.at(-1)?.name) : rooms.set(node.nodeId, room));
+  };
+  await Promise.allSettled(nodes.map((node) => collect(node)));
+  return { rooms, bytes, linked };
+}

@@ -1,0 +1,95 @@
+import type { GroupConfig, GroupState } from '../../cluster/interface.ts';
+import { builtInDatabases } from '../databases/database-names.ts';
+import { isPlacedMember } from './placement-rules.ts';
+
+/** What a node has, or is about to get or give up. */
+export interface NodeCounts {
+  /** With those that it is still copying. */
+  copies: number;
+  primaries: number;
+  incoming: number;
+  /** With released copies that it has not deleted yet. */
+  outgoing: number;
+}
+
+/** The part of a group that placement depends on. */
+export interface IndexedGroup {
+  readonly config: GroupConfig;
+  /** The node that leads it, or did so last. */
+  readonly primary: string | undefined;
+}
+
+const noCounts: Readonly<NodeCounts> = { copies: 0, primaries: 0, incoming: 0, outgoing: 0 };
+
+/**
+ * Totals over the groups of all databases but the built-in ones, which are on every node. They follow each change of a group, so that status
+ * and the creation of a database take no longer with 100,000 databases than with ten.
+ */
+export class PlacementIndex {
+  readonly #groups = new Map<string, IndexedGroup>();
+  readonly #counts = new Map<string, NodeCounts>();
+  readonly #moving = new Set<string>();
+  readonly #releasing = new Set<string>();
+  #version = 0;
+
+  get groups(): ReadonlyMap<string, IndexedGroup> {
+    return this.#groups;
+  }
+
+  /** Databases with a running move. */
+  get moving(): ReadonlySet<string> {
+    return this.#moving;
+  }
+
+  /** Databases with a released copy that is not deleted yet. */
+  get releasing(): ReadonlySet<string> {
+    return this.#releasing;
+  }
+
+  /** Grows with each change. */
+  get version(): number {
+    return this.#version;
+  }
+
+  countsOf(nodeId: string): Readonly<NodeCounts> {
+    return this.#counts.get(nodeId) ?? noCounts;
+  }
+
+  /** @param state undefined if the group cannot be read */
+  update(database: string, state: Pick<GroupState, 'config' | 'leader'> | undefined): void {
+    const config = state?.config?.deleted || builtInDatabases.has(database) ? undefined : state?.config;
+    const primary = config && state?.leader?.nodeId;
+    const before = this.#groups.get(database);
+    // The map parses each configuration once, so a heartbeat yields the same object.
+    if (before?.config === config && before?.primary === primary) {
+      return;
+    }
+    this.#version += 1;
+    before && this.#count(before, -1);
+    this.#groups.delete(database);
+    if (config !== undefined) {
+      this.#groups.set(database, { config, primary });
+      this.#count({ config, primary }, 1);
+    }
+    config?.target === undefined ? this.#moving.delete(database) : this.#moving.add(database);
+    config?.released === undefined ? this.#releasing.delete(database) : this.#releasing.add(database);
+  }
+
+  #count({ config, primary }: IndexedGroup, change: 1 | -1): void {
+    const add = (total: keyof NodeCounts, nodeIds: readonly string[]) => {
+      for (const nodeId of nodeIds) {
+        const counts = this.#counts.get(nodeId) ?? { ...noCounts };
+        counts[total] += change;
+        this.#counts.set(nodeId, counts);
+      }
+    };
+    const members = config.members.filter(isPlacedMember).map(({ nodeId }) => nodeId);
+    add('copies', members);
+    add(
+      'primaries',
+      members.filter((nodeId) => nodeId === primary),
+    );
+    add('incoming', config.target?.joining ?? []);
+    add('outgoing', [...(config.target?.leaving ?? []), ...(config.released ?? []).map(({ member }) => member.nodeId)]);
+  }
+}

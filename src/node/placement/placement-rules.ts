@@ -1,0 +1,116 @@
+/**
+ * Reads the rules of placement from the configurations of groups, and changes those configurations for a move. Nothing here does I/O.
+ *
+ * The group of `systemdb` lists all nodes of a cluster and has the cluster's settings. The group of each other database lists the nodes
+ * that have its copies, and may have a rule of its own.
+ */
+import {
+  asVotingMember,
+  type GroupConfig,
+  type GroupMember,
+  type MoveTarget,
+  type PlacementRule,
+  type ReleasedCopy,
+} from '../../cluster/interface.ts';
+import type { PlannedDatabase } from './planner/types.ts';
+
+/** Milliseconds for which a node may be away before its copies are replaced. */
+export const defaultRepairAfterMs = 10 * 60_000;
+
+/** Whether the planner places this member. Witnesses and members whose acknowledgements never count were added by hand, and stay. */
+export function isPlacedMember({ witness, nosync }: GroupMember): boolean {
+  return !witness && !nosync;
+}
+
+/** The number of copies that a database should have, by its own rule or that of the cluster. */
+export function wantedCopies(
+  { clusterPlacement }: Pick<GroupConfig, 'clusterPlacement'>,
+  { placement, acks }: Pick<GroupConfig, 'placement' | 'acks'>,
+): PlannedDatabase['copies'] {
+  const copies = placement?.copies ?? clusterPlacement?.copies;
+  if (copies === undefined) {
+    return clusterPlacement === undefined ? 'unchanged' : 'all';
+  }
+  // With fewer copies than a fixed number of acknowledgements needs, no write would succeed.
+  return Math.max(copies, 'acks' in acks.level ? acks.level.acks + 1 : 1);
+}
+
+/** Whether a node that joins the cluster copies a database at once. It gets the others from the planner. */
+export function belongsOnEveryNode(systemGroup: GroupConfig, config: GroupConfig, zone: string): boolean {
+  return typeof wantedCopies(systemGroup, config) !== 'number' && (config.placement?.zones?.includes(zone) ?? true);
+}
+
+/** Changes some fields of the rule of a database. */
+export function withRule(config: GroupConfig, change: PlacementRule): GroupConfig {
+  return { ...config, placement: { ...config.placement, ...change } };
+}
+
+/** Begins a move: the joining nodes become learners, which copy the database and have no vote. */
+export function beginMove(config: GroupConfig, target: MoveTarget, nodes: readonly GroupMember[]): GroupConfig {
+  const learners = nodes
+    .filter(({ nodeId }) => target.joining.includes(nodeId))
+    .map((node) => ({ ...asVotingMember(node), learner: true }));
+  return { ...config, members: [...config.members, ...learners], target };
+}
+
+/** Gives the joining members of a move their votes. */
+export function promoteJoiningMembers(config: GroupConfig): GroupConfig {
+  const isJoining = ({ nodeId }: GroupMember) => config.target?.joining.includes(nodeId) === true;
+  return { ...config, members: config.members.map((member) => (isJoining(member) ? asVotingMember(member) : member)) };
+}
+
+/**
+ * Gives the joining members their votes and releases the leaving ones, in one change. In between, a group of three with one lost member
+ * would have four voters, and would need all three others for each write.
+ */
+export function exchangeMembers(config: GroupConfig, primary: { nodeId: string; term: number }): GroupConfig {
+  const { leaving = [], primary: nextPrimary = primary.nodeId } = config.target ?? {};
+  const exchanged = releaseMembers(promoteJoiningMembers(config), leaving, primary.term);
+  const target = nextPrimary === primary.nodeId ? undefined : { joining: [], leaving: [], primary: nextPrimary };
+  return { ...exchanged, target };
+}
+
+/** Ends a move that cannot be completed. Only learners are removed, so no acknowledged write depends on them. */
+export function cancelMove(config: GroupConfig, term: number): GroupConfig {
+  const isJoiningLearner = ({ nodeId, learner, hasForgotten }: GroupMember) =>
+    learner && hasForgotten !== true && config.target?.joining.includes(nodeId) === true;
+  const learners = config.members.filter(isJoiningLearner).map(({ nodeId }) => nodeId);
+  return { ...releaseMembers(config, learners, term), target: undefined };
+}
+
+function releaseMembers(config: GroupConfig, nodeIds: readonly string[], term: number): GroupConfig {
+  const { members, databaseId, released = [] } = config;
+  const isLeaving = ({ nodeId }: GroupMember) => nodeIds.includes(nodeId);
+  const releases = members.filter(isLeaving).map((member): ReleasedCopy => ({ member, databaseId, term }));
+  return withReleases({ ...config, members: members.filter((member) => !isLeaving(member)) }, [
+    ...released,
+    ...releases,
+  ]);
+}
+
+/** The release of the copy of a node; undefined if there is none. */
+export function releaseOf(config: GroupConfig | undefined, nodeId: string): ReleasedCopy | undefined {
+  return config?.released?.find(({ member }) => member.nodeId === nodeId);
+}
+
+/** Forgets the releases of nodes that have deleted their copies, or never will. Returns undefined if there are none. */
+export function withoutReleases(config: GroupConfig, isDone: (nodeId: string) => boolean): GroupConfig | undefined {
+  const { released = [] } = config;
+  const remaining = released.filter(({ member }) => !isDone(member.nodeId));
+  return remaining.length === released.length ? undefined : withReleases(config, remaining);
+}
+
+function withReleases(config: GroupConfig, released: readonly ReleasedCopy[]): GroupConfig {
+  return { ...config, released: released.length === 0 ? undefined : released };
+}
+
+/** Releases the copies of a deleted database on nodes that were away, when a new database takes its name. */
+export function releaseDeletedCopies(config: GroupConfig, deleted: GroupConfig | undefined): GroupConfig {
+  const isMember = ({ nodeId }: GroupMember) => config.members.some((member) => member.nodeId === nodeId);
+  const absent = deleted?.members.filter((member) => !isMember(member)) ?? [];
+  const databaseId = deleted?.databaseId ?? '';
+  return withReleases(
+    config,
+    absent.map((member) => ({ member, databaseId, term: 0 })),
+  );
+}

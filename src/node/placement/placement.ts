@@ -1,0 +1,225 @@
+/**
+ * Placement on one node: which databases are where, where the requests for each go, and the moves between nodes. DESIGN.md explains how the
+ * parts fit together.
+ */
+import {
+  countsForAcks,
+  type GroupConfig,
+  type GroupMember,
+  type GroupState,
+  type GroupStore,
+  type NodeCoordination,
+  type PlacementRule,
+} from '../../cluster/interface.ts';
+import { asQuorateError } from '../../errors/interface.ts';
+import type * as wire from '../../proto/interface.ts';
+import { Schedule } from '../../runtime/interface.ts';
+import { builtInDatabases } from '../databases/database-names.ts';
+import type { GrpcGroupPeers } from '../group/group-peers.ts';
+import type { NodeDirectory } from '../node-directory.ts';
+import { ClusterLayout } from './cluster-layout.ts';
+import { localInventory } from './inventories.ts';
+import { chooseFirstPrimary, chooseMembers, type NewDatabase } from './new-members.ts';
+import { PlacementCommands } from './placement-commands.ts';
+import { withRule } from './placement-rules.ts';
+import { Rebalancer } from './rebalancer.ts';
+import { type ReleaseContext, removeReleasedCopy } from './released-copies.ts';
+import { ReleasedFolders } from './released-folders.ts';
+
+/** What placement needs to know about the disk and the limits of its node. */
+export interface PlacementResources {
+  readonly directory: Pick<NodeDirectory, 'freeBytes' | 'releasedPath'>;
+  readonly maxDatabases: number;
+  /** Free bytes below which writes are refused. */
+  readonly minFreeBytes: number;
+  /** Whether primaries are spread although nobody has given the cluster any settings. */
+  readonly spreadsByDefault: boolean;
+}
+
+export interface PlacementOptions extends Omit<ReleaseContext, 'folders' | 'peers'>, PlacementResources {
+  readonly coordination: Pick<NodeCoordination, 'map' | 'storeOf'>;
+  readonly peers: Pick<GrpcGroupPeers, 'upstream' | 'requestInventory'>;
+  /** Whether this node is the primary of `systemdb`, on which the planner runs. */
+  readonly isPlanner: () => boolean;
+}
+
+/** Milliseconds between two rounds: at rest, and after a change of a group while moves are running. */
+const roundIntervalMs = { atRest: 1_000, afterChange: 50 } as const;
+
+/** Placement keeps this many times `min-free-bytes` free on each disk, so that it acts before writes are refused. */
+const diskReserveFactor = 2;
+
+/** See the top of this file. */
+export class Placement implements Disposable {
+  readonly cluster: ClusterLayout;
+  readonly commands: PlacementCommands;
+  readonly #options: PlacementOptions;
+  readonly #schedule: Schedule;
+  readonly #folders: ReleasedFolders;
+  /** Undefined unless the planner runs here. */
+  #rebalancer: Rebalancer | undefined;
+  #isRoundRunning = false;
+
+  constructor(options: PlacementOptions) {
+    const { coordination, runtime, directory } = options;
+    this.#options = options;
+    this.#schedule = new Schedule(runtime.timers);
+    this.cluster = new ClusterLayout({ ...options, map: coordination.map, clock: runtime.clock });
+    this.commands = new PlacementCommands({ cluster: this.cluster, storeOf: (name) => coordination.storeOf(name) });
+    const isDiskShort = () => directory.freeBytes() < diskReserveFactor * options.minFreeBytes;
+    this.#folders = new ReleasedFolders({ directory: directory.releasedPath, runtime, isDiskShort });
+    this.#schedule.every(roundIntervalMs.atRest, () => void this.#runRound());
+  }
+
+  /** Whether the cluster has settings for placement. Without them, each node answers only for the databases that it has. */
+  get isEnabled(): boolean {
+    return this.cluster.systemGroup?.clusterPlacement !== undefined;
+  }
+
+  /** What must leave a node; undefined if it is not drained. */
+  drainOf(nodeId: string): 'primaries' | 'copies' | undefined {
+    return this.cluster.systemGroup?.clusterPlacement?.drains?.[nodeId];
+  }
+
+  /** Call this with the groups that have changed in the map. */
+  onGroupsChanged(databases: Iterable<string>): void {
+    const { index } = this.cluster;
+    const movesBefore = index.moving.size;
+    this.cluster.onGroupsChanged(databases);
+    if (this.#rebalancer !== undefined && index.moving.size < movesBefore) {
+      this.#schedule.within(roundIntervalMs.afterChange, () => void this.#runRound(), 'after a move');
+    }
+  }
+
+  /**
+   * The members to which this node passes the requests for a database, the best first; undefined if it answers them itself. A copy that is
+   * incomplete or was released answers nothing, because it may be outdated.
+   */
+  remoteMembers(database: string): readonly GroupMember[] | undefined {
+    const { nodeId, isAlive, databases } = this.#options;
+    const group = this.isEnabled && !builtInDatabases.has(database) ? this.cluster.groupOf(database) : undefined;
+    if (group === undefined) {
+      return undefined;
+    }
+    const hasData = (member: GroupMember) => !member.witness && !member.learner;
+    const isOwn = (member: GroupMember) => member.nodeId === nodeId;
+    if (group.config.members.some((member) => isOwn(member) && hasData(member)) && databases.has(database)) {
+      return undefined;
+    }
+    const rank = (member: GroupMember) =>
+      isAlive(member.nodeId) === false ? 2 : Number(member.nodeId !== group.primary);
+    return group.config.members.filter((member) => hasData(member) && !isOwn(member)).sort((a, b) => rank(a) - rank(b));
+  }
+
+  /**
+   * Like `remoteMembers`, but asks the coordinator about a database that this node does not know: another node may just have created it.
+   * @throws QuorateError COORDINATOR_UNAVAILABLE
+   */
+  async locate(database: string): Promise<readonly GroupMember[] | undefined> {
+    const { coordination, databases } = this.#options;
+    if (this.isEnabled && !databases.has(database) && this.cluster.groupOf(database) === undefined) {
+      await coordination.storeOf(database).read();
+    }
+    return this.remoteMembers(database);
+  }
+
+  /**
+   * The node that should create a database; undefined if any node may. See `chooseFirstPrimary`.
+   * @param template a database that the node must have
+   */
+  creatorOf(database: NewDatabase, template?: string): GroupMember | undefined {
+    const { systemGroup } = this.cluster;
+    const withTemplate =
+      template === undefined ? undefined : this.cluster.groupOf(template)?.config.members.filter(countsForAcks);
+    // A template without a group is only on the node that was asked.
+    if (systemGroup?.clusterPlacement === undefined || (template !== undefined && withTemplate === undefined)) {
+      return undefined;
+    }
+    return chooseFirstPrimary(
+      this.cluster,
+      systemGroup,
+      database,
+      withTemplate?.map(({ nodeId }) => nodeId),
+    );
+  }
+
+  /** The members and the rule of a database that this node creates. One that takes its rows from another goes to the nodes of that one. */
+  placeNewDatabase(systemGroup: GroupConfig, database: NewDatabase): Pick<GroupConfig, 'members' | 'placement'> {
+    const { nodeId, databases } = this.#options;
+    if (systemGroup.clusterPlacement === undefined) {
+      return { members: systemGroup.members };
+    }
+    const [source = ''] = databases.get(database.name).specification.sources;
+    const { members, placement } = this.cluster.groupOf(source)?.config ?? {};
+    if (members?.some((member) => member.nodeId === nodeId)) {
+      return { members, placement: { copies: placement?.copies, zones: placement?.zones } };
+    }
+    return { members: chooseMembers(this.cluster, systemGroup, database, nodeId), placement: database.rule };
+  }
+
+  /** Changes the rule of a database, for example to keep a copy on this node. @throws QuorateError COORDINATOR_UNAVAILABLE */
+  async amendRule(database: string, change: (rule: PlacementRule) => PlacementRule | undefined): Promise<void> {
+    await this.#options.coordination.storeOf(database).amendConfig((config) => {
+      const rule = change(config.placement ?? {});
+      return rule && withRule(config, rule);
+    });
+  }
+
+  /** Call this when somebody has chosen the primary of a database, so that the planner leaves it there. Failures are only logged. */
+  async recordChosenPrimary(database: string, nodeId: string): Promise<void> {
+    if (this.#isPlanning && !builtInDatabases.has(database)) {
+      await this.amendRule(database, () => ({ chosenPrimary: nodeId })).catch((thrown: unknown) => {
+        const { code, message: error } = asQuorateError(thrown);
+        this.#options.runtime.logger.warn(
+          { database, code, error },
+          'could not record the chosen primary; the cluster may move it',
+        );
+      });
+    }
+  }
+
+  /** What this node tells the planner and the status about itself. */
+  inventory(request: wire.InventoryRequest): wire.NodeInventory {
+    const { directory, minFreeBytes } = this.#options;
+    const roomBytes = directory.freeBytes() + this.#folders.reclaimableBytes - diskReserveFactor * minFreeBytes;
+    return localInventory({ ...this.#options, roomBytes }, request);
+  }
+
+  /** See `removeReleasedCopy`. */
+  removeReleasedCopy(store: GroupStore, state: GroupState): Promise<void> {
+    return removeReleasedCopy({ ...this.#options, folders: this.#folders }, store, state);
+  }
+
+  get #isPlanning(): boolean {
+    return this.isEnabled || (this.#options.spreadsByDefault && this.cluster.systemGroup !== undefined);
+  }
+
+  async #runRound(): Promise<void> {
+    const { coordination, runtime, isPlanner } = this.#options;
+    const { cluster } = this;
+    const { systemGroup } = cluster;
+    cluster.presence.observe(systemGroup?.members.map(({ nodeId }) => nodeId) ?? []);
+    if (systemGroup === undefined || !this.#isPlanning || !isPlanner()) {
+      this.#rebalancer = undefined;
+      return;
+    }
+    if (this.#isRoundRunning) {
+      return;
+    }
+    this.#isRoundRunning = true;
+    try {
+      this.#rebalancer ??= new Rebalancer({ cluster, runtime, storeOf: (name) => coordination.storeOf(name) });
+      await this.#rebalancer.runRound(systemGroup);
+    } catch (thrown) {
+      const { code, message: error } = asQuorateError(thrown);
+      runtime.logger.warn({ code, error }, 'could not plan the placement of databases');
+    } finally {
+      this.#isRoundRunning = false;
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+    this.#folders[Symbol.dispose]();
+  }
+}

@@ -1,0 +1,119 @@
+/** The changes that one database needs, whatever the load of the nodes is: its number of copies, its zones, repairs and drains. */
+import { chooseNode, isZoneAllowed, type Layout, type NodeLoad, type PlacedDatabase } from './layout.ts';
+import type { MoveReason, Obstacle } from './types.ts';
+
+/** Gives a database the copies that its rule demands. Returns why that is not possible, if it is not. */
+export function enforceCopyRule(layout: Layout, placed: PlacedDatabase): Obstacle['cause'] | undefined {
+  const { copies, hold } = placed.database;
+  if (copies === 'unchanged' || hold === 'moving') {
+    return undefined;
+  }
+  if (hold !== undefined) {
+    return breaksRule(placed) ? hold : undefined;
+  }
+  copies === 'all' ? copyToAllNodes(layout, placed) : keepCopies(layout, placed, copies);
+  return breaksRule(placed) ? 'no-node' : undefined;
+}
+
+function breaksRule(placed: PlacedDatabase): boolean {
+  const { copies } = placed.database;
+  const hasTooFew = typeof copies === 'number' && placed.members.length < copies;
+  return hasTooFew || placed.members.some((member) => reasonToLeave(placed, member) !== undefined);
+}
+
+/** Why a member must give up its copy; undefined if it may keep it. */
+function reasonToLeave({ database }: PlacedDatabase, member: NodeLoad): MoveReason | undefined {
+  // Where all nodes have a copy, none can replace a lost one. It stays a member until somebody removes it.
+  if (member.presence === 'lost' && database.copies !== 'all') {
+    return 'repair';
+  }
+  if (!isZoneAllowed(database, member)) {
+    return 'zones';
+  }
+  return member.drain === 'copies' ? 'drain' : undefined;
+}
+
+function copyToAllNodes({ nodes }: Layout, placed: PlacedDatabase): void {
+  for (const node of nodes.filter((one) => placed.mayAdd(one))) {
+    placed.add(node, 'copies');
+  }
+  const staying = placed.members.filter((member) => reasonToLeave(placed, member) === undefined);
+  // The remaining members must be able to acknowledge writes.
+  const canContinue = 2 * staying.filter(({ presence }) => presence === 'up').length > staying.length;
+  for (const member of canContinue ? placed.members : []) {
+    const reason = reasonToLeave(placed, member);
+    reason && placed.remove(member, reason);
+  }
+}
+
+function keepCopies(layout: Layout, placed: PlacedDatabase, copies: number): void {
+  for (const node of placed.database.pinnedNodes === undefined ? [] : layout.nodes) {
+    if (placed.isPinnedTo(node) && placed.mayAdd(node)) {
+      placed.add(node, 'copies');
+    }
+  }
+  replaceLeavingMembers(layout, placed, copies);
+  while (placed.members.length < copies) {
+    const node = chooseNode(layout, placed);
+    if (node === undefined) {
+      break;
+    }
+    placed.add(node, 'repair');
+  }
+  if (placed.members.every(({ presence }) => presence === 'up')) {
+    removeSurplus(placed, copies);
+    spreadOverZones(layout, placed);
+  }
+}
+
+/** A member stays if no node can replace it: fewer copies would be worse. */
+function replaceLeavingMembers(layout: Layout, placed: PlacedDatabase, copies: number): void {
+  for (const member of placed.members) {
+    const reason = reasonToLeave(placed, member);
+    if (reason !== undefined && placed.members.length > copies && hasRunningCopyBeside(placed, member)) {
+      placed.remove(member, reason);
+    } else if (reason !== undefined) {
+      const node = chooseNode(layout, placed, { leaving: member });
+      node && placed.replace(member, node, reason);
+    }
+  }
+}
+
+function hasRunningCopyBeside({ members }: PlacedDatabase, member: NodeLoad): boolean {
+  return members.some((other) => other !== member && other.presence === 'up');
+}
+
+function removeSurplus(placed: PlacedDatabase, copies: number): void {
+  while (placed.members.length > copies) {
+    const member = mostDispensableMember(placed);
+    if (member === undefined) {
+      return;
+    }
+    placed.remove(member, 'copies');
+  }
+}
+
+/** Moves copies that share a zone to zones with fewer of them. */
+function spreadOverZones(layout: Layout, placed: PlacedDatabase): void {
+  // Most databases have nothing to gain, and searching all nodes for each of them would take most of the time of a plan.
+  const sharesZone = ({ zone }: NodeLoad) => placed.copiesInZone(zone) > 1;
+  while (layout.hasSeveralZones && placed.members.some(sharesZone)) {
+    const leaving = mostDispensableMember(placed);
+    const node = leaving && chooseNode(layout, placed, { leaving });
+    if (leaving === undefined || node === undefined) {
+      return;
+    }
+    if (placed.copiesInZone(node.zone, leaving) >= placed.copiesInZone(leaving.zone, leaving)) {
+      return;
+    }
+    placed.replace(leaving, node, 'zones');
+  }
+}
+
+/** The member in the zone with the most copies of this database, and there the one with the most copies of all. */
+function mostDispensableMember(placed: PlacedDatabase): NodeLoad | undefined {
+  const [member] = placed.members
+    .filter((one) => !placed.isPinnedTo(one))
+    .sort((a, b) => placed.copiesInZone(b.zone) - placed.copiesInZone(a.zone) || b.copies - a.copies);
+  return member;
+}

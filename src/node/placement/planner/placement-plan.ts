@@ -1,0 +1,36 @@
+/**
+ * The planner: a pure function that decides on which nodes each database should be, and which of them should lead it. It depends only on
+ * the present state, so the same function answers `--dry-run`, and a new planner continues where a failed one has stopped.
+ */
+import { balanceCopies, balancePrimaries, freeFullDisks, replacePrimary } from './balance.ts';
+import { enforceCopyRule } from './copy-rules.ts';
+import { createLayout } from './layout.ts';
+import { moveReasons, type Obstacle, type PlacementPlan, type PlannedDatabase, type PlannedNode } from './types.ts';
+
+/** Returns the moves after which there is nothing left to move. */
+export function planPlacement(nodes: readonly PlannedNode[], databases: readonly PlannedDatabase[]): PlacementPlan {
+  if (isSuspended(nodes)) {
+    return { moves: [], obstacles: [], isSuspended: true };
+  }
+  const layout = createLayout(nodes, databases);
+  const obstacles = new Map<string, Obstacle>();
+  const recordObstacle = (database: string, cause: Obstacle['cause'] | undefined) =>
+    cause && !obstacles.has(database) && obstacles.set(database, { database, cause });
+  for (const placed of layout.databases) {
+    recordObstacle(placed.database.name, enforceCopyRule(layout, placed));
+  }
+  freeFullDisks(layout);
+  balanceCopies(layout);
+  for (const placed of layout.databases) {
+    recordObstacle(placed.database.name, replacePrimary(placed));
+  }
+  balancePrimaries(layout);
+  const moves = layout.databases.flatMap((placed) => placed.toMove() ?? []);
+  moves.sort((a, b) => moveReasons.indexOf(a.reason) - moveReasons.indexOf(b.reason));
+  return { moves, obstacles: [...obstacles.values()], isSuspended: false };
+}
+
+/** When many nodes are away at once, the cause is probably the network, and copying their databases would overload the others. */
+export function isSuspended(nodes: readonly Pick<PlannedNode, 'presence'>[]): boolean {
+  return 3 * nodes.filter(({ presence }) => presence !== 'up').length > nodes.length;
+}

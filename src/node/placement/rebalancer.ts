@@ -1,0 +1,233 @@
+/**
+ * Starts the moves that the planner wants, a few at a time, and cancels those that are stuck. It runs on the primary of `systemdb`.
+ *
+ * Starting a move is one conditional change of a group: it adds the learners and the target. The primary of that group does the rest
+ * (`move-steps.ts`). So this class has no state that a successor would miss, and two of them at once do no harm.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { GroupConfig, GroupState, GroupStore } from '../../cluster/interface.ts';
+import { asQuorateError } from '../../errors/interface.ts';
+import { BoundedCache, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
+import type { ClusterLayout } from './cluster-layout.ts';
+import type { ClusterInventory } from './inventories.ts';
+import type { IndexedGroup } from './placement-index.ts';
+import { beginMove, cancelMove, withoutReleases } from './placement-rules.ts';
+import type { Move } from './planner/types.ts';
+
+/** Maximum number of running moves that a node sends, receives or will lead. */
+export const maxMovesPerNode = 4;
+
+/** Number of waiting moves that are considered in one round, so that a long queue costs no more than a short one. */
+const queueWindow = 2_000;
+
+/** Maximum number of concurrent changes in the coordinator, and of outdated releases that one round forgets. */
+const maxConcurrentChanges = 16;
+
+/** A plan is made at most this often, and at least that often, in milliseconds. It may take `maxTimeShare` of the time. */
+const planning = { minIntervalMs: 1_000, maxIntervalMs: 30_000, maxTimeShare: 0.02 } as const;
+
+/** Milliseconds for which an inventory shows that nothing has to move. No move starts on one that is older than `forMovesMs`. */
+const inventoryAge = { atRestMs: 60_000, forMovesMs: 2_000 } as const;
+
+/** A move is cancelled when it has taken `minMs`, and longer than its bytes take at `minBytesPerMs`. */
+const moveLimit = { minMs: 120_000, minBytesPerMs: 200 } as const;
+
+/** Milliseconds after a cancelled move before the next one of that database. They double, because the database may be what ends nodes. */
+const cooldown = { firstMs: 10_000, maxMs: 60 * 60_000, maxDatabases: 10_000 } as const;
+
+interface RebalancerOptions {
+  readonly cluster: ClusterLayout;
+  readonly storeOf: (database: string) => GroupStore;
+  readonly runtime: Runtime;
+}
+
+/** A move with the group that it was planned for. */
+interface QueuedMove {
+  readonly move: Move;
+  readonly config: GroupConfig;
+}
+
+/** See the top of this file. */
+export class Rebalancer {
+  readonly #options: RebalancerOptions;
+  #queue: readonly QueuedMove[] = [];
+  #lastPlan = { atMs: -Infinity, durationMs: 0, nodesFingerprint: '', indexVersion: -1 };
+  #inventory: { readonly content: ClusterInventory; readonly atMs: number } | undefined;
+  /** When this node first saw each running move, by the monotonic clock. */
+  #movingSinceMs = new Map<string, number>();
+  readonly #cooldowns = new BoundedCache<string, { readonly durationMs: number; readonly untilMs: number }>(
+    cooldown.maxDatabases,
+  );
+
+  constructor(options: RebalancerOptions) {
+    this.#options = options;
+  }
+
+  get #nowMs(): number {
+    return this.#options.runtime.clock.monotonicMs();
+  }
+
+  /** Call this regularly while this node leads `systemdb`. Calls must not overlap. */
+  async runRound(systemGroup: GroupConfig): Promise<void> {
+    const { cluster } = this.#options;
+    await this.#cancelStuckMoves();
+    await this.#forgetReleasesOfRemovedNodes(systemGroup);
+    if (cluster.pauseReason(systemGroup) !== undefined) {
+      this.#queue = [];
+      return;
+    }
+    await this.#planIfDue(systemGroup);
+    await mapConcurrently(this.#dequeueStartableMoves(), maxConcurrentChanges, (queued) =>
+      this.#start(queued, systemGroup),
+    );
+  }
+
+  async #planIfDue(systemGroup: GroupConfig): Promise<void> {
+    const { cluster } = this.#options;
+    const nodesFingerprint = cluster.nodesFingerprint(systemGroup);
+    const last = this.#lastPlan;
+    const haveNodesChanged = nodesFingerprint !== last.nodesFingerprint;
+    const ageMs = this.#nowMs - last.atMs;
+    const mayHaveWork = this.#queue.length === 0 && cluster.index.version !== last.indexVersion;
+    const minAgeMs = Math.max(planning.minIntervalMs, last.durationMs / planning.maxTimeShare);
+    if (haveNodesChanged || (ageMs >= minAgeMs && (mayHaveWork || ageMs >= planning.maxIntervalMs))) {
+      const maxAgeMs = haveNodesChanged || this.#hasUnknownDatabases ? inventoryAge.forMovesMs : inventoryAge.atRestMs;
+      await this.#plan(systemGroup, maxAgeMs);
+      if (this.#queue.length > 0 && this.#inventoryAgeMs > inventoryAge.forMovesMs + this.#lastPlan.durationMs) {
+        await this.#plan(systemGroup, inventoryAge.forMovesMs);
+      }
+      this.#lastPlan.nodesFingerprint = nodesFingerprint;
+    }
+  }
+
+  get #inventoryAgeMs(): number {
+    return this.#nowMs - (this.#inventory?.atMs ?? -Infinity);
+  }
+
+  /** Whether databases were created since the inventory. The planner leaves those alone. */
+  get #hasUnknownDatabases(): boolean {
+    const { groups } = this.#options.cluster.index;
+    return groups.keys().some((name) => this.#inventory?.content.bytes.has(name) !== true);
+  }
+
+  async #plan(systemGroup: GroupConfig, maxInventoryAgeMs: number): Promise<void> {
+    const { cluster } = this.#options;
+    if (this.#inventory === undefined || this.#inventoryAgeMs > maxInventoryAgeMs) {
+      const content = await cluster.collectInventories(systemGroup, { withDatabases: true });
+      this.#inventory = { content, atMs: this.#nowMs };
+    }
+    const startMs = this.#nowMs;
+    const { moves } = cluster.plan(systemGroup, this.#inventory.content);
+    const isCoolingDown = ({ database }: Move) => (this.#cooldowns.get(database)?.untilMs ?? -Infinity) > startMs;
+    this.#queue = moves
+      .filter((move) => !isCoolingDown(move))
+      .map((move) => ({ move, config: (cluster.groupOf(move.database) as IndexedGroup).config }));
+    // A plan that had to leave something out is made again, although no group may change.
+    const isComplete = this.#queue.length === moves.length && !this.#hasUnknownDatabases;
+    const indexVersion = isComplete ? cluster.index.version : -1;
+    this.#lastPlan = { ...this.#lastPlan, atMs: this.#nowMs, durationMs: this.#nowMs - startMs, indexVersion };
+  }
+
+  /** The first waiting moves for whose nodes few others are running. */
+  #dequeueStartableMoves(): QueuedMove[] {
+    const { cluster } = this.#options;
+    const running = new Map<string, number>();
+    const count = (nodeIds: readonly string[]) => {
+      for (const nodeId of nodeIds) {
+        running.set(nodeId, (running.get(nodeId) ?? 0) + 1);
+      }
+    };
+    for (const { config, primary } of cluster.movingGroups()) {
+      count(busyNodesOf(config.target ?? { joining: [] }, primary));
+    }
+    const startable = new Set<QueuedMove>();
+    for (const queued of this.#queue.slice(0, queueWindow)) {
+      const nodeIds = busyNodesOf(queued.move, cluster.groupOf(queued.move.database)?.primary);
+      if (nodeIds.every((nodeId) => (running.get(nodeId) ?? 0) < maxMovesPerNode)) {
+        count(nodeIds);
+        startable.add(queued);
+      }
+    }
+    this.#queue = startable.size === 0 ? this.#queue : this.#queue.filter((queued) => !startable.has(queued));
+    return [...startable];
+  }
+
+  async #start({ move, config: planned }: QueuedMove, systemGroup: GroupConfig): Promise<void> {
+    const { database, joining, leaving, primary, reason } = move;
+    // Any change since the plan may make the move wrong, such as a new restriction to zones. The next plan decides again.
+    const isStarted = await this.#amend(database, (config) =>
+      isDeepStrictEqual(config, planned)
+        ? beginMove(config, { joining, leaving, primary }, systemGroup.members)
+        : undefined,
+    );
+    isStarted && this.#options.runtime.logger.debug({ database, joining, leaving, primary, reason }, 'started a move');
+  }
+
+  async #cancelStuckMoves(): Promise<void> {
+    const { cluster } = this.#options;
+    const nowMs = this.#nowMs;
+    const moving = cluster.movingGroups().map(({ config }) => config);
+    this.#movingSinceMs = new Map(moving.map(({ database }) => [database, this.#movingSinceMs.get(database) ?? nowMs]));
+    const isStuck = ({ database, target }: GroupConfig) => {
+      const limitMs = Math.max(
+        moveLimit.minMs,
+        (this.#inventory?.content.bytes.get(database) ?? 0) / moveLimit.minBytesPerMs,
+      );
+      const needed = busyNodesOf(target ?? { joining: [] }, undefined);
+      return nowMs - (this.#movingSinceMs.get(database) ?? nowMs) > limitMs || needed.some((id) => cluster.isGone(id));
+    };
+    await mapConcurrently(moving.filter(isStuck), maxConcurrentChanges, (config) => this.#cancel(config));
+  }
+
+  async #cancel({ database, target }: GroupConfig): Promise<void> {
+    const isCancelled = await this.#amend(database, (config, { leader }) =>
+      isDeepStrictEqual(config.target, target) ? cancelMove(config, leader?.term ?? 0) : undefined,
+    );
+    if (isCancelled) {
+      const durationMs = Math.min(
+        cooldown.maxMs,
+        2 * (this.#cooldowns.get(database)?.durationMs ?? cooldown.firstMs / 2),
+      );
+      this.#cooldowns.set(database, { durationMs, untilMs: this.#nowMs + durationMs });
+      this.#options.runtime.logger.warn(
+        { database, retryAfterMs: durationMs },
+        'cancelled a move that made no progress',
+      );
+    }
+  }
+
+  /** A node that was removed from the cluster never deletes its released copies. */
+  async #forgetReleasesOfRemovedNodes({ members }: GroupConfig): Promise<void> {
+    const { cluster } = this.#options;
+    const nodeIds = new Set(members.map(({ nodeId }) => nodeId));
+    const forget = (config: GroupConfig) => withoutReleases(config, (nodeId) => !nodeIds.has(nodeId));
+    const isAffected = (database: string) =>
+      cluster.groupOf(database)?.config.released?.some(({ member }) => !nodeIds.has(member.nodeId));
+    const affected = cluster.index.releasing.values().filter(isAffected).take(maxConcurrentChanges).toArray();
+    await Promise.all(affected.map((database) => this.#amend(database, forget)));
+  }
+
+  /** Returns whether the group was changed. A failure is left to the next round. */
+  async #amend(
+    database: string,
+    change: (config: GroupConfig, state: GroupState) => GroupConfig | undefined,
+  ): Promise<boolean> {
+    const { storeOf, runtime } = this.#options;
+    try {
+      return await storeOf(database).amendConfig(change);
+    } catch (thrown) {
+      const { code, message: error } = asQuorateError(thrown);
+      runtime.logger.warn({ database, code, error }, 'could not change the placement of a database');
+      this.#lastPlan.indexVersion = -1;
+      return false;
+    }
+  }
+}
+
+/** The nodes that have work with a move: those that get a copy, and the old and the new primary. */
+function busyNodesOf(
+  move: Pick<Move, 'joining'> & { readonly primary?: string | undefined },
+  primary: string | undefined,
+): string[] {
+  return [...new Set([...move.joining, move.primary, primary])].filter((nodeId) => nodeId !== undefined);
+}

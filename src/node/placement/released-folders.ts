@@ -1,0 +1,90 @@
+/**
+ * The files of copies that have moved to other nodes. They stay in `released/` of the data folder for a day, as a last resort after a wrong
+ * move, unless the disk needs their room earlier. A folder is named `DATABASE.TIME.BYTES`; one that ends with `.kept` is never deleted.
+ */
+import path from 'node:path';
+import { asQuorateError } from '../../errors/interface.ts';
+import { type Runtime, Schedule } from '../../runtime/interface.ts';
+
+const retentionMs = 24 * 60 * 60_000;
+
+/** Milliseconds between two checks, and the number of folders that one deletes at most, because deleting blocks the event loop. */
+const purging = { intervalMs: 2_000, maxFolders: 20 } as const;
+
+interface ReleasedFolder {
+  readonly name: string;
+  /** Milliseconds since 1970. */
+  readonly releasedAtMs: number;
+  readonly bytes: number;
+}
+
+interface ReleasedFoldersOptions {
+  readonly directory: string;
+  readonly runtime: Runtime;
+  /** Whether the disk needs the room of these folders now. */
+  readonly isDiskShort: () => boolean;
+}
+
+/** See the top of this file. */
+export class ReleasedFolders implements Disposable {
+  readonly #options: ReleasedFoldersOptions;
+  readonly #schedule: Schedule;
+  /** Oldest first. */
+  readonly #folders: ReleasedFolder[];
+
+  constructor(options: ReleasedFoldersOptions) {
+    const { directory, runtime } = options;
+    this.#options = options;
+    this.#schedule = new Schedule(runtime.timers);
+    const names = runtime.files.existsSync(directory) ? runtime.files.listSync(directory) : [];
+    this.#folders = names.flatMap(parseFolderName).sort((a, b) => a.releasedAtMs - b.releasedAtMs);
+    this.#purgeRegularly();
+  }
+
+  /** Bytes that can be freed at any time. */
+  get reclaimableBytes(): number {
+    return this.#folders.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** Returns the path to which the folder of a database is to be renamed. @param isKept whether it must never be deleted */
+  reserve(database: string, { bytes, isKept }: { readonly bytes: number; readonly isKept: boolean }): string {
+    const { directory, runtime } = this.#options;
+    runtime.files.makeDirectorySync(directory);
+    const name = `${database}.${Math.floor(runtime.clock.nowMs())}.${isKept ? 'kept' : bytes}`;
+    this.#folders.push(...parseFolderName(name));
+    this.#purgeRegularly();
+    return path.join(directory, name);
+  }
+
+  #purgeRegularly(): void {
+    if (this.#folders.length > 0) {
+      this.#schedule.every(purging.intervalMs, () => this.#purge());
+    }
+  }
+
+  /** Returns whether folders remain. */
+  #purge(): boolean {
+    const { directory, runtime, isDiskShort } = this.#options;
+    try {
+      const expiredAtMs = isDiskShort() ? Infinity : runtime.clock.nowMs() - retentionMs;
+      const due = this.#folders.slice(0, purging.maxFolders).filter(({ releasedAtMs }) => releasedAtMs <= expiredAtMs);
+      for (const { name } of due) {
+        runtime.files.removeSync(path.join(directory, name));
+        this.#folders.shift();
+      }
+    } catch (error) {
+      runtime.logger.warn({ error: asQuorateError(error).message }, 'could not delete the files of a released copy');
+    }
+    return this.#folders.length > 0;
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
+}
+
+/** Returns nothing for a folder that is kept, or that somebody else has put there. */
+function parseFolderName(name: string): ReleasedFolder[] {
+  const [, releasedAtMs, bytes] = /^[^.]+\.(\d+)\.(\d+)$/.exec(name) ?? [];
+  return releasedAtMs === undefined ? [] : [{ name, releasedAtMs: Number(releasedAtMs), bytes: Number(bytes) }];
+}
