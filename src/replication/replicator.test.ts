@@ -21,10 +21,10 @@ const sink = {
 function startSeeding(copies?: Slots) {
   let sessions = 0;
   const feeds = {
-    open: (_start: unknown, owner: { ended(error: QuorateError): void }) => {
+    open: (_start: unknown, owner: { onEnd(error: QuorateError): void }) => {
       sessions += 1;
       if (sessions === 1) {
-        setImmediate(() => owner.ended(new QuorateError('SNAPSHOT_REQUIRED', 'the log begins later')));
+        setImmediate(() => owner.onEnd(new QuorateError('SNAPSHOT_REQUIRED', 'the log begins later')));
       }
       return { close: () => {} };
     },
@@ -85,10 +85,10 @@ test('a refused replica continues when the upstream was upgraded or replaced, a 
   const ends = ['PROTOCOL_VERSION', 'WRONG_DATABASE', 'DIVERGED'] as const;
   let sessions = 0;
   const feeds = {
-    open: (_start: unknown, owner: { ended(error: QuorateError): void }) => {
+    open: (_start: unknown, owner: { onEnd(error: QuorateError): void }) => {
       const code = ends[sessions] ?? assert.fail('a diverged replica connects again');
       sessions += 1;
-      setImmediate(() => owner.ended(new QuorateError(code, 'no')));
+      setImmediate(() => owner.onEnd(new QuorateError(code, 'no')));
       return { close: () => {} };
     },
   } as unknown as Feeds;
@@ -146,11 +146,11 @@ function startRefresh(currentFile: RefreshedContent['currentFile'], begin: Snaps
   const acceptedLogs: number[] = [];
   const streams = Promise.withResolvers<void>();
   const feeds = {
-    open: ({ maxLogBytes }: { maxLogBytes: number }, owner: { ended(error: QuorateError): void }) => {
+    open: ({ maxLogBytes }: { maxLogBytes: number }, owner: { onEnd(error: QuorateError): void }) => {
       acceptedLogs.push(maxLogBytes);
       if (maxLogBytes < 5e6) {
         const details = { logBytes: 5e6, term: 1 };
-        setImmediate(() => owner.ended(new QuorateError('SNAPSHOT_REQUIRED', 'the log is long', { details })));
+        setImmediate(() => owner.onEnd(new QuorateError('SNAPSHOT_REQUIRED', 'the log is long', { details })));
       } else {
         streams.resolve();
       }
