@@ -1,5 +1,5 @@
 /** The changes that one database needs, whatever the load of the nodes is: its number of copies, its zones, repairs and drains. */
-import { chooseNode, isZoneAllowed, type Layout, type NodeLoad, type PlacedDatabase } from './layout.ts';
+import { chooseNode, isUp, isZoneAllowed, type Layout, type NodeLoad, type PlacedDatabase } from './layout.ts';
 import type { MoveReason, Obstacle } from './types.ts';
 
 /** Gives a database the copies that its rule demands. Returns why that is not possible, if it is not. */
@@ -39,7 +39,7 @@ function copyToAllNodes({ nodes }: Layout, placed: PlacedDatabase): void {
   }
   const staying = placed.members.filter((member) => reasonToLeave(placed, member) === undefined);
   // The remaining members must be able to acknowledge writes.
-  const canContinue = 2 * staying.filter(({ presence }) => presence === 'up').length > staying.length;
+  const canContinue = 2 * staying.filter(isUp).length > staying.length;
   for (const member of canContinue ? placed.members : []) {
     const reason = reasonToLeave(placed, member);
     reason && placed.remove(member, reason);
@@ -60,7 +60,7 @@ function keepCopies(layout: Layout, placed: PlacedDatabase, copies: number): voi
     }
     placed.add(node, 'repair');
   }
-  if (placed.members.every(({ presence }) => presence === 'up')) {
+  if (placed.members.every(isUp)) {
     removeSurplus(placed, copies);
     spreadOverZones(layout, placed);
   }
@@ -70,7 +70,7 @@ function keepCopies(layout: Layout, placed: PlacedDatabase, copies: number): voi
 function replaceLeavingMembers(layout: Layout, placed: PlacedDatabase, copies: number): void {
   for (const member of placed.members) {
     const reason = reasonToLeave(placed, member);
-    if (reason !== undefined && placed.members.length > copies && hasRunningCopyBeside(placed, member)) {
+    if (reason !== undefined && isSurplus(placed, member, copies)) {
       placed.remove(member, reason);
     } else if (reason !== undefined) {
       const node = chooseNode(layout, placed, { leaving: member });
@@ -79,13 +79,17 @@ function replaceLeavingMembers(layout: Layout, placed: PlacedDatabase, copies: n
   }
 }
 
-function hasRunningCopyBeside({ members }: PlacedDatabase, member: NodeLoad): boolean {
-  return members.some((other) => other !== member && other.presence === 'up');
+/** A running member is needed until enough others run. Members that are away must not take its place. */
+function isSurplus({ members }: PlacedDatabase, member: NodeLoad, copies: number): boolean {
+  const runningOthers = members.filter((other) => other !== member && isUp(other)).length;
+  return members.length > copies && runningOthers >= (isUp(member) ? copies : 1);
 }
 
 function removeSurplus(placed: PlacedDatabase, copies: number): void {
   while (placed.members.length > copies) {
-    const member = mostDispensableMember(placed);
+    const member =
+      mostDispensableMember(placed, (one) => !placed.isWantedOn(one)) ??
+      mostDispensableMember(placed, (one) => !placed.isPinnedTo(one) && one !== placed.primary);
     if (member === undefined) {
       return;
     }
@@ -98,7 +102,7 @@ function spreadOverZones(layout: Layout, placed: PlacedDatabase): void {
   // Most databases have nothing to gain, and searching all nodes for each of them would take most of the time of a plan.
   const sharesZone = ({ zone }: NodeLoad) => placed.copiesInZone(zone) > 1;
   while (layout.hasSeveralZones && placed.members.some(sharesZone)) {
-    const leaving = mostDispensableMember(placed);
+    const leaving = mostDispensableMember(placed, (one) => !placed.isWantedOn(one));
     const node = leaving && chooseNode(layout, placed, { leaving });
     if (leaving === undefined || node === undefined) {
       return;
@@ -111,9 +115,9 @@ function spreadOverZones(layout: Layout, placed: PlacedDatabase): void {
 }
 
 /** The member in the zone with the most copies of this database, and there the one with the most copies of all. */
-function mostDispensableMember(placed: PlacedDatabase): NodeLoad | undefined {
+function mostDispensableMember(placed: PlacedDatabase, mayLeave: (member: NodeLoad) => boolean): NodeLoad | undefined {
   const [member] = placed.members
-    .filter((one) => !placed.isPinnedTo(one))
+    .filter(mayLeave)
     .sort((a, b) => placed.copiesInZone(b.zone) - placed.copiesInZone(a.zone) || b.copies - a.copies);
   return member;
 }

@@ -13,6 +13,10 @@ export function isInService({ presence, drain }: Pick<PlannedNode, 'presence' | 
   return presence === 'up' && drain === undefined;
 }
 
+export function isUp({ presence }: Pick<PlannedNode, 'presence'>): boolean {
+  return presence === 'up';
+}
+
 export function isZoneAllowed({ zones }: Pick<PlannedDatabase, 'zones'>, { zone }: Pick<PlannedNode, 'zone'>): boolean {
   return zones === undefined || zones.includes(zone);
 }
@@ -20,12 +24,14 @@ export function isZoneAllowed({ zones }: Pick<PlannedDatabase, 'zones'>, { zone 
 /** One database in the layout. Its methods keep the loads of the nodes up to date. */
 export class PlacedDatabase {
   readonly database: PlannedDatabase;
+  readonly #presentMembers: readonly NodeLoad[];
   #members: readonly NodeLoad[];
   #primary: NodeLoad | undefined;
   #reason: MoveReason | undefined;
 
   constructor(database: PlannedDatabase, members: readonly NodeLoad[]) {
     this.database = database;
+    this.#presentMembers = members;
     this.#members = members;
     this.#primary = members.find(({ id }) => id === database.primary);
     for (const member of members) {
@@ -49,6 +55,30 @@ export class PlacedDatabase {
 
   isPinnedTo({ id }: NodeLoad): boolean {
     return this.database.pinnedNodes?.includes(id) === true;
+  }
+
+  /** Number of members that get a new copy. */
+  get joiningCount(): number {
+    return this.isChanged ? this.#members.filter((member) => !this.#hasCopyNow(member)).length : 0;
+  }
+
+  #hasCopyNow({ id }: NodeLoad): boolean {
+    return this.database.members.includes(id);
+  }
+
+  /** The priority of a node as its primary; -Infinity if it must not lead. */
+  priorityOf(node: NodeLoad): number {
+    const { priorities } = this.database;
+    if (priorities?.has(node.id)) {
+      return priorities.get(node.id) ?? -Infinity;
+    }
+    return node.priority === undefined || this.#hasCopyNow(node) ? 0 : node.priority;
+  }
+
+  /** Whether somebody wants this database on this member: by a pin, by a switchover, or by a priority for this database alone. */
+  isWantedOn(member: NodeLoad): boolean {
+    const isPinnedPrimary = member === this.#primary && this.database.isPrimaryPinned === true;
+    return this.isPinnedTo(member) || isPinnedPrimary || this.priorityOf(member) > Math.max(0, member.priority ?? 0);
   }
 
   /** Whether a node may get a copy, and then still has `spareBytes` of room. */
@@ -76,21 +106,27 @@ export class PlacedDatabase {
   add(node: NodeLoad, reason: MoveReason): void {
     this.#members = [...this.#members, node];
     node.copies += 1;
-    node.roomBytes -= this.database.bytes;
-    node.roomDatabases -= 1;
+    this.#reserveRoom(node, 1);
     this.#recordReason(reason);
   }
 
   remove(node: NodeLoad, reason: MoveReason): void {
     this.#members = this.#members.filter((member) => member !== node);
     node.copies -= 1;
-    node.roomBytes += this.database.bytes;
-    node.roomDatabases += 1;
+    this.#reserveRoom(node, -1);
     if (node === this.#primary) {
       node.primaries -= 1;
       this.#primary = undefined;
     }
     this.#recordReason(reason);
+  }
+
+  /** A copy that leaves a node makes no room for others of the same plan, because moves run in any order and can fail. */
+  #reserveRoom(node: NodeLoad, copies: 1 | -1): void {
+    if (!this.#hasCopyNow(node)) {
+      node.roomBytes -= copies * this.database.bytes;
+      node.roomDatabases -= copies;
+    }
   }
 
   replace(leaving: NodeLoad, joining: NodeLoad, reason: MoveReason): void {
@@ -112,6 +148,19 @@ export class PlacedDatabase {
     if (this.#reason === undefined || moveReasons.indexOf(reason) < moveReasons.indexOf(this.#reason)) {
       this.#reason = reason;
     }
+  }
+
+  /** The nodes that give up their copies. */
+  get leaving(): readonly NodeLoad[] {
+    return this.isChanged ? this.#presentMembers.filter((member) => !this.#members.includes(member)) : [];
+  }
+
+  /** Lets a member that was to leave keep its copy and its role. */
+  keepAsPrimary(node: NodeLoad): void {
+    const replacement = this.#members.findLast((member) => !this.#hasCopyNow(member) && !this.isPinnedTo(member));
+    replacement && this.remove(replacement, 'balance');
+    this.add(node, 'balance');
+    this.setPrimary(node, 'balance');
   }
 
   /** The difference from where the database is now; undefined if the changes cancel out. */
@@ -139,13 +188,14 @@ export interface Layout {
 
 /** A member that is no node of the cluster any more counts as a lost node. */
 export function createLayout(planned: readonly PlannedNode[], databases: readonly PlannedDatabase[]): Layout {
-  const nodes = planned.map((node): NodeLoad => ({ ...node, copies: 0, primaries: 0 }));
+  const nodes = planned.map(withoutLoad);
   const nodesById = new Map(nodes.map((node) => [node.id, node]));
-  const nodeOf = (id: string): NodeLoad => {
-    const node = nodesById.get(id) ?? removedNode(id);
+  const addRemovedNode = (id: string): NodeLoad => {
+    const node = withoutLoad({ id, zone: '', presence: 'lost', drain: 'copies', roomBytes: 0, roomDatabases: 0 });
     nodesById.set(id, node);
     return node;
   };
+  const nodeOf = (id: string) => nodesById.get(id) ?? addRemovedNode(id);
   return {
     nodes,
     databases: databases.map((database) => new PlacedDatabase(database, database.members.map(nodeOf))),
@@ -153,8 +203,9 @@ export function createLayout(planned: readonly PlannedNode[], databases: readonl
   };
 }
 
-function removedNode(id: string): NodeLoad {
-  return { id, zone: '', presence: 'lost', drain: 'copies', copies: 0, primaries: 0, roomBytes: 0, roomDatabases: 0 };
+/** Lists the fields, so that all nodes have one shape. The planner reads them for each database, and that is then much faster. */
+function withoutLoad({ id, zone, presence, drain, roomBytes, roomDatabases, priority }: PlannedNode): NodeLoad {
+  return { id, zone, presence, drain, roomBytes, roomDatabases, priority, copies: 0, primaries: 0 };
 }
 
 /**

@@ -4,10 +4,10 @@
  */
 import { balanceCopies, balancePrimaries, freeFullDisks, replacePrimary } from './balance.ts';
 import { enforceCopyRule } from './copy-rules.ts';
-import { createLayout } from './layout.ts';
+import { createLayout, type PlacedDatabase } from './layout.ts';
 import { moveReasons, type Obstacle, type PlacementPlan, type PlannedDatabase, type PlannedNode } from './types.ts';
 
-/** Returns the moves after which there is nothing left to move. */
+/** Returns the moves after which there is nothing left to move, except into the room that these moves make. */
 export function planPlacement(nodes: readonly PlannedNode[], databases: readonly PlannedDatabase[]): PlacementPlan {
   if (isSuspended(nodes)) {
     return { moves: [], obstacles: [], isSuspended: true };
@@ -16,7 +16,12 @@ export function planPlacement(nodes: readonly PlannedNode[], databases: readonly
   const obstacles = new Map<string, Obstacle>();
   const recordObstacle = (database: string, cause: Obstacle['cause'] | undefined) =>
     cause && !obstacles.has(database) && obstacles.set(database, { database, cause });
-  for (const placed of layout.databases) {
+  // If room is short, repairs get it.
+  const needsRepair = ({ members }: PlacedDatabase) => members.some(({ presence }) => presence === 'lost');
+  const { urgent = [], other = [] } = Object.groupBy(layout.databases, (one) =>
+    needsRepair(one) ? 'urgent' : 'other',
+  );
+  for (const placed of urgent.concat(other)) {
     recordObstacle(placed.database.name, enforceCopyRule(layout, placed));
   }
   freeFullDisks(layout);

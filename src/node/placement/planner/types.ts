@@ -12,6 +12,8 @@ export interface PlannedNode {
   readonly roomBytes: number;
   /** Number of further databases that it accepts. */
   readonly roomDatabases: number;
+  /** The priority as primary that it has in a group that it joins; -Infinity if it must not lead. Default: 0. */
+  readonly priority?: number | undefined;
 }
 
 export interface PlannedDatabase {
@@ -29,7 +31,7 @@ export interface PlannedDatabase {
   readonly pinnedNodes?: readonly string[] | undefined;
   /** Nodes that cannot get a copy now, because they have not deleted their former one yet. */
   readonly excludedNodes?: readonly string[] | undefined;
-  /** The priority of each member as primary; undefined for one that must not lead. Default, and for new members: 0. */
+  /** The priority of each member as primary; undefined for one that must not lead. Default: 0. */
   readonly priorities?: ReadonlyMap<string, number | undefined> | undefined;
   /** Whether its primary moves only to drain a node, for example because somebody has chosen it. */
   readonly isPrimaryPinned?: boolean | undefined;
