@@ -80,7 +80,7 @@ export class PlacedCluster {
   }
 
   async group(database: string): Promise<Group> {
-    const groups = await (await this.#client()).groups.listEverywhere();
+    const groups = await (await this.#client()).groups.list('', true);
     return groups.find((group) => group.database === database) ?? assert.fail(`${database} has no group`);
   }
 

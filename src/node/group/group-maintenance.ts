@@ -25,6 +25,8 @@ export interface GroupMaintenanceOptions
   readonly reconfigure: MoveRunnerOptions['reconfigure'];
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
+  /** Called at each check of a group. */
+  readonly onCheck: (config: GroupConfig) => void;
   /** Moves the primary role to another member. The reason appears in the history. */
   readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
 }
@@ -74,6 +76,7 @@ export class GroupMaintenance {
     if (isDue) {
       this.#wakeDisconnected(name, config);
       this.#handOverIfDiskFull(name, config);
+      this.#options.onCheck(config);
     }
   }
 

@@ -173,6 +173,7 @@ export class Groups implements AsyncDisposable {
       reconfigure: (database, change) =>
         this.get(database).asPrimary((term, state) => term.reconfigure(state, (config) => change(config, term.number))),
       isAlive: (nodeId) => this.isAlive(nodeId),
+      onCheck: (config) => this.placement?.forgetFormerMembers(config),
       switchOver: (database, to, reason) => this.commands.switchOver(database, { to, dryRun: false, reason }),
     });
     const config = (database: string) => this.find(database)?.config;

@@ -11,6 +11,7 @@ import {
   type NodeCoordination,
   type PlacementRule,
 } from '../../cluster/interface.ts';
+import { replicaIdOf } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { Schedule } from '../../runtime/interface.ts';
@@ -175,6 +176,18 @@ export class Placement implements Disposable {
           'could not record the chosen primary; the cluster may move it',
         );
       });
+    }
+  }
+
+  /** Call this regularly on the primary of a group. It would otherwise keep its log for the nodes that have given up their copies. */
+  forgetFormerMembers({ database, members }: GroupConfig): void {
+    const { openDatabase, attachedReplicas = [] } = this.#options.databases.find(database) ?? {};
+    const nodes = this.isEnabled ? (this.cluster.systemGroup?.members ?? []) : [];
+    for (const { nodeId } of nodes.filter((node) => !members.some((member) => member.nodeId === node.nodeId))) {
+      const formerId = replicaIdOf(nodeId, database);
+      if (!attachedReplicas.some(({ replicaId }) => replicaId === formerId)) {
+        openDatabase?.knownReplicas.forget(formerId);
+      }
     }
   }
 
