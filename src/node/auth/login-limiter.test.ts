@@ -74,3 +74,16 @@ test('addresses count as one if they are in the same /64, however they are abbre
   assert.equal(networkOf('2001:db8::1'), networkOf('2001:db8:0:0:1:2:3:4'));
   assert.notEqual(networkOf('2001:db8::1'), networkOf('2001:db8::1:2:3:4:5'));
 });
+
+test('a login forgives the failures of its user, but not the guesses for others from the same address', () => {
+  const { limiter, isRefused } = fixture();
+  limiter.recordFailure('ada', '10.0.0.1', 'a typing error');
+  for (let index = 0; index < 28; index += 1) {
+    limiter.recordFailure(`user${index}`, '10.0.0.1', `guess ${index}`);
+  }
+  limiter.recordSuccess('ada', '10.0.0.1');
+  limiter.recordFailure('grace', '10.0.0.1', 'the 29th guess');
+  assert.equal(isRefused('edsger', '10.0.0.1'), false);
+  limiter.recordFailure('grace', '10.0.0.1', 'the 30th guess');
+  assert.equal(isRefused('edsger', '10.0.0.1'), true);
+});

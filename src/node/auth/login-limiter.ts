@@ -73,8 +73,11 @@ export class LoginLimiter {
 
   recordSuccess(user: string, address: string): void {
     const { userAndNetworkKey, networkKey } = keysOf(user, address);
+    // Only this user's failures are forgiven. Otherwise whoever has one account could guess the passwords of others without a limit.
+    for (const guess of this.#failures.get(userAndNetworkKey)?.guesses ?? []) {
+      this.#failures.get(networkKey)?.guesses.delete(guess);
+    }
     this.#failures.delete(userAndNetworkKey);
-    this.#failures.delete(networkKey);
     this.#lastSuccessMs.setNewest(userAndNetworkKey, this.#clock.monotonicMs());
   }
 
