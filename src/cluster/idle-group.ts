@@ -1,6 +1,9 @@
 /**
  * Closes and wakes a database that no member of its failover group uses. Such a database is called idle; closing it lets a node have
  * thousands.
+ *
+ * A primary keeps its role either under the lease of its node, which covers all its groups and goes on while a database is closed, or by a
+ * heartbeat for this group alone. A heartbeat ends with the database, so such a primary resigns, and all members close together.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError } from '../errors/interface.ts';

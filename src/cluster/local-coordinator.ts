@@ -28,7 +28,7 @@ interface LocalCoordinatorOptions {
   readonly directory: string;
   /** Milliseconds that a call may wait for the lock of the file. */
   readonly timeoutMs: number;
-  /** Default: the machine that this process runs on. */
+  /** Tells when the machine has rebooted or a file was replaced. Default: the machine that this process runs on. */
   readonly machine?: Machine;
 }
 
@@ -249,6 +249,7 @@ class LocalMirrors implements Disposable {
     const wants = (key: string) => listener.wantsKey(key);
     const { update, cursor } = this.#file.read((store) => store.changesSince(before, prefix, wants));
     mirror.cursor = cursor;
+    // A complete update lists all keys anew, instead of the changes since the last one.
     if (update.isComplete || cursor.revision !== before?.revision) {
       listener.update(update);
     }

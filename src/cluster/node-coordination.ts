@@ -84,6 +84,7 @@ export class NodeCoordination implements AsyncDisposable {
   readonly #schedule: Schedule;
   readonly #store: NodeStore;
   readonly #heartbeats: HeartbeatBatch;
+  /** Random for each start of the node, so that it does not take an epoch of an earlier run for its own. */
   readonly #incarnation: string;
   /** By duration in milliseconds. */
   readonly #leases = new Map<number, NodeLease>();
@@ -170,7 +171,7 @@ export class NodeCoordination implements AsyncDisposable {
   nodeLeaseFor({ failover, members }: GroupConfig): NodeLease | undefined {
     const lease = this.#startLease(failover.leaseMs);
     const isSupported = members.every(({ nodeId }) => this.map.node(nodeId)?.nodeLease === true);
-    // With max-lag, candidates need the last transaction of the primary, which only heartbeats have.
+    // `maxLag` limits how many transactions a failover may lose. To check it, candidates need the primary's last one, which only heartbeats have.
     return isSupported && failover.maxLag === undefined ? lease : undefined;
   }
 

@@ -7,7 +7,7 @@ export {
   maxTermStarts,
   type Position,
   type Presence,
-  type ShownHistory,
   type TermStart,
   termAt,
+  type VisibleHistory,
 } from './position.ts';

@@ -39,7 +39,7 @@ export interface TermStart {
 }
 
 /** The history of a copy, as visible to its readers. */
-export interface ShownHistory {
+export interface VisibleHistory {
   readonly appliedTxId: number;
   /** Term starts up to that transaction, oldest first; at most `maxTermStarts`. */
   readonly termStarts: readonly TermStart[];
@@ -57,7 +57,7 @@ export type Presence = 'shown' | 'ahead' | 'replaced';
  * The number alone is not enough: after a failover that lost transactions, the next primary reuses their numbers. Since a term
  * has one primary, number and term together identify a transaction. A position without a term (0) is compared by number only.
  */
-export function locate({ txId, term }: Position, { appliedTxId, termStarts }: ShownHistory): Presence {
+export function locate({ txId, term }: Position, { appliedTxId, termStarts }: VisibleHistory): Presence {
   const latest = termStarts.at(-1)?.term ?? 0;
   if (txId === 0 || term === 0 || term === latest) {
     return txId <= appliedTxId ? 'shown' : 'ahead';

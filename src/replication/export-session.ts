@@ -66,7 +66,7 @@ export interface ExportSessionOptions {
   readonly directAddress?: (() => DirectAddress) | undefined;
   /** Called when the replica has promised (durably voted for) a higher term than this database's. */
   readonly onHigherTerm?: ((term: number) => void) | undefined;
-  /** The last repair of this database's content. Replicas without it must copy a snapshot. */
+  /** When somebody last declared this content the right one, although the log may not lead to it. Earlier replicas must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
   /** Sends the heartbeats of many sessions in one message. Default: this session sends its own. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
@@ -342,6 +342,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     if (start.durable === undefined || start.committed === undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'the start message lacks the durable or the committed position');
     }
+    // `between` has samples of the replica's positions between the other two.
     const { durable, committed, between } = start;
     const from = await findCommonPosition(source, { durable, committed, between });
     if (from.txId > 0) {
@@ -477,6 +478,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
       if (!this.#isWritable) {
         await this.#waitForChange();
       } else if (this.#sentTxId < source.exportableTxId()) {
+        // A primary may send up to the end of its log, and a replica in general only what is committed.
         const delayMs = this.#sendDelayMs();
         if (delayMs > 0) {
           await this.#waitForChange(delayMs);

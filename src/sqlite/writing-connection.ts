@@ -109,7 +109,7 @@ export abstract class WritingConnection implements Disposable {
     return withMappedErrors(() => this.#stateTable.read());
   }
 
-  /** What the content needs from the log with this database id. */
+  /** Which records the log must keep, as stored in the content: the positions of change consumers, and writes that a hub has not merged yet. */
   readRetentionNeeds(databaseId: Uint8Array): LogRetentionNeeds {
     return withMappedErrors(() => this.#retentionNeeds.read(databaseId));
   }

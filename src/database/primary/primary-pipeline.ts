@@ -21,7 +21,7 @@
  */
 import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
-import type { ShownHistory } from '../../position/interface.ts';
+import type { VisibleHistory } from '../../position/interface.ts';
 import type { Timer } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
@@ -597,7 +597,7 @@ export class PrimaryPipeline {
     return this.#lease.isValid && this.#acks.isDurable(this.#log.tip.txId, this.#acks.rule(undefined).durable);
   }
 
-  #awaitTailAcks({ appliedTxId, termStarts }: ShownHistory): void {
+  #awaitTailAcks({ appliedTxId, termStarts }: VisibleHistory): void {
     const { positions } = this.#services;
     this.#tailAwaitsAcks = true;
     positions.set('term', this.#term);

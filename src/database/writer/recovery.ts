@@ -6,7 +6,7 @@ import path from 'node:path';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { LogPosition, LogRecord, TransactionLog } from '../../log/interface.ts';
-import type { ShownHistory } from '../../position/interface.ts';
+import type { VisibleHistory } from '../../position/interface.ts';
 import type { FileHandle, FileSystem } from '../../runtime/interface.ts';
 import {
   type AppliedPosition,
@@ -128,14 +128,14 @@ export function openAtLogEnd(
   log: TransactionLog,
   limits: DatabaseLimits & Pick<PrimaryOptions, 'onTooLarge' | 'identity'>,
   { isTailCommitted }: { readonly isTailCommitted: boolean },
-): PrimaryConnection | ShownHistory {
+): PrimaryConnection | VisibleHistory {
   const open = () => PrimaryConnection.open(file, limits);
   const connection = open();
   const appliedTxId = verifiedAppliedTxId(connection, log);
   if (appliedTxId >= log.tip.txId) {
     return connection;
   }
-  // The first transaction of each term; with the applied position, they form the `ShownHistory`, the history that readers see.
+  // The first transaction of each term; with the applied position, they form the `VisibleHistory`, the history that readers see.
   const termStarts = connection.termStarts();
   connection.close();
   if (!isTailCommitted) {

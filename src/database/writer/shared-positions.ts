@@ -6,9 +6,9 @@ import {
   locate,
   maxTermStarts,
   type Presence,
-  type ShownHistory,
   type TermStart,
   termAt,
+  type VisibleHistory,
 } from '../../position/interface.ts';
 import { durationBounds, Histogram, type HistogramCounts } from '../../runtime/interface.ts';
 import type { DatabasePositions, Position } from '../types.ts';
@@ -284,7 +284,7 @@ export class SharedPositions {
   }
 
   /** The history that readers see. */
-  get history(): ShownHistory {
+  get history(): VisibleHistory {
     return { appliedTxId: this.get('applied'), termStarts: this.#terms.read() };
   }
 

@@ -93,7 +93,7 @@ export class GroupAdministration {
     if (!leader.isSelf) {
       return await peers.switchOver(leader.member, { database, to, dryRun });
     }
-    return await membership.asPrimary((term, state) => term.switchOver(state, { to, dryRun, reason }));
+    return await membership.asPrimary((primary, state) => primary.switchOver(state, { to, dryRun, reason }));
   }
 
   /**
@@ -155,8 +155,8 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
   if (lostMember !== undefined) {
     await requireMemberStopped(peers, local, name, lostMember);
   }
-  const changed = await membership.asPrimary((term, state) =>
-    term.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
+  const changed = await membership.asPrimary((primary, state) =>
+    primary.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
   );
   if (lostMember !== undefined) {
     // Stop retaining the log for the removed member.

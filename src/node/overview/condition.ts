@@ -42,6 +42,7 @@ const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 
 /**
  * Rates a database as broken, at risk, busy or fine.
  * @param group the group of the database, if it is known
+ * @param group its failover group, with a forecast of whether it accepts writes now and after the loss of a member
  */
 export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): Condition {
   const broken = failureOf(status, group);
@@ -171,6 +172,7 @@ function groupRiskOf(group: GroupWithForecast): Problem | undefined {
     ? undefined
     : {
         text: `writes need ${holders} of ${dataMembers} members: ${names.join(', ')} still ${verb}`,
+        // `removal` says by which command a lost node is removed, and whether that needs force.
         hint: unreachableNodesAdvice(names, group.removal),
       };
 }

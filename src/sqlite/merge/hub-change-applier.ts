@@ -6,12 +6,16 @@
  *
  * A multi-primary member is a writable copy whose transactions the hub merges; a row is pending until the hub has merged its last local
  * write. A publication is a read-only subset of its source, and a collection combines several sources. In a stored `MergePosition`,
- * `merged` is the last applied transaction of the hub, and `own` the last local one that the hub has.
+ * `merged` is the last applied transaction of the hub, and `own` the last local one that the hub has. A merged transaction is
+ * altered if its result on the hub differs from that on the member, for example after a conflict; the member then fetches its rows again.
+ *
+ * A subscriber is a member that follows a publication instead of a whole hub. A client transaction is the unit that becomes one record of the
+ * log; `capture.buffer` collects that record.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
-import { locate, type Position, type ShownHistory, type TermStart, termAt } from '../../position/interface.ts';
+import { locate, type Position, type TermStart, termAt, type VisibleHistory } from '../../position/interface.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import { decodeAllValues, type RecordHistory, tableOfRowId } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
@@ -127,7 +131,7 @@ export class HubChangeApplier implements Disposable {
     if (hub.isRewound && rest === undefined) {
       this.#forgetPosition(hub);
     }
-    // For a publication or collection, `content.of` restricts the snapshot to the rows and columns that this database should have.
+    // For a publication or collection, `content` restricts the snapshot to the rows and columns that this database should have.
     return this.#hubFile.read(hub.file, (snapshot) =>
       this.#applySnapshot(hub, content?.restrictSnapshot(snapshot) ?? snapshot, rest),
     );
@@ -246,6 +250,7 @@ export class HubChangeApplier implements Disposable {
    */
   #storePosition(hub: HubReplica, before: MergePosition | undefined, next: MergePosition): void {
     // A source that is being added or removed has no position.
+    // `hub.source` is set in a collection, and says which of its sources the hub is.
     const after = hub.source?.change === undefined ? next : initialMergePosition;
     const { db, capture, asReplication } = this.#connection;
     if (capture.buffer.length === 0 && isSamePosition(before ?? initialMergePosition, after)) {
@@ -320,7 +325,8 @@ export class HubChangeApplier implements Disposable {
     // Each row counts as `rowBytes` beyond its size. Outside an atomic round, that limits the duration of a transaction with small rows.
     const limits = begin.isAtomic
       ? { maxBytes: this.#connection.capture.buffer.writer.limitBytes, rowBytes: rowIdBytes }
-      : { maxBytes: this.#maxBytes, rowBytes: rowCostFraction * this.#maxBytes };
+      : // Each row also counts as a fixed share of `maxBytes`, which limits the duration of a transaction with many small rows.
+        { maxBytes: this.#maxBytes, rowBytes: rowCostFraction * this.#maxBytes };
     const changes = HubChanges.readAfter(start.reached, {
       hub,
       snapshot,
@@ -372,6 +378,7 @@ export class HubChangeApplier implements Disposable {
       const first = [...round.skippedRowsFor(released, replaced), ...released.rows];
       const isAllApplied = round.apply(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.insertedRows);
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
+        // `alteredNames` are the tables whose definitions have changed on the hub.
         changes?.alteredNames.has(table.foldedName),
       );
       const tablesToCompare = new Set([...changed, ...remade.map(({ name }) => name)]);
@@ -417,7 +424,7 @@ export class HubChangeApplier implements Disposable {
     const { tables } = this.#connection.catalogue.current;
     const isRenamed = changed.size > 0 && [...this.#pending].some((row) => !tables.has(tableOfRowId(row)));
     for (const table of isRenamed ? new Set([...replaced, ...changed]) : replaced) {
-      // The hub will still get the pending rows that disappear here, so new rows must not get their automatic keys.
+      // The hub will still get the pending rows that disappear here, so the keys that SQLite has assigned to them must not be used again.
       round.retirePendingKeys(table);
     }
     return replaced;
@@ -490,7 +497,7 @@ interface RoundStart {
   readonly mergedBefore: Position;
   readonly mergedAtEnd: Position;
   /** The last transaction of this database, and where each of its terms starts. */
-  readonly ownHistory: ShownHistory;
+  readonly ownHistory: VisibleHistory;
 }
 
 interface RoundEnd {
@@ -518,6 +525,7 @@ function isSnapshotBehind({ position, termStarts }: HubSnapshot, reached: Positi
  */
 function isAtomic(hub: HubReplica, { published }: HubSnapshot, before: MergePosition | undefined): boolean {
   const isCopied = before !== undefined && before.merged.txId !== unknownPosition.txId;
+  // The caller sets `splitsTransactions` after a single transaction has turned out too large.
   return published !== undefined && isCopied && !hub.comparesAllRows && !hub.splitsTransactions;
 }
 

@@ -4,7 +4,7 @@
  * writes that the hub has not merged yet (`PendingRows`). Rows are named by strings made of table name and key (`rowId`).
  */
 import { rethrowIfFatal } from '../../errors/interface.ts';
-import { locate, type Position, type ShownHistory } from '../../position/interface.ts';
+import { locate, type Position, type VisibleHistory } from '../../position/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
 import { operationKinds, rowItems } from '../operations/operation-format.ts';
@@ -44,7 +44,7 @@ interface ChangeSource {
   /** Id of this database. */
   readonly databaseId: Uint8Array;
   /** The last transaction of this database, and where each of its terms starts. */
-  readonly ownHistory: ShownHistory;
+  readonly ownHistory: VisibleHistory;
   /** The rows that local transactions have changed and the hub had not merged at the start. */
   readonly pending: Pick<PendingRows, 'has' | 'after'>;
   /** The last local transaction that the hub had merged at the start. */

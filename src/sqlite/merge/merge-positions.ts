@@ -7,7 +7,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { locate, type Position, type ShownHistory, type TermStart } from '../../position/interface.ts';
+import { locate, type Position, type TermStart, type VisibleHistory } from '../../position/interface.ts';
 import type { ByteReader } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
 import { mergeProgressTable } from '../schema/internal-schema.ts';
@@ -223,7 +223,7 @@ export function lastMergedTxId(
  * The last transaction that this history shares with the one that `position` belongs to. They diverge if a failover has replaced
  * transactions.
  */
-export function lastSharedTxId(position: Position, history: ShownHistory): number {
+export function lastSharedTxId(position: Position, history: VisibleHistory): number {
   // `replaced` means that the transaction at `position` was lost in a failover.
   const next =
     locate(position, history) === 'replaced' ? history.termStarts.find(({ term }) => term > position.term) : undefined;

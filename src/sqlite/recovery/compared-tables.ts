@@ -22,7 +22,7 @@ export class ComparedTables implements Disposable {
   readonly pairs: ReadonlyMap<string, TablePair>;
   /** Tables that only the live database has, or whose primary key has changed. */
   readonly unpairedTables: readonly string[];
-  /** Names of the tables whose updates can be deletions and insertions in the log. */
+  /** Names of the tables for which the log has only the net effect of each statement, so that an update can appear as a deletion and an insertion. */
   readonly netEffectTables: Pick<ReadonlySet<string>, 'has'>;
 
   private constructor(db: DatabaseSync, copyCatalogue: TableCatalogue) {
