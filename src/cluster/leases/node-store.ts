@@ -21,6 +21,8 @@ const nodeSchema = v.object({
   nodeLease: v.boolean(),
   /** Whether it takes part in moves of databases, and passes on requests for those that it does not have. */
   placement: v.optional(v.boolean()),
+  /** Whether it has no room for new databases. */
+  isFull: v.optional(v.boolean()),
 });
 
 /** What a node publishes about itself. Nodes of earlier versions publish nothing. */

@@ -130,7 +130,7 @@ export class Groups implements AsyncDisposable {
       describeNode: () => ({
         name: identity.nodeName,
         ...options.self(),
-        ...(options.placement && { placement: true }),
+        ...this.placement?.announcement,
       }),
       hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => {

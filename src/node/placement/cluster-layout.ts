@@ -85,6 +85,11 @@ export class ClusterLayout {
     return !isListed || (this.presence.awayMs(nodeId) ?? 0) > goneAfterMs;
   }
 
+  /** Whether a node has announced that it has no room for new databases. */
+  isFull(nodeId: string): boolean {
+    return this.#options.map.node(nodeId)?.isFull === true;
+  }
+
   /** The nodes whose version cannot move databases, or that use no node lease, without which nobody can tell whether they run. */
   unsupportedNodes({ members }: GroupConfig): GroupMember[] {
     const isSupported = ({ nodeId }: GroupMember) => {

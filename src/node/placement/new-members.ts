@@ -2,7 +2,7 @@
 import { countsForAcks, type GroupConfig, type GroupMember, type PlacementRule } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
-import { isPlacedMember, wantedCopies } from './placement-rules.ts';
+import { defaultRepairAfterMs, isPlacedMember, wantedCopies } from './placement-rules.ts';
 import { chooseNode, isInService, isZoneAllowed, type NodeLoad, PlacedDatabase } from './planner/layout.ts';
 
 export interface NewDatabase {
@@ -10,7 +10,7 @@ export interface NewDatabase {
   readonly rule: PlacementRule | undefined;
 }
 
-type Cluster = Pick<ClusterLayout, 'index' | 'presence'>;
+type Cluster = Pick<ClusterLayout, 'index' | 'presence' | 'isFull'>;
 
 /**
  * The node that should create and lead a new database: the one that leads the fewest.
@@ -26,6 +26,7 @@ export function chooseFirstPrimary(
   const memberOf = ({ id }: NodeLoad) => systemGroup.members.find(({ nodeId }) => nodeId === id) as GroupMember;
   const mayCreate = (node: NodeLoad) =>
     isInService(node) &&
+    node.roomDatabases > 0 &&
     isZoneAllowed(rule ?? {}, node) &&
     countsForAcks(memberOf(node)) &&
     (candidates?.includes(node.id) ?? true);
@@ -35,7 +36,7 @@ export function chooseFirstPrimary(
     .sort((a, b) => Math.sign(rank(a) - rank(b)) || a.primaries - b.primaries || a.copies - b.copies);
   if (node === undefined) {
     const where = rule?.zones === undefined ? '' : ` in ${rule.zones.join(', ')}`;
-    throw new QuorateError('UNAVAILABLE', `no running node${where} can create the database ${name}`, {
+    throw new QuorateError('UNAVAILABLE', `no running node${where} has room to create the database ${name}`, {
       hint: 'Check the nodes, their zones and their drains: quorate cluster placement',
     });
   }
@@ -69,24 +70,36 @@ export function chooseMembers(
   const placed = new PlacedDatabase({ name, bytes: 0, members: [], primary: creatorId, copies, zones: rule?.zones }, [
     creator,
   ]);
-  for (
-    let node = chooseNode({ nodes }, placed);
-    node && placed.members.length < copies;
-    node = chooseNode({ nodes }, placed)
-  ) {
-    placed.add(node, 'copies');
-  }
+  addCopies(placed, nodes, copies);
+  // If too few nodes run, those that are only away get the other copies when they return. The creation then waits for a majority of them.
+  const awayNodes = nodes.filter(({ presence }) => presence === 'away');
+  addCopies(
+    placed,
+    awayNodes.map((node) => ({ ...node, presence: 'up' })),
+    copies,
+  );
   return systemGroup.members.filter(({ nodeId }) => placed.members.some(({ id }) => id === nodeId));
 }
 
-function nodeLoads({ index, presence }: Cluster, { members, clusterPlacement }: GroupConfig): NodeLoad[] {
+function addCopies(placed: PlacedDatabase, nodes: readonly NodeLoad[], copies: number): void {
+  while (placed.members.length < copies) {
+    const node = chooseNode({ nodes }, placed);
+    if (node === undefined) {
+      return;
+    }
+    placed.add(node, 'copies');
+  }
+}
+
+function nodeLoads(cluster: Cluster, { members, clusterPlacement }: GroupConfig): NodeLoad[] {
+  const { index, presence } = cluster;
   return members.filter(isPlacedMember).map(({ nodeId, zone }) => ({
     ...index.countsOf(nodeId),
     id: nodeId,
     zone,
-    presence: presence.presenceOf(nodeId, Infinity),
+    presence: presence.presenceOf(nodeId, clusterPlacement?.repairAfterMs ?? defaultRepairAfterMs),
     drain: clusterPlacement?.drains?.[nodeId],
     roomBytes: Infinity,
-    roomDatabases: Infinity,
+    roomDatabases: cluster.isFull(nodeId) ? 0 : Infinity,
   }));
 }

@@ -38,7 +38,7 @@ export interface PlacementResources {
 }
 
 export interface PlacementOptions extends Omit<ReleaseContext, 'folders' | 'peers'>, PlacementResources {
-  readonly coordination: Pick<NodeCoordination, 'map' | 'storeOf'>;
+  readonly coordination: Pick<NodeCoordination, 'map' | 'storeOf' | 'announce'>;
   readonly peers: Pick<GrpcGroupPeers, 'upstream' | 'requestInventory'>;
   /** Whether this node is the primary of `systemdb`, on which the planner runs. */
   readonly isPlanner: () => boolean;
@@ -60,6 +60,7 @@ export class Placement implements Disposable {
   /** Undefined unless the planner runs here. */
   #rebalancer: Rebalancer | undefined;
   #isRoundRunning = false;
+  #isFull = false;
 
   constructor(options: PlacementOptions) {
     const { coordination, runtime, directory } = options;
@@ -75,6 +76,11 @@ export class Placement implements Disposable {
   /** Whether the cluster has settings for placement. Without them, each node answers only for the databases that it has. */
   get isEnabled(): boolean {
     return this.cluster.systemGroup?.clusterPlacement !== undefined;
+  }
+
+  /** What this node publishes about itself in the coordinator. */
+  get announcement(): { readonly placement: true; readonly isFull?: true } {
+    return this.#isFull ? { placement: true, isFull: true } : { placement: true };
   }
 
   /** What must leave a node; undefined if it is not drained. */
@@ -193,9 +199,22 @@ export class Placement implements Disposable {
 
   /** What this node tells the planner and the status about itself. */
   inventory(request: wire.InventoryRequest): wire.NodeInventory {
+    return localInventory({ ...this.#options, roomBytes: this.#roomBytes }, request);
+  }
+
+  get #roomBytes(): number {
     const { directory, minFreeBytes } = this.#options;
-    const roomBytes = directory.freeBytes() + this.#folders.reclaimableBytes - diskReserveFactor * minFreeBytes;
-    return localInventory({ ...this.#options, roomBytes }, request);
+    return directory.freeBytes() + this.#folders.reclaimableBytes - diskReserveFactor * minFreeBytes;
+  }
+
+  /** A full node has few databases, so it would get all new ones unless the others knew. It needs some room before it is no longer full. */
+  #announceRoom(): void {
+    const { coordination, databases, maxDatabases, minFreeBytes } = this.#options;
+    const isFull = this.#roomBytes < (this.#isFull ? minFreeBytes : 0) || databases.list().length >= maxDatabases;
+    if (isFull !== this.#isFull) {
+      this.#isFull = isFull;
+      void coordination.announce();
+    }
   }
 
   /** See `removeReleasedCopy`. */
@@ -208,27 +227,34 @@ export class Placement implements Disposable {
   }
 
   async #runRound(): Promise<void> {
-    const { coordination, runtime, isPlanner } = this.#options;
-    const { cluster } = this;
-    const { systemGroup } = cluster;
-    cluster.presence.observe(systemGroup?.members.map(({ nodeId }) => nodeId) ?? []);
-    if (systemGroup === undefined || !this.#isPlanning || !isPlanner()) {
-      this.#rebalancer = undefined;
-      return;
-    }
     if (this.#isRoundRunning) {
       return;
     }
     this.#isRoundRunning = true;
     try {
-      this.#rebalancer ??= new Rebalancer({ cluster, runtime, storeOf: (name) => coordination.storeOf(name) });
-      await this.#rebalancer.runRound(systemGroup);
+      await this.#observeAndRebalance();
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
-      runtime.logger.warn({ code, error }, 'could not plan the placement of databases');
+      this.#options.runtime.logger.warn({ code, error }, 'could not plan the placement of databases');
     } finally {
       this.#isRoundRunning = false;
     }
+  }
+
+  async #observeAndRebalance(): Promise<void> {
+    const { coordination, runtime, isPlanner } = this.#options;
+    const { cluster } = this;
+    const { systemGroup } = cluster;
+    cluster.presence.observe(systemGroup?.members.map(({ nodeId }) => nodeId) ?? []);
+    if (this.isEnabled) {
+      this.#announceRoom();
+    }
+    if (systemGroup === undefined || !this.#isPlanning || !isPlanner()) {
+      this.#rebalancer = undefined;
+      return;
+    }
+    this.#rebalancer ??= new Rebalancer({ cluster, runtime, storeOf: (name) => coordination.storeOf(name) });
+    await this.#rebalancer.runRound(systemGroup);
   }
 
   [Symbol.dispose](): void {

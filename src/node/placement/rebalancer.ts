@@ -24,7 +24,7 @@ const queueWindow = 2_000;
 const maxConcurrentChanges = 16;
 
 /** A plan is made at most this often, and at least that often, in milliseconds. It may take `maxTimeShare` of the time. */
-const planning = { minIntervalMs: 1_000, maxIntervalMs: 30_000, maxTimeShare: 0.02 } as const;
+const planning = { minIntervalMs: 1_000, maxIntervalMs: 30_000, maxTimeShare: 0.05 } as const;
 
 /** Milliseconds for which an inventory shows that nothing has to move. No move starts on one that is older than `forMovesMs`. */
 const inventoryAge = { atRestMs: 60_000, forMovesMs: 2_000 } as const;
@@ -112,11 +112,11 @@ export class Rebalancer {
 
   async #plan(systemGroup: GroupConfig, maxInventoryAgeMs: number): Promise<void> {
     const { cluster } = this.#options;
+    const startMs = this.#nowMs;
     if (this.#inventory === undefined || this.#inventoryAgeMs > maxInventoryAgeMs) {
       const content = await cluster.collectInventories(systemGroup, { withDatabases: true });
       this.#inventory = { content, atMs: this.#nowMs };
     }
-    const startMs = this.#nowMs;
     const { moves } = cluster.plan(systemGroup, this.#inventory.content);
     const isCoolingDown = ({ database }: Move) => (this.#cooldowns.get(database)?.untilMs ?? -Infinity) > startMs;
     this.#queue = moves
