@@ -44,10 +44,18 @@ export function planCluster(state: ClusterState): PlacementPlan {
 export function describeNodes(state: Pick<ClusterState, 'systemGroup' | 'presence' | 'inventory'>): PlannedNode[] {
   const { members, clusterPlacement } = state.systemGroup;
   const { repairAfterMs = defaultRepairAfterMs, drains = {} } = clusterPlacement ?? {};
-  return members.filter(isPlacedMember).map(({ nodeId, zone }) => {
+  return members.filter(isPlacedMember).map(({ nodeId, zone, priority, nofailover }) => {
     const { roomBytes = 0, roomDatabases = 0 } = state.inventory.rooms.get(nodeId) ?? {};
     const presence = state.presence.presenceOf(nodeId, repairAfterMs);
-    return { id: nodeId, zone, presence, drain: drains[nodeId], roomBytes, roomDatabases };
+    return {
+      id: nodeId,
+      zone,
+      presence,
+      drain: drains[nodeId],
+      roomBytes,
+      roomDatabases,
+      priority: nofailover ? -Infinity : priority,
+    };
   });
 }
 

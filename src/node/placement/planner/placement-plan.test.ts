@@ -280,13 +280,13 @@ function forSeeds(count: number, check: (random: RandomSource) => void): void {
   }
 }
 
-function randomNode(random: RandomSource, zones: readonly string[]): PlannedNode {
+function randomNode(random: RandomSource, zones: readonly string[], shortage: number): PlannedNode {
   return plannedNode(random.name('n'), {
     zone: random.pick(zones),
     presence: random.chance(0.15) ? random.pick(['away', 'lost']) : 'up',
     drain: random.chance(0.15) ? random.pick(['primaries', 'copies']) : undefined,
-    roomBytes: (random.chance(0.3) ? random.int(-3, 10) : 1_000) * gibibyte,
-    roomDatabases: random.chance(0.1) ? random.int(0, 5) : 1_000,
+    roomBytes: (random.chance(shortage) ? random.int(-3, 10) : 1_000) * gibibyte,
+    roomDatabases: random.chance(shortage / 3) ? random.int(0, 5) : 1_000,
     priority: random.chance(0.1) ? random.pick([-Infinity, 1]) : undefined,
   });
 }
@@ -306,10 +306,10 @@ function randomDatabase(random: RandomSource, ids: readonly string[], zones: rea
   });
 }
 
-/** A cluster in which anything may be wrong. */
-function randomCluster(random: RandomSource): ModelCluster {
+/** A cluster in which anything may be wrong. @param shortage the probability that a disk is short of room */
+function randomCluster(random: RandomSource, shortage = 0.3): ModelCluster {
   const zones = ['x', 'y', 'z', 'w'].slice(0, random.int(1, 4));
-  const nodes = Array.from({ length: random.int(3, 10) }, () => randomNode(random, zones));
+  const nodes = Array.from({ length: random.int(3, 10) }, () => randomNode(random, zones, shortage));
   const ids = nodes.map(({ id }) => id).slice(0, random.int(3, 10));
   return new ModelCluster(
     nodes,
@@ -368,18 +368,28 @@ function balancedCluster(random: RandomSource, nodes: readonly PlannedNode[], co
 }
 
 describe('random clusters', () => {
-  test('no move breaks a rule, and a few plans leave nothing to move', () => {
-    forSeeds(600, (random) => {
-      const cluster = randomCluster(random);
-      const { plans, returns } = converge(cluster, random, 1);
-      STAT('chaos', plans, returns);
+  // A surplus copy that leads the database may have to give up its role in one plan, and leave in the next.
+  test('no move breaks a rule, and with enough room two plans leave nothing to move and nothing returns', () => {
+    forSeeds(400, (random) => {
+      const { plans, returns } = converge(randomCluster(random, 0), random, 1);
+      assert.ok(plans <= 2, `${plans} plans`);
+      assert.equal(returns.copies + returns.primaries, 0);
+    });
+  });
+
+  // A node that has got room by one plan takes part in the next, and may then get back a database that it has given up.
+  test('with full disks, three plans leave nothing to move, and hardly any database returns', () => {
+    forSeeds(400, (random) => {
+      const { plans, returns } = converge(randomCluster(random), random, 1);
+      assert.ok(plans <= 3, `${plans} plans`);
+      assert.ok(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
     });
   });
 
   test('the plans end also if only some moves of each are made', () => {
     forSeeds(200, (random) => {
-      const { plans, returns, moves } = converge(randomCluster(random), random, 0.3);
-      STAT('chaospart', 0, returns, moves.length);
+      const { returns } = converge(randomCluster(random), random, 0.3);
+      assert.ok(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
     });
   });
 
@@ -417,13 +427,13 @@ describe('random clusters', () => {
           const primariesBefore = cluster.loads('primaries');
           const { plans, returns, moves } = converge(cluster, random, share);
           const primaryMoves = moves.filter(({ primary }) => primary !== undefined).length;
-          STAT(
-            'eq' + share,
-            plans,
-            returns,
-            (copiedBy(moves) / gainOf(copiesBefore, cluster.loads('copies'))).toFixed(2),
-            (primaryMoves / gainOf(primariesBefore, cluster.loads('primaries'))).toFixed(2),
-            (moves.length / copiedBy(moves)).toFixed(2),
+          assert.ok(share < 1 || plans === 1, `${plans} plans`);
+          assert.equal(returns.copies, 0);
+          assert.ok(returns.primaries <= 0.01 * moves.length, `${returns.primaries} primaries return`);
+          assert.ok(copiedBy(moves) <= 1.1 * gainOf(copiesBefore, cluster.loads('copies')), 'too many copies move');
+          assert.ok(
+            primaryMoves <= 1.25 * gainOf(primariesBefore, cluster.loads('primaries')),
+            'too many primaries move',
           );
           assertEvenInZones(cluster, zones);
         }
@@ -431,17 +441,24 @@ describe('random clusters', () => {
     });
   }
 
-  test('one database more or fewer in a balanced cluster moves nothing, also if the zones are unequal', () => {
-    forSeeds(60, (random) => {
-      const nodes = equalNodes(random.int(3, 6), random.pick([1, 3]));
-      const cluster = balancedCluster(random, nodes.slice(0, 3), random.int(20, 300));
-      cluster.growTo(nodes);
+  test('three nodes that grow to four, five or six end even', () => {
+    forSeeds(30, (random) => {
+      const cluster = new ModelCluster(equalNodes(3), manyDatabases(random.int(150, 500), firstThree));
+      cluster.growTo(equalNodes(random.int(4, 6)));
       cluster.settle();
-      const { members } = cluster.databases.get('db0') as PlannedDatabase;
-      cluster.databases.set('new', plannedDatabase('new', members));
-      assert.deepEqual(cluster.plan().moves, []);
-      cluster.databases.delete('new');
-      cluster.databases.delete('db0');
+      assertEven(cluster);
+    });
+  });
+
+  test('a new database on any nodes of a balanced cluster moves nothing, also if the zones are unequal', () => {
+    forSeeds(40, (random) => {
+      const cluster = new ModelCluster(
+        equalNodes(random.int(3, 8), random.pick([1, 3])),
+        manyDatabases(random.int(30, 300), firstThree),
+      );
+      cluster.settle();
+      const { members } = random.pick([...cluster.databases.values()]);
+      cluster.databases.set('new', plannedDatabase('new', pickSome(random, members, 3)));
       assert.deepEqual(cluster.plan().moves, []);
     });
   });
@@ -486,6 +503,3 @@ describe('100 nodes', () => {
     });
   }
 });
-function STAT(n: string, p: number, r: Returns, ...x: unknown[]) {
-  if (n.startsWith('eq') || p > 2 || r.copies || r.primaries) console.log('STAT', n, p, r.copies, r.primaries, ...x);
-}

@@ -7,7 +7,7 @@ import { enforceCopyRule } from './copy-rules.ts';
 import { createLayout, type PlacedDatabase } from './layout.ts';
 import { moveReasons, type Obstacle, type PlacementPlan, type PlannedDatabase, type PlannedNode } from './types.ts';
 
-/** Returns the moves after which there is nothing left to move, except into the room that these moves make. */
+/** Returns the moves that the cluster needs. As a rule nothing is left to move after them, unless they make room on a full disk. */
 export function planPlacement(nodes: readonly PlannedNode[], databases: readonly PlannedDatabase[]): PlacementPlan {
   if (isSuspended(nodes)) {
     return { moves: [], obstacles: [], isSuspended: true };

@@ -130,8 +130,7 @@ export class ModelCluster {
     const check = checkOf(before, move);
     const former = this.#node(before.primary);
     const isForced = former.drain !== undefined || this.#mustLeave(before, former.id);
-    const hasOnlyPins = after.members.every((id) => before.pinnedNodes?.includes(id));
-    check(!before.isPrimaryPinned || isForced || hasOnlyPins, 'moves a pinned primary');
+    check(!before.isPrimaryPinned || isForced, 'moves a pinned primary');
     const hasLeader = after.members.some((id) => priorityOf(after, id) > -Infinity);
     check(hasLeader || former.presence !== 'up', 'leaves no member that may lead');
     if (move.primary !== undefined) {
