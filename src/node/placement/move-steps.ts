@@ -6,13 +6,7 @@
  * pause until a write quorum of the new members has everything, so each acknowledged write stays on enough voters (I1). A primary that
  * leaves hands over its role first. Each step follows from the stored group alone, so any later primary continues the move.
  */
-import {
-  countsForAcks,
-  type GroupConfig,
-  type GroupMember,
-  type MoveTarget,
-  mayBeElected,
-} from '../../cluster/interface.ts';
+import { type GroupConfig, type GroupMember, type MoveTarget, mayBeElected } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { exchangeMembers, promoteJoiningMembers } from './placement-rules.ts';
@@ -50,7 +44,7 @@ export function nextMoveStep(config: GroupConfig, primaryId: string, { hasCaught
   if (joining.length > 0 || leaving.length > 0) {
     return { kind: 'exchange members' };
   }
-  if (nextPrimary === primaryId || !countsForAcks(memberOf(nextPrimary) as GroupMember)) {
+  if (nextPrimary === primaryId || !mayBeElected(memberOf(nextPrimary) as GroupMember)) {
     return { kind: 'end' };
   }
   return hasCaughtUp(nextPrimary) ? { kind: 'switch over', to: nextPrimary } : { kind: 'wait' };
@@ -63,6 +57,7 @@ function stepOfLeavingPrimary(
 ): MoveStep {
   const successors = members
     .filter((member) => mayBeElected(member) && !leaving.includes(member.nodeId) && hasCaughtUp(member.nodeId))
+    .sort((a, b) => b.priority - a.priority)
     .map(({ nodeId }) => nodeId);
   const to = successors.find((nodeId) => nodeId === primary) ?? successors[0];
   if (to !== undefined) {

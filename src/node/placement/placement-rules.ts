@@ -109,8 +109,7 @@ export function releaseDeletedCopies(config: GroupConfig, deleted: GroupConfig |
   const isMember = ({ nodeId }: GroupMember) => config.members.some((member) => member.nodeId === nodeId);
   const absent = deleted?.members.filter((member) => !isMember(member)) ?? [];
   const databaseId = deleted?.databaseId ?? '';
-  return withReleases(
-    config,
-    absent.map((member) => ({ member, databaseId, term: 0 })),
-  );
+  // A node that had not deleted its released copy yet still has it.
+  const pending = deleted?.released?.filter(({ member }) => !isMember(member)) ?? [];
+  return withReleases(config, [...pending, ...absent.map((member) => ({ member, databaseId, term: 0 }))]);
 }

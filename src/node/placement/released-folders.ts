@@ -68,9 +68,10 @@ export class ReleasedFolders implements Disposable {
     try {
       const expiredAtMs = isDiskShort() ? Infinity : runtime.clock.nowMs() - retentionMs;
       const due = this.#folders.slice(0, purging.maxFolders).filter(({ releasedAtMs }) => releasedAtMs <= expiredAtMs);
-      for (const { name } of due) {
-        runtime.files.removeSync(path.join(directory, name));
-        this.#folders.shift();
+      for (const folder of due) {
+        // A folder that cannot be deleted must not hold up the others, or count as room. The next start tries it again.
+        this.#folders.splice(this.#folders.indexOf(folder), 1);
+        runtime.files.removeSync(path.join(directory, folder.name));
       }
     } catch (error) {
       runtime.logger.warn({ error: asQuorateError(error).message }, 'could not delete the files of a released copy');
