@@ -1,7 +1,7 @@
 /**
  * `npm run simulate`: whole clusters under seeds; README.md beside this file tells how they work.
  *
- * `--groups` runs groups that elect their primary, and `--operations` a cluster that runs its own etcd.
+ * `--groups` runs groups that elect their primary, `--placement` databases that move, and `--operations` a cluster that runs its own etcd.
  * `--seeds N` runs so many, from `--from` on; `--seed N` runs one;
  * `--minutes N` runs as many as there is time for; `--writes N` sets how many writes each run without `--groups` has;
  * `--trace` prints everything that happens. Ends with exit code 1 when a seed fails, and says how to run it again.
@@ -11,11 +11,14 @@ import { describeFailure } from './failure-report.ts';
 import { describeGroupFailure, summarizeGroup } from './groups/group-report.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
 import { describeOperationsFailure, simulateOperations, summarizeOperations } from './managed/operations-simulation.ts';
+import { describePlacementFailure, summarizePlacement } from './placement/placement-report.ts';
+import { PlacementSimulation } from './placement/placement-simulation.ts';
 import { defaultWrites, Simulation, type SimulationResult } from './simulation.ts';
 
 const { values } = parseArgs({
   options: {
     groups: { type: 'boolean', default: false },
+    placement: { type: 'boolean', default: false },
     operations: { type: 'boolean', default: false },
     seed: { type: 'string' },
     seeds: { type: 'string', default: '20' },
@@ -58,6 +61,11 @@ async function run(seed: number): Promise<boolean> {
     const result = await simulateOperations({ seed, onTraceLine });
     console.log(summarizeOperations(result));
     return tell(result.defects, () => describeOperationsFailure(result));
+  }
+  if (values.placement) {
+    const result = await PlacementSimulation.run({ seed, onTraceLine });
+    console.log(summarizePlacement(result));
+    return tell(result.defects, () => describePlacementFailure(result));
   }
   if (values.groups) {
     const result = await GroupSimulation.run({ seed, onTraceLine });

@@ -5,6 +5,7 @@ import type { GroupResult } from './groups/group-simulation.ts';
 import type { PredictionResult } from './groups/prediction-simulation.ts';
 import type { OperationsResult } from './managed/operations-simulation.ts';
 import type { Mutation } from './mutation.ts';
+import type { PlacementResult } from './placement/placement-simulation.ts';
 import type { SimulationResult } from './simulation.ts';
 
 /** Most memory of a simulation is free again after each seed, so it is collected less often. This saves a tenth of the time. */
@@ -14,6 +15,7 @@ interface Results {
   readonly cluster: SimulationResult;
   readonly group: GroupResult;
   readonly prediction: PredictionResult;
+  readonly placement: PlacementResult;
   readonly operations: OperationsResult;
 }
 

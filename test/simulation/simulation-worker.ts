@@ -7,6 +7,8 @@ import { PredictionSimulation } from './groups/prediction-simulation.ts';
 import { operationMutations } from './managed/operation-mutations.ts';
 import { simulateOperations } from './managed/operations-simulation.ts';
 import { mutations } from './mutations.ts';
+import { placementMutations } from './placement/placement-mutations.ts';
+import { PlacementSimulation } from './placement/placement-simulation.ts';
 import { Simulation } from './simulation.ts';
 import type { SimulationOrder } from './simulation-thread.ts';
 
@@ -14,6 +16,7 @@ const simulations = {
   cluster: { run: Simulation.run, mutations },
   group: { run: GroupSimulation.run, mutations: [...groupMutations, forgetful] },
   prediction: { run: PredictionSimulation.run, mutations: falsePredictions },
+  placement: { run: PlacementSimulation.run, mutations: placementMutations },
   operations: { run: simulateOperations, mutations: operationMutations },
 };
 

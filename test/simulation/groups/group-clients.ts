@@ -39,18 +39,23 @@ export class GroupClients {
   readonly history = new HistoryRecorder({ capacity: 20_000 });
   readonly #world: GroupWorld;
   readonly #plan: DatabasePlan;
-  readonly #nodes: readonly MemberNode[];
+  readonly #copies: () => readonly MemberCopy[];
   readonly #chance: Chance;
   readonly #running: Promise<void>[] = [];
   #next = 1;
   #isOver = false;
   #isOnBreak = false;
 
-  constructor(groupWorld: GroupWorld, plan: DatabasePlan, copies: readonly MemberCopy[], chance: Chance) {
+  /** @param copies returns those that take requests now */
+  constructor(groupWorld: GroupWorld, plan: DatabasePlan, copies: () => readonly MemberCopy[], chance: Chance) {
     this.#world = groupWorld;
     this.#plan = plan;
-    this.#nodes = copies.map(({ node }) => node);
+    this.#copies = copies;
     this.#chance = chance;
+  }
+
+  get #nodes(): readonly MemberNode[] {
+    return this.#copies().map(({ node }) => node);
   }
 
   createTables(): Promise<void> {
@@ -77,6 +82,11 @@ export class GroupClients {
     const session = this.#newSession();
     await until(this.#world, () => this.#write(session, node, { f: 'write', key: 1, value: this.#newValue() }));
     return session.seen;
+  }
+
+  /** Appends to a list at one member, whatever becomes of it. */
+  async writeOnce(node: MemberNode): Promise<void> {
+    await this.#write(this.#newSession(), node, { f: 'txn', steps: this.#steps() });
   }
 
   /** Writes and reads at each member until that succeeds. */

@@ -35,6 +35,8 @@ export interface GroupPlan {
   readonly losesCoordinator: boolean;
   /** Whether one writer stalls at the end, when nothing else goes wrong. */
   readonly endsWithStall: boolean;
+  /** Whether the nodes take part in placement, so that databases can move. Default false. */
+  readonly hasPlacement?: boolean;
   readonly maxOpenDatabases: number;
   readonly windowBytes: number;
   /** In some seeds, most faults are of this kind and hit a primary, so that other faults do not cut its effects short. */
@@ -118,7 +120,8 @@ function planDatabase(name: string, nodes: readonly string[], usualLeaseMs: numb
   };
 }
 
-function planSystemDatabase(nodes: readonly string[], leaseMs: number): DatabasePlan {
+/** A database on all of these nodes, whose writes wait for a majority. */
+export function planSystemDatabase(nodes: readonly string[], leaseMs: number): DatabasePlan {
   return {
     name: systemDatabaseName,
     members: nodes.map(plainMember),

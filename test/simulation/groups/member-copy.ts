@@ -122,6 +122,12 @@ export class MemberCopy {
     this.#interruptedTerm = this.#led?.term ?? 0;
   }
 
+  /** Call this when its folder was removed. A later copy on this node begins from nothing. */
+  removed(): void {
+    this.#watch.forget();
+    this.#promisedTerm = 0;
+  }
+
   /** Call this after every event, with the open database. */
   check(database: Database): void {
     if (!this.#lacksLog) {

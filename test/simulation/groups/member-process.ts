@@ -197,7 +197,9 @@ export class MemberProcess implements HostedProcess {
     });
   }
 
-  #newGroups({ runtime, identity }: NodeServices, databases: DatabaseCatalog, access: CoordinatorAccess): Groups {
+  #newGroups(services: NodeServices, databases: DatabaseCatalog, access: CoordinatorAccess): Groups {
+    const { runtime, identity, directory, options } = services;
+    const { maxDatabases } = options.limits;
     const { nodes, plan } = this.#world;
     const { name, chance } = this.parts;
     const nodeLease = chance.happens(plan.nodeLeaseShare);
@@ -214,6 +216,7 @@ export class MemberProcess implements HostedProcess {
       hooks: new RoleHooks({ command: undefined, webhook: undefined, nodeName: name, runtime }),
       history: { record: () => {} },
       nodeLease,
+      placement: plan.hasPlacement ? { directory, maxDatabases, minFreeBytes: 0, spreadsByDefault: false } : undefined,
       onPrimary: () => {},
       onDeleted: async () => {},
     });
@@ -232,6 +235,7 @@ export class MemberProcess implements HostedProcess {
       databases,
       groups,
       requireGroups: () => groups,
+      requirePlacement: () => groups.placement as NonNullable<Groups['placement']>,
       isReady: true,
       activity: new Activity(runtime, options.databaseLimits),
       clusterView: new StandaloneView({ databases, upstreams, runtime, status: () => partial({}), zone: undefined }),

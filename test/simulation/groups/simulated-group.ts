@@ -36,8 +36,8 @@ export class SimulatedGroup {
   readonly operator: GroupOperator;
   /** Undefined for `systemdb`, which takes no SQL. */
   readonly clients: GroupClients | undefined;
+  protected readonly commitWatch = new CommitWatch();
   readonly #world: GroupWorld;
-  readonly #commits = new CommitWatch();
 
   constructor(groupWorld: GroupWorld, plan: DatabasePlan) {
     const { name, members } = plan;
@@ -47,8 +47,13 @@ export class SimulatedGroup {
     this.copies = members.filter(({ witness }) => !witness).map((member) => groupWorld.node(member.name).copy(name));
     this.operator = new GroupOperator(groupWorld, plan, new Chance(seed, `operator of ${name}`));
     if (name !== systemDatabaseName) {
-      this.clients = new GroupClients(groupWorld, plan, this.copies, new Chance(seed, `clients of ${name}`));
+      this.clients = new GroupClients(groupWorld, plan, () => this.memberCopies, new Chance(seed, `clients of ${name}`));
     }
+  }
+
+  /** The copies that belong to the group now: all, unless the database moves between nodes. */
+  get memberCopies(): readonly MemberCopy[] {
+    return this.copies;
   }
 
   get primary(): MemberCopy | undefined {
@@ -69,8 +74,8 @@ export class SimulatedGroup {
         this.#world.nodes.onDefect(`${this.plan.name}: ${primary.node.name} and ${copy.node.name} both have a lease`);
       }
       primary = copy.leads ? copy : primary;
-      if (this.#commits.hasNews(copy, database)) {
-        reading = Promise.resolve(reading).then(() => this.#commits.look(copy, database));
+      if (this.commitWatch.hasNews(copy, database)) {
+        reading = Promise.resolve(reading).then(() => this.commitWatch.look(copy, database));
       }
     }
     return reading;
@@ -81,12 +86,12 @@ export class SimulatedGroup {
     const { txId = 0 } = (await this.clients?.probeWrite()) ?? {};
     const hasWrite = ({ managed }: MemberCopy) =>
       ((managed?.openDatabase?.positions() ?? managed?.idleSummary?.positions)?.applied ?? 0) >= txId;
-    await until(this.#world, () => this.copies.every(hasWrite));
+    await until(this.#world, () => this.memberCopies.every(hasWrite));
   }
 
   /** Opens all copies, and keeps them open for a while. */
   use(): void {
-    for (const { managed } of this.copies) {
+    for (const { managed } of this.memberCopies) {
       // The state of the copy has the reason if this fails.
       managed?.wake().catch(() => {});
     }
@@ -101,7 +106,7 @@ export class SimulatedGroup {
       database?.positions().applied === tip &&
       database?.positions().tip === tip &&
       node.running?.server?.node.groups?.find(this.plan.name)?.leader?.member.name === primary?.node.name;
-    return primary !== undefined && this.copies.every(isLevel);
+    return primary !== undefined && this.memberCopies.every(isLevel);
   }
 
   /** Whether the other members can elect a primary without this one. */
@@ -118,14 +123,14 @@ export class SimulatedGroup {
   /** Everything that must not be in its content and its history. Call this while the group is level. */
   async violations(): Promise<Violation[]> {
     const primary = this.primary as MemberCopy;
-    const contents = this.copies.map(({ node, database }) => {
+    const contents = this.memberCopies.map(({ node, database }) => {
       const { txId, digest } = logicalDigest(database?.filePath ?? '');
       return { node: node.name, txId, digest: Buffer.from(digest).toString('hex').slice(0, 16) };
     });
     const history = judge({
       finalTerms: await this.#finalTerms(primary),
       operations: operationsOf(this.clients?.history.events ?? []),
-      commits: this.#commits.commits,
+      commits: this.commitWatch.commits,
       saved: this.copies.flatMap((copy) => copy.savedChanges()),
       mayLose: this.plan.mayLose,
       final: this.clients === undefined ? new Map() : finalLists(primary.database?.filePath ?? ''),
@@ -139,14 +144,14 @@ export class SimulatedGroup {
     const { firstTxId } = database?.gauges.storage() ?? { firstTxId: 1 };
     const records = await recordsOf(primary, firstTxId, database?.positions().tip ?? 0);
     const [first] = records;
-    const before = first && this.#commits.termsBefore(first.txId, Buffer.from(first.hash).toString('hex'));
+    const before = first && this.commitWatch.termsBefore(first.txId, Buffer.from(first.hash).toString('hex'));
     return new Map([...(before ?? []), ...records.map(({ txId, term }) => [txId, term] as const)]);
   }
 
   counts(): GroupCounts {
     const { events = [] } = this.clients?.history ?? {};
     const ended = (type: string) => events.filter((event) => event.type === type).length;
-    const { commits } = this.#commits;
+    const { commits } = this.commitWatch;
     return {
       transactions: Math.max(0, ...commits.map(({ txId }) => txId)),
       calls: ended('invoke'),

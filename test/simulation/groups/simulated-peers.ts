@@ -117,8 +117,8 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     return JSON.parse(decision) as Decision;
   }
 
-  requestInventory(): Promise<never> {
-    return Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'this simulation places no databases'));
+  requestInventory(node: NodeContact, request: wire.InventoryRequest): Promise<wire.NodeInventory> {
+    return this.#query(node, ({ membership }) => membership.inventory.run(request, caller));
   }
 
   relay(): Promise<never> {
