@@ -16,8 +16,8 @@ import { copyCount, type PlacementPlan } from './placement-plan.ts';
 const lostMs = 1e9;
 /** Milliseconds after which the planner replaces a node. */
 const repairAfterMs = 8_000;
-/** Milliseconds for which the nodes are watched after the coordinator was restored. */
-const afterRestoreMs = 12_000;
+/** Milliseconds for which the nodes are watched at most after the coordinator was restored. */
+const afterRestoreMs = 20_000;
 
 const moveKinds = ['copy', 'primary', 'both', 'back again', 'lost node'] as const;
 
@@ -122,7 +122,22 @@ export class PlacementScenarios {
     for (const { node } of away) {
       nodes.time.after(chance.between(0, 3_000), world, () => node.start());
     }
-    await sleep(this.#world, afterRestoreMs);
+    await Promise.race([this.#reuseUnlistedCopy(group, first), sleep(this.#world, afterRestoreMs)]);
+  }
+
+  /**
+   * A node with later writes becomes a member again, so it saves and undoes them, and is then released. This never begins if the listed
+   * members cannot elect a primary.
+   * @param released the node that the backup has released
+   */
+  async #reuseUnlistedCopy(group: MovingGroup, released: MemberCopy): Promise<void> {
+    const unlisted = othersOf(group).filter((copy) => copy !== released);
+    await until(this.#world, () => group.voters.some(({ leads }) => leads));
+    await group.clients?.probeWrite();
+    const withoutData = group.voters.filter(({ folder }) => !folder.files.existsSync(folder.directory));
+    await this.#move(group, exchangeOf(unlisted, withoutData));
+    await this.#move(group, exchangeOf([], unlisted));
+    await until(this.#world, () => group.config?.released === undefined);
   }
 
   /** Starts a move as the planner does, and resolves when it has ended or was cancelled. */
