@@ -248,6 +248,13 @@ export class NodeDirectory implements Disposable {
     return path.join(this.#root, 'released');
   }
 
+  /** Whether a repair or a rejoin has left data in the folder of a database that a person has not deleted yet. */
+  hasSavedData(name: string): boolean {
+    const { files } = this.#runtime;
+    const folder = path.join(this.databasePath(name), 'saved');
+    return files.existsSync(folder) && files.listSync(folder).length > 0;
+  }
+
   /** Takes the folder of a database out of those that this node opens. */
   moveDatabaseAway(name: string, targetPath: string): void {
     this.#runtime.files.renameSync(this.databasePath(name), targetPath);

@@ -390,6 +390,11 @@ export class DatabaseCatalog {
     await this.#remove(name, check, () => this.#services.directory.deleteDatabase(name));
   }
 
+  /** Whether the folder of a database has transactions, rows or content that a repair or a rejoin has replaced. */
+  hasSavedData(name: string): boolean {
+    return this.#services.directory.hasSavedData(name);
+  }
+
   /** Like `delete`, but renames the folder of the database instead of deleting it. */
   async moveAway(name: string, targetPath: string): Promise<void> {
     await this.#remove(

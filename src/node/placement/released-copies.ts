@@ -3,7 +3,8 @@
  *
  * Deleting each copy that its group does not list would lose data: a coordinator that was restored from a backup lists former members. So a
  * copy goes only if its group has released it by name. A restored coordinator can also bring back an old release, so the node first compares
- * its log with those of the members. A copy with transactions that they lack is never deleted (I6).
+ * its log with those of the members. A copy with transactions that they lack is never deleted (I6), and neither is one with
+ * transactions that it has undone and saved in its folder.
  */
 import {
   countsForAcks,
@@ -45,9 +46,11 @@ export async function removeReleasedCopy(context: ReleaseContext, store: GroupSt
   const release = releaseOf(config, nodeId) as ReleasedCopy;
   const copy = databases.find(name);
   // A learner that has never reached its primary has no id yet. Any other id belongs to a database that only has the same name.
-  if (copy?.specification.kind === 'replica' && [release.databaseId, ''].includes(hexDatabaseId(copy))) {
+  // The id is read from the open database, because one that is still opening or has failed shows none either.
+  if (copy?.specification.kind === 'replica' && [release.databaseId, ''].includes(await copy.use(hexDatabaseId))) {
     const wasReplaced = release.databaseId !== config.databaseId;
-    const isKept = !wasReplaced && !(await membersHaveEverything(context, copy, state));
+    const isKept =
+      !wasReplaced && (databases.hasSavedData(name) || !(await membersHaveEverything(context, copy, state)));
     const folder = folders.reserve(name, { bytes: copy.sizeBytes, isKept });
     await databases.moveAway(name, folder);
     if (isKept) {
