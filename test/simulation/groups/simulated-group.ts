@@ -47,7 +47,12 @@ export class SimulatedGroup {
     this.copies = members.filter(({ witness }) => !witness).map((member) => groupWorld.node(member.name).copy(name));
     this.operator = new GroupOperator(groupWorld, plan, new Chance(seed, `operator of ${name}`));
     if (name !== systemDatabaseName) {
-      this.clients = new GroupClients(groupWorld, plan, () => this.memberCopies, new Chance(seed, `clients of ${name}`));
+      this.clients = new GroupClients(
+        groupWorld,
+        plan,
+        () => this.memberCopies,
+        new Chance(seed, `clients of ${name}`),
+      );
     }
   }
 

@@ -56,4 +56,16 @@ export const exchangeWithoutQuorum: Mutation = {
     }),
 };
 
-export const placementMutations: readonly Mutation[] = [unlistedCopyDeleted, noComparison, exchangeWithoutQuorum];
+/** A released copy is deleted together with the transactions that it has undone and saved. */
+export const savedDataDeleted: Mutation = {
+  ...faithful,
+  name: 'a released copy that is deleted with the transactions that it had saved',
+  install: () => patch(DatabaseCatalog.prototype, 'hasSavedData', () => () => false),
+};
+
+export const placementMutations: readonly Mutation[] = [
+  unlistedCopyDeleted,
+  noComparison,
+  exchangeWithoutQuorum,
+  savedDataDeleted,
+];

@@ -163,7 +163,11 @@ export class PlacementScenarios {
       const to = this.#chance.pick(this.#cluster.nodes);
       const from = { name: 'operator', process: world };
       const options = { from, to, limitMs: 5_000, silence: noAnswer('UNAVAILABLE', to.name), isLossy: false };
-      const run = () => to.requireServer().node.requirePlacement().commands.change({ ...change, dryRun: false });
+      const run = () =>
+        to
+          .requireServer()
+          .node.requirePlacement()
+          .commands.change({ ...change, dryRun: false });
       return calls.make(options, run).then(Boolean, () => false);
     });
   }
