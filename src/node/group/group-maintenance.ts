@@ -59,7 +59,8 @@ export class GroupMaintenance {
   constructor(options: GroupMaintenanceOptions) {
     this.#options = options;
     const hasCaughtUp = (name: string, nodeId: string) => this.#hasCaughtUp(name, nodeId);
-    this.#moves = new MoveRunner({ ...options, nodeId: options.identity.nodeId, hasCaughtUp });
+    const confirmCopy = (name: string, member: GroupMember) => this.#confirmCopy(name, member);
+    this.#moves = new MoveRunner({ ...options, nodeId: options.identity.nodeId, hasCaughtUp, confirmCopy });
   }
 
   /** Call this regularly while this node is primary. */
@@ -92,6 +93,20 @@ export class GroupMaintenance {
     const { openDatabase } = databases.find(name) ?? {};
     const durableTxId = openDatabase === undefined ? 0 : local(name).replicaDurableTxId(nodeId);
     return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= (openDatabase?.positions().durable ?? 0);
+  }
+
+  /**
+   * The connection of a node that has lost its power stays open here for a while, with its last position. If that node has deleted its
+   * released copy since and joins again, it would get a vote without having any data (I1). So the node itself is asked.
+   * @throws QuorateError UNAVAILABLE
+   */
+  async #confirmCopy(name: string, member: GroupMember): Promise<void> {
+    const { local, peers } = this.#options;
+    const expectedTxId = local(name).replicaDurableTxId(member.nodeId);
+    const { position } = await peers.requestView(member, name);
+    if ((position?.durable.txId ?? 0) < expectedTxId) {
+      throw new QuorateError('UNAVAILABLE', `${member.name} has not copied ${name} yet`);
+    }
   }
 
   /** Turns learners that have caught up into full members. Those that a move has added get their votes by its steps. */

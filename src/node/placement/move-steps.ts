@@ -6,6 +6,7 @@
  * pause until a write quorum of the new members has everything, so each acknowledged write stays on enough voters (I1). A primary that
  * leaves hands over its role first. Each step follows from the stored group alone, so any later primary continues the move.
  */
+import { isDeepStrictEqual } from 'node:util';
 import {
   countsForAcks,
   type GroupConfig,
@@ -75,6 +76,8 @@ export interface MoveRunnerOptions {
   readonly nodeId: string;
   readonly runtime: Runtime;
   readonly hasCaughtUp: (database: string, nodeId: string) => boolean;
+  /** Resolves if a member itself reports what the primary believes that it has. */
+  readonly confirmCopy: (database: string, member: GroupMember) => Promise<void>;
   /** Changes a group as the primary of `term`. */
   readonly reconfigure: (
     database: string,
@@ -110,7 +113,7 @@ export class MoveRunner {
       runtime.logger.info({ database, code, step: step.kind }, `a step of a move is repeated: ${message}`);
       await runtime.timers.sleep(retryDelayMs);
     };
-    void this.#run(database, step)
+    void this.#run(config, step)
       .catch(onFailed)
       .finally(() => this.#busy.delete(database));
   }
@@ -120,15 +123,18 @@ export class MoveRunner {
     return nextMoveStep(config, nodeId, { hasCaughtUp: (member) => hasCaughtUp(config.database, member) });
   }
 
-  async #run(database: string, step: MoveStep): Promise<void> {
-    const { nodeId, reconfigure, switchOver } = this.#options;
+  async #run({ database, members, target }: GroupConfig, step: MoveStep): Promise<void> {
+    const { nodeId, confirmCopy, reconfigure, switchOver } = this.#options;
     if (step.kind === 'switch over') {
       await switchOver(database, step.to, 'The cluster has moved the primary');
       return;
     }
+    const learners = members.filter((member) => member.learner && target?.joining.includes(member.nodeId));
+    await Promise.all(step.kind === 'end' ? [] : learners.map((learner) => confirmCopy(database, learner)));
     // The step was chosen from the node's map, which may lag. The group that is changed was just read, so it decides.
     await reconfigure(database, (config, term) => {
-      switch (this.#nextStep(config).kind) {
+      const isSameMove = isDeepStrictEqual(config.target, target);
+      switch (isSameMove ? this.#nextStep(config).kind : 'wait') {
         case 'promote':
           return promoteJoiningMembers(config);
         case 'exchange members':

@@ -58,6 +58,11 @@ test('a released copy keeps the transactions that it has saved after a restore o
   assert.ok(result.counts.kept > 0);
 });
 
+test('a node gets no vote for the open connection of a copy that it has deleted', async () => {
+  const result = await placement.run(133);
+  assert.deepEqual(result.defects, [], describePlacementFailure(result));
+});
+
 suite('the simulation of moves notices', () => {
   for (const defect of plantedDefects) {
     test(defect.mutation.name, async (context) => {
