@@ -1,12 +1,12 @@
 /**
  * Operations that rewrite all failover groups in the coordinator (the store that records their members and primaries): continuing with one
- * surviving node, withdrawing the votes of a node whose disk was rolled back, and moving to another coordinator. A learner is a member of a
- * group that is still copying its database, and has no vote.
+ * surviving node or with all of them, withdrawing the votes of a node whose disk was rolled back, and moving to another coordinator.
+ * A learner is a member of a group that is still copying its database, and has no vote.
  */
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { mapConcurrently, type Runtime } from '../runtime/interface.ts';
 import type { Coordinator } from './coordinator.ts';
-import { GroupStore, groupNames } from './group-store.ts';
+import { GroupStore, groupNames, recoveryTermGap } from './group-store.ts';
 import type { GroupConfig } from './types.ts';
 
 /** Maximum number of groups that are rewritten at the same time. */
@@ -49,6 +49,47 @@ export async function continueAlone(
     databases: kept.map(({ name }) => name),
     mayLoseWrites: kept.filter(({ hadOthers }) => hadOthers).map(({ name }) => name),
     lost: outcomes.filter(({ isKept }) => !isKept).map(({ name }) => name),
+  };
+}
+
+/** What a node knows about the groups of a cluster that spreads its databases. */
+export interface KnownGroups {
+  /** The groups as the node has stored them, also those in which it is no member. */
+  readonly remembered: readonly GroupConfig[];
+  /** Groups for the copies in its folder that it does not remember, with itself as the only member. */
+  readonly unremembered: readonly GroupConfig[];
+  /** Takes the target of a move out of a group, without changing its voting members. */
+  readonly withoutMove: (config: GroupConfig) => GroupConfig;
+}
+
+/**
+ * Continues all groups with their members in a recovered coordinator, and creates those again that it has lost. No member is removed, so
+ * each group elects a primary only if enough of its members answer to have all acknowledged writes (I1).
+ *
+ * That holds only if the members are still the right ones, and the last changes of the coordinator may be lost. So `mayLoseWrites` names
+ * the databases that were moving, and those whose members are unknown.
+ */
+export async function continueWithMembers(
+  coordinator: Coordinator,
+  { remembered, unremembered, withoutMove }: KnownGroups,
+): Promise<Pick<GroupRecoveryReport, 'databases' | 'mayLoseWrites'>> {
+  const known = new Map([...remembered, ...unremembered].map((config) => [config.database, config]));
+  const guessed = new Set(unremembered);
+  const names = [...new Set([...(await groupNames(coordinator)), ...known.keys()])].sort();
+  const continueGroup = async (name: string): Promise<GroupConfig | undefined> => {
+    const store = new GroupStore(coordinator, name);
+    const config = known.get(name);
+    const created = config && { ...withoutMove(config), termBase: config.termBase + recoveryTermGap };
+    // `GroupStore.create` changes no group that still exists.
+    const isCreated = created !== undefined && (await store.create(created, '')) !== undefined;
+    return isCreated ? config : await store.restartTerms(withoutMove);
+  };
+  const groups = (await mapConcurrently(names, maxConcurrentChanges, continueGroup)).filter((one) => one !== undefined);
+  const isMoving = ({ target }: GroupConfig) =>
+    target !== undefined && target.joining.length + target.leaving.length > 0;
+  return {
+    databases: groups.map(({ database }) => database),
+    mayLoseWrites: groups.filter((one) => isMoving(one) || guessed.has(one)).map(({ database }) => database),
   };
 }
 

@@ -302,6 +302,34 @@ export class GroupStore {
   }
 
   /**
+   * Ends the term of the primary after a recovery of the coordinator, and lets the terms jump. The members then elect a primary by the
+   * usual rules. Returns the group as it was; undefined if there is none, or its database is deleted.
+   * @param change must leave the voting members as they are
+   */
+  async restartTerms(change: (config: GroupConfig) => GroupConfig): Promise<GroupConfig | undefined> {
+    for (;;) {
+      const state = await this.read();
+      const { config, revisions } = state;
+      if (config === undefined || config.deleted) {
+        return undefined;
+      }
+      const termBase = config.termBase + revisions.term + recoveryTermGap;
+      const { done } = await this.#coordinator.commit(
+        [this.#unchangedCondition('config', state), this.#unchangedCondition('term', state)],
+        [
+          ...this.#configChanges({ ...change(config), termBase }),
+          this.#changeOf('term', { nodeId: '' }),
+          this.#changeOf('leader', undefined),
+          this.#changeOf('planned', undefined),
+        ],
+      );
+      if (done) {
+        return config;
+      }
+    }
+  }
+
+  /**
    * Removes a lost member without a primary, and without waiting until the others have its writes. The smaller group elects a primary by
    * its usual rules. Returns false if no other member has the data; the group then stays as it is.
    */

@@ -15,7 +15,13 @@ export {
 } from './coordinator.ts';
 export { type CoordinatorClient, type CoordinatorUsage, openCoordinator } from './coordinator-client.ts';
 export { etcdAddresses } from './etcd-session.ts';
-export { continueAlone, type GroupRecoveryReport, moveGroups, withdrawVotes } from './group-recovery.ts';
+export {
+  continueAlone,
+  continueWithMembers,
+  type GroupRecoveryReport,
+  moveGroups,
+  withdrawVotes,
+} from './group-recovery.ts';
 export { type GroupState, groupConfigSchema } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
 export type { KnownLeader } from './leader-tracker.ts';
@@ -28,6 +34,7 @@ export {
 } from './managed-etcd/managed-etcd.ts';
 export { type EtcdInvitation, storeEtcdBootstrap } from './managed-etcd/member-file.ts';
 export type { ManagedEtcdOptions } from './managed-etcd/member-options.ts';
+export type { ClusterNodeState } from './managed-etcd/member-seats.ts';
 export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
 export { NodeCoordination } from './node-coordination.ts';
 export type { SwitchoverReport, SwitchoverRequest } from './primary-term.ts';

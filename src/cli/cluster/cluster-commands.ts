@@ -270,13 +270,16 @@ function addRecover(group: Command, context: CommandContext): void {
   const command = group
     .command('recover')
     .description(
-      'Let this machine continue alone when the majority is lost for good, with the writes that only that had. Stop its server first.',
+      'Let this machine continue alone when the majority is lost for good, with the writes that only that had. Stop its server first. A cluster that spreads its databases keeps its other machines.',
     );
   describe(command, recoverOptions, ['cluster recover --dir /var/lib/quorate']).action(async () => {
     const { dir, json } = context.parse(command, recoverOptions).values;
     const recovery = await recoverCluster(folderOptions(context, dir), context.runtime);
     context.print(json, recovery, () => {
-      const { databases, mayLoseWrites, lost, unusableEtcd } = recovery;
+      const { databases, mayLoseWrites, lost, unusableEtcd, keptNodes } = recovery;
+      if (keptNodes !== undefined) {
+        return describeRecoveryWithMembers(recovery, dir);
+      }
       const lines = [
         unusableEtcd &&
           `founded a new etcd with the groups of this machine, because its data was unusable: ${unusableEtcd}`,
@@ -288,4 +291,19 @@ function addRecover(group: Command, context: CommandContext): void {
       return `${lines.filter(Boolean).join('\n')}\n`;
     });
   });
+}
+
+/** The outcome of a recovery in a cluster that spreads its databases, and the next steps. */
+function describeRecoveryWithMembers(recovery: Awaited<ReturnType<typeof recoverCluster>>, dir: string): string {
+  const { databases, mayLoseWrites, unusableEtcd, keptNodes = [] } = recovery;
+  const lines = [
+    unusableEtcd && `founded a new etcd with the groups that this machine remembers: ${unusableEtcd}`,
+    `this machine is the only member of etcd; ${databases.length} databases stay on their machines: ${keptNodes.join(', ')}`,
+    mayLoseWrites.length > 0 && `were being moved or created, and may lack writes: ${mayLoseWrites.join(', ')}`,
+    'The cluster is as this machine last saw it. A database that was created or moved later may be unavailable, or lack writes.',
+    `Now start its server: quorate server --dir ${dir}`,
+    'The other machines find it by themselves. When they all run, remove each lost one: quorate cluster remove NAME',
+    'That command asks for --force if a database has too few copies left, and then names those that may lack writes.',
+  ];
+  return `${lines.filter(Boolean).join('\n')}\n`;
 }

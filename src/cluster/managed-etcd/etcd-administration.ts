@@ -89,6 +89,13 @@ export class EtcdAdministration implements Disposable {
     );
   }
 
+  /** Makes the leader hand its role to another voter, which is much faster than an election. */
+  async moveLeader(leader: EtcdAddress, targetId: bigint): Promise<void> {
+    await this.#sendToMember<etcd.MoveLeaderResponse>(leader, changeTimeoutMs, ({ maintenance }, ...call) =>
+      maintenance.moveLeader({ targetId }, ...call),
+    );
+  }
+
   /** Sends a change once, to a member that has just answered: without an answer, it may have been made. */
   async #sendChangeOnce<Response>(request: EtcdRequest<Response>): Promise<Response> {
     await this.listMembers();

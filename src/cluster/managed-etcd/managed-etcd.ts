@@ -35,6 +35,7 @@ import {
   urlOf,
   warnIfAddressMissing,
 } from './member-options.ts';
+import { hasVacancyFor, isDrained, type Seating, shouldPromote, surplusMember } from './member-seats.ts';
 import { newClusterToken, setDataAside } from './restored-data.ts';
 
 /** A member of the managed etcd with its health. */
@@ -72,6 +73,8 @@ const maxListsWithoutOwnMember = 3;
 const maxStuckRounds = 15;
 /** A member is compared with the others once in this many rounds. */
 const roundsPerComparison = 3;
+/** A surplus member is removed after this many rounds in a row. By then all nodes use the others, so it takes no request with it. */
+const minSurplusRounds = 3;
 /** Milliseconds before a node tries again to fill a vacancy, after its member could not start. */
 const vacancyRetryMs = 60_000;
 
@@ -101,6 +104,8 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Whether the member of this node has no data yet, and still needs the stored invitation. */
   #isJoining = false;
   #vacantRounds = 0;
+  /** The member that is to be removed, and for how many rounds in a row this node, as the leader, has found that. */
+  #surplus: { readonly id: string; readonly rounds: number } | undefined;
   /** How many lists of the members in a row have lacked the member of this node. */
   #listsWithoutOwnMember = 0;
   /** Rounds in a row in which this node's member seemed stuck. Undefined once it has served a client, or was replaced. */
@@ -419,7 +424,7 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /**
-   * Whether a learner runs and knows a leader. etcd would also promote one that was lost a moment ago, and with only one other voter, that
+   * Whether a member runs and knows a leader. etcd would also promote a learner that was lost a moment ago, and with only one other voter, that
    * would cost the cluster its majority.
    */
   async #isFollowingLeader({ id, clientUrl }: StoredEtcdMember): Promise<boolean> {
@@ -443,6 +448,11 @@ export class ManagedEtcd implements AsyncDisposable {
 
   get #maxVoters(): number {
     return this.#options.maxVoters ?? 3;
+  }
+
+  get #seating(): Seating {
+    const members = this.#memberFile.content?.members ?? [];
+    return { members, maxVoters: this.#maxVoters, nodes: this.#options.nodes?.() ?? [] };
   }
 
   #markRemoved(): void {
@@ -585,8 +595,7 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Starts a member on this node when the cluster has fewer than it may have, to restore its fault tolerance. */
   async #fillVacancy(): Promise<void> {
     const members = this.#memberFile.content?.members ?? [];
-    const hasVacancy =
-      members.length > 0 && members.length < this.#maxVoters && !members.some(({ learner }) => learner);
+    const hasVacancy = hasVacancyFor(this.#options.name, this.#seating);
     // A node without a process can still be listed, if its folder is an old copy that lacks the member that it has had since.
     const isListed = this.#ownMember !== undefined;
     const mayServe = (hasVacancy || isListed) && (await this.#belongsToCluster());
@@ -706,6 +715,30 @@ export class ManagedEtcd implements AsyncDisposable {
     if (owner !== undefined && stored.owner !== owner) {
       await this.#administration.storeLineage({ generation: stored.generation, owner });
     }
+    await this.#removeSurplusMember(own);
+  }
+
+  /** Completes the handover of a vote (see `member-seats.ts`), but only while all voters that remain follow the leader. */
+  async #removeSurplusMember(own: EtcdAddress): Promise<void> {
+    const seating = this.#seating;
+    const surplus = surplusMember(seating);
+    const rounds = surplus?.id === this.#surplus?.id ? (this.#surplus?.rounds ?? 0) + 1 : 1;
+    this.#surplus = surplus && { id: surplus.id, rounds };
+    if (surplus === undefined || rounds < minSurplusRounds) {
+      return;
+    }
+    const remaining = seating.members.filter((member) => member !== surplus && !member.learner);
+    if ((await Promise.all(remaining.map((member) => this.#isFollowingLeader(member)))).includes(false)) {
+      return;
+    }
+    const successor = remaining.find(({ name }) => !isDrained(name, seating)) ?? remaining[0];
+    if (surplus.name !== this.#options.name) {
+      await this.#administration.removeMember(BigInt(`0x${surplus.id}`));
+      this.#runtime.logger.info({ node: surplus.name }, 'removed a member of the managed etcd that is not needed');
+    } else if (successor !== undefined) {
+      // Removing the leader would stop etcd until an election has ended. The node of the next leader removes this member.
+      await this.#administration.moveLeader(own, BigInt(`0x${successor.id}`));
+    }
   }
 
   /** Reads the list of members. Returns false if no member answers; the stored list then stays. */
@@ -741,25 +774,21 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** Gives learners a vote when that makes the cluster survive more. Fails until they have caught up. */
+  /** Gives the learner a vote if `shouldPromote` says so. Fails until it has caught up. */
   async #promoteLearner(): Promise<void> {
-    const members = this.#memberFile.content?.members ?? [];
-    const learner = members.find((member) => member.learner && member.name !== '');
-    const voters = members.filter((member) => !member.learner).length;
-    if (
-      learner !== undefined &&
-      voters < usefulVoters(members.length, this.#maxVoters) &&
-      (await this.#isFollowingLeader(learner))
-    ) {
+    const seating = this.#seating;
+    const learner = seating.members.find((member) => member.learner && member.name !== '');
+    if (learner !== undefined && shouldPromote(learner, seating) && (await this.#isFollowingLeader(learner))) {
       await this.#administration.promote(BigInt(`0x${learner.id}`));
     }
   }
 
-  /** The client addresses of the voters. Learners are left out, because they do not serve clients. */
+  /** The client addresses of the voters, except one that is about to be removed. Learners do not serve clients. */
   #currentAddresses(): readonly EtcdAddress[] {
     const { begin, members = [], removed = false } = this.#memberFile.content ?? {};
     const { host, clientPort, name } = this.#options;
-    const voters = members.filter(({ clientUrl, learner }) => clientUrl !== '' && !learner);
+    const surplus = surplusMember(this.#seating);
+    const voters = members.filter((member) => member.clientUrl !== '' && !member.learner && member !== surplus);
     const others = voters.filter((member) => member.name !== name).map(({ clientUrl }) => clientUrl);
     const isVoter = voters.length > others.length && !removed;
     const invited = begin !== undefined && 'endpoints' in begin ? begin.endpoints : [];
@@ -840,11 +869,6 @@ function hasData(directory: string, { files }: Runtime): boolean {
 /** Whether an error is a mistake in the configuration, which somebody has to correct before etcd can run. */
 function isConfigurationError({ code }: QuorateError): boolean {
   return code === 'ADDRESS_IN_USE' || code === 'INVALID_ARGUMENT';
-}
-
-/** The largest useful number of voters: an even number tolerates no more failures than the odd number below it. */
-function usefulVoters(members: number, maxVoters: number): number {
-  return Math.min(members - ((members + 1) % 2), maxVoters);
 }
 
 function unavailableError(what: string, cause: EtcdError | undefined): QuorateError {

@@ -8,6 +8,7 @@ import { type ConnectionSecurity, isLoopback, ownAddresses } from '../../tls/int
 import type { EtcdAddress } from '../etcd-session.ts';
 import { type EtcdProgram, installedProgram } from './etcd-program.ts';
 import type { EtcdInvitation, MemberFile } from './member-file.ts';
+import type { ClusterNodeState } from './member-seats.ts';
 
 export interface ManagedEtcdOptions {
   /** Folder for the data of the member, and for what this node knows about the others. */
@@ -34,6 +35,8 @@ export interface ManagedEtcdOptions {
   readonly belongsToCluster?: (() => boolean | Promise<boolean>) | undefined;
   /** The cluster of nodes, once the node has joined it. Any of its hosts may run a member of which this node does not know. */
   readonly cluster?: (() => { readonly id: string; readonly hosts: readonly string[] } | undefined) | undefined;
+  /** The nodes of a cluster that spreads its databases, so that drained ones hand over their votes. Default: none. */
+  readonly nodes?: (() => readonly ClusterNodeState[]) | undefined;
   /** Cancels `open`, which then throws CANCELLED. */
   readonly signal?: AbortSignal | undefined;
   /** Default: the installed etcd. */

@@ -30,6 +30,8 @@ export const admissionRequestSchema = v.object({
   isCertified: v.boolean(),
   /** Set if the node already has data of the cluster, because it was a member before the nodes ran their own etcd. */
   nodeId: v.optional(boundedText),
+  /** Whether it can take part in a cluster that spreads its databases. Earlier versions do not send it. */
+  supportsPlacement: v.optional(v.boolean()),
 });
 
 export type AdmissionRequest = v.InferOutput<typeof admissionRequestSchema>;
@@ -81,7 +83,7 @@ export class Admission {
     return this.#tokens.revokeAll();
   }
 
-  /** @throws QuorateError UNAUTHENTICATED, TLS_FAILED, MEMBER_EXISTS, WRONG_DATABASE, OVERLOADED, COORDINATOR_UNAVAILABLE */
+  /** @throws QuorateError UNAUTHENTICATED, TLS_FAILED, MEMBER_EXISTS, WRONG_DATABASE, NOT_IMPLEMENTED, OVERLOADED, COORDINATOR_UNAVAILABLE */
   async admit({
     token,
     name,
@@ -90,6 +92,7 @@ export class Admission {
     etcdVersion,
     isCertified,
     nodeId,
+    supportsPlacement = false,
   }: AdmissionRequest): Promise<AdmissionResponse> {
     const { secret } = parseJoinToken(token);
     if (!isCertified && this.#options.options.tls.tlsCaKey === undefined) {
@@ -105,6 +108,9 @@ export class Admission {
       const restoreToken = await this.#tokens.redeem(secret);
       try {
         await this.#requireNodeOfThisCluster(nodeId);
+        if (!supportsPlacement && this.#options.groups.placement?.isEnabled) {
+          throw earlierVersionError(name);
+        }
         return await this.#addToEtcd({ name, peerUrl: peerUrl(host, etcdPeerPort), version: etcdVersion });
       } catch (error) {
         await restoreToken().catch(() => {});
@@ -169,6 +175,14 @@ export class Admission {
 export function certificateMissingError(): QuorateError {
   return new QuorateError('TLS_FAILED', 'the nodes of this cluster have certificates from elsewhere', {
     hint: 'Get one for this node, too, and add: --tls-cert FILE --tls-key FILE --tls-ca FILE',
+  });
+}
+
+/** A node of an earlier version would copy every database, whatever its zones, and no database could move while it is a member. */
+function earlierVersionError(name: string): QuorateError {
+  const message = `this cluster spreads its databases over its nodes, which the version of ${name} cannot do`;
+  return new QuorateError('NOT_IMPLEMENTED', message, {
+    hint: `Upgrade Quorate on ${name} to the version of the other nodes, and join again with the same token.`,
   });
 }
 

@@ -5,7 +5,9 @@
  */
 import path from 'node:path';
 import {
+  type ClusterNodeState,
   continueAlone,
+  continueWithMembers,
   type EtcdProgram,
   type GroupConfig,
   type GroupRecoveryReport,
@@ -21,7 +23,8 @@ import type { Groups } from '../group/groups.ts';
 import { readRememberedGroups } from '../group/remembered-groups.ts';
 import { NodeDirectory, type NodeIdentity } from '../node-directory.ts';
 import type { NodeOptions } from '../node-options.ts';
-import { rebuildGroupConfigs } from './local-groups.ts';
+import { cancelMove } from '../placement/placement-rules.ts';
+import { rebuildGroupConfigs, spreadsDatabases, unrememberedGroups } from './local-groups.ts';
 import { etcdFolder } from './node-folder.ts';
 
 interface ClusterNode {
@@ -29,7 +32,7 @@ interface ClusterNode {
   readonly identity: NodeIdentity;
   readonly runtime: Runtime;
   /** Returns the node's groups, or undefined until they are open, which needs etcd. */
-  readonly groups: () => Pick<Groups, 'coordinator' | 'rememberedCluster'> | undefined;
+  readonly groups: () => Pick<Groups, 'coordinator' | 'rememberedCluster' | 'placement' | 'isAlive'> | undefined;
   /** Cancels the start. */
   readonly signal: AbortSignal | undefined;
   /** Default: the installed etcd. */
@@ -39,6 +42,14 @@ interface ClusterNode {
 /** What a simulation replaces in a recovery. */
 interface RecoveryServices extends Pick<ClusterNode, 'program'> {
   readonly openCoordinator: typeof openCoordinator;
+}
+
+/** The outcome of `recoverCluster`. */
+interface ClusterRecovery extends GroupRecoveryReport {
+  /** Why the data of etcd was unusable; undefined if it was kept. */
+  readonly unusableEtcd: string | undefined;
+  /** Only if the cluster spreads its databases: the names of its nodes, which have all stayed members of their groups. */
+  readonly keptNodes?: readonly string[];
 }
 
 /** Starts this node's etcd; undefined if the coordinator is not managed. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
@@ -52,7 +63,22 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
   const systemGroupAtStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
   const cluster = () => clusterOf(groups()?.rememberedCluster() ?? systemGroupAtStart);
   const localEtcdOptions = etcdOptions(options, identity.nodeName);
-  return await ManagedEtcd.open({ ...localEtcdOptions, belongsToCluster: mayServe, cluster, signal, program }, runtime);
+  const nodes = () => nodeStatesOf(node);
+  return await ManagedEtcd.open(
+    { ...localEtcdOptions, belongsToCluster: mayServe, cluster, nodes, signal, program },
+    runtime,
+  );
+}
+
+/** The nodes of a cluster with settings for placement; none of any other cluster. */
+function nodeStatesOf(node: ClusterNode): readonly ClusterNodeState[] {
+  const groups = node.groups();
+  const { members = [], clusterPlacement } = groups?.placement?.cluster.systemGroup ?? {};
+  return (clusterPlacement === undefined ? [] : members).map(({ nodeId, name }) => ({
+    name,
+    isRunning: groups?.isAlive(nodeId) === true,
+    isDrained: groups?.placement?.drainOf(nodeId) === 'copies',
+  }));
 }
 
 /** Identifies a cluster by the group of `systemdb`, of which every node is a member. */
@@ -76,13 +102,16 @@ async function belongsToCluster({ groups, identity }: ClusterNode): Promise<bool
 /**
  * Makes a node the only one of its cluster, because a majority is lost for good: in etcd, and in all groups whose data it has.
  * If its etcd has no usable data, it founds a new one with the groups that its folder has; `unusableEtcd` then says why.
+ *
+ * In a cluster that spreads its databases, one node has only some of them. There the node becomes the only member of etcd, and all groups
+ * keep their members. The other nodes find the new etcd by themselves, and the lost ones must be removed afterwards.
  * @throws QuorateError INVALID_ARGUMENT; DATABASE_LOCKED if the node runs; and those of `ManagedEtcd.recover`
  */
 export async function recoverCluster(
   options: NodeOptions,
   runtime: Runtime,
   services: RecoveryServices = { openCoordinator },
-): Promise<GroupRecoveryReport & { readonly unusableEtcd: string | undefined }> {
+): Promise<ClusterRecovery> {
   const { cluster, directory, name } = options;
   if (cluster?.coordinator !== 'managed' || name === undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `${directory} is not the folder of a node that runs etcd`, {
@@ -114,8 +143,19 @@ export async function recoverCluster(
   await using etcd = await ManagedEtcd.open(localEtcdOptions, runtime);
   await using coordinator = await services.openCoordinator(cluster, runtime, etcd);
   assertInvariant(coordinator !== undefined, 'a managed etcd is a coordinator');
+  const unusableEtcd = problem?.message;
+  if (spreadsDatabases(remembered)) {
+    const report = await continueWithMembers(coordinator, {
+      remembered: [...remembered.values()],
+      unremembered: unrememberedGroups(groups, remembered, nodeId),
+      // With the term 0, a released copy is deleted only if its log shows that the members have all of its transactions.
+      withoutMove: (config) => cancelMove(config, 0),
+    });
+    const { config } = await new GroupStore(coordinator, systemDatabaseName).read();
+    return { ...report, lost: [], unusableEtcd, keptNodes: config?.members.map((member) => member.name) ?? [] };
+  }
   // `continueAlone` makes this node the only member of each group whose data it has.
-  return { ...(await continueAlone(coordinator, nodeId, groups)), unusableEtcd: problem?.message };
+  return { ...(await continueAlone(coordinator, nodeId, groups)), unusableEtcd };
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */

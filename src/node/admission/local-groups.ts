@@ -73,6 +73,30 @@ export function rebuildGroupConfigs({ databasesPath, remembered, self, runtime }
   return [...configs.values()];
 }
 
+/** Whether a cluster has settings for placement, and a node lacks a database. One node then cannot continue for all. */
+export function spreadsDatabases(remembered: StoppedNode['remembered']): boolean {
+  const { clusterPlacement, members: nodes = [] } = remembered.get(systemDatabaseName) ?? {};
+  const isEverywhere = ({ members, target }: GroupConfig) =>
+    nodes.every(({ nodeId }) => members.some((one) => one.nodeId === nodeId) && !target?.joining.includes(nodeId));
+  return clusterPlacement !== undefined && !remembered.values().every(isEverywhere);
+}
+
+/** Those of the rebuilt groups that are too new to be remembered, with the node as their only member, because it knows no others. */
+export function unrememberedGroups(
+  rebuilt: readonly GroupConfig[],
+  remembered: StoppedNode['remembered'],
+  nodeId: string,
+): readonly GroupConfig[] {
+  return rebuilt
+    .filter(({ database }) => !remembered.has(database))
+    .map((config) => ({
+      ...config,
+      members: config.members.filter((member) => member.nodeId === nodeId),
+      // A single member would never reach a fixed number of acknowledgements.
+      acks: 'acks' in config.acks.level ? defaultRules().acks : config.acks,
+    }));
+}
+
 function asMember(node: StoppedNode['self']): GroupMember {
   // An ordinary member: it may become primary automatically, its acknowledgements count, and it has the data and a vote.
   const roles = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };

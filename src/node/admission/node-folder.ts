@@ -95,6 +95,7 @@ export async function prepareJoiningNode(node: NewNode, addressText: string, tok
     etcdVersion,
     isCertified: folder.hasExternalCertificates,
     nodeId,
+    supportsPlacement: true,
   };
   const { clusterSecret, etcd, ...welcome } = await requestAdmission(address, cluster.authority, request);
   if (!folder.hasExternalCertificates) {

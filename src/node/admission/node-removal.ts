@@ -3,7 +3,7 @@
  * out of etcd. A group with too few reachable members changes only by force, because that can lose acknowledged writes.
  */
 import { GroupStore, type ManagedEtcd } from '../../cluster/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { Group, RemoveNodeResponse } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
@@ -23,6 +23,9 @@ interface Removal {
 /** Whether each node can be reached, by node id. */
 type NodeStates = ReadonlyMap<string, MemberState>;
 
+/** How long a removal from one group is repeated while that group moves or elects a primary, and the delay, in milliseconds. */
+const leavePolling = { limitMs: 15_000, tickMs: 250 } as const;
+
 /** @throws QuorateError MEMBER_NOT_FOUND, MEMBER_EXISTS if it runs; UNAVAILABLE if it needs force; errors of `Groups.leave` */
 export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> {
   const { name, groups, etcd, runtime } = removal;
@@ -30,7 +33,9 @@ export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> 
     members.some((member) => member.name === name);
   const leftDatabases = new Set<string>();
   const remainingGroups = async () =>
-    (await groups.listAll()).filter((group) => containsNode(group) && !leftDatabases.has(group.database));
+    (await groups.listAll())
+      .filter((group) => containsNode(group) && !leftDatabases.has(group.database))
+      .map((group) => withPrimary(group, groups));
   const groupsOfNode = await remainingGroups();
   const isEtcdMember = containsNode({ members: await etcd.members() });
   if (groupsOfNode.length === 0 && !isEtcdMember) {
@@ -45,15 +50,61 @@ export async function removeNode(removal: Removal): Promise<RemoveNodeResponse> 
     const forced = databasesNeedingForce(next, nodes, removal);
     const databases = next.map(({ database }) => database);
     await forEachGroup({ runtime, activity: `removing ${name} from its groups` }, databases, async (database) => {
-      await (forced.has(database) ? removeByForce(removal, database) : groups.leave(database, name));
+      await (forced.has(database) ? removeByForce(removal, database) : removeSafely(removal, database));
       leftDatabases.add(database);
     });
     mayLoseWrites.push(...forced);
   }
+  await forgetDrainsOfRemovedNodes(groups);
   if (isEtcdMember) {
     await etcd.removeMember(name);
   }
   return { databases: [...leftDatabases].sort(), mayLoseWrites: mayLoseWrites.sort() };
+}
+
+/** Adds the primary to a group in which this node is no member. Without it, the forecast would assume that an election is needed. */
+function withPrimary(group: Group, groups: Groups): Group {
+  const isRemote = groups.placement?.remoteMembers(group.database) !== undefined;
+  return isRemote && !group.idle ? { ...group, leader: groups.currentPrimaryOf(group.database) ?? '' } : group;
+}
+
+/**
+ * Removes the node through the primary of a group. Where databases are spread, a move can change that group or its primary at any moment,
+ * and can take the node out first. A move that still names the node ends by itself (`nextMoveStep`).
+ * @throws QuorateError as `Groups.leave` does
+ */
+async function removeSafely({ name, groups, runtime }: Removal, database: string): Promise<void> {
+  const untilMs = runtime.clock.monotonicMs() + leavePolling.limitMs;
+  for (;;) {
+    try {
+      await groups.leave(database, name);
+      return;
+    } catch (error) {
+      if (groups.placement?.isEnabled !== true) {
+        throw error;
+      }
+      const { config } = await new GroupStore(groups.coordinator, database).read();
+      if (config?.members.some((member) => member.name === name) !== true) {
+        return;
+      }
+      if (errorCodes[asQuorateError(error).code].retry === undefined || runtime.clock.monotonicMs() > untilMs) {
+        throw error;
+      }
+    }
+    await runtime.timers.sleep(leavePolling.tickMs);
+  }
+}
+
+async function forgetDrainsOfRemovedNodes({ coordinator, placement }: Groups): Promise<void> {
+  if (placement?.isEnabled !== true) {
+    return;
+  }
+  await new GroupStore(coordinator, systemDatabaseName).amendConfig((config) => {
+    const drains = Object.entries(config.clusterPlacement?.drains ?? {});
+    const kept = drains.filter(([id]) => config.members.some(({ nodeId }) => nodeId === id));
+    const clusterPlacement = { ...config.clusterPlacement, drains: Object.fromEntries(kept) };
+    return kept.length === drains.length ? undefined : { ...config, clusterPlacement };
+  });
 }
 
 /** Which nodes can be reached. @param groupsOfNode the groups of the node @throws QuorateError MEMBER_EXISTS if it runs */

@@ -5,12 +5,13 @@
 import type {
   Decision,
   GroupConfig,
+  GroupMember,
   Membership,
   SwitchoverReport,
   SwitchoverRequest,
 } from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { OtherNode } from '../node-services.ts';
@@ -170,4 +171,30 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
     databases.require(name).knownReplicas.forget(replicaIdOf(lostMember.nodeId, name));
   }
   return toWireGroup(changed, membership.leader);
+}
+
+/**
+ * Sends a change to the first of some members that runs and still has the database, for a node that is no member itself.
+ * @throws QuorateError UNAVAILABLE if none does; the errors of `changeGroup`
+ */
+export async function changeThroughMembers(
+  peers: Pick<ChangeContext['peers'], 'changeGroup'>,
+  members: readonly GroupMember[],
+  request: wire.ChangeGroupRequest,
+): Promise<wire.Group> {
+  let cause: QuorateError | undefined;
+  for (const member of members) {
+    try {
+      return await peers.changeGroup(member, request);
+    } catch (thrown) {
+      cause = asQuorateError(thrown);
+      if (cause.code !== 'UNAVAILABLE' && cause.code !== 'NOT_IN_GROUP') {
+        throw cause;
+      }
+    }
+  }
+  throw new QuorateError('UNAVAILABLE', `no member could change the group ${request.database}: ${cause?.message}`, {
+    cause,
+    hint: `Check that these nodes run, and try again: ${members.map(({ name }) => name).join(', ')}`,
+  });
 }

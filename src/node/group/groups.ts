@@ -33,7 +33,7 @@ import type { NodeIdentity } from '../node-directory.ts';
 import { Placement, type PlacementResources } from '../placement/placement.ts';
 import { belongsOnEveryNode, releaseDeletedCopies, releaseOf } from '../placement/placement-rules.ts';
 import { checkExport } from './export-rule.ts';
-import { changeGroup, GroupAdministration } from './group-administration.ts';
+import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
 import { emptyChangeRequest, emptyGroupConfig, inheritedConfig, newGroupConfig } from './group-changes.ts';
 import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
@@ -76,6 +76,8 @@ export interface GroupsOptions {
   /** Called when this node has deleted its copy of a database that was deleted on all members. */
   readonly onDeleted: (database: string) => Promise<void>;
 }
+
+type GroupChange = Partial<wire.ChangeGroupRequest> & { readonly database: string };
 
 interface LeaveOptions {
   /** Whether the database continues as a standalone primary, as that of the last member does. */
@@ -332,6 +334,14 @@ export class Groups implements AsyncDisposable {
     return this.#coordination.monitor.isAlive(nodeId);
   }
 
+  /** The id of the node that leads a group according to the coordinator, also if this node is no member; undefined if none does. */
+  currentPrimaryOf(database: string): string | undefined {
+    const { map, monitor } = this.#coordination;
+    const { leader } = map.group(database);
+    const hasExpired = leader?.lease !== undefined && monitor.epochStatus(leader.nodeId, leader.lease) !== 'held';
+    return leader?.resigned || hasExpired ? undefined : leader?.nodeId;
+  }
+
   /** Agrees not to replace the primaries of a node that cannot reach the coordinator, for one lease. */
   confirmLease(confirmation: LeaseConfirmation): void {
     this.#coordination.monitor.confirmLease(confirmation);
@@ -582,8 +592,11 @@ export class Groups implements AsyncDisposable {
     ) {
       return toWireGroup(emptyGroupConfig(name), undefined);
     }
-    const membership = await this.wakeAndAwaitPrimary(name);
     const isSelf = leaving === identity.nodeId || leaving === identity.nodeName;
+    if (!isSelf && (await this.placement?.locate(name)) !== undefined) {
+      return await this.change({ database: name, remove: leaving });
+    }
+    const membership = await this.wakeAndAwaitPrimary(name);
     const { config } = await new GroupStore(coordinator, name).read();
     const isMember = config?.members.some(({ nodeId }) => nodeId === identity.nodeId) === true;
     const isLast = isSelf && isMember && config.members.length === 1;
@@ -653,8 +666,16 @@ export class Groups implements AsyncDisposable {
     }
   }
 
-  /** Changes a group; forwards the change to its primary. */
-  async change(change: Partial<wire.ChangeGroupRequest> & { readonly database: string }): Promise<wire.Group> {
+  /** Changes a group; forwards the change to its primary, also from a node of the cluster that has no copy. */
+  async change(change: GroupChange): Promise<wire.Group> {
+    const members = (await this.placement?.locate(change.database)) ?? [];
+    return members.length === 0
+      ? await this.changeAsMember(change)
+      : await changeThroughMembers(this.#options.peers, members, { ...emptyChangeRequest, ...change });
+  }
+
+  /** Like `change`, for requests of other nodes. Two nodes that each take the other for a member would pass those on forever. */
+  async changeAsMember(change: GroupChange): Promise<wire.Group> {
     const membership = await this.wakeAndAwaitPrimary(change.database);
     const local = () => this.#localMemberOf(change.database);
     return await changeGroup({ ...this.#options, membership, local }, { ...emptyChangeRequest, ...change });

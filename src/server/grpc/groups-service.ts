@@ -127,6 +127,6 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
         return { decision: JSON.stringify(decision) };
       },
     },
-    change: { may, audit: 'group.change', run: (request) => node.requireGroups().change(request) },
+    change: { may, audit: 'group.change', run: (request) => node.requireGroups().changeAsMember(request) },
   };
 }

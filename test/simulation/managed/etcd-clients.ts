@@ -105,6 +105,11 @@ export class SimulatedAdministration implements EtcdAdminClient {
     }));
   }
 
+  /** Only a drain moves the leader, and these clusters have none. */
+  moveLeader(): Promise<void> {
+    return Promise.reject(refusal('the simulation cannot move the leader'));
+  }
+
   /** @param change gets the ids of the members that follow the leader */
   async #change(change: (state: EtcdState, connected: readonly bigint[]) => Partial<EtcdState>): Promise<void> {
     const leadership = this.#network.quorumOf(await this.#answering());
