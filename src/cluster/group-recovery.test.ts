@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { createNodeRuntime } from '../runtime/interface.ts';
 import { maxCoordinatorEntries, maxPendingCalls } from './coordinator.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
-import { continueAlone, moveGroups, withdrawVotes } from './group-recovery.ts';
-import { GroupStore } from './group-store.ts';
+import { continueAlone, continueWithMembers, moveGroups, withdrawVotes } from './group-recovery.ts';
+import { GroupStore, recoveryTermGap } from './group-store.ts';
 import { LocalCoordinator } from './local-coordinator.ts';
 import type { GroupConfig, GroupMember } from './types.ts';
 
@@ -80,4 +80,24 @@ test('a node from an old disk image keeps its vote only where no other member ha
     await new GroupStore(coordinator, role).create({ ...configOf(role, []), members }, 'one');
   }
   assert.deepEqual(await withdrawVotes(coordinator, 'one'), ['nofailover']);
+});
+
+test('a recovery that keeps the members prefers the groups of the coordinator, and names those that may be outdated', async (t) => {
+  const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-group-recovery-'));
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  await using coordinator = await coordinatorIn(root);
+  const target = { joining: [], leaving: ['two'] };
+  await new GroupStore(coordinator, 'stored').create(configOf('stored', ['two', 'three']), 'two');
+  await new GroupStore(coordinator, 'moving').create({ ...configOf('moving', ['two', 'three']), target }, 'two');
+  const report = await continueWithMembers(coordinator, {
+    remembered: [configOf('stored', ['one']), configOf('remembered', ['two', 'three'])],
+    unremembered: [configOf('stored', ['one']), configOf('new', ['one'])],
+    withoutMove: (config) => ({ ...config, target: undefined }),
+  });
+  assert.deepEqual(report, { databases: ['moving', 'new', 'remembered', 'stored'], mayLoseWrites: ['moving', 'new'] });
+  for (const name of ['moving', 'remembered', 'stored']) {
+    const { config } = await new GroupStore(coordinator, name).read();
+    assert.deepEqual([config?.members, config?.target], [[member('two'), member('three')], undefined]);
+    assert.ok((config?.termBase ?? 0) >= recoveryTermGap);
+  }
 });

@@ -29,7 +29,7 @@ async function connect(t: TestContext, machines: Machines, name: MachineName): P
 
 async function untilHolders(client: NodeClient, expected: Record<string, readonly string[]>): Promise<void> {
   await eventually(
-    () => client.groups.listEverywhere(),
+    () => client.groups.list('', true),
     (groups) =>
       Object.entries(expected).every(([name, names]) => {
         const { members = [] } = groups.find(({ database }) => database === name) ?? {};
@@ -52,21 +52,23 @@ async function voters(client: NodeClient): Promise<string[]> {
 
 async function fiveMachines(t: TestContext) {
   const machines = await Machines.onLoopback(t);
-  machines.onLogLine = (name, line) => process.env['E_LOG'] && console.log(name, line.slice(0, 330));
   await machines.create('one', '--zone', 'one');
   const one = await connect(t, machines, 'one');
+  // New databases inherit the long lease, so that no primary loses its role because the machine of the test is busy.
+  await one.groups.update({ database: 'systemdb', remove: '', clearMaxLag: false, leaseMs: 6_000 });
+  await one.nodes.changePlacement({ copies: 3 });
   for (const name of ['two', 'three', 'four', 'five'] as const) {
     await machines.join(name, 'one', await one.nodes.createJoinToken(60_000), '--zone', name);
   }
   const four = await connect(t, machines, 'four');
-  await machines.logIn('four');
   for (const [database, names] of Object.entries(holders)) {
-    await machines.run('four', 'database', 'create', database);
-    await four.execute(database, [{ sql: 'CREATE TABLE orders AS SELECT 7 AS id' }]);
-    await one.nodes.changePlacement({ copies: 3 });
+    await four.createDatabase({ database, role: '' });
     await one.nodes.changePlacement({ database: { database, zones: { names } } });
   }
   await untilHolders(one, holders);
+  for (const database of Object.keys(holders)) {
+    await four.execute(database, [{ sql: 'CREATE TABLE orders AS SELECT 7 AS id' }]);
+  }
   return { machines, one, four };
 }
 
@@ -100,14 +102,11 @@ test('a cluster with five machines and three copies', { skip }, async (t) => {
 
   await t.test('keeps all surviving nodes and their databases after losing the majority of etcd', async () => {
     await Promise.all([machines.stop('two', 'SIGKILL'), machines.stop('three', 'SIGKILL')]);
-    const at = (
-      process.env['E_VOTER'] ? (await one.nodes.etcdMembers()).find(({ name }) => name[0] === 'f')?.name : 'one'
-    ) as MachineName;
-    await machines.stop(at);
-    const recovery = JSON.parse(await machines.run(at, 'cluster', 'recover', '--dir', machines.folder(at)));
+    await machines.stop('one');
+    const recovery = JSON.parse(await machines.run('one', 'cluster', 'recover', '--dir', machines.folder('one')));
     assert.deepEqual(recovery.databases, ['defaultdb', 'few', 'most', 'systemdb']);
     assert.deepEqual([recovery.mayLoseWrites, recovery.lost, recovery.keptNodes.length], [[], [], 5]);
-    await machines.start(at);
+    await machines.start('one');
     await eventually(
       () => voters(one).catch(() => []),
       (names) => names.join() === 'five,four,one',
