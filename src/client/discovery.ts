@@ -22,6 +22,9 @@ export interface DiscoveryOptions {
   readonly zone: string | undefined;
 }
 
+/** Milliseconds for which a node that has lost its copy is kept, so that the requests and transactions on it can end. */
+const formerMemberKeptMs = 60_000;
+
 export type ReadCandidate = Candidate & { readonly link: NodeLink };
 
 /** Finds the nodes of a database and its primary by polling all known nodes. */
@@ -34,6 +37,8 @@ export class Discovery {
   readonly #listeners = new Set<(topology: Topology) => void>();
   readonly #asking = new Map<NodeLink, Promise<void>>();
   readonly #askedMs = new WeakMap<NodeLink, number>();
+  /** When each node last reported that it has a copy. */
+  readonly #hadCopyMs = new WeakMap<NodeLink, number>();
   readonly #schedule: Schedule;
   readonly probe: PrimaryProbe;
   #topology: Topology = noTopology;
@@ -113,7 +118,7 @@ export class Discovery {
     const found: ReadCandidate[] = [];
     for (const link of this.#links.values()) {
       const { nodeId, databaseId = wanted, latencyMs } = link;
-      const isExcluded = link.isExcluded || !this.#knowsTerm(link, wanted);
+      const isExcluded = link.isExcluded || !this.#knowsTerm(link, wanted) || this.#views.get(link)?.hasCopy === false;
       const member = nodeId === undefined ? undefined : members.find((one) => one.nodeId === nodeId);
       if (databaseId === wanted && member?.role !== 'witness') {
         const isPrimary = nodeId !== undefined && nodeId === primary;
@@ -204,6 +209,9 @@ export class Discovery {
       link.nodeId = view.nodeId;
       link.databaseId = view.databaseId || undefined;
       this.#views.set(link, view);
+      if (view.hasCopy !== false) {
+        this.#hadCopyMs.set(link, startMs);
+      }
       this.#errors.delete(link);
     } catch (thrown) {
       const error = asQuorateError(thrown);
@@ -307,12 +315,24 @@ export class Discovery {
     for (const link of members === undefined ? [] : this.links) {
       const isMember = members?.some(({ nodeId, httpUrl }) => nodeId === link.nodeId || httpUrl === link.url);
       const isOther = link.databaseId !== undefined && link.databaseId !== this.#databaseId;
-      if (!isMember && !isOther && !given.has(link.url) && !this.#views.has(link)) {
+      if (!isMember && !isOther && !given.has(link.url) && !this.#isStillUseful(link)) {
         this.#links.delete(link.url);
+        this.#views.delete(link);
         this.#errors.delete(link);
         link.close();
       }
     }
+  }
+
+  /** A former member still answers, but must not take the place of a new one among the `maxNodes`. */
+  #isStillUseful(link: NodeLink): boolean {
+    const { limits, runtime } = this.#options;
+    const view = this.#views.get(link);
+    if (view?.hasCopy !== false) {
+      return view !== undefined;
+    }
+    const withoutCopyMs = runtime.clock.monotonicMs() - (this.#hadCopyMs.get(link) ?? -Infinity);
+    return withoutCopyMs < formerMemberKeptMs && this.#links.size < limits.maxNodes;
   }
 
   close(): void {

@@ -8,6 +8,8 @@ export interface NodeView extends Topology {
   readonly databaseId: string;
   /** Whether this replica takes writes, because the primary has another name for the database. Earlier servers do not report it. */
   readonly standsForPrimary?: boolean;
+  /** False if the node only passes requests on to the members. Default true. */
+  readonly hasCopy?: boolean;
 }
 
 export const noTopology: Topology = { term: 0, primary: null, members: [] };

@@ -34,6 +34,7 @@ import { holdsInTime } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
+import { pinCopy } from './pinned-copy.ts';
 import { forwardedWrites } from './processes/forwarded-writes.ts';
 import type { DatabaseStatus, UpstreamOptions } from './types.ts';
 
@@ -136,6 +137,7 @@ export class NodeHost {
 
   /** Keeps a database open until `release`. */
   async #hold(name: string): Promise<{ readonly database: Database; readonly release: () => void }> {
+    await pinCopy(this.#node, name);
     const release = this.#node.databases.get(name).keepOpen();
     const database = await this.#require(name).catch((error: unknown) => {
       release();
@@ -228,6 +230,7 @@ export class NodeHost {
     const wait = { limitMs: options.limits.groupWriteWaitMs, tickMs: ensureTickMs };
     const isThere = () => databases.has(name) && databases.creations.stateOf(name) !== 'running';
     let cause: unknown;
+    await pinCopy(this.#node, name);
     if (!databases.has(name)) {
       try {
         return await this.#create(name);
@@ -236,6 +239,7 @@ export class NodeHost {
           throw error;
         }
         cause = error;
+        await pinCopy(this.#node, name);
       }
     }
     if (!(await holdsInTime(runtime, wait, isThere))) {

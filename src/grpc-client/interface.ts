@@ -14,9 +14,10 @@ export {
 } from './comparison.ts';
 export { forwardedUserHeader, NodeClient, type NodeClientOptions } from './node-client.ts';
 export type { RemoteBackups } from './remote-backups.ts';
+export { RemoteDatabase } from './remote-database.ts';
 export type { MemberRequest } from './remote-multi.ts';
 export { type RemoteBeginOptions, RemoteTransaction } from './remote-transaction.ts';
-export { RemoteWriter, type WriterConnection } from './remote-writer.ts';
+export { RemoteWriter, type RemoteWriterOptions, type WriterConnection } from './remote-writer.ts';
 export { ReplicationPump, type ReplicationPumpOptions, type ReplicationPumpState } from './replication-pump.ts';
 export {
   fromWirePragmas,

@@ -340,7 +340,28 @@ export class NodeClient implements Disposable {
     return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, signal, this.#forwarding(user));
   }
 
-  /** Metadata for the write of this user. */
+  /** Passes on the read of a user. Each of the signals cancels it. */
+  async read(
+    request: Omit<ExecuteRequest, 'acks' | 'idempotencyKey' | 'keepResults' | keyof ReturnType<typeof toWirePragmas>>,
+    { user, signals }: { readonly user: string; readonly signals: readonly (AbortSignal | undefined)[] },
+  ): Promise<ExecuteResponse> {
+    const withoutWrite = { acks: undefined, idempotencyKey: '', keepResults: false, ...toWirePragmas(undefined) };
+    // `AbortSignal.any` would leave a reference for each call in a signal that lives long.
+    const cancellation = new AbortController();
+    const cancel = () => cancellation.abort();
+    for (const signal of signals) {
+      signal?.aborted ? cancel() : signal?.addEventListener('abort', cancel);
+    }
+    try {
+      return await this.#execute({ ...request, ...withoutWrite }, cancellation.signal, this.#forwarding(user));
+    } finally {
+      for (const signal of signals) {
+        signal?.removeEventListener('abort', cancel);
+      }
+    }
+  }
+
+  /** Metadata for the request of this user. */
   #forwarding(user: string | undefined): Metadata {
     return user ? withHeaders(this.#metadata, { [forwardedUserHeader]: user }) : this.#metadata;
   }
@@ -352,7 +373,7 @@ export class NodeClient implements Disposable {
         const metadata = span === undefined ? plain : withHeaders(plain, span.headers);
         return unary<ExecuteResponse>((callback) => this.#query.execute(request, metadata, callback), {
           signal,
-          toError: (error) => executeError(error, request),
+          toError: (error) => (request.read === undefined ? executeError(error, request) : errorFromGrpc(error)),
         });
       },
     );

@@ -1,7 +1,7 @@
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import type { BeginOptions, InteractiveTransaction, Position, TransactOptions } from '../database/interface.ts';
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
-import type { TransactionRequest, TransactionResponse } from '../proto/interface.ts';
+import type { ProxiedRead, TransactionRequest, TransactionResponse } from '../proto/interface.ts';
 import { errorFromGrpc } from '../replication/interface.ts';
 import {
   leavesTransactionOpen,
@@ -34,6 +34,8 @@ export interface TransactionConnection {
 export interface RemoteBeginOptions extends BeginOptions {
   /** Take the write lock only at the first write. Default false. */
   readonly deferred?: boolean | undefined;
+  /** Pin a snapshot, and never write. Only for nodes of the same cluster. */
+  readonly snapshot?: ProxiedRead | undefined;
 }
 
 /** An interactive transaction on another node. Answers arrive in the order of the requests. */
@@ -60,10 +62,10 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
   static async begin(
     connection: TransactionConnection,
     database: string,
-    { deferred = false, user, lockTimeoutMs, staysOpen, ...pragmas }: RemoteBeginOptions = {},
+    { deferred = false, user, lockTimeoutMs, staysOpen, snapshot, ...pragmas }: RemoteBeginOptions = {},
   ): Promise<RemoteTransaction> {
     const transaction = new RemoteTransaction(connection, user);
-    const begin = { database, deferred, lockTimeoutMs, staysOpen, ...toWirePragmas(pragmas) };
+    const begin = { database, deferred, lockTimeoutMs, staysOpen, snapshot, ...toWirePragmas(pragmas) };
     try {
       transaction.position = positionOf(await transaction.#ask({ request: { $case: 'begin', value: begin } }));
       await (begin.legacyAlterTable ? transaction.#requireLegacyAlterTable() : undefined);

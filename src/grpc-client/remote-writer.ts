@@ -40,7 +40,7 @@ const minConnectMs = 2_000;
 
 type Connect = () => Promise<WriterConnection>;
 
-interface RemoteWriterOptions {
+export interface RemoteWriterOptions {
   readonly timers: Timers;
   /** Milliseconds that a write waits for a connection: a machine that is gone does not even refuse one. */
   readonly waitMs: number;
@@ -58,11 +58,15 @@ export class RemoteWriter implements Writer {
     this.#options = options;
   }
 
+  protected get gone(): AbortSignal | undefined {
+    return this.#options.gone;
+  }
+
   transact(
     statements: readonly Statement[],
     { bigint = false, acks, key, keepsResults, pragmas, user, lockTimeoutMs }: TransactOptions = {},
   ): Promise<TransactResult> {
-    return this.#authenticated(lockTimeoutMs, async ({ client: connected, database }) => {
+    return this.authenticated(lockTimeoutMs, async ({ client: connected, database }) => {
       using client = connected;
       if (pragmas?.foreignKeys === false) {
         // A primary that ignores this would delete the rows that refer to a table that is being rebuilt.
@@ -91,7 +95,7 @@ export class RemoteWriter implements Writer {
   }
 
   begin(options: BeginOptions = {}): Promise<InteractiveTransaction> {
-    return this.#authenticated(options.lockTimeoutMs, async ({ client, database }) => {
+    return this.authenticated(options.lockTimeoutMs, async ({ client, database }) => {
       const { gone } = this.#options;
       const connection = { client, gone, onEnd: () => client[Symbol.dispose]() };
       try {
@@ -103,7 +107,7 @@ export class RemoteWriter implements Writer {
   }
 
   /** A server that rejects a token has not started the request, so it is safe to retry once with a new token. */
-  async #authenticated<T>(
+  protected async authenticated<T>(
     lockTimeoutMs: number | undefined,
     action: (connection: WriterConnection) => Promise<T>,
   ): Promise<T> {

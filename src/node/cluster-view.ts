@@ -13,6 +13,7 @@ import { isInContactWithUpstream } from '../replication/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import type { DatabaseCatalog } from './databases/database-catalog.ts';
 import type { UpstreamClients } from './following/upstream-clients.ts';
+import type { Groups } from './group/groups.ts';
 
 /** What a node knows about the nodes that have the same database, for clients that follow the primary. */
 export interface ClusterView {
@@ -40,6 +41,8 @@ interface ClusterReport {
    * another database there. So they send their writes to this replica, which forwards or refuses them.
    */
   readonly standsForPrimary: boolean;
+  /** Present if the reporting node has no usable copy. It passes requests on, so clients do better to ask the members. */
+  readonly hasCopy?: false;
   /** Milliseconds since 1970. */
   readonly asOfMs: number;
   /** Nodes that have the database under the same name. */
@@ -286,16 +289,62 @@ export class GroupView implements ClusterView {
   }
 }
 
+interface PlacedViewOptions {
+  readonly runtime: Runtime;
+  readonly nodeId: string;
+  readonly groups: () => Pick<Groups, 'placement' | 'isAlive'> | undefined;
+}
+
+/** View from a node without a copy, in a cluster that spreads its databases: the coordinator's records name the members and the primary. */
+export class PlacedView implements ClusterView {
+  readonly #ofMember: ClusterView;
+  readonly #options: PlacedViewOptions;
+
+  /** @param ofMember used for the databases that this node has */
+  constructor(ofMember: ClusterView, options: PlacedViewOptions) {
+    this.#ofMember = ofMember;
+    this.#options = options;
+  }
+
+  async report(name: string): Promise<ClusterReport> {
+    const { runtime, nodeId } = this.#options;
+    const groups = this.#options.groups();
+    const placement = groups?.placement;
+    const isRemote = placement?.isEnabled === true && (await placement.locate(name)) !== undefined;
+    const group = isRemote ? placement.cluster.groupOf(name) : undefined;
+    if (placement === undefined || group === undefined) {
+      return await this.#ofMember.report(name);
+    }
+    // A client that is told of no primary asks the members, which makes an idle group elect one.
+    const primary = group.primary !== undefined && groups?.isAlive(group.primary) !== false ? group.primary : undefined;
+    return {
+      database: name,
+      databaseId: group.config.databaseId,
+      nodeId,
+      term: primary === undefined ? 0 : placement.cluster.termOf(name),
+      primary: primary ?? null,
+      standsForPrimary: false,
+      hasCopy: false,
+      asOfMs: Math.floor(runtime.clock.nowMs()),
+      members: group.config.members.map((member) => memberOf(member, undefined, primary)),
+    };
+  }
+
+  confirmLeadership(name: string): Promise<void> {
+    return this.#ofMember.confirmLeadership(name);
+  }
+}
+
 function memberOf(
   { nodeId, name, httpUrl, zone, witness, nosync }: GroupMember,
-  localStatus: StatusResponse,
+  localStatus: StatusResponse | undefined,
   leaderId: string | undefined,
 ): ClusterMember {
   // A witness votes but has no data. The acknowledgements of a `nosync` member do not count.
   const role = witness ? 'witness' : nodeId === leaderId ? 'primary' : 'replica';
   const unknown = { state: '', lagMs: null, lagTransactions: null, txId: 0, isSync: false };
   const identity = { nodeId, name, httpUrl, zone, role } as const;
-  const known = observedMember(nodeId, localStatus) ?? unknown;
+  const known = (localStatus && observedMember(nodeId, localStatus)) ?? unknown;
   return { ...known, ...identity, isSync: known.isSync && !nosync };
 }
 

@@ -33,12 +33,13 @@ import { NodeBackups } from './backup/node-backups.ts';
 import { unrestoredNodeWarnings } from './backup/unrestored-backups.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
 import type { ClusterView } from './cluster-view.ts';
-import { GroupView, StandaloneView } from './cluster-view.ts';
+import { GroupView, PlacedView, StandaloneView } from './cluster-view.ts';
 import { DatabaseCatalog } from './databases/database-catalog.ts';
 import { databaseList } from './databases/database-list.ts';
 import { databaseNameFilter, defaultDatabaseName } from './databases/database-names.ts';
 import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
+import { SqlProxy } from './databases/sql-proxy.ts';
 import { WriterWatch } from './databases/writer-watch.ts';
 import { type NodeAddress, resolveUpstream } from './following/follow-settings.ts';
 import { checkReplicationFlags, ensureBuiltInDatabase, warnOfUnusedFlags } from './following/replication-flags.ts';
@@ -90,6 +91,8 @@ export class Node implements AsyncDisposable {
   readonly pastStates: PastStates;
   readonly #transport: GrpcReplicationTransport;
   readonly upstreams: UpstreamClients;
+  /** Passes SQL on to other nodes, in a cluster that spreads its databases. */
+  readonly sqlProxy: SqlProxy = new SqlProxy(this);
   readonly changeStreams: ChangeSubscriptions;
   /** View of the nodes that have the same databases. */
   readonly clusterView: ClusterView;
@@ -309,7 +312,8 @@ export class Node implements AsyncDisposable {
     const zone = this.options.cluster?.zone;
     const standalone = new StandaloneView({ databases, upstreams, runtime, status, zone });
     const wake = async (name: string) => await this.#groups?.requestPrimary(name);
-    return new GroupView(standalone, { runtime, status, membership, wake });
+    const ofMember = new GroupView(standalone, { runtime, status, membership, wake });
+    return new PlacedView(ofMember, { runtime, nodeId: this.identity.nodeId, groups: () => this.#groups });
   }
 
   /** Address of its HTTP endpoint for clients; undefined without one. */
@@ -590,6 +594,7 @@ export class Node implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isReady = false;
     this.writerWatch[Symbol.dispose]();
+    this.sqlProxy[Symbol.dispose]();
     this.timeSeries[Symbol.dispose]();
     this.#problemRecorder[Symbol.dispose]();
     this.openDatabases[Symbol.dispose]();

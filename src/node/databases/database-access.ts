@@ -1,18 +1,19 @@
 /**
- * The one path by which every protocol runs the SQL of a client: reads go to a reader process, writes to the writer of the primary. A
- * position names a transaction by its number and term; acks are the acknowledgements of replicas.
+ * The one path by which every protocol runs the SQL of a client: reads go to a reader process, writes to the writer of the primary. In a
+ * cluster that spreads its databases, `SqlProxy` may send either to another node. A position names a transaction by its number and term;
+ * acks are the acknowledgements of replicas.
  */
 import {
   type AckLevel,
   type BeginOptions,
   type ClientTransaction,
-  type Database,
   DeferredTransaction,
   type InteractiveTransaction,
   type Position,
   type ReadOptions,
   type ReadSnapshot,
   type StopRead,
+  type Writer,
 } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { isInContactWithUpstream } from '../../replication/interface.ts';
@@ -33,6 +34,7 @@ import { type Node, requestedDatabase } from '../node.ts';
 import type { ReadConsistency } from '../request-types.ts';
 import { refuseSystemDatabase } from './database-names.ts';
 import type { ManagedDatabase } from './managed-database.ts';
+import type { ProxyTarget, RoutedRequest } from './sql-proxy.ts';
 import { writerOf } from './writers.ts';
 
 /** What an endpoint sets for the SQL of all of its clients. */
@@ -104,6 +106,15 @@ interface DeferOptions extends BeginOptions {
   readonly readonly?: boolean | undefined;
 }
 
+/** A transaction that has the write lock. */
+interface WriteLock {
+  readonly locked: InteractiveTransaction;
+  /** Call this at its end. */
+  readonly release: () => void;
+  /** The node on which it runs, if it does not use this node's copy. */
+  readonly remoteNodeId?: string;
+}
+
 type TransactionHandle<Outcome> = Pick<ClientTransaction, 'run' | 'describe' | 'rollback'> & {
   commit(key?: string): Promise<Outcome>;
 };
@@ -117,6 +128,8 @@ export class DatabaseAccess {
   readonly name: string;
   readonly identity: Identity;
   readonly client: ConnectionAddresses;
+  /** The position that the current request has waited for. Its read may run on another node than that wait, and must show it there, too. */
+  #awaitedPosition: Position | undefined;
 
   /** @param client of the request, or of the first one of a session */
   constructor(endpoint: SqlEndpoint, name: string, identity: Identity, client: ConnectionAddresses = {}) {
@@ -136,15 +149,69 @@ export class DatabaseAccess {
   }
 
   /** @throws QuorateError PERMISSION_DENIED, DATABASE_NOT_FOUND, DATABASE_UNLOADED … */
-  checkAccess(permission: SqlPermission): void {
-    this.#authorize(permission).requireOpenOrIdle();
+  async checkAccess(permission: SqlPermission): Promise<void> {
+    await this.#route(permission, {
+      idempotency: 'no-effect',
+      local: async () => this.#localCopy.requireOpenOrIdle(),
+      remote: async () => {},
+    });
   }
 
-  #authorize(permission: SqlPermission): ManagedDatabase {
+  #authorize(permission: SqlPermission): void {
     refuseSystemDatabase(this.name);
     this.identity.require(this.name, permission);
     this.#endpoint.admit(this.identity.user);
+  }
+
+  get #localCopy(): ManagedDatabase {
     return requestedDatabase(this.#endpoint.node, this.name);
+  }
+
+  /** Whether the cluster spreads its databases, so that this one may be elsewhere. */
+  get #isPlaced(): boolean {
+    return this.#endpoint.node.groups?.placement?.isEnabled === true;
+  }
+
+  /** Checks the permission, and runs a request on the node that can answer it now. */
+  #route<Result>(permission: SqlPermission, request: RoutedRequest<Result>): Promise<Result> {
+    this.#authorize(permission);
+    return this.#isPlaced
+      ? this.#endpoint.node.sqlProxy.run(this.name, this.identity, request)
+      : request.local(request.lockTimeoutMs);
+  }
+
+  /** Like `#route`, for a read. It sees the awaited position and the writes of this node's clients, wherever they ran. */
+  #routeRead<Result>(request: Omit<RoutedRequest<Result>, 'idempotency'>): Promise<Result> {
+    const { node, positionWaitMs } = this.#endpoint;
+    const { signal } = request;
+    const awaited = this.#awaitedPosition;
+    const catchUp = async (target: ProxyTarget | undefined) => {
+      const wait = async (position: Position, timeoutMs: number) =>
+        await this.#waitOn(target, position, timeoutMs, signal);
+      await node.sqlProxy.awaitLastWrite(this.name, target?.nodeId ?? node.identity.nodeId, wait);
+      await (awaited && wait(awaited, positionWaitMs));
+    };
+    const local = () =>
+      this.#localCopy.use(async () => {
+        await catchUp(undefined);
+        return await request.local(undefined);
+      });
+    return this.#route('read', {
+      ...request,
+      idempotency: 'no-effect',
+      local: this.#isPlaced ? local : request.local,
+      remote: (target) => catchUp(target).then(() => request.remote(target, undefined)),
+    });
+  }
+
+  /** Runs an action with the writer of this node's copy, which stays open meanwhile. */
+  #withLocalWriter<Result>(action: (writer: Writer) => Promise<Result>): Promise<Result> {
+    const { node } = this.#endpoint;
+    return this.#localCopy.use((database) => {
+      // Replicas that wait without a stream must connect now, because the write may need their acknowledgements.
+      node.waitingReplicas.wakeAll(this.name);
+      return action(writerOf(node, database, this.identity.isNode ? 'forwarded' : 'client'));
+    });
   }
 
   /** Logs a warning for the operator if the protocol has no way to report it to the client. */
@@ -153,14 +220,39 @@ export class DatabaseAccess {
   }
 
   /** Runs read-only statements in one snapshot. @throws QuorateError READ_ONLY_QUERY if one writes */
-  async read(
+  async read(statements: readonly Statement[], options: SqlReadOptions = {}): Promise<SqlResults> {
+    const { admit, maxTimeoutMs } = this.#endpoint;
+    const { signal, consistency, bigint } = options;
+    const { timeoutMs: limitMs, maxBytes: maxResultBytes } = this.#readLimits;
+    const timeoutMs = Math.min(options.timeoutMs ?? limitMs, maxTimeoutMs ?? limitMs);
+    const { user } = this.identity;
+    return await this.#routeRead({
+      signal,
+      needsPrimary: consistency?.level === 'linearizable',
+      local: () => this.#readLocally(statements, options, timeoutMs),
+      remote: async ({ database }) => {
+        const answer = await database.read(statements, {
+          ...consistency,
+          user,
+          timeoutMs,
+          maxResultBytes,
+          bigint,
+          signal,
+        });
+        admit(user);
+        return { ...answer, acks: 0, repeated: false };
+      },
+    });
+  }
+
+  async #readLocally(
     statements: readonly Statement[],
-    { signal, consistency, bigint = true, timeoutMs: requestedTimeoutMs }: SqlReadOptions = {},
+    { signal, consistency, bigint = true }: SqlReadOptions,
+    timeoutMs: number,
   ): Promise<SqlResults> {
-    const { node, admit, maxTimeoutMs } = this.#endpoint;
+    const { node, admit } = this.#endpoint;
     const limits = this.#readLimits;
-    const timeoutMs = Math.min(requestedTimeoutMs ?? limits.timeoutMs, maxTimeoutMs ?? limits.timeoutMs);
-    const managed = this.#authorize('read');
+    const managed = this.#localCopy;
     let running: RunningSql | undefined;
     const onQueued = (stop: StopRead) => {
       running = node.activity.beginStatement(this, statements, { stop });
@@ -191,8 +283,19 @@ export class DatabaseAccess {
   }
 
   /** Runs statements as one transaction. @throws QuorateError READ_ONLY_REPLICA … */
-  async transact(statements: readonly Statement[], options?: SqlWriteOptions): Promise<SqlResults> {
-    return await this.#authorize('write').use((database) => this.#transact(database, statements, options));
+  async transact(statements: readonly Statement[], options: SqlWriteOptions = {}): Promise<SqlResults> {
+    const transactOn = (writer: Writer, lockTimeoutMs: number | undefined) =>
+      this.#transact(writer, statements, { ...options, lockTimeoutMs });
+    return await this.#route('write', {
+      idempotency: options.key === undefined ? 'none' : 'caller-key',
+      lockTimeoutMs: options.lockTimeoutMs,
+      local: (lockTimeoutMs) => this.#withLocalWriter((writer) => transactOn(writer, lockTimeoutMs)),
+      remote: async ({ nodeId, database }, lockTimeoutMs) => {
+        const answer = await transactOn(database, lockTimeoutMs);
+        this.#endpoint.node.sqlProxy.recordWrite(this.name, nodeId, answer.position);
+        return answer;
+      },
+    });
   }
 
   /**
@@ -200,24 +303,21 @@ export class DatabaseAccess {
    * @throws QuorateError INVALID_ARGUMENT if a statement relies on a pragma that has no effect inside a transaction
    */
   async transactScript(statements: readonly Statement[], options?: SqlWriteOptions): Promise<SqlResults> {
-    const managed = this.#authorize('write');
+    this.#authorize('write');
     const foreignKeys = new ForeignKeysPragmaChecker();
     for (const { sql } of statements) {
       foreignKeys.check(sql);
     }
-    return await managed.use((database) => this.#transact(database, statements, options));
+    return await this.transact(statements, options);
   }
 
   async #transact(
-    database: Database,
+    writer: Writer,
     statements: readonly Statement[],
-    { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions = {},
+    { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions,
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
-    // Replicas that wait without a stream must connect now, because the write may need their acknowledgements.
-    node.waitingReplicas.wakeAll(this.name);
-    const { user, idempotencyKeyOwner, isNode } = this.identity;
-    const writer = writerOf(node, database, isNode ? 'forwarded' : 'client');
+    const { user, idempotencyKeyOwner } = this.identity;
     // The idempotency key is bound to its user, so that the keys of different users cannot collide.
     const key = keyWithOwner(clientKey, idempotencyKeyOwner);
     const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs };
@@ -252,27 +352,45 @@ export class DatabaseAccess {
     tracked: TrackedTransaction,
     signal: AbortSignal | undefined,
   ) {
-    const { user, idempotencyKeyOwner, isNode } = this.identity;
+    const { user, idempotencyKeyOwner } = this.identity;
     const { node } = this.#endpoint;
-    const managed = this.#authorize('write');
-    node.waitingReplicas.wakeAll(this.name);
-    const locked = await tracked.acquireWriteLock(() =>
-      managed.use(async (database) => {
-        const pendingTransaction = writerOf(node, database, isNode ? 'forwarded' : 'client').begin({
-          ...options,
-          user,
-        });
-        return await this.#limitLockWait(pendingTransaction, signal, tracked);
+    const beginOn = (writer: Writer, lockTimeoutMs: number | undefined) => {
+      tracked.requireOpen();
+      return this.#limitLockWait(writer.begin({ ...options, user, lockTimeoutMs }), signal, tracked);
+    };
+    const { locked, release, remoteNodeId } = await tracked.acquireWriteLock(() =>
+      this.#route<WriteLock>('write', {
+        idempotency: 'no-effect',
+        lockTimeoutMs: options?.lockTimeoutMs,
+        signal,
+        local: (lockTimeoutMs) => {
+          const managed = this.#localCopy;
+          return this.#withLocalWriter(async (writer) => ({
+            locked: await beginOn(writer, lockTimeoutMs),
+            release: managed.keepOpen(),
+          }));
+        },
+        remote: async ({ nodeId, database }, lockTimeoutMs) => ({
+          locked: await beginOn(database, lockTimeoutMs),
+          release: () => {},
+          remoteNodeId: nodeId,
+        }),
       }),
     );
     const transaction: InteractiveTransaction = {
       position: locked.position,
       run: (...request) => locked.run(...request),
       describe: (sql) => locked.describe(sql),
-      commit: (key) => locked.commit(keyWithOwner(key, idempotencyKeyOwner)),
+      commit: async (key) => {
+        const position = await locked.commit(keyWithOwner(key, idempotencyKeyOwner));
+        if (remoteNodeId !== undefined) {
+          node.sqlProxy.recordWrite(this.name, remoteNodeId, position);
+        }
+        return position;
+      },
       rollback: () => locked.rollback(),
     };
-    return { transaction, release: managed.keepOpen() };
+    return { transaction, release };
   }
 
   /**
@@ -280,9 +398,13 @@ export class DatabaseAccess {
    * `transaction-mode immediate`, its first statement does, if it may write.
    */
   beginDeferred({ readonly = false, ...options }: DeferOptions, signal?: AbortSignal): OpenTransaction {
-    const managed = this.#authorize('read');
-    managed.requireOpenOrIdle();
+    this.#authorize('read');
     const { node } = this.#endpoint;
+    const mayBeElsewhere =
+      this.#isPlaced &&
+      (!node.databases.has(this.name) || node.requirePlacement().remoteMembers(this.name) !== undefined);
+    const managed = mayBeElsewhere ? undefined : this.#localCopy;
+    managed?.requireOpenOrIdle();
     const tracked = node.activity.trackTransaction(this);
     const begin = async () => {
       const { transaction, release } = await this.#acquireWriteLock(options, tracked, signal);
@@ -297,24 +419,45 @@ export class DatabaseAccess {
       pragmas: options,
     });
     return {
-      ...this.#trackInActivity('read', transaction, tracked, managed.keepOpen()),
+      ...this.#trackInActivity('read', transaction, tracked, managed?.keepOpen() ?? (() => {})),
       survives: (error) => transaction.survives(error),
     };
   }
 
   /** Whether a write would be tried, here or on the primary. */
-  #mayWrite({ specification }: ManagedDatabase): boolean {
-    return this.identity.may(this.name, 'write') && specification.acceptsWrites;
+  #mayWrite(managed: ManagedDatabase | undefined): boolean {
+    return this.identity.may(this.name, 'write') && (managed?.specification.acceptsWrites ?? true);
   }
 
   /** Pins the current state of the database. @throws QuorateError OVERLOADED, IO_ERROR, CANCELLED */
   async #pinSnapshot(tracked: TrackedTransaction): Promise<ReadSnapshot> {
     const { node } = this.#endpoint;
     const { transactionIdleTimeoutMs: idleTimeoutMs } = node.options.databaseLimits;
-    const { filePath } = await this.#authorize('read').wake();
-    const snapshot = await node.readers.pin(filePath, { ...this.#readLimits, idleTimeoutMs });
-    tracked.snapshot = snapshot;
-    return snapshot;
+    const limits = this.#readLimits;
+    tracked.snapshot = await this.#routeRead<ReadSnapshot>({
+      local: async () => await node.readers.pin((await this.#localCopy.wake()).filePath, { ...limits, idleTimeoutMs }),
+      remote: ({ database }) => database.pin({ user: this.identity.user, maxResultBytes: limits.maxBytes }),
+    });
+    return tracked.snapshot;
+  }
+
+  /** Pins a snapshot of this node's copy, for a deferred transaction that runs on another node. It can never write. */
+  async beginSnapshot(): Promise<ClientTransaction & { readonly position: Position }> {
+    const { activity, databases } = this.#endpoint.node;
+    const tracked = activity.trackTransaction(this);
+    const snapshot = await this.#pinSnapshot(tracked).catch((error: unknown) => {
+      tracked.unregister();
+      throw error;
+    });
+    const end = async () => void snapshot.release();
+    const reads: ClientTransaction = {
+      run: (statement, { bigint = false } = {}) => snapshot.query(statement, { bigint }),
+      describe: (sql) => snapshot.describe(sql),
+      commit: end,
+      rollback: end,
+    };
+    const release = databases.find(this.name)?.keepOpen() ?? (() => {});
+    return { ...this.#trackInActivity('read', reads, tracked, release), position: snapshot.position };
   }
 
   /** Registers a transaction in the node's activity, where other users can see it and roll it back. */
@@ -425,20 +568,43 @@ export class DatabaseAccess {
   /** Describes the result of a statement. @throws QuorateError SQL_ERROR … */
   async describe(sql: string): Promise<StatementDescription> {
     const { readers } = this.#endpoint.node;
-    return await this.#authorize('read').use(({ filePath }) => readers.describe(filePath, sql, this.#readLimits));
+    return await this.#routeRead({
+      local: () => this.#localCopy.use(({ filePath }) => readers.describe(filePath, sql, this.#readLimits)),
+      remote: ({ database }) => database.describe(sql, this.identity.user),
+    });
   }
 
   /**
-   * Waits until a transaction is visible on this node; returns undefined if it is already.
+   * Waits until a transaction is visible to reads.
    * @throws QuorateError WAIT_TIMEOUT; DIVERGED if it was lost in a failover
    */
-  waitForPosition(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> | undefined {
-    const managed = position.txId > 0 ? this.#authorize('read') : undefined;
-    if (managed === undefined || managed.openDatabase?.isVisible(position)) {
-      return undefined;
+  async waitForPosition(position: Position, signal: AbortSignal, waitMs = Infinity): Promise<void> {
+    this.#awaitedPosition = undefined;
+    if (position.txId <= 0) {
+      return;
     }
     const limitMs = Math.min(waitMs, this.#endpoint.positionWaitMs);
-    return managed.use((database) => database.waitFor(position, limitMs, signal));
+    await this.#route('read', {
+      idempotency: 'no-effect',
+      signal,
+      local: () => this.#waitOn(undefined, position, limitMs, signal),
+      remote: (target) => this.#waitOn(target, position, limitMs, signal),
+    });
+    this.#awaitedPosition = position;
+  }
+
+  /** @param target undefined for this node */
+  async #waitOn(
+    target: ProxyTarget | undefined,
+    position: Position,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    if (target !== undefined) {
+      await target.database.read([], { user: this.identity.user, waitFor: position, timeoutMs, signal });
+    } else if (!this.#localCopy.openDatabase?.isVisible(position)) {
+      await this.#localCopy.use((database) => database.waitFor(position, timeoutMs, signal));
+    }
   }
 
   get #readLimits(): Pick<ReadOptions, 'timeoutMs' | 'maxBytes' | 'maxValueBytes' | 'user'> {

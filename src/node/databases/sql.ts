@@ -31,7 +31,7 @@ interface SqlRequest extends SqlWriteOptions {
  * @throws QuorateError SQL_ERROR, PERMISSION_DENIED, READ_ONLY_REPLICA, QUERY_TIMEOUT, WAIT_TIMEOUT, CONSTRAINT_VIOLATION …
  */
 export async function executeSql(access: DatabaseAccess, request: SqlRequest): Promise<SqlResults> {
-  access.checkAccess('read');
+  await access.checkAccess('read');
   const statements = await splitAll(request.statements, request.scheduler);
   const timeoutMs = request.timeoutMs || undefined;
   await access.waitForPosition(request.waitFor, request.signal, timeoutMs);

@@ -1,6 +1,12 @@
 import type { Database, DatabaseSettings, Upstream, Writer } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { NodeClient, RemoteWriter, type WriterConnection } from '../../grpc-client/interface.ts';
+import {
+  NodeClient,
+  RemoteDatabase,
+  RemoteWriter,
+  type RemoteWriterOptions,
+  type WriterConnection,
+} from '../../grpc-client/interface.ts';
 import { ConnectionPool, type GrpcReplicationTransport } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type NodeAddress, resolveUpstream } from './follow-settings.ts';
@@ -64,6 +70,12 @@ export class UpstreamClients {
     const { runtime, connectTimeoutMs } = this.#options;
     const connect = async () => await this.#connect(this.#upstreamOf(database), this.#connections);
     return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectTimeoutMs, gone: upstreamGone });
+  }
+
+  /** Returns a database of another node, of which this node need not have a replica. */
+  remoteDatabase(upstream: Upstream, options: Omit<RemoteWriterOptions, 'timers'>): RemoteDatabase {
+    const { timers } = this.#options.runtime;
+    return new RemoteDatabase(() => this.#connect(upstream, this.#connections), { ...options, timers });
   }
 
   /** Returns the writer of a database's primary, which is here or its upstream. */

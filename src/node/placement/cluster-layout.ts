@@ -70,6 +70,11 @@ export class ClusterLayout {
     return config === undefined || config.deleted ? undefined : { config, primary: leader?.nodeId };
   }
 
+  /** The term of the last primary of a database; 0 if none is known. */
+  termOf(database: string): number {
+    return this.#readGroup(database)?.leader?.term ?? 0;
+  }
+
   get builtInGroups(): IndexedGroup[] {
     return [...builtInDatabases].flatMap((database) => this.groupOf(database) ?? []);
   }

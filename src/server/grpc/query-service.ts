@@ -5,6 +5,7 @@ import { fromWirePragmas, fromWireStatement, toWireResult } from '../../grpc-cli
 import { DatabaseAccess, decodeAckLevel, executeSql } from '../../node/interface.ts';
 import type { QueryServer, TransactionBegin, TransactionRequest, TransactionResponse } from '../../proto/interface.ts';
 import { type Span, tracing } from '../../tracing/interface.ts';
+import { answerProxiedRead, proxiedAccess } from './proxied-reads.ts';
 import { type Methods, noteFailure, onDatabase, type RpcContext, rpcSpan } from './rpc.ts';
 import { receivedBytes } from './served-calls.ts';
 import { ServerChannel, serveStream } from './server-channel.ts';
@@ -18,6 +19,10 @@ export function queryService(context: RpcContext): Methods<QueryServer> {
       tracedDatabase: ({ database }) => database,
       async run(request, { signal, identity, address: remoteAddress, port: remotePort }) {
         const client = { remoteAddress, remotePort };
+        if (request.read !== undefined) {
+          const access = proxiedAccess(context, request.database, { identity, client }, request.read);
+          return await answerProxiedRead(access, request, signal);
+        }
         const answer = await executeSql(new DatabaseAccess(context.sql, request.database, identity, client), {
           statements: request.statements.map(fromWireStatement),
           waitFor: { txId: Number(request.waitForTxId), term: Number(request.waitForTerm ?? 0) },
@@ -132,10 +137,16 @@ class TransactionStream {
     deferred,
     lockTimeoutMs,
     staysOpen,
+    snapshot,
     ...wire
   }: TransactionBegin): Promise<Position | undefined> {
     if (this.#transaction !== undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'a stream can have only one transaction');
+    }
+    if (snapshot !== undefined) {
+      const pinned = await proxiedAccess(this.#context, database, this.#channel, snapshot).beginSnapshot();
+      this.#transaction = pinned;
+      return pinned.position;
     }
     const access = new DatabaseAccess(this.#context.sql, database, this.#channel.identity, this.#channel.client);
     const options = { ...fromWirePragmas(wire), lockTimeoutMs, staysOpen };

@@ -58,8 +58,13 @@ export function routedSocket(url: string, namespace: string | undefined): string
  * slash, so `http://HOST/shop` arrives as `http://HOST/`. WebSockets do not have this problem.
  * @throws QuorateError INVALID_ARGUMENT if the request may have meant another database
  */
-export function unnamedDatabase({ options, databases }: Pick<Node, 'options' | 'databases'>, host = 'HOST'): string {
-  if (options.httpDatabase === undefined && !databases.hasOnlyBuiltIn) {
+export function unnamedDatabase(
+  { options, databases, groups }: Pick<Node, 'options' | 'databases' | 'groups'>,
+  host = 'HOST',
+): string {
+  const placement = groups?.placement;
+  const hasOthersElsewhere = placement?.isEnabled === true && placement.cluster.index.groups.size > 0;
+  if (options.httpDatabase === undefined && (!databases.hasOnlyBuiltIn || hasOthersElsewhere)) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
       'the URL contains no database name, and this server has several databases',

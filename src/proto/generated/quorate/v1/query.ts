@@ -95,7 +95,30 @@ export interface ExecuteRequest {
    * Return integers as `real`. A statement whose result has one beyond 2^53 fails with INTEGER_OUT_OF_RANGE, and has no effect. Earlier
    * versions ignore this.
    */
-  integersAsReals?: boolean | undefined;
+  integersAsReals?:
+    | boolean
+    | undefined;
+  /** Only read: a statement that writes fails with READ_ONLY_QUERY. Without statements, only wait for wait_for_tx_id. */
+  read?: ProxiedRead | undefined;
+}
+
+/** A read that a node of the cluster passes on because it has no copy of the database. Other callers must not send it. */
+export interface ProxiedRead {
+  /** Consistency level: "bounded" or "linearizable". Default: the current state of the called node. */
+  level?:
+    | string
+    | undefined;
+  /** The limits of a bounded read. */
+  maxLagMs?: number | undefined;
+  maxLagTransactions?:
+    | number
+    | undefined;
+  /** Maximum size of a result in bytes; the limit of the called node applies, too. */
+  maxResultBytes?:
+    | number
+    | undefined;
+  /** Describe the result of each statement without running it. */
+  describe?: boolean | undefined;
 }
 
 export interface Row {
@@ -157,7 +180,11 @@ export interface TransactionBegin {
    * Keep the transaction open if its commit fails on a deferred foreign key. The error then has the detail `transactionOpen`. Earlier
    * versions ignore this, and roll back.
    */
-  staysOpen?: boolean | undefined;
+  staysOpen?:
+    | boolean
+    | undefined;
+  /** Pin a snapshot at once, answer with its position, and never write. Only max_result_bytes applies. */
+  snapshot?: ProxiedRead | undefined;
 }
 
 export interface TransactionResponse {
@@ -633,6 +660,7 @@ function createBaseExecuteRequest(): ExecuteRequest {
     keepResults: false,
     lockTimeoutMs: undefined,
     integersAsReals: undefined,
+    read: undefined,
   };
 }
 
@@ -682,6 +710,9 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
     }
     if (message.integersAsReals !== undefined) {
       writer.uint32(104).bool(message.integersAsReals);
+    }
+    if (message.read !== undefined) {
+      ProxiedRead.encode(message.read, writer.uint32(114).fork()).join();
     }
     return writer;
   },
@@ -803,6 +834,14 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
             message.integersAsReals = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.read = ProxiedRead.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -872,6 +911,125 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
         : isSet(object.integers_as_reals)
         ? globalThis.Boolean(object.integers_as_reals)
         : undefined,
+      read: isSet(object.read) ? ProxiedRead.fromJSON(object.read) : undefined,
+    };
+  },
+};
+
+function createBaseProxiedRead(): ProxiedRead {
+  return {
+    level: undefined,
+    maxLagMs: undefined,
+    maxLagTransactions: undefined,
+    maxResultBytes: undefined,
+    describe: undefined,
+  };
+}
+
+export const ProxiedRead: MessageFns<ProxiedRead> = {
+  encode(message: ProxiedRead, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.level !== undefined) {
+      writer.uint32(10).string(message.level);
+    }
+    if (message.maxLagMs !== undefined) {
+      writer.uint32(17).double(message.maxLagMs);
+    }
+    if (message.maxLagTransactions !== undefined) {
+      writer.uint32(25).double(message.maxLagTransactions);
+    }
+    if (message.maxResultBytes !== undefined) {
+      writer.uint32(33).double(message.maxResultBytes);
+    }
+    if (message.describe !== undefined) {
+      writer.uint32(40).bool(message.describe);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProxiedRead {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProxiedRead();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.level = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.maxLagMs = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.maxLagTransactions = reader.double();
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.maxResultBytes = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.describe = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ProxiedRead {
+    return {
+      level: isSet(object.level) ? globalThis.String(object.level) : undefined,
+      maxLagMs: isSet(object.maxLagMs)
+        ? globalThis.Number(object.maxLagMs)
+        : isSet(object.max_lag_ms)
+        ? globalThis.Number(object.max_lag_ms)
+        : undefined,
+      maxLagTransactions: isSet(object.maxLagTransactions)
+        ? globalThis.Number(object.maxLagTransactions)
+        : isSet(object.max_lag_transactions)
+        ? globalThis.Number(object.max_lag_transactions)
+        : undefined,
+      maxResultBytes: isSet(object.maxResultBytes)
+        ? globalThis.Number(object.maxResultBytes)
+        : isSet(object.max_result_bytes)
+        ? globalThis.Number(object.max_result_bytes)
+        : undefined,
+      describe: isSet(object.describe) ? globalThis.Boolean(object.describe) : undefined,
     };
   },
 };
@@ -1294,6 +1452,7 @@ function createBaseTransactionBegin(): TransactionBegin {
     deferForeignKeys: false,
     lockTimeoutMs: undefined,
     staysOpen: undefined,
+    snapshot: undefined,
   };
 }
 
@@ -1319,6 +1478,9 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
     }
     if (message.staysOpen !== undefined) {
       writer.uint32(56).bool(message.staysOpen);
+    }
+    if (message.snapshot !== undefined) {
+      ProxiedRead.encode(message.snapshot, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -1392,6 +1554,14 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
             message.staysOpen = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.snapshot = ProxiedRead.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1433,6 +1603,7 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
         : isSet(object.stays_open)
         ? globalThis.Boolean(object.stays_open)
         : undefined,
+      snapshot: isSet(object.snapshot) ? ProxiedRead.fromJSON(object.snapshot) : undefined,
     };
   },
 };

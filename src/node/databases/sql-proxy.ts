@@ -1,0 +1,272 @@
+/**
+ * Decides where each SQL request runs in a cluster that spreads its databases: on the copy of this node, or on a member (a node that has a
+ * copy). It decides anew for each attempt, so that a request outlasts a move or a failover. A request travels one hop at most: a node refuses
+ * what it cannot answer for another node, which then tries again.
+ */
+import { setMaxListeners } from 'node:events';
+import type { GroupMember } from '../../cluster/interface.ts';
+import { LockDeadline, type Position } from '../../database/interface.ts';
+import {
+  asQuorateError,
+  decideRetry,
+  type ErrorCode,
+  endsWithFailover,
+  errorCodes,
+  type Idempotency,
+  QuorateError,
+} from '../../errors/interface.ts';
+import type { RemoteDatabase } from '../../grpc-client/interface.ts';
+import { createBackoff, Schedule } from '../../runtime/interface.ts';
+import type { Identity } from '../auth/authenticator.ts';
+import { clusterUserName } from '../auth/user-directory.ts';
+import type { Node } from '../node.ts';
+import type { Placement } from '../placement/placement.ts';
+
+/** Backoff between attempts in milliseconds. Its maximum adds to the pause that clients see during a move. */
+const backoffMs = { initial: 10, max: 200 };
+
+/** Milliseconds that one attempt waits for a connection. */
+const connectTimeoutMs = 2_000;
+
+/** Attempts for which a primary that does not lead yet is the only member asked. Waking the others could make one of them take over. */
+const attemptsOnPrimary = 8;
+
+/** Milliseconds between two checks whether the nodes that were sent requests still run. */
+const livenessIntervalMs = 250;
+
+/** Number of databases whose last proxied write is remembered. */
+const maxRememberedWrites = 10_000;
+
+/** Milliseconds that a read waits until its copy shows the last proxied write. A failover may have lost that, so it then runs anyway. */
+const ownWriteWaitMs = 5_000;
+
+/** Errors of a node that does not have the database yet, or whose copy is behind while the primary changes. */
+const errorsOfOneMember: ReadonlySet<ErrorCode> = new Set(['DATABASE_NOT_FOUND', 'NOT_IN_GROUP', 'TOO_STALE']);
+
+/** A request, with the ways to run it on this node and on another. */
+export interface RoutedRequest<Result> {
+  readonly idempotency: Idempotency;
+  /** Whether a replica on this node cannot answer it. Default false. */
+  readonly needsPrimary?: boolean | undefined;
+  /** Milliseconds for which all attempts together may wait for the write lock. Each attempt gets the rest. */
+  readonly lockTimeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+  local(lockTimeoutMs: number | undefined): Promise<Result>;
+  remote(target: ProxyTarget, lockTimeoutMs: number | undefined): Promise<Result>;
+}
+
+/** The member to which an attempt goes. */
+export interface ProxyTarget {
+  readonly nodeId: string;
+  readonly database: RemoteDatabase;
+}
+
+interface ProxiedWrite {
+  readonly position: Position;
+  /** The last node that is known to show it. */
+  shownBy: string;
+}
+
+/** See the top of this file. */
+export class SqlProxy implements Disposable {
+  readonly #node: Node;
+  #schedule: Schedule | undefined;
+  /** By node id. Aborted when the node loses its lease, because a machine that has failed answers nothing. */
+  readonly #goneSignals = new Map<string, AbortController>();
+  /** By database; the oldest first. */
+  readonly #lastWrites = new Map<string, ProxiedWrite>();
+
+  constructor(node: Node) {
+    this.#node = node;
+  }
+
+  /**
+   * Runs a request wherever the database is. The caller checks the permissions: the other node does not.
+   * @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect; UNAVAILABLE; errors of the request
+   */
+  async run<Result>(name: string, { isNode }: Identity, request: RoutedRequest<Result>): Promise<Result> {
+    const placement = this.#node.requirePlacement();
+    if (isNode) {
+      return await this.#runForNode(placement, name, request);
+    }
+    await (this.#node.databases.has(name) ? undefined : placement.locate(name));
+    return await this.#runWithRetries(placement, name, request);
+  }
+
+  async #runForNode<Result>(placement: Placement, name: string, request: RoutedRequest<Result>): Promise<Result> {
+    if (placement.remoteMembers(name) !== undefined) {
+      throw new QuorateError('UNAVAILABLE', `${this.#node.identity.nodeName} has no current copy of database ${name}`, {
+        hint: 'The database is moving. Try again in a moment.',
+      });
+    }
+    try {
+      return await request.local(request.lockTimeoutMs);
+    } catch (error) {
+      if (isTransient(asQuorateError(error))) {
+        // An idle group elects a primary only on request, and a node that is no member cannot make one.
+        this.#node.groups?.requestPrimary(name).catch(() => {});
+      }
+      throw error;
+    }
+  }
+
+  async #runWithRetries<Result>(placement: Placement, name: string, request: RoutedRequest<Result>): Promise<Result> {
+    const { runtime, options } = this.#node;
+    const { idempotency, needsPrimary = false, signal } = request;
+    const deadline = new LockDeadline(runtime.clock, request.lockTimeoutMs);
+    const retryUntilMs = runtime.clock.monotonicMs() + Math.min(options.limits.groupWriteWaitMs, deadline.remainingMs);
+    const backoff = createBackoff(runtime.random, backoffMs.initial, backoffMs.max);
+    const failedNodes = new Set<string>();
+    let doubt: QuorateError | undefined;
+    for (let attempt = 1; ; attempt += 1) {
+      const member = this.#chooseMember(this.#membersFor(placement, name, { needsPrimary }), failedNodes);
+      const lockTimeoutMs = deadline.timeoutMs === undefined ? undefined : deadline.remainingMs;
+      try {
+        return await (member === undefined
+          ? request.local(lockTimeoutMs)
+          : request.remote(this.#targetOf(member, name), lockTimeoutMs));
+      } catch (thrown) {
+        const error = asQuorateError(thrown);
+        const group = placement.cluster.groupOf(name);
+        // The copy on this node has made its own attempts. Another one helps only if the request can go elsewhere.
+        const canGoElsewhere =
+          member !== undefined || (needsPrimary && group !== undefined) || placement.remoteMembers(name) !== undefined;
+        const isCancelledThere = idempotency === 'no-effect' && error.code === 'CANCELLED';
+        const mayPass = canGoElsewhere && !signal?.aborted && (isTransient(error) || isCancelledThere);
+        const hasTime = runtime.clock.monotonicMs() < retryUntilMs;
+        const decision = decideRetry({ idempotency, error, isTransient: mayPass, hasTime, doubt });
+        doubt = decision.doubt;
+        if (decision.action !== 'repeat') {
+          const reported = mayPass ? noAnswerError(name, error) : error;
+          throw doubt ?? deadline.finalError({ error: reported, isTransient: mayPass });
+        }
+        const isTakingOver = member?.nodeId === group?.primary && error.code !== 'UNAVAILABLE';
+        if (member !== undefined && !(isTakingOver && attempt < attemptsOnPrimary)) {
+          failedNodes.add(member.nodeId);
+        }
+      }
+      await runtime.timers.sleep(backoff.nextDelayMs());
+    }
+  }
+
+  /** The members that may answer, the best first; undefined if this node does. */
+  #membersFor(
+    placement: Placement,
+    name: string,
+    { needsPrimary }: { readonly needsPrimary: boolean },
+  ): readonly GroupMember[] | undefined {
+    const members = placement.remoteMembers(name);
+    if (members !== undefined || !needsPrimary) {
+      return members;
+    }
+    const group = placement.cluster.groupOf(name);
+    const primary = group?.config.members.find(({ nodeId }) => nodeId === group.primary);
+    const isElsewhere = primary !== undefined && primary.nodeId !== this.#node.identity.nodeId;
+    return isElsewhere && this.#mayRun(primary.nodeId) ? [primary] : undefined;
+  }
+
+  /** The best member that has not failed this request. When all have, they get another turn. */
+  #chooseMember(members: readonly GroupMember[] | undefined, failedNodes: Set<string>): GroupMember | undefined {
+    const running = members?.filter(({ nodeId }) => this.#mayRun(nodeId));
+    const candidates = running?.length === 0 ? members : running;
+    if (candidates?.every(({ nodeId }) => failedNodes.has(nodeId))) {
+      failedNodes.clear();
+    }
+    return candidates?.find(({ nodeId }) => !failedNodes.has(nodeId));
+  }
+
+  #mayRun(nodeId: string): boolean {
+    return this.#node.groups?.isAlive(nodeId) !== false;
+  }
+
+  #targetOf({ nodeId, host, port }: GroupMember, name: string): ProxyTarget {
+    const { upstreams, options } = this.#node;
+    const password = options.cluster?.clusterSecret ?? '';
+    const upstream = { host, port, database: name, username: clusterUserName, password };
+    const gone = this.#goneSignalOf(nodeId);
+    return { nodeId, database: upstreams.remoteDatabase(upstream, { waitMs: connectTimeoutMs, gone }) };
+  }
+
+  /** Undefined for a node without a lease: it may run all the same, so its requests must not be cancelled at once. */
+  #goneSignalOf(nodeId: string): AbortSignal | undefined {
+    if (!this.#mayRun(nodeId)) {
+      return undefined;
+    }
+    if (this.#schedule === undefined) {
+      this.#schedule = new Schedule(this.#node.runtime.timers);
+      this.#schedule.every(livenessIntervalMs, () => this.#abortRequestsToGoneNodes());
+    }
+    let controller = this.#goneSignals.get(nodeId);
+    if (controller === undefined) {
+      controller = new AbortController();
+      setMaxListeners(0, controller.signal);
+      this.#goneSignals.set(nodeId, controller);
+    }
+    return controller.signal;
+  }
+
+  #abortRequestsToGoneNodes(): void {
+    for (const [nodeId, controller] of this.#goneSignals) {
+      if (!this.#mayRun(nodeId)) {
+        this.#goneSignals.delete(nodeId);
+        controller.abort();
+      }
+    }
+  }
+
+  /** Call this when another node has committed a write of a client of this one. */
+  recordWrite(name: string, nodeId: string, position: Position): void {
+    const last = this.#lastWrites.get(name);
+    // Answers can overtake each other.
+    const isOlder = last?.position.term === position.term && last.position.txId > position.txId;
+    this.#lastWrites.delete(name);
+    this.#lastWrites.set(name, isOlder ? last : { position, shownBy: nodeId });
+    if (this.#lastWrites.size > maxRememberedWrites) {
+      this.#lastWrites.delete(this.#lastWrites.keys().next().value as string);
+    }
+  }
+
+  /**
+   * Lets clients read their own writes on another node than the one that took them, such as a copy that has just arrived here.
+   * @param wait waits on the node that is about to read
+   */
+  async awaitLastWrite(
+    name: string,
+    nodeId: string,
+    wait: (position: Position, timeoutMs: number) => Promise<unknown>,
+  ): Promise<void> {
+    const last = this.#lastWrites.get(name);
+    if (last === undefined || last.shownBy === nodeId) {
+      return;
+    }
+    try {
+      await wait(last.position, ownWriteWaitMs);
+    } catch (error) {
+      if (!['WAIT_TIMEOUT', 'DIVERGED'].includes(asQuorateError(error).code)) {
+        throw error;
+      }
+    }
+    last.shownBy = nodeId;
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule?.[Symbol.dispose]();
+  }
+}
+
+/** Whether another member, or the same one a moment later, may answer. An error with the detail `hub` is not about this group. */
+function isTransient(error: QuorateError): boolean {
+  const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
+  return isNoPrimary || endsWithFailover(error) || errorsOfOneMember.has(error.code);
+}
+
+/** The client has not chosen the node that refused, so an error such as "this is a replica" would not help it. */
+function noAnswerError(name: string, cause: QuorateError): QuorateError {
+  if (cause.code === 'TOO_STALE') {
+    return cause;
+  }
+  return new QuorateError('UNAVAILABLE', `no node with database ${name} has answered in time: ${cause.message}`, {
+    cause,
+    hint: 'See which nodes are missing with: quorate status',
+  });
+}
