@@ -92,7 +92,8 @@ for (const scheme of ['http', 'ws']) {
     await undone.rollback();
 
     // A deferred transaction reads one snapshot, and may write as long as what it has read is unchanged.
-    const [first, second] = [await client.transaction('deferred'), await client.transaction('deferred')];
+    const first = await client.transaction('deferred');
+    const second = await client.transaction('deferred');
     assert.deepEqual([await count(first, scheme), await count(second, scheme)], [3, 3]);
     await first.execute(insert(scheme).sql);
     await first.commit();
@@ -112,7 +113,7 @@ test('a node without a copy describes statements, and keeps positions and consis
   await assert.rejects((await entry.client()).execute(database, [{ sql }], tooFar), { code: 'WAIT_TIMEOUT' });
   assert.match(await hrana(entry, { type: 'describe', sql }), /"decltype":"TEXT"/);
   const read = (server: ServerProcess, consistency: object) =>
-    hrana(server, { type: 'execute', stmt: { sql }, quorate: { consistency } });
+    hrana(server, { type: 'execute', stmt: { sql, quorate: { consistency } } });
   assert.match(await read(entry, { level: 'bounded', max_lag_transactions: 0 }), /"value":"grpc"/);
   for (const server of cluster.running) {
     assert.match(await read(server, { level: 'linearizable' }), /"value":"grpc"/);

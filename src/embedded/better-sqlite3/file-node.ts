@@ -146,7 +146,8 @@ function adopt(host: BlockingHost, name: string, file: string, adopted: AdoptedF
   if (isFilled) {
     host.request('import', { name, path: file });
   } else {
-    host.request('create', { name });
+    // In a cluster that spreads its databases, other nodes may have it already.
+    host.request('ensure', { name });
   }
 }
 

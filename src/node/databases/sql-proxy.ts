@@ -61,6 +61,12 @@ export interface ProxyTarget {
   readonly database: RemoteDatabase;
 }
 
+interface Failure {
+  /** Undefined if the attempt ran on this node. */
+  readonly member: GroupMember | undefined;
+  readonly error: QuorateError;
+}
+
 interface ProxiedWrite {
   readonly position: Position;
   /** The last node that is known to show it. */
@@ -102,7 +108,7 @@ export class SqlProxy implements Disposable {
     try {
       return await request.local(request.lockTimeoutMs);
     } catch (error) {
-      if (isTransient(asQuorateError(error))) {
+      if (endsWithChangeOfGroup(asQuorateError(error))) {
         // An idle group elects a primary only on request, and a node that is no member cannot make one.
         this.#node.groups?.requestPrimary(name).catch(() => {});
       }
@@ -112,36 +118,27 @@ export class SqlProxy implements Disposable {
 
   async #runWithRetries<Result>(placement: Placement, name: string, request: RoutedRequest<Result>): Promise<Result> {
     const { runtime, options } = this.#node;
-    const { idempotency, needsPrimary = false, signal } = request;
+    const { idempotency } = request;
     const deadline = new LockDeadline(runtime.clock, request.lockTimeoutMs);
     const retryUntilMs = runtime.clock.monotonicMs() + Math.min(options.limits.groupWriteWaitMs, deadline.remainingMs);
     const backoff = createBackoff(runtime.random, backoffMs.initial, backoffMs.max);
     const failedNodes = new Set<string>();
     let doubt: QuorateError | undefined;
     for (let attempt = 1; ; attempt += 1) {
-      const member = this.#chooseMember(this.#membersFor(placement, name, { needsPrimary }), failedNodes);
-      const lockTimeoutMs = deadline.timeoutMs === undefined ? undefined : deadline.remainingMs;
+      const member = this.#chooseMember(this.#membersFor(placement, name, request), failedNodes);
       try {
-        return await (member === undefined
-          ? request.local(lockTimeoutMs)
-          : request.remote(this.#targetOf(member, name), lockTimeoutMs));
+        return await this.#attempt(name, request, member, deadline);
       } catch (thrown) {
         const error = asQuorateError(thrown);
-        const group = placement.cluster.groupOf(name);
-        // The copy on this node has made its own attempts. Another one helps only if the request can go elsewhere.
-        const canGoElsewhere =
-          member !== undefined || (needsPrimary && group !== undefined) || placement.remoteMembers(name) !== undefined;
-        const isCancelledThere = idempotency === 'no-effect' && error.code === 'CANCELLED';
-        const mayPass = canGoElsewhere && !signal?.aborted && (isTransient(error) || isCancelledThere);
+        const isTransient = maySucceedLater(placement, name, request, { member, error });
         const hasTime = runtime.clock.monotonicMs() < retryUntilMs;
-        const decision = decideRetry({ idempotency, error, isTransient: mayPass, hasTime, doubt });
+        const decision = decideRetry({ idempotency, error, isTransient, hasTime, doubt });
         doubt = decision.doubt;
         if (decision.action !== 'repeat') {
-          const reported = mayPass ? noAnswerError(name, error) : error;
-          throw doubt ?? deadline.finalError({ error: reported, isTransient: mayPass });
+          throw doubt ?? deadline.finalError({ error: isTransient ? noAnswerError(name, error) : error, isTransient });
         }
-        const isTakingOver = member?.nodeId === group?.primary && error.code !== 'UNAVAILABLE';
-        if (member !== undefined && !(isTakingOver && attempt < attemptsOnPrimary)) {
+        const isAskedAgain = attempt < attemptsOnPrimary && isAboutToLead(placement, name, { member, error });
+        if (member !== undefined && !isAskedAgain) {
           failedNodes.add(member.nodeId);
         }
       }
@@ -149,11 +146,24 @@ export class SqlProxy implements Disposable {
     }
   }
 
+  /** @param member undefined for this node */
+  #attempt<Result>(
+    name: string,
+    request: RoutedRequest<Result>,
+    member: GroupMember | undefined,
+    deadline: LockDeadline,
+  ): Promise<Result> {
+    const lockTimeoutMs = deadline.timeoutMs === undefined ? undefined : deadline.remainingMs;
+    return member === undefined
+      ? request.local(lockTimeoutMs)
+      : request.remote(this.#targetOf(member, name), lockTimeoutMs);
+  }
+
   /** The members that may answer, the best first; undefined if this node does. */
   #membersFor(
     placement: Placement,
     name: string,
-    { needsPrimary }: { readonly needsPrimary: boolean },
+    { needsPrimary }: RoutedRequest<unknown>,
   ): readonly GroupMember[] | undefined {
     const members = placement.remoteMembers(name);
     if (members !== undefined || !needsPrimary) {
@@ -254,8 +264,29 @@ export class SqlProxy implements Disposable {
   }
 }
 
+function maySucceedLater(
+  placement: Placement,
+  name: string,
+  { idempotency, needsPrimary = false, signal }: RoutedRequest<unknown>,
+  { member, error }: Failure,
+): boolean {
+  // The copy on this node has made its own attempts. Another one helps only if the request can go elsewhere.
+  const canGoElsewhere =
+    member !== undefined ||
+    (needsPrimary && placement.cluster.groupOf(name) !== undefined) ||
+    placement.remoteMembers(name) !== undefined;
+  // Unless the client has cancelled a read, its node has stopped or is gone.
+  const wasInterrupted = idempotency === 'no-effect' && error.code === 'CANCELLED';
+  return canGoElsewhere && !signal?.aborted && (wasInterrupted || endsWithChangeOfGroup(error));
+}
+
+/** Whether the member that has refused a request is the recorded primary, and could be reached. */
+function isAboutToLead(placement: Placement, name: string, { member, error }: Failure): boolean {
+  return member?.nodeId === placement.cluster.groupOf(name)?.primary && error.code !== 'UNAVAILABLE';
+}
+
 /** Whether another member, or the same one a moment later, may answer. An error with the detail `hub` is not about this group. */
-function isTransient(error: QuorateError): boolean {
+function endsWithChangeOfGroup(error: QuorateError): boolean {
   const isNoPrimary = errorCodes[error.code].retry === 'on the primary' && error.details?.['hub'] === undefined;
   return isNoPrimary || endsWithFailover(error) || errorsOfOneMember.has(error.code);
 }
