@@ -16,11 +16,14 @@ import {
   QuorateError,
 } from '../../errors/interface.ts';
 import type { RemoteDatabase } from '../../grpc-client/interface.ts';
-import { createBackoff, Schedule } from '../../runtime/interface.ts';
+import { createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import { clusterUserName } from '../auth/user-directory.ts';
-import type { Node } from '../node.ts';
+import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { Groups } from '../group/groups.ts';
+import type { NodeOptions } from '../node-options.ts';
 import type { Placement } from '../placement/placement.ts';
+import type { DatabaseCatalog } from './database-catalog.ts';
 
 /** Backoff between attempts in milliseconds. Its maximum adds to the pause that clients see during a move. */
 const backoffMs = { initial: 10, max: 200 };
@@ -61,6 +64,17 @@ export interface ProxyTarget {
   readonly database: RemoteDatabase;
 }
 
+/** The parts of a node that the proxy uses. */
+interface ProxyingNode {
+  readonly identity: { readonly nodeId: string; readonly nodeName: string };
+  readonly options: NodeOptions;
+  readonly runtime: Runtime;
+  readonly databases: Pick<DatabaseCatalog, 'has'>;
+  readonly upstreams: Pick<UpstreamClients, 'remoteDatabase'>;
+  readonly groups: Pick<Groups, 'isAlive' | 'requestPrimary'> | undefined;
+  requirePlacement(): Placement;
+}
+
 interface Failure {
   /** Undefined if the attempt ran on this node. */
   readonly member: GroupMember | undefined;
@@ -75,14 +89,14 @@ interface ProxiedWrite {
 
 /** See the top of this file. */
 export class SqlProxy implements Disposable {
-  readonly #node: Node;
+  readonly #node: ProxyingNode;
   #schedule: Schedule | undefined;
   /** By node id. Aborted when the node loses its lease, because a machine that has failed answers nothing. */
   readonly #goneSignals = new Map<string, AbortController>();
   /** By database; the oldest first. */
   readonly #lastWrites = new Map<string, ProxiedWrite>();
 
-  constructor(node: Node) {
+  constructor(node: ProxyingNode) {
     this.#node = node;
   }
 
@@ -137,8 +151,7 @@ export class SqlProxy implements Disposable {
         if (decision.action !== 'repeat') {
           throw doubt ?? deadline.finalError({ error: isTransient ? noAnswerError(name, error) : error, isTransient });
         }
-        const isAskedAgain = attempt < attemptsOnPrimary && isAboutToLead(placement, name, { member, error });
-        if (member !== undefined && !isAskedAgain) {
+        if (member !== undefined && !isAskedAgain(placement, name, { member, error }, attempt)) {
           failedNodes.add(member.nodeId);
         }
       }
@@ -280,9 +293,10 @@ function maySucceedLater(
   return canGoElsewhere && !signal?.aborted && (wasInterrupted || endsWithChangeOfGroup(error));
 }
 
-/** Whether the member that has refused a request is the recorded primary, and could be reached. */
-function isAboutToLead(placement: Placement, name: string, { member, error }: Failure): boolean {
-  return member?.nodeId === placement.cluster.groupOf(name)?.primary && error.code !== 'UNAVAILABLE';
+/** Whether the next attempt goes to the same member, because it is the recorded primary and may be about to lead. */
+function isAskedAgain(placement: Placement, name: string, { member, error }: Failure, attempt: number): boolean {
+  const isPrimary = member?.nodeId === placement.cluster.groupOf(name)?.primary;
+  return isPrimary && error.code !== 'UNAVAILABLE' && attempt < attemptsOnPrimary;
 }
 
 /** Whether another member, or the same one a moment later, may answer. An error with the detail `hub` is not about this group. */
