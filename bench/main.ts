@@ -24,6 +24,7 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   changes: () => import('./changes.ts'),
   tenants: () => import('./tenants.ts'),
   cluster: () => import('./cluster.ts'),
+  placement: () => import('./placement.ts'),
   sync: () => import('./sync.ts'),
 };
 
@@ -32,11 +33,11 @@ NAME is one of: ${Object.keys(benchmarks).join(', ')}
   --rounds N   how often each contestant runs
   --seconds N  how long it runs each time
   --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000)
-  --databases N of \`tenants\` (default: 10000) and \`cluster\` (default: 5000)
+  --databases N of \`tenants\` (default: 10000), \`cluster\` (default: 5000) and \`placement\` (default: 60)
   --open N     databases that \`cluster\` keeps open (default: a tenth)
   --phases A,B of \`cluster\`: create (always runs), rest, writes, failover-all, failover-requested, recovery
   --keep DIR   use this new folder for the data and logs, and keep it
-  --profile    with --keep: the nodes of \`cluster\` write CPU profiles to DIR/profiles
+  --profile    with --keep: the nodes of \`cluster\` and \`placement\` write CPU profiles to DIR/profiles
   --keys ORDER of the index that \`write\` fills: sequential (default) or random
 `;
 

@@ -8,13 +8,13 @@ export interface BenchmarkOptions {
   readonly seconds: number;
   /** Size of the databases of those that copy, compare or keep large ones. */
   readonly megabytes: number;
-  /** How many `tenants` and `cluster` have. */
+  /** How many `tenants`, `cluster` and `placement` have. */
   readonly databases: number;
   /** How many of them `cluster` keeps open. */
   readonly open: number | undefined;
   /** The phases of `cluster` that run; all if undefined. */
   readonly phases: readonly string[] | undefined;
-  /** Whether the nodes of `cluster` write CPU profiles. */
+  /** Whether the nodes of `cluster` and `placement` write CPU profiles. */
   readonly isProfiled: boolean;
   readonly keys: KeyOrder;
   /** An empty folder for everything that the benchmark writes; removed afterwards, unless `--keep` names it. */

@@ -7,14 +7,18 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { findFreePorts } from '../../demo/free-port.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
+import { HttpSqlClient } from '../../test/placement/http-sql-client.ts';
 import { program } from '../../test/program.ts';
 import { until } from '../../test/until.ts';
 import { exitOf, startChild } from '../measuring/children.ts';
-import { measureMemory, processorSeconds, processTree, programName } from './process-memory.ts';
+import { measureMemory, processorSeconds, processTree, programName, writtenBytes } from './process-memory.ts';
 
 const host = '127.0.0.1';
 const names = ['one', 'two', 'three'] as const;
 const joinTokenTtlMs = 600_000;
+
+/** A request over HTTP without an answer after this time has failed. */
+const httpTimeoutMs = 30_000;
 
 export interface ClusterOptions {
   readonly directory: string;
@@ -22,6 +26,8 @@ export interface ClusterOptions {
   readonly flags: readonly string[];
   /** Whether each thread of each node writes a CPU profile when it ends. */
   readonly isProfiled: boolean;
+  /** Whether each node is in a zone of its own, which has its name. */
+  readonly hasZones?: boolean;
 }
 
 type Ports = Readonly<Record<'port' | 'http-port' | 'etcd-client-port' | 'etcd-peer-port', number>>;
@@ -38,6 +44,7 @@ export class ClusterNode {
   readonly #options: ClusterOptions;
   readonly #ports: Ports;
   #running: { readonly child: ChildProcess; readonly client: NodeClient; readonly nodeId: string } | undefined;
+  #http: HttpSqlClient | undefined;
 
   constructor(name: string, ports: Ports, options: ClusterOptions) {
     this.name = name;
@@ -51,6 +58,12 @@ export class ClusterNode {
 
   get client(): NodeClient {
     return this.#require().client;
+  }
+
+  /** A client of its HTTP port. */
+  get http(): HttpSqlClient {
+    this.#require();
+    return this.#http as HttpSqlClient;
   }
 
   get nodeId(): string {
@@ -80,7 +93,8 @@ export class ClusterNode {
 
   #firstFlags(): string[] {
     const ports = Object.entries(this.#ports).map(([flag, port]) => `--${flag}=${port}`);
-    return [`--node-name=${this.name}`, `--advertise-address=${host}`, ...ports, ...this.#options.flags];
+    const zone = this.#options.hasZones ? [`--zone=${this.name}`] : [];
+    return [`--node-name=${this.name}`, `--advertise-address=${host}`, ...ports, ...zone, ...this.#options.flags];
   }
 
   async #run(command: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<void> {
@@ -99,7 +113,10 @@ export class ClusterNode {
     const security = { kind: 'tls', caPath: this.#file(this.name, 'cluster', 'ca.crt') } as const;
     const client = new NodeClient({ host, port: this.#ports.port, security });
     this.#running = { child, client, nodeId };
-    await client.login('admin', readFileSync(this.#file(names[0], 'cluster', 'admin-password'), 'utf8').trim());
+    const password = readFileSync(this.#file(names[0], 'cluster', 'admin-password'), 'utf8').trim();
+    const { token } = await client.login('admin', password);
+    const url = `https://${host}:${this.#ports['http-port']}`;
+    this.#http = new HttpSqlClient({ url, token, ca: readFileSync(security.caPath), timeoutMs: httpTimeoutMs });
   }
 
   /** Resolves with the id of the node. */
@@ -120,11 +137,16 @@ export class ClusterNode {
     this.#running = undefined;
     child.kill(signal);
     client[Symbol.dispose]();
+    this.#http?.[Symbol.dispose]();
     await exitOf(child);
   }
 
   processorSeconds(): NodeUsage {
     return this.#usage(processorSeconds);
+  }
+
+  writtenBytes(): NodeUsage {
+    return this.#usage(writtenBytes);
   }
 
   residentMb(): NodeUsage {
@@ -191,26 +213,35 @@ export class ClusterNode {
   }
 }
 
-/** Three nodes as `quorate cluster` makes them: with TLS, and each with a member of etcd. */
+/** Three nodes as `quorate cluster` makes them: with TLS, and each with a member of etcd. More can join. */
 export class BenchCluster implements AsyncDisposable {
-  readonly nodes: readonly ClusterNode[];
+  readonly #nodes: ClusterNode[] = [];
+  readonly #options: ClusterOptions;
 
-  private constructor(nodes: readonly ClusterNode[]) {
-    this.nodes = nodes;
+  private constructor(options: ClusterOptions) {
+    this.#options = options;
   }
 
   static async start(options: ClusterOptions): Promise<BenchCluster> {
-    const nodes: ClusterNode[] = [];
+    const cluster = new BenchCluster(options);
     for (const name of names) {
-      const [port = 0, http = 0, client = 0, peer = 0] = await findFreePorts(host, [0, 0, 0, 0]);
-      const ports = { port, 'http-port': http, 'etcd-client-port': client, 'etcd-peer-port': peer };
-      const node = new ClusterNode(name, ports, options);
-      await (nodes[0] === undefined ? node.create() : node.join(nodes[0]));
-      nodes.push(node);
+      await cluster.add(name);
     }
-    const cluster = new BenchCluster(nodes);
     await cluster.untilEtcdIsWhole();
     return cluster;
+  }
+
+  async add(name: string): Promise<void> {
+    const [port = 0, http = 0, client = 0, peer = 0] = await findFreePorts(host, [0, 0, 0, 0]);
+    const ports = { port, 'http-port': http, 'etcd-client-port': client, 'etcd-peer-port': peer };
+    const node = new ClusterNode(name, ports, this.#options);
+    const [first] = this.#nodes;
+    await (first === undefined ? node.create() : node.join(first));
+    this.#nodes.push(node);
+  }
+
+  get nodes(): readonly ClusterNode[] {
+    return this.#nodes;
   }
 
   get running(): readonly ClusterNode[] {

@@ -44,6 +44,15 @@ export function microsecondsEach(before: number, operations: number): number {
   return ((processorSeconds(process.pid) - before) / operations) * 1_000_000;
 }
 
+/** Bytes that a process and those that it started have written to disks. Files in memory (tmpfs) and sockets do not count. */
+export function writtenBytes(rootPid: number): number {
+  const bytesOf = (pid: number) => {
+    const counters = unlessEnded(() => readFileSync(`/proc/${pid}/io`, 'utf8'), '');
+    return Number(/^write_bytes: (\d+)$/m.exec(counters)?.[1] ?? 0);
+  };
+  return processTree(rootPid).reduce((sum, pid) => sum + bytesOf(pid), 0);
+}
+
 function ticksOf(pid: number): number {
   const stat = unlessEnded(() => readFileSync(`/proc/${pid}/stat`, 'utf8'), '');
   // The name of the program, in parentheses, may hold blanks.

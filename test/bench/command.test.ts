@@ -83,8 +83,20 @@ test('the benchmark of clusters measures nodes at rest, under load and after a k
   assert.match(stdout, /^failover-all: [\d.]+ s, [1-9]\d* elections/m);
 });
 
+test('the benchmark of placement grows a cluster, and fails no write in a move', { skip: etcdMissing }, (t) => {
+  const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
+  t.after(() => rmSync(temporary, { recursive: true }));
+  const { stdout, stderr, status } = runBench(['placement', '--databases=2', '--rounds=1', '--seconds=0.2'], temporary);
+  assert.equal(status, 0, stderr);
+  rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
+  for (const name of ['proxy_ratio', 'move_pause_p99_ms']) {
+    assert.match(stdout, new RegExp(`^figure placement\\.${name} \\d`, 'm'));
+  }
+  assert.match(stdout, /^figure placement\.busiest_cpu_ratio /m);
+});
+
 /** The tests above run these. */
-const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster'];
+const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster', 'placement'];
 
 /** The names in the help, so that a new benchmark is tested, too. */
 function benchmarkNames(): string[] {

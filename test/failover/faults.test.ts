@@ -16,7 +16,7 @@ import {
   untilGroup,
   untilLeader,
 } from './group-fixture.ts';
-import { HistoryWorkload, judgeHistory, prepareHistory } from './history-workload.ts';
+import { executeOverGrpc, HistoryWorkload, judgeHistory, prepareHistory } from './history-workload.ts';
 import { LateLinks } from './late-links.ts';
 
 const names = ['one', 'two', 'three'] as const;
@@ -50,7 +50,8 @@ class Trial {
     this.#servers = new Map(names.map((name, i) => [name, servers[i] as ServerProcess]));
     this.#recorder = recorder;
     this.#databases = databases;
-    this.workload = new HistoryWorkload(recorder, names, (name) => this.server(name), databases);
+    const execute = executeOverGrpc((name) => this.server(name));
+    this.workload = new HistoryWorkload(recorder, { names, databases, execute });
   }
 
   /** @param more further databases, each with a group of the same members */

@@ -1,6 +1,5 @@
 /** Clients whose histories the checkers of test/histories judge. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Statement } from '../../src/sqlite/interface.ts';
 import { appendsOf, checkAcknowledged, elementNames } from '../histories/durability.ts';
 import { checkLinearizability } from '../histories/linearizability.ts';
 import { checkListAppend } from '../histories/list-append.ts';
@@ -13,7 +12,7 @@ import { untilState } from '../until.ts';
 /** Keys in each database. Those of different databases differ, so that one history covers all of them. */
 const keys = 3;
 /** Milliseconds between two calls of a client, which bound the length of a history. */
-const paceMs = 10;
+const defaultPaceMs = 10;
 const failedPaceMs = 50;
 
 /** Counts in each transaction that reads, so that reads go where writes go. */
@@ -58,33 +57,65 @@ interface Target extends Part {
 
 const clientsPerMember = 2;
 
+interface Statement {
+  readonly sql: string;
+  readonly parameters?: readonly number[];
+}
+
+/** Runs statements as one transaction on the member with a name, and returns the rows of each. */
+type Execute = (name: string, database: string, statements: readonly Statement[]) => Promise<Rows>;
+type Rows = readonly (readonly unknown[][])[];
+
+/** @param server the present process of a member */
+export function executeOverGrpc(server: (name: string) => ServerProcess): Execute {
+  return async (name, database, statements) => {
+    const { results } = await (await server(name).client()).execute(database, statements);
+    return results.map(({ rows }) => rows.map((row) => [...row]));
+  };
+}
+
+interface WorkloadOptions {
+  /** The members that have clients from the start. */
+  readonly names: readonly string[];
+  readonly databases: readonly string[];
+  readonly execute: Execute;
+  /** Milliseconds between two calls of a client. */
+  readonly paceMs?: number;
+}
+
 /** Clients of several members, each of which does one thing after the other until it is stopped. */
 export class HistoryWorkload {
   readonly #recorder: HistoryRecorder;
-  readonly #server: (name: string) => ServerProcess;
+  readonly #options: WorkloadOptions;
   readonly #random: RandomSource;
-  readonly #running: Promise<void>[];
+  readonly #running: Promise<void>[] = [];
+  /** The members whose clients continue. */
+  readonly #names = new Set<string>();
   readonly #parts: readonly Part[];
   #used: readonly Part[];
   /** Answers that clients got, by member and database. */
   readonly #answered = new Map<string, number>();
   #next = 0;
-  #isStopped = false;
 
-  /** @param server the present process of a member */
-  constructor(
-    recorder: HistoryRecorder,
-    names: readonly string[],
-    server: (name: string) => ServerProcess,
-    databases: readonly string[],
-  ) {
-    this.#parts = partsOf(databases);
+  constructor(recorder: HistoryRecorder, options: WorkloadOptions) {
+    this.#parts = partsOf(options.databases);
     this.#used = this.#parts;
     this.#recorder = recorder;
-    this.#server = server;
+    this.#options = options;
     this.#random = new RandomSource(1);
-    const all = Array.from({ length: clientsPerMember }, () => names).flat();
-    this.#running = all.map((name) => this.#run(name));
+    for (const name of options.names) {
+      this.addClients(name);
+    }
+  }
+
+  addClients(name: string): void {
+    this.#names.add(name);
+    this.#running.push(...Array.from({ length: clientsPerMember }, () => this.#run(name)));
+  }
+
+  /** The clients of a member end after their running calls. */
+  removeClients(name: string): void {
+    this.#names.delete(name);
   }
 
   /** From now on, clients use only these databases. */
@@ -107,20 +138,21 @@ export class HistoryWorkload {
   }
 
   async stop(): Promise<void> {
-    this.#isStopped = true;
+    this.#names.clear();
     await Promise.all(this.#running);
   }
 
   async #run(name: string): Promise<void> {
     const client = this.#recorder.client({ node: name, ackLevel: 'quorum' });
-    while (!this.#isStopped) {
+    const { paceMs = defaultPaceMs } = this.#options;
+    while (this.#names.has(name)) {
       const part = this.#used[this.#random.int(0, this.#used.length - 1)] as Part;
       const answer = await this.#step(client, { ...part, name });
       if (answer !== undefined) {
         const counter = `${name}/${part.database}`;
         this.#answered.set(counter, this.#count(counter) + 1);
       }
-      await sleep(answer === undefined ? failedPaceMs : paceMs);
+      await sleep(answer === undefined ? Math.max(failedPaceMs, paceMs) : paceMs);
     }
   }
 
@@ -158,7 +190,7 @@ export class HistoryWorkload {
   #local(client: RecordingClient, target: Target): Promise<Answer | undefined> {
     const steps = Array.from({ length: keys }, (_, key): Step => ['r', target.firstKey + key, null]);
     const work = async () => {
-      const statements = steps.map(([, key]) => ({ sql: readList, parameters: [key] }));
+      const statements = steps.map(([, key]) => ({ sql: readList, parameters: [Number(key)] }));
       return { call: withReads(steps, await this.#execute(target, statements)) };
     };
     return client.run({ f: 'txn', steps }, work, { readLevel: 'any' });
@@ -171,22 +203,18 @@ export class HistoryWorkload {
       ['r', target.firstKey + ((key + 1) % keys), null],
     ];
     const work = async () => {
-      const statements = steps.map(([f, of, value]) =>
-        f === 'append' ? { sql: append, parameters: [of, value] } : { sql: readList, parameters: [of] },
+      const statements = steps.map(([f, of]) =>
+        f === 'append'
+          ? { sql: append, parameters: [Number(of), element] }
+          : { sql: readList, parameters: [Number(of)] },
       );
       return { call: withReads(steps, await this.#execute(target, statements)) };
     };
     return client.run({ f: 'txn', steps }, work);
   }
 
-  /** Rows of each statement. */
-  async #execute(
-    { name, database }: Target,
-    statements: readonly Statement[],
-  ): Promise<readonly (readonly unknown[][])[]> {
-    const client = await this.#server(name).client();
-    const { results } = await client.execute(database, statements);
-    return results.map(({ rows }) => rows.map((row) => [...row]));
+  #execute({ name, database }: Target, statements: readonly Statement[]): Promise<Rows> {
+    return this.#options.execute(name, database, statements);
   }
 }
 
@@ -210,7 +238,7 @@ export async function judgeHistory(
   ];
 }
 
-function withReads(steps: readonly Step[], results: readonly (readonly unknown[][])[]): Call {
+function withReads(steps: readonly Step[], results: Rows): Call {
   const read = (step: Step, rows: readonly unknown[][] = []): Step =>
     step[0] === 'r' ? ['r', step[1], rows.map(([element]) => Number(element))] : step;
   return { f: 'txn', steps: steps.map((step, i) => read(step, results[i])) };
