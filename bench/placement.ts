@@ -92,8 +92,8 @@ function write(node: ClusterNode, database: string, row: number): Promise<unknow
 }
 
 async function groupOf({ cluster }: Context, database: string): Promise<Group> {
-  const [group] = await cluster.node(0).client.groups.list(database);
-  return group as Group;
+  const groups = await cluster.node(0).client.groups.list(database, true);
+  return groups.find((group) => group.database === database) as Group;
 }
 
 function primaryOf({ cluster }: Context, { database, leader }: Group): ClusterNode {
@@ -107,7 +107,7 @@ function primaryOf({ cluster }: Context, { database, leader }: Group): ClusterNo
 /** Writes at a fixed rate to the databases in turn, each on its primary. Returns the largest amounts that any node has used. */
 async function measureBusiest(context: Context): Promise<Work> {
   const { cluster, names, rounds, seconds, report } = context;
-  const all = await cluster.node(0).client.groups.listEverywhere();
+  const all = await cluster.node(0).client.groups.list('', true);
   const targets = all
     .filter(({ database }) => names.includes(database))
     .map((group) => ({ database: group.database, primary: primaryOf(context, group) }));

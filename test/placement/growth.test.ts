@@ -208,7 +208,7 @@ async function createTenants(cluster: PlacedCluster): Promise<void> {
 /** Each database takes a write, and has three equal copies: on the members of its group, and on no other running node. */
 async function assertCopies(cluster: PlacedCluster, clients: Clients): Promise<void> {
   const { names } = clients;
-  const groups = await (await cluster.server('one').client()).groups.listEverywhere();
+  const groups = await (await cluster.server('one').client()).groups.list('', true);
   const folders = (name: string) => readdirSync(path.join(cluster.server(name).directory, 'databases'));
   const stored = new Map(names.map((name) => [name, new Set(folders(name))]));
   await mapConcurrently([...tenants.entries()], concurrency, async ([index, database]) => {
