@@ -732,10 +732,12 @@ export class Groups implements AsyncDisposable {
     const membership = this.find(config.database);
     const { leader } = this.#coordination.map.group(config.database);
     const isIdle = membership?.isIdle ?? leader?.idleAt !== undefined;
-    if (!isIdle) {
-      return toWireGroup(config, membership?.leader);
-    }
     const last = leader === undefined ? membership?.leader : { member: leader, term: leader.term };
+    if (!isIdle) {
+      // A node without a copy knows the primary only from the coordinator.
+      const isElsewhere = membership === undefined && this.placement?.isEnabled === true;
+      return toWireGroup(config, isElsewhere ? last : membership?.leader);
+    }
     // A group is `vacant` if its last primary has lost the role without resigning. `idleAt` is set by one that resigned as unused.
     const vacant = membership?.leader === undefined && leader?.idleAt === undefined;
     return { ...toWireGroup(config, last, { idle: true }), vacant };
