@@ -92,7 +92,7 @@ function write(node: ClusterNode, database: string, row: number): Promise<unknow
 }
 
 async function groupOf({ cluster }: Context, database: string): Promise<Group> {
-  const groups = await cluster.node(0).client.groups.list(database, true);
+  const groups = await cluster.node(0).client.groups.list('', true);
   return groups.find((group) => group.database === database) as Group;
 }
 
@@ -145,6 +145,8 @@ async function observeWork(nodes: readonly ClusterNode[], writes: OpenLoop, seco
   const before = totals();
   const answeredBefore = writes.outcomes.length;
   await sleep(seconds * 1000);
+  const wanted = answeredBefore + seconds * writesPerSecond;
+  await until('the writes of that time are answered', () => writes.outcomes.length >= wanted);
   const secondsOfWrites = (writes.outcomes.length - answeredBefore) / writesPerSecond;
   return totals().map(({ bytes, processorSeconds }, index) => ({
     bytes: (bytes - (before[index] as Work).bytes) / secondsOfWrites,

@@ -89,10 +89,9 @@ test('the benchmark of placement grows a cluster, and fails no write in a move',
   const { stdout, stderr, status } = runBench(['placement', '--databases=2', '--rounds=1', '--seconds=0.2'], temporary);
   assert.equal(status, 0, stderr);
   rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
-  for (const name of ['proxy_ratio', 'move_pause_p99_ms']) {
+  for (const name of ['busiest_cpu_ratio', 'proxy_ratio', 'move_pause_p99_ms']) {
     assert.match(stdout, new RegExp(`^figure placement\\.${name} \\d`, 'm'));
   }
-  assert.match(stdout, /^figure placement\.busiest_cpu_ratio /m);
 });
 
 /** The tests above run these. */
