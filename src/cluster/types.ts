@@ -69,6 +69,8 @@ export interface GroupConfig {
   readonly clusterPlacement?: ClusterPlacement | undefined;
   /** Where this database may and must be, beyond the settings of the cluster. */
   readonly placement?: PlacementRule | undefined;
+  /** In a cluster that moves databases: where all members back it up, as `--backup-to` of `quorate database update` takes it. */
+  readonly backupTo?: string | undefined;
   /** The move that the primary is carrying out. */
   readonly target?: MoveTarget | undefined;
   /** Copies of former members that are to be deleted. Each of these nodes removes its entry when it has done so. */

@@ -193,6 +193,12 @@ export class NodeClient implements Disposable {
     return unary((callback) => this.#admin.status({ database }, this.#metadata, this.#shortCall(), callback));
   }
 
+  /** Like `status` for all databases, with those that only other nodes of the cluster have. */
+  clusterStatus(): Promise<StatusResponse> {
+    const request = { database: '', everywhere: true };
+    return unary((callback) => this.#admin.status(request, this.#metadata, this.#shortCall(), callback));
+  }
+
   createDatabase(request: CreateDatabaseRequest): Promise<DatabaseStatus> {
     return unary((callback) => this.#admin.createDatabase(request, this.#metadata, callback));
   }

@@ -47,7 +47,7 @@ export { decodeAckLevel, firstTerm } from './following/follow-settings.ts';
 export type { InboundStream } from './following/following.ts';
 export { checkMemberId } from './group/export-rule.ts';
 export { findUnreachableQuorumMembers, outdatedMembers } from './group/group-health.ts';
-export { checkNodeId } from './group/group-peers.ts';
+export { checkNodeId, isNotStarted, notStartedError } from './group/group-peers.ts';
 export { toWirePosition } from './group/group-wire.ts';
 export type { GroupsReport } from './group/groups.ts';
 export type { RoleEvent } from './group/role-hooks.ts';
@@ -90,6 +90,16 @@ export {
 } from './overview/status-words.ts';
 export { Summaries } from './overview/summary.ts';
 export { versionProblems } from './overview/version-problems.ts';
+export {
+  awaitCurrentTemplate,
+  checkNewDatabase,
+  createsReplica,
+  deleteUnreachableDatabase,
+  forgetGrantsAsPrimary,
+  forgetGrantsInCluster,
+  requestedRule,
+} from './placement/placed-lifecycle.ts';
+export { elsewhereState, noCopyAnswersError, refuseRemoteDatabase } from './placement/remote-databases.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { RowRecovery } from './recovery/past-rows.ts';
@@ -97,4 +107,4 @@ export type { ReadConsistency, SubscriptionRequest } from './request-types.ts';
 export { SerialQueue } from './serial-queue.ts';
 export { type Peer, UnreadAnswers } from './unread-answers.ts';
 export { version, versions } from './version.ts';
-export { visibleStatus } from './visible-status.ts';
+export { visibleClusterStatus, visibleStatus } from './visible-status.ts';

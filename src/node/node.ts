@@ -35,7 +35,7 @@ import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { GroupView, StandaloneView } from './cluster-view.ts';
 import { DatabaseCatalog } from './databases/database-catalog.ts';
-import { databaseList } from './databases/database-list.ts';
+import { databaseList, remoteListEntry } from './databases/database-list.ts';
 import { databaseNameFilter, defaultDatabaseName } from './databases/database-names.ts';
 import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
@@ -57,6 +57,7 @@ import { NodeDirectory, type NodeIdentity } from './node-directory.ts';
 import type { NodeOptions } from './node-options.ts';
 import type { NodeServices } from './node-services.ts';
 import type { Placement } from './placement/placement.ts';
+import { remoteGroups } from './placement/remote-databases.ts';
 import { PastStates } from './recovery/past-states.ts';
 import { version, versions } from './version.ts';
 
@@ -439,6 +440,11 @@ export class Node implements AsyncDisposable {
       address: () => this.#address,
       httpAddress: () => this.#httpAddress,
       onDeleted: (database) => this.security.forgetDatabase(database),
+      onReleased: (database) => {
+        const hint = 'Open the stream again; any node of the cluster accepts it.';
+        const reason = new QuorateError('UNAVAILABLE', `${database} has moved to other nodes`, { hint });
+        void this.changeStreams.end(reason, database);
+      },
       isSecure: this.certificate !== undefined,
       onPrimary: (database) => this.#onBecamePrimary(database),
       onRole: options.onRole,
@@ -562,12 +568,16 @@ export class Node implements AsyncDisposable {
 
   /**
    * Databases of this node with their upstreams. Followers of the whole node treat a missing database as deleted, so this fails
-   * until all databases are loaded.
+   * until all databases are loaded, and also lists those that only other nodes of the cluster have: they may have moved there.
    * @throws QuorateError UNAVAILABLE
    */
   listDatabases(knownDigest: Uint8Array): ListDatabasesResponse {
     requireReady(this.#isReady);
-    return databaseList(this.identity.nodeId, this.databases.list(), knownDigest);
+    const cluster = this.databases.isInGroup(systemDatabaseName) ? this.#groups?.placement?.cluster : undefined;
+    // Until its map is loaded, a node of a cluster does not know which databases the others have.
+    requireReady(cluster === undefined || cluster.groupOf(systemDatabaseName) !== undefined);
+    const remote = remoteGroups(this).map(({ config }) => remoteListEntry(config));
+    return databaseList(this.identity.nodeId, [...this.databases.list(), ...remote], knownDigest);
   }
 
   /** Makes the health check fail, so that load balancers stop sending traffic; everything else still works. */

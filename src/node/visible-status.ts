@@ -3,6 +3,7 @@ import { QuorateError } from '../errors/interface.ts';
 import type { DatabaseStatus, StatusResponse } from '../proto/interface.ts';
 import type { Identity } from './auth/authenticator.ts';
 import type { Node } from './node.ts';
+import { nodesOf, remoteGroups, remoteStatus } from './placement/remote-databases.ts';
 
 /**
  * Status of the node and of one database or, if the name is empty, of all that the caller may read. Only super-admins see which
@@ -17,7 +18,8 @@ export function visibleStatus(node: Node, identity: Identity, database = ''): St
   const visible = databases
     .filter((status) => identity.may(status.database, 'read'))
     .map((status) => (identity.isSysadmin ? status : withoutBackupLocations(status)));
-  if (visible.length === 0) {
+  const mayReadRemote = () => remoteGroups(node).some(({ config }) => identity.may(config.database, 'read'));
+  if (visible.length === 0 && !mayReadRemote()) {
     throw new QuorateError(
       'PERMISSION_DENIED',
       `${identity.user} has no read permission for any database on this server`,
@@ -27,6 +29,25 @@ export function visibleStatus(node: Node, identity: Identity, database = ''): St
     ? { following, certificate }
     : { following: undefined, certificate: undefined };
   return { ...rest, databases: visible, ...sysadminFields };
+}
+
+/**
+ * Like `visibleStatus` for all databases, with those that only other nodes of the cluster have, and with the nodes of each.
+ * @throws QuorateError PERMISSION_DENIED
+ */
+export function visibleClusterStatus(node: Node, identity: Identity): StatusResponse {
+  const status = visibleStatus(node, identity);
+  const placement = node.groups?.placement;
+  if (!placement?.isEnabled) {
+    return status;
+  }
+  const local = status.databases.map((one) => {
+    const group = placement.cluster.groupOf(one.database);
+    return group === undefined ? one : { ...one, nodes: nodesOf(group) };
+  });
+  const remote = remoteGroups(node).filter(({ config }) => identity.may(config.database, 'read'));
+  const databases = [...local, ...remote.map(remoteStatus)];
+  return { ...status, databases: databases.sort((a, b) => (a.database < b.database ? -1 : 1)) };
 }
 
 /**

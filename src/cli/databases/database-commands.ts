@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { tableSizesSql } from '../../admin/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import { bytesText, databaseStatusJson } from '../../node/interface.ts';
+import { bytesText, databaseStatusJson, elsewhereState } from '../../node/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { fileError } from '../../runtime/interface.ts';
 import { moveDatabaseFile, requireFreePath, streamFileForImport } from '../../sqlite/interface.ts';
@@ -90,9 +90,20 @@ function addUpdate(group: Command, context: CommandContext): void {
 function addList(group: Command, context: CommandContext): void {
   const command = group.command('list').description('List databases with their roles and positions.');
   onServer(context, command, {}, ['database list', 'database list --json']).run(async ({ client, json }) => {
-    const { databases } = await client.status();
-    context.print(json, databases.map(databaseStatusJson), () => databasesText(databases));
+    const { databases } = await client.clusterStatus();
+    context.print(json, databases.map(databaseStatusJson), () => listText(databases));
   });
+}
+
+/** The databases of this node and, in a cluster that spreads its databases, the nodes of each. */
+function listText(databases: readonly DatabaseStatus[]): string {
+  const local = databasesText(databases.filter(({ state }) => state !== elsewhereState));
+  const rows = databases.flatMap(({ database, nodes }) =>
+    nodes ? [[database, nodes.primary, nodes.names.join(', ')]] : [],
+  );
+  return rows.length === 0
+    ? local
+    : `On this node:\n${local}\nIn the cluster:\n${renderTable(['database', 'primary', 'nodes'], rows)}`;
 }
 
 function addSimple(

@@ -2,7 +2,7 @@
  * The interfaces through which the server authenticates requests and checks the permissions of their users. A super-admin (sysadmin) has
  * all permissions; the scope of a token limits it to some of the permissions of its user.
  */
-import type { Permission } from './permissions.ts';
+import type { Grant, Permission } from './permissions.ts';
 
 /**
  * The user of a request. Permissions are checked on every call, so a long-lived connection loses them when its user does. Only
@@ -19,6 +19,8 @@ export interface Identity {
   readonly tokenId: string;
   /** Whether the token has all permissions of its user; tokens with a scope cannot create other tokens. */
   readonly isUnscoped: boolean;
+  /** The permissions to which the token is limited; absent if it has no scope. */
+  readonly scope?: readonly Grant[] | undefined;
   /** Whether the user is a super-admin with an unscoped token. False if the user or token is no longer valid. */
   readonly isSysadmin: boolean;
   /**

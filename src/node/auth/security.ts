@@ -11,7 +11,7 @@ import type { Authenticator, Identity, Login } from './authenticator.ts';
 import { LoginCodes, throwInvalidLoginCode } from './login-codes.ts';
 import { PasswordAuthenticator } from './password-authenticator.ts';
 import { AppliedAdminPassword, PasswordCache } from './passwords.ts';
-import type { Grant } from './permissions.ts';
+import { checkGrant, type Grant } from './permissions.ts';
 import { TokenKeys } from './token-keys.ts';
 import { TokenIdentity, TokenRegistry } from './token-registry.ts';
 import { adminUser, UserAdministration } from './user-administration.ts';
@@ -258,23 +258,27 @@ export class Security implements Disposable {
 
   /**
    * Describes a user for a request that is relayed to another node.
-   * @throws QuorateError PERMISSION_DENIED for tokens with a scope
+   * @param readsScopes whether that node certainly applies the scope of a token, which earlier versions ignore
+   * @throws QuorateError PERMISSION_DENIED for tokens with a scope, unless it does
    */
-  relayedUser({ user, tokenId, isUnscoped }: Identity): RelayedUser {
-    if (!isUnscoped) {
+  relayedUser({ user, tokenId, isUnscoped, scope }: Identity, { readsScopes = false } = {}): RelayedUser {
+    if (!isUnscoped && (!readsScopes || scope === undefined)) {
       throw new QuorateError('PERMISSION_DENIED', 'this token is only valid for requests to the node itself', {
         hint: 'Use a token without a scope, or send the request to the other node.',
       });
     }
-    return { name: user, tokenId, tokenGeneration: this.users.require(user).tokenGeneration };
+    const { tokenGeneration } = this.users.require(user);
+    return { name: user, tokenId, tokenGeneration, ...(scope && { scope: { permissions: [...scope] } }) };
   }
 
   /**
    * The identity for a request that another node has relayed, with the user's permissions on this node.
    * @throws QuorateError PERMISSION_DENIED if it is not the same user
    */
-  identityOfRelayedUser({ name: user, tokenId: id, tokenGeneration: generation }: RelayedUser): Identity {
-    const claims = { user, generation, id, issuer: '', issuedAtMs: 0, expiresAtMs: 0, scope: undefined };
+  identityOfRelayedUser(relayed: RelayedUser): Identity {
+    const { name: user, tokenId: id, tokenGeneration: generation } = relayed;
+    const scope = relayed.scope?.permissions.map(checkGrant);
+    const claims = { user, generation, id, issuer: '', issuedAtMs: 0, expiresAtMs: 0, scope };
     try {
       this.#tokens.requireUser(claims);
     } catch (cause) {

@@ -56,17 +56,25 @@ export class TokenIdentity implements Identity {
     return this.#claims.scope === undefined;
   }
 
+  get scope(): TokenClaims['scope'] {
+    return this.#claims.scope;
+  }
+
   get isSysadmin(): boolean {
     return isPermitted(() => this.requireSysadmin());
   }
 
   may(database: string, permission: Permission): boolean {
-    return isPermitted(() => this.require(database, permission));
+    // A list asks this for each of thousands of databases, so a refusal must not cost an exception.
+    let isGranted = false;
+    const check = () => {
+      isGranted = this.#isGranted(database, permission);
+    };
+    return isPermitted(check) && isGranted;
   }
 
   require(database: string, permission: Permission): void {
-    const holder = this.#tokens.requireUser(this.#claims);
-    if (this.#isInScope(database, permission) && userHasPermission(holder, database, permission)) {
+    if (this.#isGranted(database, permission)) {
       return;
     }
     const where = database === everyDatabase ? 'every database' : `database ${database}`;
@@ -77,6 +85,12 @@ export class TokenIdentity implements Identity {
     if (!this.#tokens.requireUser(this.#claims).isSysadmin || !this.isUnscoped) {
       throw this.#deniedError('sysadmin permission on this server', 'sysadmin');
     }
+  }
+
+  /** @throws QuorateError UNAUTHENTICATED if the user or token is no longer valid */
+  #isGranted(database: string, permission: Permission): boolean {
+    const holder = this.#tokens.requireUser(this.#claims);
+    return this.#isInScope(database, permission) && userHasPermission(holder, database, permission);
   }
 
   #isInScope(database: string, permission: Permission): boolean {

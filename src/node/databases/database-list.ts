@@ -2,10 +2,12 @@
 import { createHash } from 'node:crypto';
 import type { DatabaseSettings } from '../../database/interface.ts';
 import type { ListDatabasesResponse } from '../../proto/interface.ts';
+import { elsewhereState } from '../placement/remote-databases.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
 /** What the list needs of a database. Its replication path has the replica ids of the database, its upstream, and so on. */
-export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'state' | 'databaseId' | 'replicationPath'> {
+export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'databaseId' | 'replicationPath'> {
+  readonly state: ManagedDatabase['state'] | typeof elsewhereState;
   readonly settings?: Pick<DatabaseSettings, 'role'> | undefined;
 }
 
@@ -25,6 +27,11 @@ export function databaseList(
   const digest = hash.digest();
   const isUnchanged = Buffer.compare(digest, knownDigest) === 0;
   return { nodeId, databases: isUnchanged ? [] : databases.map(listedDatabase), digest };
+}
+
+/** The entry of a database that only other nodes have. A follower keeps its replica of it, and creates none because it is not open. */
+export function remoteListEntry({ database }: { readonly database: string }): DatabaseSummary {
+  return { name: database, state: elsewhereState, databaseId: undefined, replicationPath: [] };
 }
 
 function listedDatabase({

@@ -2,7 +2,7 @@
  * The gRPC calls from this node to the other members of its failover groups: for elections, lease confirmations, health reports and
  * forwarded commands. A member's view is its role, its log position, and the primary that it knows.
  */
-import { Metadata } from '@grpc/grpc-js';
+import { Metadata, type ServiceError } from '@grpc/grpc-js';
 import type {
   Decision,
   GroupMember,
@@ -15,7 +15,7 @@ import type {
   ViewRequestPurpose,
 } from '../../cluster/interface.ts';
 import type { Upstream } from '../../database/interface.ts';
-import { isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { unary } from '../../grpc-client/interface.ts';
 import {
   type ChangeGroupRequest,
@@ -37,7 +37,7 @@ import {
   type MemberPosition as WirePosition,
   type MemberView as WireView,
 } from '../../proto/interface.ts';
-import { type GrpcReplicationTransport, isConnected } from '../../replication/interface.ts';
+import { type GrpcReplicationTransport, isConnected, provesNotExecuted } from '../../replication/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import { channelSecurity } from '../../tls/interface.ts';
 import { clusterUserName } from '../auth/user-directory.ts';
@@ -48,6 +48,14 @@ import { ViewBatches } from './view-batches.ts';
 const queryTimeoutMs = 3_000;
 /** Timeout in milliseconds of commands, which include becoming primary or changing a group. */
 const commandTimeoutMs = 60_000;
+/**
+ * Timeout in milliseconds of a command that is passed to a node with its database. It may read all of that database, and ends earlier if
+ * its user gives up.
+ */
+const routedCommandTimeoutMs = 6 * 60 * 60_000;
+
+/** Maximum size of an answer in bytes. That of a relayed command can contain rows. */
+const maxAnswerBytes = 256 * 1024 * 1024;
 
 /** Reconnect quickly after a member was unreachable. */
 const channelOptions = {
@@ -57,6 +65,7 @@ const channelOptions = {
   'grpc.use_local_subchannel_pool': 1,
   'grpc.keepalive_time_ms': 5_000,
   'grpc.keepalive_timeout_ms': 2_000,
+  'grpc.max_receive_message_length': maxAnswerBytes,
 };
 
 interface Connection {
@@ -80,6 +89,22 @@ export function checkNodeId(expectedNodeId: string, nodeId: string): void {
   if (expectedNodeId !== nodeId) {
     throw new QuorateError('UNAVAILABLE', `the address of member ${expectedNodeId} belongs to another node, ${nodeId}`);
   }
+}
+
+/** The error of a node that has not begun a command, which may therefore be sent to another one. */
+export function notStartedError(message: string, cause?: unknown): QuorateError {
+  return new QuorateError('UNAVAILABLE', message, { details: { notStarted: true }, cause });
+}
+
+/** Whether an error is a `notStartedError`, also one from another node. */
+export function isNotStarted(error: unknown): boolean {
+  return isQuorateError(error) && error.details?.['notStarted'] === true;
+}
+
+/** Whether a call failed before it left this node. Everything that a peer answers has a content type. */
+function wasNeverSent({ cause }: QuorateError): boolean {
+  const error = cause as ServiceError | undefined;
+  return error?.metadata?.get('content-type').length === 0 && provesNotExecuted(error);
 }
 
 /** Clients of the other group members, over gRPC; one persistent connection to each. */
@@ -255,6 +280,33 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     );
   }
 
+  /**
+   * Like `relay`, for a command that this node cannot run because it lacks the database.
+   * @throws QuorateError a `notStartedError`, or that of the command
+   */
+  async route(member: GroupMember, request: Omit<RelayRequest, 'member'>, signal: AbortSignal): Promise<RelayResponse> {
+    let hasLoggedIn = false;
+    const start: StartCall<MembershipClient, RelayResponse> = (client, metadata, options) => (callback) => {
+      hasLoggedIn = true;
+      return client.relay({ ...request, member: member.nodeId }, metadata, options, callback);
+    };
+    try {
+      return await this.#call(member, routedCommandTimeoutMs, start, signal);
+    } catch (thrown) {
+      const error = asQuorateError(thrown);
+      throw !hasLoggedIn || wasNeverSent(error) ? notStartedError(error.message, error) : error;
+    }
+  }
+
+  /** Asks the primary of `systemdb` to remove the grants on a deleted database. */
+  async forgetDatabase(primary: GroupMember, database: string): Promise<void> {
+    await this.#call<unknown>(
+      primary,
+      commandTimeoutMs,
+      (client, metadata, options) => (callback) => client.forgetDatabase({ database }, metadata, options, callback),
+    );
+  }
+
   async #callGroupsService<Response>(member: GroupMember, start: StartCall<GroupsClient, Response>): Promise<Response> {
     return await this.#call<Response>(member, commandTimeoutMs, (_client, metadata, options) =>
       start(this.#connection(member).groups, metadata, options),
@@ -265,6 +317,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     member: NodeContact,
     limitMs: number,
     start: StartCall<MembershipClient, Response>,
+    signal?: AbortSignal,
   ): Promise<Response> {
     // The upstream only serves to log in to the node, so it names no database.
     const upstream = this.upstream(member, '');
@@ -273,7 +326,7 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     metadata.set('authorization', `Bearer ${token}`);
     const { client } = this.#connection(member);
     try {
-      return await unary<Response>(start(client, metadata, { deadline: this.#clock.nowMs() + limitMs }));
+      return await unary<Response>(start(client, metadata, { deadline: this.#clock.nowMs() + limitMs }), { signal });
     } catch (error) {
       if (!isConnected(client)) {
         this.#disconnect(member.nodeId, client);

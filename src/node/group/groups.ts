@@ -32,6 +32,7 @@ import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { Placement, type PlacementResources } from '../placement/placement.ts';
 import { belongsOnEveryNode, releaseDeletedCopies, releaseOf } from '../placement/placement-rules.ts';
+import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, GroupAdministration } from './group-administration.ts';
 import { emptyChangeRequest, emptyGroupConfig, inheritedConfig, newGroupConfig } from './group-changes.ts';
@@ -75,6 +76,8 @@ export interface GroupsOptions {
   readonly onPrimary: (database: string) => void;
   /** Called when this node has deleted its copy of a database that was deleted on all members. */
   readonly onDeleted: (database: string) => Promise<void>;
+  /** Called when a database has moved to other nodes, before this node waits for those who still use its copy. */
+  readonly onReleased?: (database: string) => void;
 }
 
 interface LeaveOptions {
@@ -114,6 +117,8 @@ export class Groups implements AsyncDisposable {
 
   /** Spreads databases over the nodes of a cluster. */
   readonly placement: Placement | undefined;
+  /** Gives the backup targets of a database to the nodes to which it moves. */
+  readonly backupSettings: SharedBackupSettings;
   /** Throttles the writes to all databases of groups, so that overload does not delay the renewal of leases. */
   readonly pacer: WritePacer;
   /** Group commands from users. */
@@ -135,6 +140,7 @@ export class Groups implements AsyncDisposable {
       hasBusyWriter: () => options.threads.hasBusyWriter,
       onGroupsChanged: (change) => {
         this.placement?.onGroupsChanged(change.databases);
+        this.backupSettings.synchronize(change.databases);
         this.#reconciler.onGroupsChanged(change);
         this.#rememberConfigs(change.databases);
       },
@@ -154,6 +160,7 @@ export class Groups implements AsyncDisposable {
       this.#leftBehindWrites = new LeftBehindWrites({ ...options, map: this.#coordination.map });
     }
     this.placement = options.placement && this.#newPlacement(options.placement);
+    this.backupSettings = new SharedBackupSettings({ ...options, groups: this });
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#localMemberOf(database);
@@ -302,6 +309,7 @@ export class Groups implements AsyncDisposable {
       membership.onDatabaseOpened();
       membership.leader && this.#events.onLeaderChanged(name, membership.leader);
       this.#reconciler.prioritize(name);
+      this.backupSettings.synchronize([name]);
     }
   }
 
@@ -537,7 +545,10 @@ export class Groups implements AsyncDisposable {
         hint: `Create it on another member of the group ${systemDatabaseName}.`,
       });
     }
-    const template = { ...systemGroup, ...this.placement?.placeNewDatabase(systemGroup, { name, rule }) };
+    // The map has new settings before the membership does, and a rule is ignored without them.
+    const { clusterPlacement } = this.placement?.cluster.systemGroup ?? systemGroup;
+    const placed = this.placement?.placeNewDatabase({ ...systemGroup, clusterPlacement }, { name, rule });
+    const template = { ...systemGroup, ...placed };
     await this.#createAndLead(inheritedConfig(template, own, database, name));
     await awaitMajority(runtime, template, () => {
       const { config } = this.find(name) ?? {};
@@ -628,6 +639,7 @@ export class Groups implements AsyncDisposable {
     const isReleased = releaseOf(membership.config, identity.nodeId) !== undefined;
     if (isReleased) {
       // New requests go to the members already.
+      this.#options.onReleased?.(name);
       await holdsInTime(runtime, releasePolling, () => this.#isDisposed || databases.find(name)?.isInUse !== true);
       if (this.#isDisposed) {
         return;
@@ -708,6 +720,16 @@ export class Groups implements AsyncDisposable {
       });
     }
     return await this.#options.peers.relay(member, request);
+  }
+
+  /** The calls with which this node works on databases that only other nodes have. */
+  get peers(): Pick<GrpcGroupPeers, 'route' | 'forgetDatabase' | 'upstream'> {
+    return this.#options.peers;
+  }
+
+  /** The entries of a group in the coordinator. What is read through it also updates the map of this node. */
+  storeOf(database: string): GroupStore {
+    return this.#coordination.storeOf(database);
   }
 
   get coordinator(): CoordinatorClient {

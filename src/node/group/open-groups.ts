@@ -28,6 +28,7 @@ export interface OpenGroupsOptions {
   readonly onPrimary: (database: string) => void;
   readonly onRole: ((event: RoleEvent) => void) | undefined;
   readonly onDeleted: GroupsOptions['onDeleted'];
+  readonly onReleased: (database: string) => void;
   /** For the coordinator `managed`. */
   readonly etcd: ManagedEtcd | undefined;
   readonly managedDirectory: GroupsOptions['managedDirectory'];

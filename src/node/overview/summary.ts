@@ -24,6 +24,7 @@ import { severities } from './condition.ts';
 import { findingOf } from './findings.ts';
 import { copiesByDatabase, type NodeView } from './node-views.ts';
 import { assessCluster, type ClusterDescription, type RatedDatabase } from './prediction.ts';
+import { type RemoteDatabase, remoteDatabases, remoteSummary } from './remote-summaries.ts';
 import { roleText } from './status-words.ts';
 import { versionProblems } from './version-problems.ts';
 
@@ -51,6 +52,8 @@ interface Survey extends ClusterDescription {
 interface CachedSurvey extends Survey {
   /** The unfiltered report, which is computed once for all super-admins. */
   readonly report: Report;
+  /** The databases that only other nodes have, by name. */
+  readonly remote: readonly RemoteDatabase[];
   readonly freshUntilMs: number;
 }
 
@@ -85,21 +88,27 @@ export class Summaries {
     const { nodeName, nodeId, version } = survey.status;
     const freshMs = Math.max(0, Math.ceil(survey.freshUntilMs - this.#node.runtime.clock.monotonicMs()));
     const { outlook, problems, nodes, counts, copies, rated } = report;
-    const found = rated.filter(({ status }) => status.database.includes(request.search.trim().toLowerCase()));
-    const listed = sortDatabases(found, request.sort).slice(0, Math.min(request.limit || defaultLimit, maxLimit));
+    const search = request.search.trim().toLowerCase();
+    const remote = survey.remote.filter(({ database }) => identity.may(database, 'read'));
+    const found = rated.filter(({ status }) => status.database.includes(search));
+    const foundRemote = remote.filter(({ database }) => database.includes(search));
+    const listed = firstRows(found, foundRemote, request);
     return {
       nodeName,
       nodeId,
       version,
       user: identity.user,
       sysadmin: identity.isSysadmin,
-      counts,
+      counts: withRemoteCounts(counts, remote),
       freshMs,
       outlook: [...outlook],
       problems: [...problems],
       nodes: [...nodes],
-      found: found.length,
-      databases: listed.map((one) => databaseSummary(one, copies, identity)),
+      found: found.length + foundRemote.length,
+      databases: listed.map((one) => ({
+        ...('status' in one ? databaseSummary(one, copies) : remoteSummary(this.#node, one)),
+        permission: highestPermission(identity, nameOf(one)),
+      })),
     };
   }
 
@@ -132,9 +141,10 @@ export class Summaries {
       vitals: this.#vitals(status),
     };
     const report = reportOf(survey);
+    const remote = remoteDatabases(this.#node);
     const { user, system } = process.threadCpuUsage(start);
     const ttlMs = Math.max(minTtlMs, (ttlPerCpuTime * (user + system)) / microsecondsPerMs);
-    this.#cachedSurvey = { ...survey, report, freshUntilMs: runtime.clock.monotonicMs() + ttlMs };
+    this.#cachedSurvey = { ...survey, report, remote, freshUntilMs: runtime.clock.monotonicMs() + ttlMs };
     return this.#cachedSurvey;
   }
 
@@ -223,6 +233,16 @@ function countsOf(rated: readonly RatedDatabase[]): DatabaseCounts {
   };
 }
 
+function withRemoteCounts(counts: DatabaseCounts, remote: readonly RemoteDatabase[]): DatabaseCounts {
+  const count = (severity: number) => remote.filter(({ condition }) => condition.severity === severity).length;
+  return {
+    ...counts,
+    all: counts.all + remote.length,
+    broken: counts.broken + count(severities.broken),
+    atRisk: counts.atRisk + count(severities.atRisk),
+  };
+}
+
 function sizeOf({ status }: RatedDatabase): number {
   return status.storage?.databaseSizeBytes ?? 0;
 }
@@ -245,7 +265,32 @@ function sortDatabases(rated: readonly RatedDatabase[], order: string): readonly
   }
 }
 
-function databaseSummary(one: RatedDatabase, copies: Report['copies'], identity: Identity): DatabaseSummary {
+type Row = RatedDatabase | RemoteDatabase;
+
+function nameOf(row: Row): string {
+  return 'status' in row ? row.status.database : row.database;
+}
+
+/** The databases that an answer lists. Those on other nodes come last in an order by size or lag, which this node does not know. */
+function firstRows(local: readonly RatedDatabase[], remote: readonly RemoteDatabase[], request: SummaryRequest): Row[] {
+  const { sort } = request;
+  const limit = Math.min(request.limit || defaultLimit, maxLimit);
+  const firstLocal = sortDatabases(local, sort).slice(0, limit);
+  if (remote.length === 0 || sort === 'size' || sort === 'lag') {
+    return [...firstLocal, ...remote.slice(0, limit - firstLocal.length)];
+  }
+  const compare: (a: Row, b: Row) => number =
+    sort === 'name'
+      ? (a, b) => (nameOf(a) < nameOf(b) ? -1 : 1)
+      : (a, b) => b.condition.severity - a.condition.severity;
+  return [...firstLocal, ...remote].sort(compare).slice(0, limit);
+}
+
+function highestPermission(identity: Identity, database: string): string {
+  return (['admin', 'write'] as const).find((permission) => identity.may(database, permission)) ?? 'read';
+}
+
+function databaseSummary(one: RatedDatabase, copies: Report['copies']): Omit<DatabaseSummary, 'permission'> {
   const { status, condition, group } = one;
   const { database, state, logSizeBytes, backups } = status;
   // A backup is `standby` if another member of the group uploads it. Its exposure is the age of the oldest transaction that it lacks.
@@ -257,7 +302,6 @@ function databaseSummary(one: RatedDatabase, copies: Report['copies'], identity:
     logSizeBytes,
     condition: findingOf(condition),
     grouped: group !== undefined,
-    permission: (['admin', 'write'] as const).find((permission) => identity.may(database, permission)) ?? 'read',
     sizeBytes: sizeOf(one),
     lagTransactions: lagOf(one),
     backupExposureMs:

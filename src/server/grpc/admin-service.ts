@@ -1,12 +1,15 @@
 import { QuorateError } from '../../errors/interface.ts';
 import {
+  awaitCurrentTemplate,
   createFromTemplate,
   everyDatabase,
+  requestedRule,
   Summaries,
   systemDatabaseName,
+  visibleClusterStatus,
   visibleStatus,
 } from '../../node/interface.ts';
-import type { AdminServer } from '../../proto/interface.ts';
+import type { AdminServer, CreateDatabaseRequest, UpdateDatabaseRequest } from '../../proto/interface.ts';
 import { createInGroup, deleteEverywhere, followRequestOf } from './grouped-databases.ts';
 import { exportDatabase, importDatabase, UserTurns } from './import-export.ts';
 import { replicaUser } from './replication-service.ts';
@@ -49,8 +52,9 @@ export function adminService(context: RpcContext): AdminMethods {
       );
     },
     status: {
-      may: anyUser,
-      run: ({ database }, { identity }) => visibleStatus(node, identity, database),
+      may: (identity, { database }) => (database === '' ? undefined : identity.require(database, 'read')),
+      run: ({ database, everywhere }, { identity }) =>
+        everywhere && database === '' ? visibleClusterStatus(node, identity) : visibleStatus(node, identity, database),
     },
     summary: { may: anyUser, run: (request, { identity }) => summaries.summary(identity, request) },
     // Polled by servers that follow this one.
@@ -123,16 +127,7 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
         }
       },
       audit: 'database.create',
-      async run(request) {
-        const { database, template } = request;
-        const follow = followRequestOf(request);
-        await createInGroup(context, database, async () => {
-          await (template === undefined
-            ? databases.create(database, follow)
-            : createFromTemplate(node, database, template, follow));
-        });
-        return node.databaseStatus(database);
-      },
+      run: (request) => statusAfter(context, request.database, createDatabase(context, request)),
     },
     updateDatabase: {
       may(identity, { database, backupTo }) {
@@ -144,6 +139,7 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
       },
       audit: 'database.update',
       async run(request) {
+        await shareBackupTargets(context, request);
         await databases.update(request);
         if (request.database === systemDatabaseName) {
           await security.publishKeys();
@@ -172,4 +168,27 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
       run: async ({ database }) => ({ pending: [...(await deleteEverywhere(context, database))] }),
     },
   };
+}
+
+async function createDatabase(context: RpcContext, request: CreateDatabaseRequest): Promise<void> {
+  const { node } = context;
+  const { database, template } = request;
+  const follow = followRequestOf(request);
+  const create = async () => {
+    if (template === undefined) {
+      await node.databases.create(database, follow);
+    } else {
+      await awaitCurrentTemplate(node, template);
+      await createFromTemplate(node, database, template, follow);
+    }
+  };
+  await createInGroup(context, database, create, await requestedRule(node, request));
+}
+
+/** In a cluster that moves databases, new backup targets apply to all copies, also to later ones. */
+async function shareBackupTargets({ node }: RpcContext, { database, backupTo }: UpdateDatabaseRequest): Promise<void> {
+  if (backupTo !== undefined && node.groups?.placement?.isEnabled) {
+    await node.backups.validateTargets(backupTo);
+    await node.groups.backupSettings.share(database, backupTo);
+  }
 }

@@ -1,23 +1,34 @@
-import { compareRows, LocalArchive, LocalRestorer, snapshotOnPrimary } from '../../node/interface.ts';
-import type { BackupsServer } from '../../proto/interface.ts';
+import type { PlacementRule } from '../../cluster/interface.ts';
+import {
+  checkNewDatabase,
+  compareRows,
+  LocalArchive,
+  LocalRestorer,
+  refuseRemoteDatabase,
+  snapshotOnPrimary,
+} from '../../node/interface.ts';
+import type { BackupsServer, RestoreRequest } from '../../proto/interface.ts';
 import { createInGroup } from './grouped-databases.ts';
 import { type Methods, type RpcContext, sysadminOnly } from './rpc.ts';
 
 /** The Backups service: what can be restored, and restores. */
 export function backupsService(context: RpcContext): Methods<BackupsServer> {
   const { backups, backupTester, backupPeers, databases } = context.node;
-  const archive = new LocalArchive(backups, { targetsOf: (name) => databases.find(name)?.settings?.backupTo });
-  const create = async (name: string, restore: () => Promise<void>) => {
-    await context.node.groups?.checkCanCreateGroup(name);
-    await createInGroup(context, name, restore);
-  };
-  const restorer = new LocalRestorer({ archive, node: context.node, create, participatesInGroups: true });
+  const targetsOf = (name: string) =>
+    databases.find(name)?.settings?.backupTo ?? context.node.groups?.backupSettings.targetsOf(name);
+  const archive = new LocalArchive(backups, { targetsOf });
   const may = sysadminOnly;
   return {
     list: { may, run: (request) => archive.list(request) },
     log: { may, stream: (request, send, { signal }) => archive.log(request, send, signal) },
     verify: { may, stream: (request, send, { signal }) => archive.verify(request, send, signal) },
-    test: { may, stream: ({ database }, send, { signal }) => backupTester.test(database, send, signal) },
+    test: {
+      may,
+      async stream({ database }, send, { signal }) {
+        await (database && refuseRemoteDatabase(context.node, database));
+        await backupTester.test(database, send, signal);
+      },
+    },
     snapshot: {
       may,
       audit: 'backup.snapshot',
@@ -41,8 +52,48 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
     restore: {
       may,
       audit: 'database.restore',
-      stream: (request, send, { signal }) => restorer.restore(request, send, signal),
+      async stream(request, send, { signal }) {
+        const { newName, rule } = await placeRestore(context, request);
+        const create = async (name: string, restore: () => Promise<void>) => {
+          await context.node.groups?.checkCanCreateGroup(name);
+          await createInGroup(context, name, restore, rule);
+        };
+        const restorer = new LocalRestorer({ archive, node: context.node, create, participatesInGroups: true });
+        await restorer.restore({ ...request, newName }, send, signal);
+      },
     },
-    compareRows: { may, stream: (request, send, { signal }) => compareRows(context.node, request, send, signal) },
+    compareRows: {
+      may,
+      async stream(request, send, { signal }) {
+        await refuseRemoteDatabase(context.node, request.database);
+        await compareRows(context.node, request, send, signal);
+      },
+    },
   };
+}
+
+/**
+ * The name and the rule of a restored database. In a cluster that spreads its databases, the original may be on other nodes. A restored
+ * copy has the same data, so it keeps the zones of the original.
+ * @throws QuorateError DATABASE_EXISTS; WRONG_ROLE or INVALID_ARGUMENT if the restore must run on another node
+ */
+async function placeRestore(
+  { node }: RpcContext,
+  { database, newName, replace }: RestoreRequest,
+): Promise<{ readonly newName: string; readonly rule?: PlacementRule | undefined }> {
+  const placement = node.groups?.placement;
+  if (!placement?.isEnabled) {
+    return { newName };
+  }
+  const isElsewhere = (await placement.locate(database)) !== undefined;
+  const name = newName || (isElsewhere || node.databases.has(database) ? `${database}-restored` : database);
+  const original = placement.cluster.groupOf(database)?.config.placement;
+  const rule = original?.zones && { zones: original.zones, copies: original.copies };
+  if (replace) {
+    await refuseRemoteDatabase(node, name);
+  }
+  if (!node.databases.has(name)) {
+    await checkNewDatabase(node, name, rule);
+  }
+  return { newName: name, rule };
 }

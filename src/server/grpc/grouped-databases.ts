@@ -1,4 +1,13 @@
-import { type FollowRequest, type Node, requireJoined } from '../../node/interface.ts';
+import type { PlacementRule } from '../../cluster/interface.ts';
+import { isQuorateError } from '../../errors/interface.ts';
+import {
+  checkNewDatabase,
+  deleteUnreachableDatabase,
+  type FollowRequest,
+  forgetGrantsInCluster,
+  type Node,
+  requireJoined,
+} from '../../node/interface.ts';
 import type { CreateDatabaseRequest } from '../../proto/interface.ts';
 
 interface Context {
@@ -6,24 +15,34 @@ interface Context {
 }
 
 /** Creates a database, and its group if there is one for all databases. A crash leaves both or nothing. */
-export async function createInGroup(context: Context, name: string, create: () => Promise<void>): Promise<void> {
+export async function createInGroup(
+  context: Context,
+  name: string,
+  create: () => Promise<void>,
+  rule?: PlacementRule,
+): Promise<void> {
   const { node } = context;
   requireJoined(node);
+  await checkNewDatabase(node, name, rule);
   const createAll = async () => {
     await create();
-    await includeInGroup(context, name);
+    await includeInGroup(context, name, rule);
   };
   const { databases, groups } = node;
   await (groups === undefined ? createAll() : databases.createWithCrashMarker(name, createAll));
 }
 
 /** Adds a new database to a group if there is one for all databases; deletes the database if that fails. */
-export async function includeInGroup({ node }: Context, name: string): Promise<void> {
+export async function includeInGroup({ node }: Context, name: string, rule?: PlacementRule): Promise<void> {
   try {
-    await node.groups?.createInheritedGroup(name);
+    await node.groups?.createInheritedGroup(name, rule);
   } catch (error) {
     if (!node.databases.isInGroup(name)) {
       await node.databases.delete(name);
+    }
+    if (isQuorateError(error) && error.code === 'GROUP_EXISTS' && !node.databases.has(name)) {
+      // Another node has created the same name meanwhile, which this reports as DATABASE_EXISTS.
+      await checkNewDatabase(node, name, undefined);
     }
     throw error;
   }
@@ -38,7 +57,9 @@ export async function deleteEverywhere({ node }: Context, name: string): Promise
   databases.creations.requireNotRunning(name);
   // A member may lack the database, but not the group.
   if (groups !== undefined && (!databases.has(name) || databases.isInGroup(name))) {
-    return await groups.delete(name);
+    const pending = (await deleteUnreachableDatabase(node, name)) ?? (await groups.delete(name));
+    await forgetGrantsInCluster(node, name);
+    return pending;
   }
   await databases.delete(name);
   await security.forgetDatabase(name);

@@ -1,5 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { checkNodeId, everyDatabase, toWirePosition } from '../../node/interface.ts';
+import { checkNodeId, everyDatabase, forgetGrantsAsPrimary, toWirePosition } from '../../node/interface.ts';
 import type { ChangeGroupRequest, GroupsServer, MembershipServer } from '../../proto/interface.ts';
 import { type Methods, onDatabase, type RpcContext, sysadminOnly } from './rpc.ts';
 
@@ -90,6 +90,13 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
           ? { unshared: undefined }
           : node.requireGroups().surveyor.reportFor(unsharedWith)),
       }),
+    },
+    forgetDatabase: {
+      may,
+      async run({ database }) {
+        await forgetGrantsAsPrimary(node, database);
+        return {};
+      },
     },
     inventory: { may, run: (request) => node.requirePlacement().inventory(request) },
     promise: {

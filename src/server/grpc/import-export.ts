@@ -1,5 +1,13 @@
-import { QuorateError } from '../../errors/interface.ts';
-import { type Node, SerialQueue } from '../../node/interface.ts';
+import type { GroupMember } from '../../cluster/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import {
+  checkNewDatabase,
+  type Node,
+  noCopyAnswersError,
+  refuseRemoteDatabase,
+  requestedRule,
+  SerialQueue,
+} from '../../node/interface.ts';
 import type {
   AdminServer,
   CreateDatabaseRequest,
@@ -56,11 +64,33 @@ export async function runImport(
     return await runAs(context, importAccess, { identity, address, request }, async () => {
       const { database } = request;
       const fill = async () => void (await node.databases.import(database, followRequestOf(request), workPath));
-      await (node.databases.has(database) ? fill() : createInGroup(context, database, fill));
+      await (node.databases.has(database)
+        ? fill()
+        : createInGroup(context, database, fill, await requestedRule(node, request)));
       return node.databaseStatus(database);
     });
   } finally {
     removeDatabaseFile(workPath);
+  }
+}
+
+/** Checks the name and the zones of an import before any of its bytes is stored. @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT … */
+async function checkImport(node: Node, request: CreateDatabaseRequest): Promise<void> {
+  const { database } = request;
+  await node.databases.checkImport(database);
+  const rule = await requestedRule(node, request);
+  if (!node.databases.has(database)) {
+    return await checkNewDatabase(node, database, rule);
+  }
+  await refuseRemoteDatabase(node, database);
+  if (rule !== undefined) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `database ${database} exists, so an import cannot set its copies or zones`,
+      {
+        hint: 'Omit them, or delete the empty database first.',
+      },
+    );
   }
 }
 
@@ -89,7 +119,7 @@ async function receive(
     for await (const { message } of messagesOf(upload)) {
       if (message?.$case === 'create' && create === undefined) {
         check(message.value);
-        await context.node.databases.checkImport(message.value.database);
+        await checkImport(context.node, message.value);
         create = message.value;
         file = context.node.runtime.files.openSync(workPath, 'create');
       } else if (message?.$case === 'chunk' && file !== undefined) {
@@ -119,6 +149,12 @@ export function exportDatabase({ node }: RpcContext): Methods<AdminServer, 'logi
     may: onDatabase('admin'),
     audit: 'database.export',
     async stream({ database }, send, { identity, signal }) {
+      const members = await node.groups?.placement?.locate(database);
+      if (members !== undefined) {
+        const relayExport = () => exportFromMember(node, { database, members }, send, signal);
+        // The other node sees all relayed exports as those of one user, so a user must not queue several there.
+        return await (identity.isNode ? refuseRemoteDatabase(node, database) : turns.run(identity.user, relayExport));
+      }
       const workPath = node.newWorkPath();
       try {
         // Each user makes one file at a time, so that the next one starts only if there is still room for it.
@@ -135,6 +171,37 @@ export function exportDatabase({ node }: RpcContext): Methods<AdminServer, 'logi
       }
     },
   };
+}
+
+/** Passes on the export of the first member that begins one. @throws QuorateError UNAVAILABLE, and those of the export */
+async function exportFromMember(
+  node: Node,
+  { database, members }: { readonly database: string; readonly members: readonly GroupMember[] },
+  send: (chunk: FileChunk) => Promise<void>,
+  signal: AbortSignal,
+): Promise<void> {
+  const reasons: string[] = [];
+  for (const member of members) {
+    let hasSent = false;
+    try {
+      using client = (await node.upstreams.connectTo(node.requireGroups().peers.upstream(member, database))).client;
+      for await (const content of signal.aborted ? [] : client.exportDatabase(database)) {
+        if (signal.aborted) {
+          break;
+        }
+        hasSent = true;
+        await send({ content: Buffer.from(content) });
+      }
+      return;
+    } catch (thrown) {
+      const { code, message } = asQuorateError(thrown);
+      if (hasSent || !['UNAVAILABLE', 'UNAUTHENTICATED', 'WRONG_ROLE'].includes(code)) {
+        throw thrown;
+      }
+      reasons.push(`${member.name}: ${message}`);
+    }
+  }
+  throw noCopyAnswersError(database, reasons);
 }
 
 async function sendFile(

@@ -1,13 +1,19 @@
+import type { GroupMember } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { checkNodeId } from '../../node/interface.ts';
+import { checkNodeId, notStartedError, systemDatabaseName } from '../../node/interface.ts';
 import {
   ActivityService,
   AdminService,
   BackupsService,
   GroupsService,
+  MultiService,
+  PublicationsService,
+  RecoveryService,
   type RelayRequest,
   type RelayResponse,
+  type RelayRouting,
   UsersService,
+  VerificationService,
 } from '../../proto/interface.ts';
 import { type Caller, type Operation, perform, type RpcContext, sysadminOnly } from './rpc.ts';
 
@@ -17,8 +23,15 @@ const definitions = {
   admin: AdminService,
   backups: BackupsService,
   groups: GroupsService,
+  multi: MultiService,
+  publications: PublicationsService,
+  recovery: RecoveryService,
   users: UsersService,
+  verification: VerificationService,
 } as const;
+
+/** Milliseconds for which a node waits until it has the users and grants that the relaying node has. */
+const usersWaitMs = 2_000;
 
 interface Definition {
   readonly requestSerialize: (message: object) => Buffer;
@@ -53,13 +66,46 @@ export async function relay(
   { identity, address }: Pick<Caller, 'identity' | 'address'>,
 ): Promise<object> {
   const { requestSerialize, responseDeserialize } = definitionOf(service, method);
-  const user = node.security.relayedUser(identity);
+  const user = node.security.relayedUser(identity, { readsScopes: node.groups?.placement?.isEnabled === true });
   const call = { service, method, request: requestSerialize(request), user, address };
   const { response } = await node
     .requireGroups()
     .relay(nodeId, call)
     .catch((error: unknown) => refuse(error));
   return responseDeserialize(response);
+}
+
+/**
+ * Like `relay`, to a member that this node has chosen because it lacks the database. It waits for as long as the caller does.
+ * @throws QuorateError a `notStartedError` if another member may be tried; those of the method
+ */
+export async function relayToMember(
+  { node }: RpcContext,
+  member: GroupMember,
+  { service, method, request }: Omit<Relayed, 'nodeId'>,
+  { identity, address, signal }: Caller,
+): Promise<object> {
+  const { requestSerialize, responseDeserialize } = definitionOf(service, method);
+  const user = node.security.relayedUser(identity, { readsScopes: true });
+  const routing = { usersTxId: node.databases.find(systemDatabaseName)?.openDatabase?.positions().applied ?? 0 };
+  const call = { service, method, request: requestSerialize(request), user, address, routing };
+  const { response } = await node.requireGroups().peers.route(member, call, signal).catch(refuse);
+  return responseDeserialize(response);
+}
+
+/** @throws QuorateError a `notStartedError` if this node has no complete copy of the database, or is starting or stopping */
+async function acceptRouted({ node }: RpcContext, { usersTxId }: RelayRouting, database: string): Promise<void> {
+  // A node that lags for longer decides with the users that it has, as it does for its own callers.
+  await node.databases
+    .find(systemDatabaseName)
+    ?.openDatabase?.waitFor(usersTxId, usersWaitMs)
+    .catch(() => {});
+  if (!node.isReady) {
+    throw notStartedError('it is starting or stopping');
+  }
+  if (database !== '' && (await node.groups?.placement?.locate(database)) !== undefined) {
+    throw notStartedError(`it has no copy of ${database}`);
+  }
 }
 
 /** That the other node does not accept this one must not look like an invalid token of the user. */
@@ -75,20 +121,18 @@ export function relayedMethod(context: RpcContext, services: object): Operation<
   const { node } = context;
   return {
     may: sysadminOnly,
-    async run({ member, service, method, request, user, address }, { signal }) {
+    async run({ member, service, method, request, user, address, routing }, { signal }) {
       checkNodeId(member, node.identity.nodeId);
       const { requestDeserialize, responseSerialize } = definitionOf(service, method);
       const operation = (services as Record<string, Record<string, object>>)[service]?.[method] ?? {};
       if (user === undefined || !('run' in operation)) {
         throw new QuorateError('PROTOCOL_ERROR', `${service}/${method} cannot be relayed`);
       }
-      const caller = { identity: node.security.identityOfRelayedUser(user), address, signal };
-      const answer = await perform(
-        context,
-        operation as Operation<object, object>,
-        requestDeserialize(request),
-        caller,
-      );
+      const relayed = operation as Operation<object, object>;
+      const message = requestDeserialize(request);
+      await (routing && acceptRouted(context, routing, relayed.neededDatabase?.(message) ?? ''));
+      const caller = { identity: node.security.identityOfRelayedUser(user), address, signal, isFinalNode: true };
+      const answer = await perform(context, relayed, message, caller);
       return { response: responseSerialize(answer) };
     },
   };

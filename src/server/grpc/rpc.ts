@@ -55,6 +55,8 @@ export interface Caller {
   readonly port?: number;
   /** Aborts when the caller disconnects or its deadline passes. */
   readonly signal: AbortSignal;
+  /** Whether this node must answer itself: another node has passed the request on, or the user has named this one. */
+  readonly isFinalNode?: boolean;
 }
 
 /** Who may call a method, and whether that is audited. */
@@ -70,6 +72,10 @@ export interface Operation<Request, Response> extends Access<Request> {
   run(request: Request, caller: Caller): Promise<Response> | Response;
   /** Returns the name of the database for spans; absent if the method is not traced. */
   tracedDatabase?(request: Request): string;
+  /** Runs the method on another node if this one lacks its database, and returns the answer; undefined to run it here. */
+  passOn?(request: Request, caller: Caller): Promise<Response | undefined>;
+  /** Returns the database that a node must have to run a request that was passed on; empty for none. */
+  neededDatabase?(request: Request): string;
 }
 
 /** A method that answers with a stream of messages. */
@@ -140,14 +146,21 @@ export async function runAs<Request, Result>(
     : await context.node.security.audit.run({ action: audit, user, tokenId, address, request, isUnlimited }, checked);
 }
 
-/** Runs a method for a caller. @throws QuorateError PERMISSION_DENIED, and those of the method */
+/**
+ * Runs a method for a caller, here or on a node that has its database. The node that runs it also audits it.
+ * @throws QuorateError PERMISSION_DENIED, and those of the method
+ */
 export function perform<Request, Response>(
   context: RpcContext,
   operation: Operation<Request, Response>,
   request: Request,
   caller: Caller,
 ): Promise<Response> {
-  return runAs(context, operation, { ...caller, request }, () => operation.run(request, caller));
+  const runHere = () => runAs(context, operation, { ...caller, request }, () => operation.run(request, caller));
+  if (operation.passOn === undefined || caller.isFinalNode || caller.identity.isNode) {
+    return runHere();
+  }
+  return operation.passOn(request, caller).then((answer) => answer ?? runHere());
 }
 
 /** Waits for a change of a database, and returns its status. */

@@ -15,6 +15,7 @@ import {
 import { activityService } from './activity-service.ts';
 import { adminService } from './admin-service.ts';
 import { backupsService } from './backups-service.ts';
+import { withRouting } from './command-routing.ts';
 import { groupsService, membershipService } from './groups-service.ts';
 import { multiService } from './multi-service.ts';
 import { nodesService } from './nodes-service.ts';
@@ -31,7 +32,7 @@ import { verificationService } from './verification-service.ts';
 export type NodeServices = ReturnType<typeof nodeServices>;
 
 export function nodeServices(context: RpcContext) {
-  const services = {
+  const services = withRouting(context, {
     activity: activityService(context),
     admin: adminService(context),
     backups: backupsService(context),
@@ -45,7 +46,7 @@ export function nodeServices(context: RpcContext) {
     replication: replicationService(context),
     users: usersService(context),
     verification: verificationService(context),
-  };
+  });
   return { ...services, membership: { ...services.membership, relay: relayedMethod(context, services) } };
 }
 

@@ -107,7 +107,10 @@ export async function operationAnswer(
     const message = messageOf(request, body);
     const nodeId = new URLSearchParams(httpRequest.url?.split('?')[1]).get('node') ?? '';
     const answer = await (nodeId === '' || nodeId === context.node.identity.nodeId
-      ? perform(context, methods[method] as Operation<object, object>, message, caller)
+      ? perform(context, methods[method] as Operation<object, object>, message, {
+          ...caller,
+          isFinalNode: nodeId !== '',
+        })
       : relay(context, { nodeId, service, method, request: message }, caller));
     return json(200, withHexBytes(shownAs.get(type)?.(answer as never) ?? answer));
   } catch (error) {

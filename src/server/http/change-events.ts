@@ -4,6 +4,7 @@ import type { ChangeMessage } from '../../changes/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { openChangeStream, type SubscriptionRequest, storeConsumerPosition } from '../../node/interface.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
+import { membersForChanges, proxyEvents } from './change-proxy.ts';
 import { anyOrigin, authenticateRequest, type JsonObject, requesterOf, sendJson, textOf } from './http-messages.ts';
 
 /** Without buffering in proxies such as nginx, which would delay changes. */
@@ -27,6 +28,11 @@ export async function answerChanges(
   const identity = authenticateRequest(context, request);
   context.unread.admit(identity.user);
   const { database, request: wanted, isCloudEvents } = changeQuery(request);
+  const members = await membersForChanges(context.node, database, identity, request);
+  if (members !== undefined) {
+    const { authorization = '' } = request.headers;
+    return await proxyEvents({ node: context.node, database, members, request, authorization }, response);
+  }
   if (request.method === 'POST') {
     await storeConsumerPosition(context.node, database, identity, wanted);
     sendJson(response, 200, '{}');

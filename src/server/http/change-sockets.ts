@@ -8,6 +8,7 @@ import { type ChangeSubscription, openChangeStream, unauthenticatedTimeoutMs } f
 import { inTime } from '../../runtime/interface.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import { changeQuery, cloudEvent } from './change-events.ts';
+import { membersForChanges, proxySocket } from './change-proxy.ts';
 import { objectOf, originOf, parseJson, textOf } from './http-messages.ts';
 
 /** Maximum size of a message from a client in bytes: a token of a row with a long key is the largest. */
@@ -55,6 +56,10 @@ export class ChangeSockets {
     const identity = node.authenticator.authenticate(authorization, undefined, originOf(request));
     peers.markAuthenticated(request.socket);
     unread.admit(identity.user);
+    const members = await membersForChanges(node, database, identity, request);
+    if (members !== undefined) {
+      return await proxySocket({ node, database, members, request, authorization }, client);
+    }
     await using subscription = await openChangeStream(node, database, identity, wanted);
     if (client.readyState !== client.OPEN) {
       // The client has disconnected meanwhile.

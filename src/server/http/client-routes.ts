@@ -8,12 +8,21 @@ import {
   refuseSystemDatabase,
   unauthenticatedTimeoutMs,
 } from '../../node/interface.ts';
-import type { ImportDatabaseRequest } from '../../proto/interface.ts';
+import type { CreateDatabaseRequest, ImportDatabaseRequest } from '../../proto/interface.ts';
 import { runImport } from '../grpc/import-export.ts';
 import { type Caller, perform } from '../grpc/rpc.ts';
 import { type Answer, json } from './answer.ts';
 import type { HttpContext } from './http-context.ts';
-import { authenticateRequest, isAbsent, malformed, objectOf, readJson, textOf } from './http-messages.ts';
+import {
+  authenticateRequest,
+  isAbsent,
+  type JsonObject,
+  listOf,
+  malformed,
+  objectOf,
+  readJson,
+  textOf,
+} from './http-messages.ts';
 
 /** Maximum size of a request in bytes. */
 const maxBodyBytes = 16 * 1024;
@@ -63,10 +72,23 @@ export async function manageAnswer(
     await runImport(context, uploadOf(request, database), caller).catch(blameUpload);
     return json(200, { database });
   }
-  const { template } = objectOf(await readJson(request, maxBodyBytes), 'the body');
-  const creation = { database, role: '', template: isAbsent(template) ? undefined : textOf(template, 'template') };
+  const body = objectOf(await readJson(request, maxBodyBytes), 'the body');
+  const template = isAbsent(body.template) ? undefined : textOf(body.template, 'template');
+  const creation = { database, role: '', template, ...placementOf(body) };
   await perform(context, createDatabase, creation, caller);
   return json(200, { database });
+}
+
+/** Reads `copies` and `zones` of a request to create a database. @throws QuorateError PROTOCOL_ERROR */
+function placementOf({ copies, zones }: JsonObject): Pick<CreateDatabaseRequest, 'placement'> {
+  if (isAbsent(copies) && isAbsent(zones)) {
+    return {};
+  }
+  if (!isAbsent(copies) && !(Number.isSafeInteger(copies) && Number(copies) > 0)) {
+    return malformed('copies must be a positive integer');
+  }
+  const names = isAbsent(zones) ? [] : listOf(zones, 'zones').map((zone) => textOf(zone, 'a zone'));
+  return { placement: { database: '', copies: isAbsent(copies) ? undefined : Number(copies), zones: { names } } };
 }
 
 /** A damaged upload is a fault of the request, and nothing on the server needs a repair. */

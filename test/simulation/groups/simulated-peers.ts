@@ -125,6 +125,14 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     return Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'the simulation has no users to relay for'));
   }
 
+  route(): Promise<never> {
+    return this.relay();
+  }
+
+  forgetDatabase(): Promise<never> {
+    return this.relay();
+  }
+
   /** Queries and their answers can get lost, be very late, or arrive twice. */
   #query<T>({ host }: Address, handle: Handle<T>, limitMs = callLimitMs): Promise<T> {
     const to = this.#world.node(host);

@@ -23,6 +23,7 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import { ReplicaQuorum } from "./cluster.ts";
+import { DatabasePlacement } from "./placement.ts";
 import { NodeVersions } from "./replication.ts";
 
 /** Administration of a node: databases, their roles, status. */
@@ -76,6 +77,8 @@ export interface ForgetReplicaRequest {
 export interface StatusRequest {
   /** One database, or all when empty. */
   database: string;
+  /** With all databases: also those that only other nodes of the cluster have. They have the state "elsewhere", and only `nodes` is set. */
+  everywhere?: boolean | undefined;
 }
 
 export interface SummaryRequest {
@@ -319,7 +322,11 @@ export interface CreateDatabaseRequest {
     | AckSettings
     | undefined;
   /** Another database of the node whose content the new primary gets. Not for imports. */
-  template?: string | undefined;
+  template?:
+    | string
+    | undefined;
+  /** In a cluster: its own number of copies, and its zones. The other fields are ignored. */
+  placement?: DatabasePlacement | undefined;
 }
 
 /** Absent fields keep their value. */
@@ -419,7 +426,18 @@ export interface DatabaseStatus {
     | boolean
     | undefined;
   /** Only while copies of the database are known to differ. The primary knows of all of them. */
-  differences?: DifferenceStatus | undefined;
+  differences?:
+    | DifferenceStatus
+    | undefined;
+  /** Only with `StatusRequest.everywhere`, in a cluster that spreads its databases. */
+  nodes?: DatabaseNodes | undefined;
+}
+
+/** The nodes that have a complete copy of a database. */
+export interface DatabaseNodes {
+  names: string[];
+  /** The one that leads it, or did so last; empty if none has. */
+  primary: string;
 }
 
 export interface DifferenceStatus {
@@ -1215,13 +1233,16 @@ export const ForgetReplicaRequest: MessageFns<ForgetReplicaRequest> = {
 };
 
 function createBaseStatusRequest(): StatusRequest {
-  return { database: "" };
+  return { database: "", everywhere: undefined };
 }
 
 export const StatusRequest: MessageFns<StatusRequest> = {
   encode(message: StatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.database !== "") {
       writer.uint32(10).string(message.database);
+    }
+    if (message.everywhere !== undefined) {
+      writer.uint32(16).bool(message.everywhere);
     }
     return writer;
   },
@@ -1247,6 +1268,14 @@ export const StatusRequest: MessageFns<StatusRequest> = {
             message.database = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.everywhere = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1260,7 +1289,10 @@ export const StatusRequest: MessageFns<StatusRequest> = {
   },
 
   fromJSON(object: any): StatusRequest {
-    return { database: isSet(object.database) ? globalThis.String(object.database) : "" };
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      everywhere: isSet(object.everywhere) ? globalThis.Boolean(object.everywhere) : undefined,
+    };
   },
 };
 
@@ -3373,7 +3405,7 @@ export const AckSettings: MessageFns<AckSettings> = {
 };
 
 function createBaseCreateDatabaseRequest(): CreateDatabaseRequest {
-  return { database: "", role: "", replication: undefined, acks: undefined, template: undefined };
+  return { database: "", role: "", replication: undefined, acks: undefined, template: undefined, placement: undefined };
 }
 
 export const CreateDatabaseRequest: MessageFns<CreateDatabaseRequest> = {
@@ -3392,6 +3424,9 @@ export const CreateDatabaseRequest: MessageFns<CreateDatabaseRequest> = {
     }
     if (message.template !== undefined) {
       writer.uint32(42).string(message.template);
+    }
+    if (message.placement !== undefined) {
+      DatabasePlacement.encode(message.placement, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -3449,6 +3484,14 @@ export const CreateDatabaseRequest: MessageFns<CreateDatabaseRequest> = {
             message.template = reader.string();
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.placement = DatabasePlacement.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3468,6 +3511,7 @@ export const CreateDatabaseRequest: MessageFns<CreateDatabaseRequest> = {
       replication: isSet(object.replication) ? ReplicationSettings.fromJSON(object.replication) : undefined,
       acks: isSet(object.acks) ? AckSettings.fromJSON(object.acks) : undefined,
       template: isSet(object.template) ? globalThis.String(object.template) : undefined,
+      placement: isSet(object.placement) ? DatabasePlacement.fromJSON(object.placement) : undefined,
     };
   },
 };
@@ -3753,6 +3797,7 @@ function createBaseDatabaseStatus(): DatabaseStatus {
     otherPrimary: undefined,
     inGroup: undefined,
     differences: undefined,
+    nodes: undefined,
   };
 }
 
@@ -3844,6 +3889,9 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
     }
     if (message.differences !== undefined) {
       DifferenceStatus.encode(message.differences, writer.uint32(322).fork()).join();
+    }
+    if (message.nodes !== undefined) {
+      DatabaseNodes.encode(message.nodes, writer.uint32(402).fork()).join();
     }
     return writer;
   },
@@ -4093,6 +4141,14 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
             message.differences = DifferenceStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.nodes = DatabaseNodes.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4184,6 +4240,71 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
         ? globalThis.Boolean(object.in_group)
         : undefined,
       differences: isSet(object.differences) ? DifferenceStatus.fromJSON(object.differences) : undefined,
+      nodes: isSet(object.nodes) ? DatabaseNodes.fromJSON(object.nodes) : undefined,
+    };
+  },
+};
+
+function createBaseDatabaseNodes(): DatabaseNodes {
+  return { names: [], primary: "" };
+}
+
+export const DatabaseNodes: MessageFns<DatabaseNodes> = {
+  encode(message: DatabaseNodes, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.names) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.primary !== "") {
+      writer.uint32(18).string(message.primary);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DatabaseNodes {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDatabaseNodes();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.primary = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DatabaseNodes {
+    return {
+      names: globalThis.Array.isArray(object?.names) ? object.names.map((e: any) => globalThis.String(e)) : [],
+      primary: isSet(object.primary) ? globalThis.String(object.primary) : "",
     };
   },
 };

@@ -26,6 +26,7 @@ import {
   PlacementStatus,
 } from "./placement.ts";
 import { NodeVersions, Position } from "./replication.ts";
+import { DatabasePermission } from "./users.ts";
 
 /** Replication groups: elections and group management. docs/failover.md describes the rules. */
 
@@ -166,6 +167,24 @@ export interface RelayRequest {
     | undefined;
   /** From where the user called. */
   address: string;
+  /** Set if the calling node, not the user, has chosen this node. It then refuses a method for a database that it does not have. */
+  routing?: RelayRouting | undefined;
+}
+
+export interface RelayRouting {
+  /** Position of `systemdb` on the calling node. This node waits for it, so that it knows a user or a grant that was just added. */
+  usersTxId: number;
+}
+
+export interface ForgetDatabaseRequest {
+  database: string;
+}
+
+export interface ForgetDatabaseResponse {
+}
+
+export interface TokenScope {
+  permissions: DatabasePermission[];
 }
 
 export interface RelayedUser {
@@ -173,6 +192,8 @@ export interface RelayedUser {
   /** Changes when all tokens of the user are revoked; differs on nodes that do not share their users. */
   tokenGeneration: string;
   tokenId: string;
+  /** Absent if the token has no scope. Earlier versions ignore it, so it is only sent in clusters that spread their databases. */
+  scope?: TokenScope | undefined;
 }
 
 export interface RelayResponse {
@@ -1708,7 +1729,15 @@ export const GroupHealth: MessageFns<GroupHealth> = {
 };
 
 function createBaseRelayRequest(): RelayRequest {
-  return { member: "", service: "", method: "", request: Buffer.alloc(0), user: undefined, address: "" };
+  return {
+    member: "",
+    service: "",
+    method: "",
+    request: Buffer.alloc(0),
+    user: undefined,
+    address: "",
+    routing: undefined,
+  };
 }
 
 export const RelayRequest: MessageFns<RelayRequest> = {
@@ -1730,6 +1759,9 @@ export const RelayRequest: MessageFns<RelayRequest> = {
     }
     if (message.address !== "") {
       writer.uint32(50).string(message.address);
+    }
+    if (message.routing !== undefined) {
+      RelayRouting.encode(message.routing, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -1795,6 +1827,14 @@ export const RelayRequest: MessageFns<RelayRequest> = {
             message.address = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.routing = RelayRouting.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1815,12 +1855,212 @@ export const RelayRequest: MessageFns<RelayRequest> = {
       request: isSet(object.request) ? Buffer.from(bytesFromBase64(object.request)) : Buffer.alloc(0),
       user: isSet(object.user) ? RelayedUser.fromJSON(object.user) : undefined,
       address: isSet(object.address) ? globalThis.String(object.address) : "",
+      routing: isSet(object.routing) ? RelayRouting.fromJSON(object.routing) : undefined,
+    };
+  },
+};
+
+function createBaseRelayRouting(): RelayRouting {
+  return { usersTxId: 0 };
+}
+
+export const RelayRouting: MessageFns<RelayRouting> = {
+  encode(message: RelayRouting, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.usersTxId !== 0) {
+      writer.uint32(8).uint64(message.usersTxId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RelayRouting {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelayRouting();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.usersTxId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RelayRouting {
+    return {
+      usersTxId: isSet(object.usersTxId)
+        ? globalThis.Number(object.usersTxId)
+        : isSet(object.users_tx_id)
+        ? globalThis.Number(object.users_tx_id)
+        : 0,
+    };
+  },
+};
+
+function createBaseForgetDatabaseRequest(): ForgetDatabaseRequest {
+  return { database: "" };
+}
+
+export const ForgetDatabaseRequest: MessageFns<ForgetDatabaseRequest> = {
+  encode(message: ForgetDatabaseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ForgetDatabaseRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseForgetDatabaseRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ForgetDatabaseRequest {
+    return { database: isSet(object.database) ? globalThis.String(object.database) : "" };
+  },
+};
+
+function createBaseForgetDatabaseResponse(): ForgetDatabaseResponse {
+  return {};
+}
+
+export const ForgetDatabaseResponse: MessageFns<ForgetDatabaseResponse> = {
+  encode(_: ForgetDatabaseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ForgetDatabaseResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseForgetDatabaseResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): ForgetDatabaseResponse {
+    return {};
+  },
+};
+
+function createBaseTokenScope(): TokenScope {
+  return { permissions: [] };
+}
+
+export const TokenScope: MessageFns<TokenScope> = {
+  encode(message: TokenScope, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.permissions) {
+      DatabasePermission.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TokenScope {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTokenScope();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.permissions.push(DatabasePermission.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TokenScope {
+    return {
+      permissions: globalThis.Array.isArray(object?.permissions)
+        ? object.permissions.map((e: any) => DatabasePermission.fromJSON(e))
+        : [],
     };
   },
 };
 
 function createBaseRelayedUser(): RelayedUser {
-  return { name: "", tokenGeneration: "", tokenId: "" };
+  return { name: "", tokenGeneration: "", tokenId: "", scope: undefined };
 }
 
 export const RelayedUser: MessageFns<RelayedUser> = {
@@ -1833,6 +2073,9 @@ export const RelayedUser: MessageFns<RelayedUser> = {
     }
     if (message.tokenId !== "") {
       writer.uint32(26).string(message.tokenId);
+    }
+    if (message.scope !== undefined) {
+      TokenScope.encode(message.scope, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -1874,6 +2117,14 @@ export const RelayedUser: MessageFns<RelayedUser> = {
             message.tokenId = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.scope = TokenScope.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1899,6 +2150,7 @@ export const RelayedUser: MessageFns<RelayedUser> = {
         : isSet(object.token_id)
         ? globalThis.String(object.token_id)
         : "",
+      scope: isSet(object.scope) ? TokenScope.fromJSON(object.scope) : undefined,
     };
   },
 };
@@ -4587,6 +4839,15 @@ export const MembershipDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Removes the grants on a deleted database; must be sent to the primary of `systemdb`. */
+    forgetDatabase: {
+      name: "ForgetDatabase",
+      requestType: ForgetDatabaseRequest as typeof ForgetDatabaseRequest,
+      requestStream: false,
+      responseType: ForgetDatabaseResponse as typeof ForgetDatabaseResponse,
+      responseStream: false,
+      options: {},
+    },
     /** The room of a node and the sizes of its databases, for placing databases. */
     inventory: {
       name: "Inventory",
@@ -4682,6 +4943,18 @@ export const MembershipService = {
     responseSerialize: (value: RelayResponse): Buffer => Buffer.from(RelayResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RelayResponse => RelayResponse.decode(value),
   },
+  /** Removes the grants on a deleted database; must be sent to the primary of `systemdb`. */
+  forgetDatabase: {
+    path: "/quorate.v1.Membership/ForgetDatabase" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ForgetDatabaseRequest): Buffer =>
+      Buffer.from(ForgetDatabaseRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ForgetDatabaseRequest => ForgetDatabaseRequest.decode(value),
+    responseSerialize: (value: ForgetDatabaseResponse): Buffer =>
+      Buffer.from(ForgetDatabaseResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ForgetDatabaseResponse => ForgetDatabaseResponse.decode(value),
+  },
   /** The room of a node and the sizes of its databases, for placing databases. */
   inventory: {
     path: "/quorate.v1.Membership/Inventory" as const,
@@ -4711,6 +4984,8 @@ export interface MembershipServer extends UntypedServiceImplementation {
   change: handleUnaryCall<ChangeGroupRequest, Group>;
   /** Runs a method of another service for a user of the calling node who is the same here: both nodes share their `systemdb`. */
   relay: handleUnaryCall<RelayRequest, RelayResponse>;
+  /** Removes the grants on a deleted database; must be sent to the primary of `systemdb`. */
+  forgetDatabase: handleUnaryCall<ForgetDatabaseRequest, ForgetDatabaseResponse>;
   /** The room of a node and the sizes of its databases, for placing databases. */
   inventory: handleUnaryCall<InventoryRequest, NodeInventory>;
 }
@@ -4837,6 +5112,22 @@ export interface MembershipClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RelayResponse) => void,
+  ): ClientUnaryCall;
+  /** Removes the grants on a deleted database; must be sent to the primary of `systemdb`. */
+  forgetDatabase(
+    request: ForgetDatabaseRequest,
+    callback: (error: ServiceError | null, response: ForgetDatabaseResponse) => void,
+  ): ClientUnaryCall;
+  forgetDatabase(
+    request: ForgetDatabaseRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ForgetDatabaseResponse) => void,
+  ): ClientUnaryCall;
+  forgetDatabase(
+    request: ForgetDatabaseRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ForgetDatabaseResponse) => void,
   ): ClientUnaryCall;
   /** The room of a node and the sizes of its databases, for placing databases. */
   inventory(

@@ -1,0 +1,129 @@
+/** The steps that creating and deleting a database need when not every node of the cluster has it. */
+import type { PlacementRule } from '../../cluster/interface.ts';
+import { isQuorateError, QuorateError } from '../../errors/interface.ts';
+import type { CreateDatabaseRequest } from '../../proto/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import { checkDatabaseName } from '../following/follow-settings.ts';
+import type { Node } from '../node.ts';
+import { nodesOf } from './remote-databases.ts';
+
+/** Milliseconds for which the copy of a template may lag behind its primary. */
+const templateWaitMs = 10_000;
+
+/** Milliseconds between two attempts to reach the primary of `systemdb`. */
+const retryMs = 50;
+
+/** Whether a request creates a replica, which belongs to the node that was asked and gets no group. */
+export function createsReplica({ role, replication }: CreateDatabaseRequest): boolean {
+  return role === 'replica' || replication?.enabled === true;
+}
+
+/** The checked rule of a request to create a database; undefined if it has none. @throws QuorateError INVALID_ARGUMENT, NOT_IN_GROUP … */
+export async function requestedRule(node: Node, request: CreateDatabaseRequest): Promise<PlacementRule | undefined> {
+  const { placement } = request;
+  if (placement === undefined || (!placement.copies && !placement.zones?.names.length)) {
+    return undefined;
+  }
+  checkDatabaseName(request.database);
+  if (createsReplica(request)) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      'a replica stays on the node that creates it, so it has no copies or zones',
+      {
+        hint: 'Omit them, or the replication options.',
+      },
+    );
+  }
+  return await node.requirePlacement().commands.prepareRule(placement);
+}
+
+/**
+ * Checks that this node may store a new database, before it stores any of it.
+ * @throws QuorateError DATABASE_EXISTS if other nodes have the name; INVALID_ARGUMENT if this node is outside the zones of the rule
+ */
+export async function checkNewDatabase(node: Node, name: string, rule: PlacementRule | undefined): Promise<void> {
+  const { groups, databases, options } = node;
+  if (!groups?.placement?.isEnabled) {
+    return;
+  }
+  databases.checkNewName(name);
+  const { config, leader } = await groups.storeOf(name).read();
+  if (config !== undefined && !config.deleted) {
+    const { names } = nodesOf({ config, primary: leader?.nodeId });
+    throw new QuorateError('DATABASE_EXISTS', `database ${name} already exists, on ${names.join(', ')}`, {
+      hint: 'Use another name. To import into an empty database, send the file to one of these nodes.',
+    });
+  }
+  if (rule?.zones?.includes(options.cluster?.zone ?? '') === false) {
+    throw new QuorateError('INVALID_ARGUMENT', `this node is not in the zones of the database ${name}`, {
+      hint: `Send the request to a node in ${rule.zones.join(', ')}.`,
+    });
+  }
+}
+
+/**
+ * Waits until the copy of a template has what its primary has committed. The cluster has chosen this node, so the user cannot know that it
+ * lags.
+ * @throws QuorateError WAIT_TIMEOUT, UNAVAILABLE …
+ */
+export async function awaitCurrentTemplate({ groups, databases, upstreams }: Node, template: string): Promise<void> {
+  if (!groups?.placement?.isEnabled || !databases.isInGroup(template)) {
+    return;
+  }
+  await databases.get(template).use(async (copy) => {
+    await groups.wakeAndAwaitPrimary(template);
+    if (copy.settings.role !== 'primary') {
+      const { databases: statuses } = await upstreams.use(copy, (client, name) => client.status(name));
+      await copy.waitFor(statuses[0]?.commitTxId ?? 0, templateWaitMs);
+    }
+  });
+}
+
+/**
+ * Deletes a database whose nodes are all away, and may be lost for good. They delete their copies if they return.
+ * @returns their names; undefined if this node is a member, or one runs
+ */
+export async function deleteUnreachableDatabase(
+  { groups, identity }: Node,
+  name: string,
+): Promise<string[] | undefined> {
+  const members = groups?.placement?.isEnabled ? groups.placement.cluster.groupOf(name)?.config.members : undefined;
+  const isAway = ({ nodeId }: { readonly nodeId: string }) =>
+    nodeId !== identity.nodeId && groups?.isAlive(nodeId) === false;
+  if (!members?.every(isAway)) {
+    return undefined;
+  }
+  await groups?.storeOf(name).amendConfig((config) => ({ ...config, deleted: true }));
+  return members.map((member) => member.name);
+}
+
+/**
+ * Removes the grants on a deleted database. Only the primary of `systemdb` can, and it does so by itself only if it had a copy.
+ * @throws QuorateError UNAVAILABLE if there is no such primary for as long as a write waits for one
+ */
+export async function forgetGrantsInCluster(node: Node, name: string): Promise<void> {
+  const { groups, runtime, options } = node;
+  const untilMs = runtime.clock.monotonicMs() + options.limits.groupWriteWaitMs;
+  while (groups?.placement?.isEnabled) {
+    const { config, primary: primaryId } = groups.placement.cluster.groupOf(systemDatabaseName) ?? {};
+    const primary = config?.members.find(({ nodeId }) => nodeId === primaryId);
+    try {
+      return await (primary === undefined
+        ? forgetGrantsAsPrimary(node, name)
+        : groups.peers.forgetDatabase(primary, name));
+    } catch (cause) {
+      if (!isQuorateError(cause) || runtime.clock.monotonicMs() > untilMs) {
+        throw new QuorateError('UNAVAILABLE', `${name} was deleted, but the grants on it could not be removed`, {
+          hint: 'Before the name is used again, find them with "quorate user list", and revoke them.',
+          cause,
+        });
+      }
+    }
+    await runtime.timers.sleep(retryMs);
+  }
+}
+
+/** The other end of `forgetGrantsInCluster`. @throws QuorateError READ_ONLY_REPLICA … unless this node is the primary of `systemdb` */
+export function forgetGrantsAsPrimary({ security }: Node, name: string): Promise<void> {
+  return security.users.forgetDatabase(name);
+}
