@@ -95,7 +95,7 @@ export class GroupAdministration {
     if (!leader.isSelf) {
       return await peers.switchOver(leader.member, { database, to, dryRun });
     }
-    const report = await membership.asPrimary((term, state) => term.switchOver(state, { to, dryRun, reason }));
+    const report = await membership.asPrimary((primary, state) => primary.switchOver(state, { to, dryRun, reason }));
     const chosen = membership.config?.members.find(({ name }) => name === report.to);
     if (chosen !== undefined && !dryRun && reason === undefined) {
       await this.#options.onPrimaryChosen(database, chosen.nodeId);
@@ -162,8 +162,8 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
   if (lostMember !== undefined) {
     await requireMemberStopped(peers, local, name, lostMember);
   }
-  const changed = await membership.asPrimary((term, state) =>
-    term.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
+  const changed = await membership.asPrimary((primary, state) =>
+    primary.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
   );
   if (lostMember !== undefined) {
     // Stop retaining the log for the removed member.
