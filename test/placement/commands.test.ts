@@ -169,7 +169,10 @@ async function backsUp(scene: Scene): Promise<void> {
   await moveShop(scene, 'l', 'left');
   const left = cluster.server('left');
   const txId = await left.execute('shop', "INSERT INTO notes VALUES ('moved')");
-  await left.until('shop', ({ backups: [backup] }) => backup?.target === backupTo && backup.savedTxId >= txId);
+  await left.until(
+    'shop',
+    ({ backups: [backup] }) => backup?.target === backupTo && (backup.restorable?.lastTxId ?? 0) >= txId,
+  );
   const token = await tokenOf(client, 'admin', [{ database: 'shop', permission: 'read' }]);
   using scoped = new NodeClient({ host: '127.0.0.1', port: entry.port, token });
   // Only super-admins see targets, so this shows that the scope reaches the other node.
