@@ -2,14 +2,20 @@
 import type { GroupMember } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { type DatabaseNodes, DatabaseStatus } from '../../proto/interface.ts';
-import type { Node } from '../node.ts';
+import type { Placement } from './placement.ts';
 import type { IndexedGroup } from './placement-index.ts';
+
+/** The parts of a node that know where databases are. */
+interface PlacedNode {
+  readonly groups: { readonly placement: Placement | undefined } | undefined;
+  readonly databases: { has(name: string): boolean };
+}
 
 /** The state that lists give to a database of which this node has no copy. */
 export const elsewhereState = 'elsewhere';
 
 /** The groups of the databases of which this node has no copy, in no order. There are none unless the cluster spreads its databases. */
-export function remoteGroups({ groups, databases }: Pick<Node, 'groups' | 'databases'>): IndexedGroup[] {
+export function remoteGroups({ groups, databases }: PlacedNode): IndexedGroup[] {
   const all = groups?.placement?.isEnabled ? groups.placement.cluster.index.groups.values() : [];
   return [...all].filter(({ config }) => !databases.has(config.database));
 }
@@ -37,7 +43,7 @@ export function remoteStatus(group: IndexedGroup): DatabaseStatus {
  * Refuses an action that needs a copy of a database on this node.
  * @throws QuorateError WRONG_ROLE, which names the nodes that have one
  */
-export async function refuseRemoteDatabase({ groups }: Pick<Node, 'groups'>, database: string): Promise<void> {
+export async function refuseRemoteDatabase({ groups }: PlacedNode, database: string): Promise<void> {
   const members = await groups?.placement?.locate(database);
   if (members !== undefined) {
     const nodes = members.map(({ name, host, port }) => `${name} (${host}:${port})`).join(', ');
