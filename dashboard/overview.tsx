@@ -9,6 +9,7 @@ import type {
 import { LastHour } from './charts.tsx';
 import { routeTo, useAnswer } from './hooks.ts';
 import { Concerned, DatabaseName, Hint, Level, NodeLink } from './parts.tsx';
+import { PlacementTable } from './placement-table.tsx';
 import { listTables } from './tables.ts';
 import { byName, countText, durationText, lagText, momentText, numberText, sentence, sizeText } from './texts.ts';
 import { endsSoon, useVitals } from './vitals.ts';
@@ -29,7 +30,7 @@ export function OverviewScreen({ summary }: { readonly summary: SummaryResponse 
   return (
     <>
       <Outlook outlook={outlook} />
-      {summary.sysadmin && counts?.all === builtInDatabases && <FirstDatabase />}
+      {summary.sysadmin && counts?.all === builtInDatabases && !summary.placement?.databases && <FirstDatabase />}
       {problems.length > 0 && (
         <section aria-labelledby="problems">
           <h2 id="problems">What needs you</h2>
@@ -48,6 +49,7 @@ export function OverviewScreen({ summary }: { readonly summary: SummaryResponse 
           {counts !== undefined && counts.idle > 0 && `, ${numberText(counts.idle)} idle`}
         </p>
       </section>
+      {summary.placement !== undefined && <PlacementTable placement={summary.placement} />}
       {summary.sysadmin && <LastHour nodes={nodes} />}
     </>
   );

@@ -7,6 +7,11 @@ export const demoOptions = defineOptions('Demo', {
     default: false,
     help: 'Show multi-primary replication instead: two writable servers, a conflict and its undo.',
   },
+  grow: {
+    type: 'boolean',
+    default: false,
+    help: 'Show scaling instead: a fourth node joins, and databases move to it.',
+  },
   import: { type: 'path', placeholder: 'FILE', help: 'SQLite file to use instead of the demo store.' },
   dir: {
     type: 'path',

@@ -38,11 +38,13 @@ export interface PlanOptions {
   readonly httpPort: number;
   /** Names of independent servers. Default: three nodes of a cluster. */
   readonly names?: readonly string[];
+  /** Whether the named servers form a cluster by themselves, in which each new database gets a group. */
+  readonly joins?: boolean;
 }
 
 /** Chooses ports, and writes the secrets and options of all servers to the demo folder. */
 export async function makePlan(files: FileSystem, options: PlanOptions): Promise<DemoPlan> {
-  const { directory, names = nodeNames } = options;
+  const { directory, names = nodeNames, joins = false } = options;
   const preferred = [options.port, options.httpPort].flatMap((first) => names.map((_, index) => first + index));
   const ports = await findFreePorts(demoHost, preferred);
   const nodes = names.map((name, index) => ({
@@ -58,10 +60,8 @@ export async function makePlan(files: FileSystem, options: PlanOptions): Promise
   files.writeFileAtomicSync(plan.passwordFile, Buffer.from(`${options.password}\n`), ownerOnly);
   files.writeFileAtomicSync(plan.secretFile, Buffer.from(`${options.secret}\n`), ownerOnly);
   for (const node of nodes) {
-    files.writeFileAtomicSync(
-      node.configFile,
-      Buffer.from(`${JSON.stringify(configOf(plan, node, names === nodeNames), null, 2)}\n`),
-    );
+    const config = { ...configOf(plan, node, joins || names === nodeNames), ...(joins && { join: true }) };
+    files.writeFileAtomicSync(node.configFile, Buffer.from(`${JSON.stringify(config, null, 2)}\n`));
   }
   return plan;
 }

@@ -10,6 +10,7 @@ import { asQuorateError, exitCodeOf, QuorateError } from '../src/errors/interfac
 import { createNodeRuntime, type Runtime } from '../src/runtime/interface.ts';
 import { Demo } from './demo.ts';
 import { demoOptions } from './demo-options.ts';
+import { GrowDemo } from './grow-demo.ts';
 import { LiveDisplay } from './live-display.ts';
 import { MultiDemo } from './multi-demo.ts';
 
@@ -66,7 +67,8 @@ async function run(values: Values, runtime: Runtime): Promise<void> {
   const directory = temporary ?? path.resolve(values.dir ?? '');
   const importFile = values.import === undefined ? undefined : path.resolve(values.import);
   const options = { directory, port, httpPort, runtime, display };
-  await using demo = values.multi ? new MultiDemo(options) : new Demo({ ...options, importFile, ordersPerSecond });
+  const Topic = values.multi ? MultiDemo : values.grow && GrowDemo;
+  await using demo = Topic ? new Topic(options) : new Demo({ ...options, importFile, ordersPerSecond });
   shareDashboard(await useProgram());
   await demo.run(stopOnSignal());
 }

@@ -32,4 +32,5 @@ export {
 export { consumersTableSql, endedSession, forgetConsumerSql, sessionIdLength } from './consumers-table.ts';
 export { hasDashboardComment, withDashboardComment } from './dashboard-comment.ts';
 export type { AdminMethod, AdminServices, AnswerOf, ExactRequest, RequestOf } from './methods.ts';
+export { placementCopiesText, placementMovesText, placementPauseText, placementStateText } from './placement-words.ts';
 export { tableSizesSql } from './table-sizes.ts';

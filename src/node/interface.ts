@@ -84,12 +84,14 @@ export {
   bytesText,
   differingCopyName,
   exposureText,
+  namesText,
   roleText,
   rowCopyProgressText,
   snapshotTransferText,
 } from './overview/status-words.ts';
 export { Summaries } from './overview/summary.ts';
 export { versionProblems } from './overview/version-problems.ts';
+export { placementLimits } from './placement/placement-commands.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { RowRecovery } from './recovery/past-rows.ts';

@@ -239,6 +239,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Membership/Confirm': [{ database, term: 7n, forMs: 1_000n }],
   'Membership/TakeOver': [{ database }],
   'Membership/Change': [{ database, member, remove: 'two', acks: groupAcks, clearMaxLag: true, leaseMs: 1_000n }],
+  'Membership/Inventory': [{ withDatabases: true, after: database }],
   'Membership/Relay': [
     {
       member: '0123456789abcdef',
@@ -312,6 +313,11 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Nodes/RevokeJoinTokens': [{}],
   'Nodes/Remove': [{ name: 'three' }],
   'Nodes/ListEtcd': [{}],
+  'Nodes/Placement': [{ plan: true }],
+  'Nodes/ChangePlacement': [
+    { copies: 3, repairAfterMs: 60_000n, paused: true, drain: { node: 'three', scope: 'copies' }, dryRun: true },
+    { database: { database, copies: 3, zones: { names: ['a'] }, unpin: true } },
+  ],
   'Users/CreateUser': [user],
   'Users/ListUsers': [{}],
   'Users/SetPassword': [{ user: 'bob', password: 'another password', currentPassword: 'long enough' }],

@@ -15,11 +15,13 @@ import {
 } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type NewNode, prepareFirstNode, prepareJoiningNode, recoverCluster } from '../../node/interface.ts';
+import type { ChangePlacementRequest } from '../../proto/interface.ts';
 import type { Server } from '../../server/interface.ts';
 import { outputOptions } from '../client-options.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { folderOptions, runFolder } from '../server-command.ts';
 import { readPassword } from '../terminal/prompts.ts';
+import { addPlacementCommands, clusterPlacementOptions, settingsChange } from './placement-commands.ts';
 
 const hour = 60 * 60 * 1000;
 
@@ -52,6 +54,7 @@ const preparingOptions = defineOptions('Joining', {
 });
 
 const createOptions = {
+  ...clusterPlacementOptions,
   ...tokenOptions,
   ...preparingOptions,
   ...formerOptions,
@@ -90,6 +93,7 @@ export function addClusterCommands(program: Command, context: CommandContext): v
   addJoin(group, context);
   addToken(group, context);
   addRevoke(group, context);
+  addPlacementCommands(group, context);
   addRemove(group, context);
   addRecover(group, context);
 }
@@ -103,16 +107,39 @@ function addCreate(group: Command, context: CommandContext): void {
   describe(command, createOptions, [
     'cluster create --dir /var/lib/quorate',
     'cluster create --dir /var/lib/quorate --advertise-address 10.0.0.1 --backup-to s3://BUCKET/PREFIX',
+    'cluster create --dir /var/lib/quorate --copies 3 --zone a',
     'cluster create --from-config /etc/quorate/quorate.json',
   ]).action(async () => {
     const parsed = context.parse(command, createOptions);
     const { json, joinTokenTtlMs, prepareOnly } = parsed.values;
+    const placement = settingsChange(parsed.values);
+    if (placement !== undefined && prepareOnly) {
+      throw new QuorateError('INVALID_ARGUMENT', '--copies and --repair-after cannot be used with --prepare-only', {
+        hint: 'A running cluster stores them. When the node runs, set them with: quorate cluster placement --copies N',
+      });
+    }
     const node = newNode(context, parsed);
     const dir = node.directory;
     await prepareFirstNode(node);
     const prepared = { json, dir, prepareOnly };
-    await runPrepared(context, prepared, (server) => printTokens(context, server, { json, dir, joinTokenTtlMs }));
+    await runPrepared(context, prepared, async (server) => {
+      await (placement && setPlacement(server, placement));
+      await printTokens(context, server, { json, dir, joinTokenTtlMs });
+    });
   });
+}
+
+/** Call this before other machines can join: without the settings, each of them would copy every database. */
+async function setPlacement({ node }: Server, settings: Partial<ChangePlacementRequest>): Promise<void> {
+  try {
+    await node
+      .requirePlacement()
+      .commands.change({ drain: undefined, database: undefined, dryRun: false, ...settings });
+  } catch (cause) {
+    const { code, message, hint = '' } = asQuorateError(cause);
+    const next = 'When the server runs, repeat --copies and --repair-after with "quorate cluster placement".';
+    throw new QuorateError(code, message, { hint: `${hint} ${next}`.trim(), cause });
+  }
 }
 
 interface TokenOutput {

@@ -9,6 +9,7 @@ import { bytesText, databaseStatusJson } from '../../node/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { fileError } from '../../runtime/interface.ts';
 import { moveDatabaseFile, requireFreePath, streamFileForImport } from '../../sqlite/interface.ts';
+import { addDatabasePlacementCommand } from '../cluster/placement-commands.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { databasesText, printDatabase } from '../status/status-text.ts';
 import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
@@ -31,6 +32,7 @@ export function addDatabaseCommands(program: Command, context: CommandContext): 
   addSimple(group, context, 'unload', 'Close a database. It stays closed when the server restarts.', (client, name) =>
     client.unloadDatabase(name),
   );
+  addDatabasePlacementCommand(group, context);
   addRejoinCommand(group, context);
   addDelete(group, context);
   addForgetReplica(group, context);

@@ -1,3 +1,4 @@
+import { placementCopiesText, placementPauseText } from '../../admin/interface.ts';
 import {
   assessCluster,
   type ClusterDescription,
@@ -9,8 +10,9 @@ import {
   severities,
   versionProblems,
 } from '../../node/interface.ts';
-import type { DatabaseStatus } from '../../proto/interface.ts';
+import type { DatabaseStatus, PlacementStatus } from '../../proto/interface.ts';
 import { backupsLine } from '../backup/backup-text.ts';
+import { placementTable } from '../cluster/placement-text.ts';
 import { lostText, upgradeText } from '../groups/group-text.ts';
 import { type CellContent, cellOf, displayWidth, renderTable, truncateToWidth } from '../terminal/text-table.ts';
 import { nodeText, safeOnText } from './status-text.ts';
@@ -53,8 +55,21 @@ export function overviewText(description: ClusterDescription, size: OverviewSize
     versionWarnings(nodes, size),
   ].join('');
   const summary = `${nodeText(status)}${cluster}databases  ${number}: ${countsText(rated)}\n${backupsLine(status.databases)}`;
-  const head = `${summary}\n${nodes.length > 1 ? `${nodesTable(nodes, size)}\n` : ''}`;
+  const placement = description.survey?.placement?.status;
+  const tables = nodes.length > 1 ? `${nodesTable(nodes, size, { withCounts: placement === undefined })}\n` : '';
+  const head = `${summary}\n${tables}${placement === undefined ? '' : placementPart(placement, size)}`;
   return head + databasesPart(rated, { ...size, rows: size.rows && size.rows - linesOf(head) });
+}
+
+/** What each node has in a cluster that spreads its databases. */
+function placementPart(placement: PlacementStatus, size: OverviewSize): string {
+  const { nodes } = placement;
+  const shown = size.all ? nodes.length : defaultLines;
+  const more = nodes.length > shown ? `${nodes.length - shown} more nodes; --all shows them\n` : '';
+  const lines =
+    summaryLine('cluster', placementCopiesText(placement), size) +
+    summaryLine('moves', placementPauseText(placement), { columns: Number.POSITIVE_INFINITY });
+  return `${lines}${placementTable(nodes, shown)}${more}\n`;
 }
 
 /** A line for each version that differs between the nodes or is unknown, followed by the remedy for the first. */
@@ -109,17 +124,19 @@ function nodesText(nodes: readonly NodeView[]): string {
   return nodes.length === 1 ? '' : `${nodes.length}${rest}`;
 }
 
-const nodeHeading = ['node', 'state', 'primary of', 'replica of', 'lag', 'version', 'Node.js', 'SQLite'];
-
-function nodesTable(nodes: readonly NodeView[], { columns, all = false }: OverviewSize): string {
+/** @param withCounts whether to count databases. The counts cover only those that a node shares with this one */
+function nodesTable(
+  nodes: readonly NodeView[],
+  { columns, all = false }: OverviewSize,
+  { withCounts }: { readonly withCounts: boolean },
+): string {
   const sorted = nodes.toSorted((a, b) => Number(a.reachable !== false) - Number(b.reachable !== false));
   const shown = all ? sorted : sorted.slice(0, defaultLines);
   const rows = shown.map(
     ({ name, isSelf, reachable, version, versions, primaryOf, replicaOf, lagTransactions }): CellContent[] => [
       shortName(name),
       isSelf ? 'this node' : reachable === undefined ? '' : reachable ? 'reachable' : 'UNREACHABLE',
-      primaryOf,
-      replicaOf,
+      ...(withCounts ? [primaryOf, replicaOf] : []),
       { text: reachable ? `${lagTransactions} tx` : '', align: 'right' },
       version,
       versions?.node ?? '',
@@ -127,7 +144,8 @@ function nodesTable(nodes: readonly NodeView[], { columns, all = false }: Overvi
     ],
   );
   const more = nodes.length > shown.length ? `${nodes.length - shown.length} more nodes; --all shows them\n` : '';
-  return fittedTable(nodeHeading, rows, columns) + more;
+  const counts = withCounts ? ['primary of', 'replica of'] : [];
+  return fittedTable(['node', 'state', ...counts, 'lag', 'version', 'Node.js', 'SQLite'], rows, columns) + more;
 }
 
 const databaseHeading = ['database', 'role', 'lag', 'safe on', 'condition'];

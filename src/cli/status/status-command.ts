@@ -80,13 +80,14 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
 }
 
 function jsonOf(seen: ClusterDescription, database: string): object {
-  const { status, etcd } = seen;
+  const { status, etcd, survey } = seen;
   const { outlook, failures, problems, advice, nodes } = assessCluster(seen);
   return {
     ...statusJson(status),
     nodes,
     versionWarnings: versionProblems(nodes).map(({ text, hint }) => ({ text, hint })),
     ...(etcd.length > 0 && { etcd }),
+    ...(survey?.placement?.status && { placement: survey.placement.status }),
     // A prediction is about the whole cluster.
     ...(database === '' && { outlook, failures, problems, advice }),
   };

@@ -7,6 +7,8 @@ import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { Placement } from '../placement/placement.ts';
+import { isCopyWorking, summarizeGroups } from '../placement/placement-survey.ts';
 import type { CoordinatorState } from './group-forecast.ts';
 import { answerTimeoutMs, type GroupHealthCheck } from './group-health.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
@@ -18,6 +20,9 @@ export interface GroupSurveyorOptions {
     listIdle(): wire.Group[];
     find(name: string): Membership | undefined;
     rememberedCluster(): GroupConfig | undefined;
+    isAlive(nodeId: string): boolean | undefined;
+    readonly commands: { view(database: string): Promise<wire.MemberView> };
+    readonly placement: Placement | undefined;
   };
   readonly health: GroupHealthCheck;
   readonly coordinator: CoordinatorClient;
@@ -62,20 +67,32 @@ export class GroupSurveyor {
     );
     members.delete(nodeId);
     const coordinator = this.#readCoordinatorState(etcd);
-    const [examined, nodes, { isUnreachable }] = await Promise.all([
+    const [examined, nodes, { isUnreachable }, placement] = await Promise.all([
       health.addHealth(active, coordinator),
       Promise.all([...members.values()].map((member) => this.#requestNodeReport(member))),
       coordinator,
+      this.#surveyPlacement(),
     ]);
-    return {
-      groups: examined,
-      survey: { idleGroups, nodes, coordinatorLost: isUnreachable, transactions: this.#durableTransactionTotal },
-    };
+    const survey = { idleGroups, nodes, coordinatorLost: isUnreachable, transactions: this.#durableTransactionTotal };
+    return { groups: examined, survey: { ...survey, ...(placement && { placement }) } };
+  }
+
+  /** What each node has, and the groups that this one is not in; undefined unless the cluster spreads its databases. */
+  async #surveyPlacement(): Promise<wire.PlacementSurvey | undefined> {
+    const { groups } = this.#options;
+    const { placement } = groups;
+    if (!placement?.isEnabled) {
+      return undefined;
+    }
+    const all = placement.cluster.index.groups.values();
+    const remote = summarizeGroups(all.filter(({ config }) => groups.find(config.database)?.config === undefined));
+    const status = await this.#withTimeout(placement.commands.status({ plan: false })).catch(() => undefined);
+    return { ...remote, status };
   }
 
   /** This node's part of the survey that another node collects. */
-  reportFor(nodeId: string): Pick<wire.NodeReport, 'unshared' | 'transactions'> {
-    return { unshared: this.#unsharedWith(nodeId), transactions: this.#durableTransactionTotal };
+  async reportFor(nodeId: string): Promise<Pick<wire.NodeReport, 'unshared' | 'transactions'>> {
+    return { unshared: await this.#unsharedWith(nodeId), transactions: this.#durableTransactionTotal };
   }
 
   /** Total of durable transactions in all databases of groups. The node with the highest total loses the least if it continues alone. */
@@ -90,7 +107,7 @@ export class GroupSurveyor {
   }
 
   /** The databases with data on this node that another node does not have as a member of their groups. */
-  #unsharedWith(nodeId: string): wire.UnsharedDatabases {
+  async #unsharedWith(nodeId: string): Promise<wire.UnsharedDatabases> {
     const { databases, groups } = this.#options;
     const own = databases.list().filter(({ name }) => name !== systemDatabaseName);
     // These are primaries without a group that have committed something, and whose rows would be lost with this node.
@@ -101,7 +118,24 @@ export class GroupSurveyor {
       groups.find(name)?.config?.members.every((member) => member.nodeId !== nodeId),
     );
     const namesOf = (some: typeof own) => some.slice(0, maxNames).map(({ name }) => name);
-    return { ungrouped: namesOf(ungrouped), inOtherGroups: namesOf(inOtherGroups) };
+    // In a cluster that spreads its databases, the other node knows all groups, and only lacks what is wrong with their copies.
+    const unknown = groups.placement?.isEnabled ? await this.#withFaultyCopy(inOtherGroups) : inOtherGroups;
+    return { ungrouped: namesOf(ungrouped), inOtherGroups: namesOf(unknown) };
+  }
+
+  /** The databases whose copy on this node does not work. Idle ones count as working, because looking at them would open them. */
+  async #withFaultyCopy<Database extends { readonly name: string }>(some: readonly Database[]): Promise<Database[]> {
+    const { groups } = this.#options;
+    const isWorking = async ({ name }: Database) => {
+      const group = groups.placement?.cluster.groupOf(name);
+      const view = await groups.commands.view(name).catch(() => undefined);
+      return (
+        group === undefined || (view !== undefined && isCopyWorking(group, view, (id) => groups.isAlive(id) === false))
+      );
+    };
+    const active = some.filter(({ name }) => groups.find(name)?.isIdle === false);
+    const verdicts = await Promise.all(active.map(isWorking));
+    return active.filter((_, index) => !verdicts[index]);
   }
 
   async #requestNodeReport(member: wire.GroupMember): Promise<wire.NodeReport> {

@@ -110,7 +110,7 @@ export function lossOutlook(scope: OutlookScope): Finding {
   if (other !== undefined) {
     return finding('note', `it is unknown what would be lost with the disk of ${other.name}`, askNodeHint(other.name));
   }
-  if (losses.includes('unknown')) {
+  if (losses.includes('unknown') || scope.placement?.isComplete === false) {
     return finding('note', 'it is unknown what would be lost');
   }
   const lost = losses.reduce<number>((sum, loss) => sum + Number(loss), 0);
@@ -181,7 +181,7 @@ function largestExposureMs(backups: readonly BackupStatus[]): number {
 }
 
 /** @param nonEmpty databases with data, all of which have a backup that works */
-function backupProgress(nonEmpty: readonly DatabaseStatus[], { otherNodes }: OutlookScope): Finding {
+function backupProgress(nonEmpty: readonly DatabaseStatus[], { otherNodes, placement }: OutlookScope): Finding {
   const uploaded = nonEmpty.filter(({ backups }) => backups.some(({ state }) => state !== 'standby'));
   const activeBackups = uploaded.flatMap(({ backups }) => backups).filter(({ state }) => state !== 'standby');
   if (activeBackups.some(({ restorable }) => restorable === undefined)) {
@@ -200,7 +200,8 @@ function backupProgress(nonEmpty: readonly DatabaseStatus[], { otherNodes }: Out
   }
   const isCurrent = (status: DatabaseStatus) =>
     status.role === 'primary' || (replicaLoss(status) === 0 && status.replicator?.lagTransactions === 0);
-  return uploaded.every(isCurrent) && !otherNodes.some(mayHaveUnknownDatabases)
+  const hasAllDatabases = placement === undefined || (placement.isComplete && placement.remoteGroups.length === 0);
+  return uploaded.every(isCurrent) && hasAllDatabases && !otherNodes.some(mayHaveUnknownDatabases)
     ? finding('fine', 'the backup has everything')
     : finding('note', 'the backup has what this node has');
 }

@@ -3,7 +3,7 @@
  * lines are findings, and together they are the outlook. A group is a failover group, a witness is a member that votes but has no data, and
  * the coordinator stores who is primary.
  */
-import type { DatabaseStatus, Finding, NodeReport } from '../../proto/interface.ts';
+import type { DatabaseStatus, Finding, NodeReport, PlacementSurvey } from '../../proto/interface.ts';
 import type { Verdict } from '../group/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
@@ -29,6 +29,8 @@ export interface OutlookScope {
    * this node.
    */
   readonly otherNodes: readonly Pick<NodeReport, 'name' | 'unshared'>[];
+  /** Only in a cluster that spreads its databases. `databases` then includes those of other nodes, unless the survey is incomplete. */
+  readonly placement?: Pick<PlacementSurvey, 'remoteGroups' | 'isComplete'> | undefined;
 }
 
 /** Whether a database has a group whose state this node does not know. Earlier versions list no idle groups. */
@@ -88,6 +90,10 @@ export function writesOutlook(scope: OutlookScope): Finding {
     const which = count('unknown') === all.length ? 'the primary accepts' : `${share('unknown')} accept`;
     return finding('at-risk', `it is unknown whether ${which} writes`);
   }
+  const unknownHint = scope.placement && unknownGroupsHint(scope);
+  if (unknownHint !== undefined) {
+    return finding('note', 'writes work on the databases of this node', unknownHint);
+  }
   if (count('upstream') === 0) {
     return finding('fine', 'writes work');
   }
@@ -118,6 +124,9 @@ function unknownGroupsHint(scope: OutlookScope): string | undefined {
     return other.unshared === undefined
       ? 'Nodes of earlier versions do not report all their databases.'
       : askNodeHint(other.name);
+  }
+  if (scope.placement?.isComplete === false) {
+    return 'For the other databases, run quorate status on the nodes that have them.';
   }
   return scope.databases.some((subject) => hasUnknownGroup(subject, scope)) ? '' : undefined;
 }

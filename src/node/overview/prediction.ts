@@ -14,7 +14,13 @@ import { backupOutlook, lossOutlook } from './data-outlook.ts';
 import { finding, findingOf } from './findings.ts';
 import { type GroupWithForecast, type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { type NodeView, nodeViews } from './node-views.ts';
-import { failureOutlook, type OutlookScope, writesAfterFailureByNode, writesOutlook } from './outlook.ts';
+import {
+  failureOutlook,
+  type OutlookDatabase,
+  type OutlookScope,
+  writesAfterFailureByNode,
+  writesOutlook,
+} from './outlook.ts';
 import { namesText } from './status-words.ts';
 
 /** A cluster as one of its nodes sees it at one moment. */
@@ -143,7 +149,8 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
     known.set(key, forecast);
     return forecast;
   };
-  const all = [...(survey?.idleGroups ?? []), ...groups].filter(({ deleted }) => !deleted);
+  const remote = survey?.placement?.remoteGroups.flatMap(({ example }) => example ?? []) ?? [];
+  const all = [...remote, ...(survey?.idleGroups ?? []), ...groups].filter(({ deleted }) => !deleted);
   const forecasts = all.map((group) => ({ ...group, forecast: forecastOf(group) }));
   const removal = {
     isManaged: etcd.length > 0,
@@ -195,11 +202,15 @@ function scopeOf(
   // A witness has groups without databases.
   const names = [...new Set([...local.keys(), ...byDatabase.keys()])];
   const userDatabases = names.filter((name) => name !== systemDatabaseName);
-  const databases = (userDatabases.length > 0 ? userDatabases : names).map((name) => ({
-    name,
-    status: local.get(name),
-    group: byDatabase.get(name),
-  }));
+  // One example stands for all groups of its kind that only other nodes are in.
+  const counts = new Map(survey?.placement?.remoteGroups.map(({ example, count }) => [example?.database, count]));
+  const databases = (userDatabases.length > 0 ? userDatabases : names).flatMap((name) =>
+    new Array<OutlookDatabase>(counts.get(name) ?? 1).fill({
+      name,
+      status: local.get(name),
+      group: byDatabase.get(name),
+    }),
+  );
   const members = new Set([...byDatabase.values()].flatMap((group) => group.members.map(idOf)));
   const reachableMembers = nodes.filter(
     ({ nodeId, isSelf, reachable }) => !isSelf && reachable !== false && members.has(nodeId),
@@ -207,7 +218,8 @@ function scopeOf(
   const others =
     survey?.nodes.filter(({ reachable }) => reachable) ??
     reachableMembers.map(({ name }) => ({ name, unshared: undefined }));
-  return { selfName: status.nodeName, hasCoordinator: survey !== undefined, databases, otherNodes: others };
+  const hasCoordinator = survey !== undefined;
+  return { selfName: status.nodeName, hasCoordinator, databases, otherNodes: others, placement: survey?.placement };
 }
 
 function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefined, removal: RemovalRules): Finding[] {

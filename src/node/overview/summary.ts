@@ -17,7 +17,7 @@ import type {
 } from '../../proto/interface.ts';
 import { inTime } from '../../runtime/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
+import { everyDatabase, systemDatabaseName } from '../auth/permissions.ts';
 import type { Node } from '../node.ts';
 import { withoutBackupLocations } from '../visible-status.ts';
 import { severities } from './condition.ts';
@@ -85,6 +85,7 @@ export class Summaries {
     const { nodeName, nodeId, version } = survey.status;
     const freshMs = Math.max(0, Math.ceil(survey.freshUntilMs - this.#node.runtime.clock.monotonicMs()));
     const { outlook, problems, nodes, counts, copies, rated } = report;
+    const placement = identity.may(everyDatabase, 'read') ? survey.survey?.placement?.status : undefined;
     const found = rated.filter(({ status }) => status.database.includes(request.search.trim().toLowerCase()));
     const listed = sortDatabases(found, request.sort).slice(0, Math.min(request.limit || defaultLimit, maxLimit));
     return {
@@ -99,6 +100,7 @@ export class Summaries {
       problems: [...problems],
       nodes: [...nodes],
       found: found.length,
+      ...(placement && { placement }),
       databases: listed.map((one) => databaseSummary(one, copies, identity)),
     };
   }
@@ -190,8 +192,12 @@ function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reade
 
 function visiblePartOfSurvey(survey: GroupSurvey, reader: Identity | undefined): GroupSurvey {
   const isVisible = (database: string) => reader?.may(database, 'read') !== false;
+  // A kind of group names one of its databases and counts the others, so it is only for those who may read them all.
+  const hidesPlacement = survey.placement !== undefined && !isVisible(everyDatabase);
+  const isComplete = survey.placement?.remoteGroups.length === 0;
   return {
     ...survey,
+    ...(hidesPlacement && { placement: { status: undefined, remoteGroups: [], isComplete } }),
     idleGroups: survey.idleGroups.filter(({ database }) => isVisible(database)),
     nodes: survey.nodes.map(({ unshared, ...node }) => ({
       ...node,

@@ -88,7 +88,7 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
         views: await node.requireGroups().commands.views(databases),
         ...(unsharedWith === undefined
           ? { unshared: undefined }
-          : node.requireGroups().surveyor.reportFor(unsharedWith)),
+          : await node.requireGroups().surveyor.reportFor(unsharedWith)),
       }),
     },
     inventory: { may, run: (request) => node.requirePlacement().inventory(request) },

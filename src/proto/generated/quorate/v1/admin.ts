@@ -23,6 +23,7 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import { ReplicaQuorum } from "./cluster.ts";
+import { PlacementStatus } from "./placement.ts";
 import { NodeVersions } from "./replication.ts";
 
 /** Administration of a node: databases, their roles, status. */
@@ -110,6 +111,8 @@ export interface SummaryResponse {
   databases: DatabaseSummary[];
   /** Milliseconds until there is a newer answer. */
   freshMs: number;
+  /** Only in a cluster that spreads its databases, and for those who may read all of them. */
+  placement?: PlacementStatus | undefined;
 }
 
 export interface Finding {
@@ -1354,6 +1357,7 @@ function createBaseSummaryResponse(): SummaryResponse {
     found: 0,
     databases: [],
     freshMs: 0,
+    placement: undefined,
   };
 }
 
@@ -1394,6 +1398,9 @@ export const SummaryResponse: MessageFns<SummaryResponse> = {
     }
     if (message.freshMs !== 0) {
       writer.uint32(96).uint64(message.freshMs);
+    }
+    if (message.placement !== undefined) {
+      PlacementStatus.encode(message.placement, writer.uint32(106).fork()).join();
     }
     return writer;
   },
@@ -1507,6 +1514,14 @@ export const SummaryResponse: MessageFns<SummaryResponse> = {
             message.freshMs = longToNumber(reader.uint64());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.placement = PlacementStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1547,6 +1562,7 @@ export const SummaryResponse: MessageFns<SummaryResponse> = {
         : isSet(object.fresh_ms)
         ? globalThis.Number(object.fresh_ms)
         : 0,
+      placement: isSet(object.placement) ? PlacementStatus.fromJSON(object.placement) : undefined,
     };
   },
 };

@@ -241,7 +241,7 @@ export interface ViewsResponse {
 export interface UnsharedDatabases {
   /** Primaries with data that are in no group. */
   ungrouped: string[];
-  /** Those in groups of which the other node is no member. */
+  /** Those in groups of which the other node is no member. In a cluster that spreads its databases, only those whose copy does not work. */
   inOtherGroups: string[];
 }
 
@@ -403,7 +403,28 @@ export interface GroupSurvey {
   /** Whether the coordinator has failed to answer the node. */
   coordinatorLost: boolean;
   /** Of the node itself; see `ViewsResponse`. */
-  transactions?: number | undefined;
+  transactions?:
+    | number
+    | undefined;
+  /** Only in a cluster that spreads its databases over its nodes. */
+  placement?: PlacementSurvey | undefined;
+}
+
+export interface PlacementSurvey {
+  /** Without a plan; absent if it took too long. */
+  status?:
+    | PlacementStatus
+    | undefined;
+  /** The groups that the node is not in. */
+  remoteGroups: GroupKind[];
+  /** False if there are too many kinds to list. */
+  isComplete: boolean;
+}
+
+/** Groups with the same members, primary and rules. */
+export interface GroupKind {
+  example?: Group | undefined;
+  count: number;
 }
 
 export interface NodeReport {
@@ -3942,7 +3963,7 @@ export const ListGroupsResponse: MessageFns<ListGroupsResponse> = {
 };
 
 function createBaseGroupSurvey(): GroupSurvey {
-  return { idleGroups: [], nodes: [], coordinatorLost: false, transactions: undefined };
+  return { idleGroups: [], nodes: [], coordinatorLost: false, transactions: undefined, placement: undefined };
 }
 
 export const GroupSurvey: MessageFns<GroupSurvey> = {
@@ -3958,6 +3979,9 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
     }
     if (message.transactions !== undefined) {
       writer.uint32(32).uint64(message.transactions);
+    }
+    if (message.placement !== undefined) {
+      PlacementSurvey.encode(message.placement, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -4007,6 +4031,14 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
             message.transactions = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.placement = PlacementSurvey.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4033,6 +4065,155 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
         ? globalThis.Boolean(object.coordinator_lost)
         : false,
       transactions: isSet(object.transactions) ? globalThis.Number(object.transactions) : undefined,
+      placement: isSet(object.placement) ? PlacementSurvey.fromJSON(object.placement) : undefined,
+    };
+  },
+};
+
+function createBasePlacementSurvey(): PlacementSurvey {
+  return { status: undefined, remoteGroups: [], isComplete: false };
+}
+
+export const PlacementSurvey: MessageFns<PlacementSurvey> = {
+  encode(message: PlacementSurvey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.status !== undefined) {
+      PlacementStatus.encode(message.status, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.remoteGroups) {
+      GroupKind.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.isComplete !== false) {
+      writer.uint32(24).bool(message.isComplete);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlacementSurvey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlacementSurvey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.status = PlacementStatus.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.remoteGroups.push(GroupKind.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isComplete = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): PlacementSurvey {
+    return {
+      status: isSet(object.status) ? PlacementStatus.fromJSON(object.status) : undefined,
+      remoteGroups: globalThis.Array.isArray(object?.remoteGroups)
+        ? object.remoteGroups.map((e: any) => GroupKind.fromJSON(e))
+        : globalThis.Array.isArray(object?.remote_groups)
+        ? object.remote_groups.map((e: any) => GroupKind.fromJSON(e))
+        : [],
+      isComplete: isSet(object.isComplete)
+        ? globalThis.Boolean(object.isComplete)
+        : isSet(object.is_complete)
+        ? globalThis.Boolean(object.is_complete)
+        : false,
+    };
+  },
+};
+
+function createBaseGroupKind(): GroupKind {
+  return { example: undefined, count: 0 };
+}
+
+export const GroupKind: MessageFns<GroupKind> = {
+  encode(message: GroupKind, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.example !== undefined) {
+      Group.encode(message.example, writer.uint32(10).fork()).join();
+    }
+    if (message.count !== 0) {
+      writer.uint32(16).uint32(message.count);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GroupKind {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGroupKind();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.example = Group.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): GroupKind {
+    return {
+      example: isSet(object.example) ? Group.fromJSON(object.example) : undefined,
+      count: isSet(object.count) ? globalThis.Number(object.count) : 0,
     };
   },
 };

@@ -1,0 +1,195 @@
+/** The commands that show and change how databases are spread over the nodes of a cluster. docs/scaling.md is their guide. */
+import type { Command } from 'commander';
+import { defineOptions, type OptionValues, option } from '../../config/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import { placementLimits } from '../../node/interface.ts';
+import type { ChangePlacementRequest, ZoneList } from '../../proto/interface.ts';
+import { type CommandContext, onServer } from '../command-context.ts';
+import { ProgressLine } from '../terminal/progress-line.ts';
+import { type Drain, waitForDrain } from './drain-wait.ts';
+import { dryRunText, hindrancesText, placementText, planSizeText } from './placement-text.ts';
+
+/** The settings of a cluster, which `cluster create` takes, too. */
+export const clusterPlacementOptions = defineOptions('Placement', {
+  copies: option.string(
+    { placeholder: 'N' },
+    `Number of machines that have each database, from 1 to ${placementLimits.maxCopies}, or all. A new cluster has all.`,
+  ),
+  repairAfterMs: option.duration(
+    { min: placementLimits.minRepairAfterMs },
+    'How long a machine may be away before its databases get new copies elsewhere. A new cluster has 10m.',
+  ),
+});
+
+const dryRunOptions = defineOptions('Placement', {
+  dryRun: option.boolean({ default: false }, 'Change nothing, and show the moves that would follow with their bytes.'),
+});
+
+const settingsOptions = {
+  ...clusterPlacementOptions,
+  ...defineOptions('Placement', {
+    pause: option.boolean({ default: false }, 'Start no more moves, not even repairs. Running ones finish.'),
+    resume: option.boolean({ default: false }, 'Start moves again.'),
+  }),
+  ...dryRunOptions,
+} as const;
+
+const drainOptions = {
+  ...defineOptions('Placement', {
+    primariesOnly: option.boolean({ default: false }, 'Move only its primaries, which is enough for a restart.'),
+    wait: option.boolean({ default: true }, 'Show the progress until the machine is drained.'),
+  }),
+  ...dryRunOptions,
+} as const;
+
+const ruleOptions = {
+  ...defineOptions('Placement', {
+    copies: option.string(
+      { placeholder: 'N' },
+      `Number of machines that have this database, from 1 to ${placementLimits.maxCopies}, or default for that of the cluster.`,
+    ),
+    zones: option.string(
+      { placeholder: 'ZONES' },
+      'The only zones in which it may have copies, comma-separated, or any.',
+    ),
+    unpin: option.boolean(
+      { default: false },
+      'Let it move although an application has opened it, or somebody has chosen its primary.',
+    ),
+  }),
+  ...dryRunOptions,
+} as const;
+
+/** The change that the flags ask for; undefined if they ask for none. @throws QuorateError INVALID_ARGUMENT */
+export function settingsChange({
+  copies,
+  repairAfterMs,
+}: OptionValues<typeof clusterPlacementOptions>): Pick<ChangePlacementRequest, 'copies' | 'repairAfterMs'> | undefined {
+  const isGiven = copies !== undefined || repairAfterMs !== undefined;
+  return isGiven ? { copies: parseCopies(copies, 'all'), repairAfterMs } : undefined;
+}
+
+/** @param resetWord ends the setting, for which a request has 0 */
+function parseCopies(text: string | undefined, resetWord: string): number | undefined {
+  if (text === undefined || text === resetWord) {
+    return text === undefined ? undefined : 0;
+  }
+  if (!/^[1-9]\d*$/.test(text) || Number(text) > placementLimits.maxCopies) {
+    throw new QuorateError('INVALID_ARGUMENT', `--copies: invalid number of copies: ${JSON.stringify(text)}`, {
+      hint: `Use a number from 1 to ${placementLimits.maxCopies}, or ${resetWord}. Three copies survive the loss of one machine.`,
+    });
+  }
+  return Number(text);
+}
+
+function parseZones(text: string | undefined): ZoneList | undefined {
+  const names = text === 'any' ? [] : text?.split(',').map((name) => name.trim());
+  if (names?.includes('')) {
+    throw new QuorateError('INVALID_ARGUMENT', `--zones: a name is missing in ${JSON.stringify(text)}`, {
+      hint: 'Separate the zones with commas, or end the restriction with --zones any.',
+    });
+  }
+  return names && { names };
+}
+
+/** Adds `placement`, `drain` and `undrain` to the command `cluster`. */
+export function addPlacementCommands(group: Command, context: CommandContext): void {
+  addSettings(group, context);
+  addDrain(group, context);
+  addUndrain(group, context);
+}
+
+function addSettings(group: Command, context: CommandContext): void {
+  const command = group
+    .command('placement')
+    .description('Show how databases are spread over the machines, or change the number of their copies.');
+  onServer(context, command, settingsOptions, [
+    'cluster placement',
+    'cluster placement --copies 3 --dry-run',
+    'cluster placement --repair-after 1h',
+    'cluster placement --pause',
+  ]).run(async ({ client, json, pause, resume, dryRun, ...values }) => {
+    if (pause && resume) {
+      throw new QuorateError('INVALID_ARGUMENT', '--pause and --resume contradict each other', {
+        hint: 'Use one of them.',
+      });
+    }
+    const change = pause || resume ? { ...settingsChange(values), paused: pause } : settingsChange(values);
+    const status = await (change === undefined
+      ? client.nodes.placement({ plan: true })
+      : client.nodes.changePlacement({ ...change, dryRun }));
+    context.print(json, status, () => (dryRun ? dryRunText(status) : placementText(status)));
+  });
+}
+
+function addDrain(group: Command, context: CommandContext): void {
+  const command = group
+    .command('drain <name>')
+    .description('Move the primaries and copies of a machine to the others, before maintenance or removal.');
+  onServer(context, command, drainOptions, [
+    'cluster drain four --dry-run',
+    'cluster drain four',
+    'cluster drain two --primaries-only',
+  ]).run(async ({ client, json, primariesOnly, dryRun, wait }, name: string) => {
+    const scope = primariesOnly ? 'primaries' : 'copies';
+    const status = await client.nodes.changePlacement({ drain: { node: name, scope }, dryRun });
+    if (dryRun || !wait) {
+      const started = `draining ${name} in the background; moves: ${planSizeText(status.plan)}\n`;
+      return context.print(json, status, () => (dryRun ? dryRunText(status) : started + hindrancesText(status)));
+    }
+    await followDrain(context, { nodes: client.nodes, node: name, scope }, { json });
+  });
+}
+
+async function followDrain(
+  context: CommandContext,
+  drain: Pick<Drain, 'nodes' | 'node' | 'scope'>,
+  { json }: { readonly json: boolean },
+): Promise<void> {
+  const { runtime, streams } = context;
+  const { node: name, scope } = drain;
+  using progress = new ProgressLine(streams, runtime.clock);
+  const onProgress = (step: string, text: string) => (json ? undefined : progress.show(step, text));
+  const { status, keepsVote } = await waitForDrain({ ...drain, runtime, onProgress });
+  progress.end();
+  context.print(json, { ...status, keepsVote }, () => {
+    const lines = [
+      scope === 'copies' ? `${name} is drained: it has only the built-in databases` : `${name} leads no database`,
+      keepsVote &&
+        `${name} keeps its vote in etcd, because no other machine has taken it. Check etcd before you stop it: quorate status`,
+      `To use it again: quorate cluster undrain ${name}`,
+      scope === 'copies' && `To remove it, stop its server and run: quorate cluster remove ${name}`,
+    ];
+    return `${lines.filter(Boolean).join('\n')}\n`;
+  });
+}
+
+function addUndrain(group: Command, context: CommandContext): void {
+  const command = group.command('undrain <name>').description('Let a drained machine get copies and primaries again.');
+  onServer(context, command, {}, ['cluster undrain four']).run(async ({ client, json }, name: string) => {
+    const status = await client.nodes.changePlacement({ drain: { node: name, scope: '' } });
+    context.print(json, status, () => `${name} is in service; moves: ${planSizeText(status.plan)}\n`);
+  });
+}
+
+/** Adds `placement` to the command `database`. */
+export function addDatabasePlacementCommand(group: Command, context: CommandContext): void {
+  const command = group
+    .command('placement <database>')
+    .description('Give a database in a cluster its own number of copies, or restrict it to zones.');
+  onServer(context, command, ruleOptions, [
+    'database placement shop --copies 5',
+    'database placement shop --zones eu-1,eu-2,eu-3 --dry-run',
+    'database placement shop --copies default --zones any --unpin',
+  ]).run(async ({ client, json, copies, zones, unpin, dryRun }, database: string) => {
+    if (copies === undefined && zones === undefined && !unpin) {
+      throw new QuorateError('INVALID_ARGUMENT', `nothing to change for ${database}`, {
+        hint: `Add --copies, --zones or --unpin. To see where it is: quorate status ${database}`,
+      });
+    }
+    const rule = { database, copies: parseCopies(copies, 'default'), zones: parseZones(zones), unpin };
+    const status = await client.nodes.changePlacement({ database: rule, dryRun });
+    const changed = `changed the placement of ${database}; moves: ${planSizeText(status.plan)}\n`;
+    context.print(json, status, () => (dryRun ? dryRunText(status) : changed + hindrancesText(status)));
+  });
+}
