@@ -56,7 +56,7 @@ export class GrowDemo implements AsyncDisposable {
     await first.client.login(demoUser, secrets.password);
     await first.client.nodes.changePlacement({ copies });
     display.print(`Creating ${databases.length} databases with ${copies} copies each …`);
-    const existing = new Set((await first.client.groups.listEverywhere()).map(({ database }) => database));
+    const existing = new Set((await first.client.groups.list('', true)).map(({ database }) => database));
     for (const database of databases.filter((name) => !existing.has(name))) {
       signal.throwIfAborted();
       await first.client.createDatabase({ database, role: 'primary', replication: undefined });

@@ -273,3 +273,27 @@ test('a primary that has no lease at this moment may still take writes while all
   const survey = { ...between.survey, coordinatorLost: true };
   assert.match(sentence({ ...between, groups, survey }), /^it is unknown whether the primary accepts writes;/);
 });
+
+test('in a cluster that spreads its databases, the outlook covers the groups of other nodes, or says that it does not', () => {
+  const system = cluster([group('systemdb', [...three, 'four']), group('shop')]);
+  const placed = (names: string[], more: Partial<GroupSurvey> = {}, isComplete = true) => {
+    const example = group('other', names, { leader: 'four', idle: true, vacant: true });
+    const placement = { status: undefined, remoteGroups: [{ example, count: 7 }], isComplete };
+    const survey = { ...system.survey, placement, ...more };
+    return withDatabases({ ...system, survey }, database('shop', { inGroup: true, backups: [current] }));
+  };
+  const others = ['two', 'three', 'four'];
+  assert.equal(
+    sentence(placed(others)),
+    'writes work; one node may fail; nothing would be lost; the backup has what this node has',
+  );
+  assert.match(sentence(placed(['four'])), /^writes work; writes stop if four fails; it is unknown what would be lost/);
+  const withFour = (change: object) => ({
+    nodes: system.survey.nodes.map((node) => (node.name === 'four' ? { ...node, ...change } : node)),
+  });
+  assert.match(sentence(placed(['four'], withFour({ reachable: false }))), /^writes fail on 7 of 8 databases/);
+  const unknown =
+    /^writes work on the databases of this node; it is unknown whether a node may fail; it is unknown what/;
+  assert.match(sentence(placed(others, withFour({ unshared: { ungrouped: [], inOtherGroups: ['other'] } }))), unknown);
+  assert.match(sentence(placed(others, {}, false)), unknown);
+});
