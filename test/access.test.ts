@@ -136,7 +136,8 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Nodes/Remove': forRoot(noGroup),
   '/quorate.v1.Nodes/ListEtcd': { allowed: ['everywhere', 'root'], answer: 'ok' },
   '/quorate.v1.Nodes/Placement': { allowed: ['everywhere', 'root'], answer: noGroup },
-  '/quorate.v1.Nodes/ChangePlacement': forRoot(noGroup),
+  // Its field `database` is a rule, not a name.
+  '/quorate.v1.Nodes/ChangePlacement': forRoot(noGroup, { database: undefined }),
   '/quorate.v1.Membership/Inventory': forRoot(noGroup),
   '/quorate.v1.Membership/Ask': forRoot(noGroup),
   '/quorate.v1.Membership/Views': forRoot(noGroup),
