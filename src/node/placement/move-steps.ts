@@ -6,13 +6,8 @@
  * pause until a write quorum of the new members has everything, so each acknowledged write stays on enough voters (I1). A primary that
  * leaves hands over its role first. Each step follows from the stored group alone, so any later primary continues the move.
  */
-import {
-  countsForAcks,
-  type GroupConfig,
-  type GroupMember,
-  type MoveTarget,
-  mayBeElected,
-} from '../../cluster/interface.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { type GroupConfig, type GroupMember, type MoveTarget, mayBeElected } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { exchangeMembers, promoteJoiningMembers } from './placement-rules.ts';
@@ -50,7 +45,7 @@ export function nextMoveStep(config: GroupConfig, primaryId: string, { hasCaught
   if (joining.length > 0 || leaving.length > 0) {
     return { kind: 'exchange members' };
   }
-  if (nextPrimary === primaryId || !countsForAcks(memberOf(nextPrimary) as GroupMember)) {
+  if (nextPrimary === primaryId || !mayBeElected(memberOf(nextPrimary) as GroupMember)) {
     return { kind: 'end' };
   }
   return hasCaughtUp(nextPrimary) ? { kind: 'switch over', to: nextPrimary } : { kind: 'wait' };
@@ -63,6 +58,7 @@ function stepOfLeavingPrimary(
 ): MoveStep {
   const successors = members
     .filter((member) => mayBeElected(member) && !leaving.includes(member.nodeId) && hasCaughtUp(member.nodeId))
+    .sort((a, b) => b.priority - a.priority)
     .map(({ nodeId }) => nodeId);
   const to = successors.find((nodeId) => nodeId === primary) ?? successors[0];
   if (to !== undefined) {
@@ -75,6 +71,8 @@ export interface MoveRunnerOptions {
   readonly nodeId: string;
   readonly runtime: Runtime;
   readonly hasCaughtUp: (database: string, nodeId: string) => boolean;
+  /** Resolves if a member itself reports what the primary believes that it has. */
+  readonly confirmCopy: (database: string, member: GroupMember) => Promise<void>;
   /** Changes a group as the primary of `term`. */
   readonly reconfigure: (
     database: string,
@@ -110,7 +108,7 @@ export class MoveRunner {
       runtime.logger.info({ database, code, step: step.kind }, `a step of a move is repeated: ${message}`);
       await runtime.timers.sleep(retryDelayMs);
     };
-    void this.#run(database, step)
+    void this.#run(config, step)
       .catch(onFailed)
       .finally(() => this.#busy.delete(database));
   }
@@ -120,15 +118,18 @@ export class MoveRunner {
     return nextMoveStep(config, nodeId, { hasCaughtUp: (member) => hasCaughtUp(config.database, member) });
   }
 
-  async #run(database: string, step: MoveStep): Promise<void> {
-    const { nodeId, reconfigure, switchOver } = this.#options;
+  async #run({ database, members, target }: GroupConfig, step: MoveStep): Promise<void> {
+    const { nodeId, confirmCopy, reconfigure, switchOver } = this.#options;
     if (step.kind === 'switch over') {
       await switchOver(database, step.to, 'The cluster has moved the primary');
       return;
     }
+    const learners = members.filter((member) => member.learner && target?.joining.includes(member.nodeId));
+    await Promise.all(step.kind === 'end' ? [] : learners.map((learner) => confirmCopy(database, learner)));
     // The step was chosen from the node's map, which may lag. The group that is changed was just read, so it decides.
     await reconfigure(database, (config, term) => {
-      switch (this.#nextStep(config).kind) {
+      const isSameMove = isDeepStrictEqual(config.target, target);
+      switch (isSameMove ? this.#nextStep(config).kind : 'wait') {
         case 'promote':
           return promoteJoiningMembers(config);
         case 'exchange members':
