@@ -84,6 +84,7 @@ export {
   bytesText,
   differingCopyName,
   exposureText,
+  namesText,
   roleText,
   rowCopyProgressText,
   snapshotTransferText,
@@ -99,6 +100,7 @@ export {
   forgetGrantsInCluster,
   requestedRule,
 } from './placement/placed-lifecycle.ts';
+export { placementLimits } from './placement/placement-commands.ts';
 export { elsewhereState, noCopyAnswersError, refuseRemoteDatabase } from './placement/remote-databases.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';

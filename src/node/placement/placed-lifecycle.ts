@@ -89,7 +89,7 @@ export async function deleteUnreachableDatabase(
 ): Promise<string[] | undefined> {
   const members = groups?.placement?.isEnabled ? groups.placement.cluster.groupOf(name)?.config.members : undefined;
   const isAway = ({ nodeId }: { readonly nodeId: string }) =>
-    nodeId !== identity.nodeId && groups?.isAlive(nodeId) === false;
+    nodeId !== identity.nodeId && groups?.isAlive(nodeId) !== true;
   if (!members?.every(isAway)) {
     return undefined;
   }
