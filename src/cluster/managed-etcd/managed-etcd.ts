@@ -106,6 +106,8 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Rounds in a row in which this node's member seemed stuck. Undefined once it has served a client, or was replaced. */
   #stuckRounds: number | undefined = 0;
   #comparisonRounds = 0;
+  /** Why this node is giving up its member. Without a majority, each round tries that again, and must not log it again. */
+  #loggedDiscardReason: string | undefined;
   #nextVacancyFillAtMs = -Infinity;
   #addresses: readonly EtcdAddress[];
 
@@ -449,6 +451,7 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#runtime.logger.warn({}, 'this node is no member of the managed etcd any more, and only uses the others');
     this.#process = undefined;
     this.#stuckRounds = undefined;
+    this.#loggedDiscardReason = undefined;
     this.#memberFile.write({ members: this.#memberFile.content?.members ?? [], removed: true });
     this.#addresses = this.#currentAddresses();
   }
@@ -562,8 +565,12 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Removes the member of this node, which needs a majority of the others. `#fillVacancy` then starts a new one. */
   async #discardOwnMember(reason: string): Promise<void> {
+    // The reason is logged first, because etcd can end on its own removal without answering the request.
+    if (reason !== this.#loggedDiscardReason) {
+      this.#loggedDiscardReason = reason;
+      this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
+    }
     await this.#removeOwnMember();
-    this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
     await this.#process?.[Symbol.asyncDispose]();
     this.#markRemoved();
   }
