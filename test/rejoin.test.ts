@@ -11,7 +11,12 @@ import { command, createItems, edit, followFrom, lines, savedLines, update, veri
 import { adminPassword, follow, ServerFixture, type ServerProcess, sqliteFile } from './server-process.ts';
 
 const diverged = exitCodeOf('DIVERGED');
-const shortLog = ['--log-segment-bytes=64KiB', '--log-retention-bytes=64KiB', '--log-retention-max-bytes=128KiB'];
+const shortLogBytes = 64 * 1024;
+const shortLog = [
+  `--log-segment-bytes=${shortLogBytes}`,
+  `--log-retention-bytes=${shortLogBytes}`,
+  `--log-retention-max-bytes=${2 * shortLogBytes}`,
+];
 const insertItem = 'INSERT INTO items (name) VALUES (hex(randomblob(8)))';
 
 /** Waits until one server shows what the other one does. */
@@ -112,6 +117,10 @@ test('a former primary whose last common transaction is in no log any more saves
   await forget(former, common);
   // Ahead of its upstream, so that what it has committed is not there.
   while ((await former.database('defaultdb')).tipTxId <= (await primary.database('defaultdb')).tipTxId) {
+    await former.execute('defaultdb', insertItem);
+  }
+  // Retention runs once a second. It must have nothing left to drop, or the log would shrink between the status and the rejoin.
+  while ((await former.database('defaultdb')).logSizeBytes > shortLogBytes) {
     await former.execute('defaultdb', insertItem);
   }
   await followFrom(former, primary);
