@@ -47,6 +47,7 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
     'change-thread': 'changes/change-thread',
   },
   { 'resolver-thread': 'database/merge/resolver-thread' },
+  { 'planner-thread': 'node/placement/planner/planner-thread' },
   { 'file-hash-thread': 'database/file-hash-thread' },
 ];
 

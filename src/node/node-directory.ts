@@ -61,6 +61,7 @@ export interface NodeIdentity {
  *     databases/NAME/idle       what is known about a database that was closed cleanly
  *     restoring/NAME/   an unfinished restore
  *     released/         the files of databases that have moved to other nodes, for a day
+ *     placed            marks a node whose cluster spreads its databases
  *     creating/NAME     marks a database whose creation is not complete
  *     work/             unfinished imports, exports and deletions; emptied at each start
  *     processes/        the socket for other processes that use the folder
@@ -246,6 +247,18 @@ export class NodeDirectory implements Disposable {
   /** Parent folder of the copies that have moved to other nodes. */
   get releasedPath(): string {
     return path.join(this.#root, 'released');
+  }
+
+  /** Whether the cluster of this node spread its databases when the node last heard from it. */
+  get isPlaced(): boolean {
+    return this.#runtime.files.existsSync(path.join(this.#root, 'placed'));
+  }
+
+  /** @throws QuorateError DISK_FULL, IO_ERROR */
+  markPlaced(isPlaced: boolean): void {
+    const { files } = this.#runtime;
+    const mark = path.join(this.#root, 'placed');
+    isPlaced ? files.writeFileAtomicSync(mark, new Uint8Array()) : files.removeSync(mark);
   }
 
   /** Whether a repair or a rejoin has left data in the folder of a database that a person has not deleted yet. */

@@ -100,8 +100,15 @@ test('a cluster with five machines and three copies', { skip }, async (t) => {
     await one.nodes.changePlacement({ drain: { node: 'one', scope: '' } });
   });
 
-  await t.test('keeps all surviving nodes and their databases after losing the majority of etcd', async () => {
+  await t.test('does not deny a database on a node that has restarted without a majority of etcd', async () => {
     await Promise.all([machines.stop('two', 'SIGKILL'), machines.stop('three', 'SIGKILL')]);
+    await machines.stop('one');
+    await machines.start('one');
+    const restarted = await connect(t, machines, 'one');
+    await assert.rejects(restarted.read('most', [{ sql: 'SELECT 1' }]), { code: 'COORDINATOR_UNAVAILABLE' });
+  });
+
+  await t.test('keeps all surviving nodes and their databases after losing the majority of etcd', async () => {
     await machines.stop('one');
     const recovery = JSON.parse(await machines.run('one', 'cluster', 'recover', '--dir', machines.folder('one')));
     assert.deepEqual(recovery.databases, ['defaultdb', 'few', 'most', 'systemdb']);

@@ -1,10 +1,11 @@
 /** Databases move between real servers: to new nodes, away from drained ones, and in place of lost ones. */
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
+import { cpSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import type { ServerProcess } from '../server-process.ts';
-import { eventually } from '../until.ts';
+import { createClient } from '@libsql/client';
+import { adminPassword, type ServerProcess } from '../server-process.ts';
+import { eventually, until } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
 
 const tenants = Array.from({ length: 6 }, (_, index) => `tenant-${index}`);
@@ -65,4 +66,67 @@ test('idle databases move to a new node, away from a drained one, and in place o
     (count) => count === 4,
   );
   await assertPlaced(cluster, ['one', 'two', 'three', 'four'], 2);
+});
+
+test('one database on four nodes', async (t) => {
+  const flagsOf = (name: string) => [`--zone=${name}`, '--transaction-idle-timeout=2m', '--transaction-timeout=2m'];
+  const names = ['one', 'two', 'three', 'four'];
+  const cluster = await PlacedCluster.start(t, Object.fromEntries(names.map((name) => [name, flagsOf(name)])), {
+    copies: 3,
+  });
+  const moveTo = async (...zones: string[]) => {
+    await cluster.change({ database: { database: 'shop', zones: { names: zones } } });
+    await cluster.untilStill();
+    assert.deepEqual(await cluster.holders('shop'), zones.toSorted());
+  };
+  const restartAll = async (whileStopped: () => void) => {
+    await Promise.all(names.map((name) => cluster.stop(name, 'SIGTERM')));
+    whileStopped();
+    await Promise.all(names.map((name) => cluster.add(name, ...flagsOf(name))));
+  };
+  await (await cluster.server('one').client()).createDatabase({ database: 'shop', role: '' });
+  await cluster.server('one').execute('shop', 'CREATE TABLE notes (text)');
+  await moveTo('one', 'two', 'three');
+
+  await t.test('a drain waits for a transaction that outlasts an attempt at the switchover', async (t) => {
+    const { leader, members } = await cluster.group('shop');
+    const name = members.find(({ nodeId }) => nodeId === leader)?.name ?? '';
+    const primary = cluster.server(name);
+    const { token } = await (await primary.client()).login('admin', adminPassword);
+    const client = createClient({ url: `${primary.httpUrl}/shop/`, authToken: token });
+    t.after(() => client.close());
+    const transaction = await client.transaction('write');
+    await transaction.execute("INSERT INTO notes VALUES ('slow')");
+    await cluster.change({ drain: { node: name, scope: 'primaries' } });
+    await until('the switchover has given up once', () => primary.log.includes('a step of a move is repeated'));
+    await transaction.commit();
+    await cluster.untilStill();
+    assert.notEqual((await cluster.group('shop')).leader, leader);
+    await cluster.change({ drain: { node: name, scope: '' } });
+  });
+
+  await t.test('a member that a restored coordinator lists again gets a new copy, and no copy is deleted', async () => {
+    const backup = `${cluster.coordinatorPath}-backup`;
+    await restartAll(() => cpSync(cluster.coordinatorPath, backup, { recursive: true }));
+    await eventually(
+      () => cluster.status().catch(() => undefined),
+      (status) => status?.pauseReason === '',
+    );
+    await moveTo('two', 'three', 'four');
+    await cluster.server('two').execute('shop', "INSERT INTO notes VALUES ('after the backup')");
+    await restartAll(() => {
+      rmSync(cluster.coordinatorPath, { recursive: true });
+      cpSync(backup, cluster.coordinatorPath, { recursive: true });
+    });
+    await until('one has given up its vote', () => cluster.server('one').log.includes('which has no copy'));
+    await eventually(
+      () => cluster.group('shop'),
+      ({ members }) => members.every(({ learner }) => !learner),
+    );
+    assert.deepEqual(await cluster.holders('shop'), ['one', 'three', 'two']);
+    await cluster.server('one').execute('shop', "INSERT INTO notes VALUES ('after the restore')");
+    const notes = await cluster.server('one').query('shop', 'SELECT text FROM notes');
+    assert.deepEqual(notes.flat(), ['slow', 'after the backup', 'after the restore']);
+    assert.ok(readdirSync(path.join(cluster.server('four').directory, 'databases')).includes('shop'));
+  });
 });

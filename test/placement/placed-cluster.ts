@@ -1,5 +1,6 @@
 /** Real servers that spread their databases. They share a folder as coordinator, which costs less processor time than etcd. */
 import assert from 'node:assert/strict';
+import path from 'node:path';
 import type { ChangePlacementRequest, Group, PlacementStatus } from '../../src/proto/interface.ts';
 import { GroupFixture, patientWrites } from '../failover/group-fixture.ts';
 import type { ServerProcess } from '../server-process.ts';
@@ -32,6 +33,11 @@ export class PlacedCluster {
       await eventually(() => client.nodes.placement({ plan: false }), isKnown);
     }
     return cluster;
+  }
+
+  /** The folder of the coordinator. */
+  get coordinatorPath(): string {
+    return path.join(this.#fixture.root, 'coordinator');
   }
 
   get running(): ServerProcess[] {

@@ -32,6 +32,8 @@ export interface GroupReconcilerOptions {
   readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
   /** Whether this node has a membership in the group of a database, is leaving it, or was excluded from it. */
   readonly takesPart: (database: string) => boolean;
+  /** Whether the cluster spreads its databases. */
+  readonly isPlaced: () => boolean;
   /** Resolves when a new copy has become a full member, or after a time limit. */
   readonly awaitPromotion: (database: string) => Promise<void>;
   /** Makes this node take part in a group. */
@@ -193,7 +195,7 @@ export class GroupReconciler implements Disposable {
   }
 
   #nextStep(name: string, { config, leader }: GroupState): MemberStep {
-    const { databases, identity, takesPart } = this.#options;
+    const { databases, identity, takesPart, isPlaced } = this.#options;
     const local = databases.find(name);
     return nextMemberStep({
       nodeId: identity.nodeId,
@@ -208,6 +210,7 @@ export class GroupReconciler implements Disposable {
       },
       creation: databases.creations.stateOf(name),
       takesPart: takesPart(name),
+      isPlaced: isPlaced(),
     });
   }
 
@@ -231,6 +234,8 @@ export class GroupReconciler implements Disposable {
         return config && (await deleteLocalCopy(config));
       case 'remove the released copy':
         return await removeReleasedCopy(coordination.storeOf(name), state);
+      case 'give up the vote':
+        return await this.#giveUpVote(name);
       case 'complete the creation':
         return void (await databases.load(name));
       case 'undo the creation':
@@ -238,6 +243,13 @@ export class GroupReconciler implements Disposable {
       case 'forget the creation':
         return databases.creations.delete(name);
       default:
+    }
+  }
+
+  async #giveUpVote(name: string): Promise<void> {
+    const { coordination, identity, runtime } = this.#options;
+    if (await coordination.storeOf(name).withdrawVote(identity.nodeId)) {
+      runtime.logger.warn({ database: name }, 'the group lists this node, which has no copy; it copies the database');
     }
   }
 

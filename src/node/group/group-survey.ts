@@ -8,7 +8,7 @@ import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { Placement } from '../placement/placement.ts';
-import { isCopyWorking, summarizeGroups } from '../placement/placement-survey.ts';
+import { isCopyWorking, summarizeRemoteGroups } from '../placement/placement-survey.ts';
 import type { CoordinatorState } from './group-forecast.ts';
 import { answerTimeoutMs, type GroupHealthCheck } from './group-health.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
@@ -84,8 +84,7 @@ export class GroupSurveyor {
     if (!placement?.isEnabled) {
       return undefined;
     }
-    const all = placement.cluster.index.groups.values();
-    const remote = summarizeGroups(all.filter(({ config }) => groups.find(config.database)?.config === undefined));
+    const remote = summarizeRemoteGroups(placement.cluster.index, (name) => groups.find(name)?.config !== undefined);
     const status = await this.#withTimeout(placement.commands.status({ plan: false })).catch(() => undefined);
     return { ...remote, status };
   }

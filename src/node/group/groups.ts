@@ -13,7 +13,6 @@ import {
   countsForAcks,
   type GroupConfig,
   type GroupMember,
-  type GroupState,
   GroupStore,
   type KnownLeader,
   type LeaseConfirmation,
@@ -31,18 +30,19 @@ import { builtInDatabases } from '../databases/database-names.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { Placement, type PlacementResources } from '../placement/placement.ts';
-import { belongsOnEveryNode, releaseDeletedCopies, releaseOf } from '../placement/placement-rules.ts';
+import { belongsOnEveryNode, releaseOf } from '../placement/placement-rules.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
 import { emptyChangeRequest, emptyGroupConfig, inheritedConfig, newGroupConfig } from './group-changes.ts';
+import { createGroup, requireNoGroup } from './group-creation.ts';
 import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
 import { awaitMajority, checkSharedUsers, clusterGroupConfig, withoutGroup } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { detectDuplicateNodeId, type GrpcGroupPeers } from './group-peers.ts';
-import { GroupReconciler, type GroupReconcilerOptions } from './group-reconciler.ts';
+import { GroupReconciler } from './group-reconciler.ts';
 import { GroupSurveyor } from './group-survey.ts';
 import { toWireGroup } from './group-wire.ts';
 import { LeftBehindWrites } from './left-behind-writes.ts';
@@ -166,16 +166,7 @@ export class Groups implements AsyncDisposable {
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
     const local = (database: string) => this.#localMemberOf(database);
-    this.#reconciler = new GroupReconciler({
-      ...options,
-      coordination: this.#coordination,
-      takesPart: (name) => [this.#memberships, this.#refusals, this.#groupsBeingLeft].some((names) => names.has(name)),
-      awaitPromotion: (name) => this.#awaitPromotion(name),
-      startMembership: (name) => void this.#startMembership(name),
-      exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
-      deleteLocalCopy: (config) => deleteOwnCopy(options, config),
-      removeReleasedCopy: async (store, state) => await this.placement?.removeReleasedCopy(store, state),
-    });
+    this.#reconciler = this.#newReconciler();
     this.#maintenance = new GroupMaintenance({
       ...options,
       local,
@@ -198,6 +189,21 @@ export class Groups implements AsyncDisposable {
     });
     const { health } = this.commands;
     this.surveyor = new GroupSurveyor({ ...options, groups: this, health, nodeId: identity.nodeId });
+  }
+
+  #newReconciler(): GroupReconciler {
+    const options = this.#options;
+    return new GroupReconciler({
+      ...options,
+      coordination: this.#coordination,
+      takesPart: (name) => [this.#memberships, this.#refusals, this.#groupsBeingLeft].some((names) => names.has(name)),
+      isPlaced: () => this.placement?.isEnabled === true,
+      awaitPromotion: (name) => this.#awaitPromotion(name),
+      startMembership: (name) => void this.#startMembership(name),
+      exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
+      deleteLocalCopy: (config) => deleteOwnCopy(options, config),
+      removeReleasedCopy: async (store, state) => await this.placement?.removeReleasedCopy(store, state),
+    });
   }
 
   #newPlacement(resources: PlacementResources): Placement {
@@ -828,47 +834,4 @@ export interface GroupsReport {
   readonly groups: readonly GroupReport[];
   readonly hooks: ReturnType<RoleHooks['counts']>;
   readonly coordinator: CoordinatorUsage;
-}
-
-type GroupCreationContext = Pick<GroupReconcilerOptions, 'coordinator' | 'identity'>;
-
-/**
- * Checks that no live group has this name, and returns the coordinator's state for it. That may be the group of a deleted database that
- * still lists offline members: when they return, they copy the new database.
- * @throws QuorateError GROUP_EXISTS
- */
-async function requireNoGroup(
-  { coordinator }: Pick<GroupCreationContext, 'coordinator'>,
-  database: string,
-): Promise<GroupState> {
-  const state = await new GroupStore(coordinator, database).read();
-  if (state.config !== undefined && !state.config.deleted) {
-    throw new QuorateError('GROUP_EXISTS', `a group for database ${database} already exists`, {
-      hint: `Join it: quorate group join ${database}`,
-    });
-  }
-  return state;
-}
-
-/**
- * Creates a group with this node as primary. Returns the coordinator's revision at which it acquired that role.
- * @throws QuorateError as `requireNoGroup` does
- */
-async function createGroup(
-  context: GroupCreationContext,
-  config: GroupConfig,
-  { isPlaced }: { readonly isPlaced: boolean },
-): Promise<number> {
-  const { coordinator, identity } = context;
-  const store = new GroupStore(coordinator, config.database);
-  for (;;) {
-    const deletedGroup = await requireNoGroup(context, config.database);
-    // Offline members may have promised terms of the deleted group, and refuse lower ones (I5), so the new terms must not start below them.
-    const termBase = Math.max(config.termBase, deletedGroup.config?.termBase ?? 0);
-    const created = isPlaced ? releaseDeletedCopies(config, deletedGroup.config) : config;
-    const acquiredRevision = await store.create({ ...created, termBase }, identity.nodeId, deletedGroup);
-    if (acquiredRevision !== undefined) {
-      return acquiredRevision;
-    }
-  }
 }

@@ -49,6 +49,11 @@ const cases: [string, Partial<MemberPlanInput>, MemberStep][] = [
   ],
   ['a witness needs no copy', { config: group({ witness: true }), local: undefined }, 'take part'],
   ['a full member without data has lost it, so it must not vote', { local: undefined }, 'nothing'],
+  [
+    'where databases move, a full member without data becomes a learner',
+    { local: undefined, isPlaced: true },
+    'give up the vote',
+  ],
   ['a full member with another database must not vote', { local: { ...alone, databaseId: '02' } }, 'nothing'],
   ['a group that was made before the crash gets its database', { local: alone }, 'belong to the group'],
   ['a request that creates the database is not disturbed', { local: alone, creation: 'running' }, 'wait'],

@@ -24,6 +24,8 @@ export interface MemberPlanInput {
   readonly creation: CreationState | undefined;
   /** Whether this node takes part in the group, or is leaving it. */
   readonly takesPart: boolean;
+  /** Whether the cluster spreads its databases. Default: false. */
+  readonly isPlaced?: boolean | undefined;
 }
 
 export interface LocalCopy {
@@ -52,6 +54,8 @@ export type MemberStep =
   | 'delete the copy'
   /** The database has moved to other nodes, and this one has left its group. */
   | 'remove the released copy'
+  /** A restored coordinator lists this node for a database that has moved away since. As a learner, it copies the database again. */
+  | 'give up the vote'
   | 'complete the creation'
   /** No user was told that the database exists. */
   | 'undo the creation'
@@ -97,7 +101,10 @@ function stepAfterInterruptedCreation(
   return local.isInGroup || isCreator ? 'complete the creation' : 'undo the creation';
 }
 
-function stepToEnterGroup({ config, local, creation }: MemberPlanInput, { witness, learner }: GroupMember): MemberStep {
+function stepToEnterGroup(
+  { config, local, creation, isPlaced }: MemberPlanInput,
+  { witness, learner }: GroupMember,
+): MemberStep {
   if (witness || config?.deleted) {
     return 'take part';
   }
@@ -108,5 +115,8 @@ function stepToEnterGroup({ config, local, creation }: MemberPlanInput, { witnes
     return 'copy from the primary';
   }
   // A full member without the data has lost transactions that it acknowledged, so it must not take part as if it had them (I1).
-  return local !== undefined && local.databaseId === config?.databaseId ? 'belong to the group' : 'nothing';
+  if (local === undefined) {
+    return isPlaced ? 'give up the vote' : 'nothing';
+  }
+  return local.databaseId === config?.databaseId ? 'belong to the group' : 'nothing';
 }

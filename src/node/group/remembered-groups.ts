@@ -11,6 +11,9 @@ import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts
 /** Milliseconds for which changes are collected: the file has all groups, and thousands of them can change in a row. */
 const saveDelayMs = 5_000;
 
+/** Number of groups that are written at once. */
+const groupsPerPart = 1_000;
+
 function fileOf(directory: string): string {
   return path.join(directory, 'groups.json');
 }
@@ -28,7 +31,9 @@ export class RememberedGroups implements Disposable {
   readonly #runtime: Runtime;
   readonly #schedule: Schedule;
   readonly #configs: Map<string, GroupConfig>;
-  #hasChanged = false;
+  #changeCount = 0;
+  #savedChangeCount = 0;
+  #isSaving = false;
 
   constructor(directory: string, runtime: Runtime) {
     this.#directory = directory;
@@ -47,27 +52,76 @@ export class RememberedGroups implements Disposable {
     // Comparing by identity is enough: the map parses each configuration once, so a heartbeat yields the same object.
     if (liveConfig !== this.#configs.get(database)) {
       liveConfig === undefined ? this.#configs.delete(database) : this.#configs.set(database, liveConfig);
-      this.#hasChanged = true;
-      // `within` keeps a timer that is already set, so further changes do not postpone the save.
-      this.#schedule.within(saveDelayMs, () => this.#save());
+      this.#changeCount += 1;
+      this.#scheduleSave();
     }
   }
 
-  #save(): void {
-    const { files, logger } = this.#runtime;
-    try {
-      files.writeFileAtomicSync(fileOf(this.#directory), Buffer.from(JSON.stringify([...this.#configs.values()])));
-      this.#hasChanged = false;
-    } catch (error) {
-      logger.warn({ error: asQuorateError(error).message }, 'cannot save the last groups');
-      this.#schedule.within(saveDelayMs, () => this.#save());
+  #scheduleSave(): void {
+    if (!this.#isSaving && this.#savedChangeCount < this.#changeCount) {
+      // `within` keeps a timer that is already set, so further changes do not postpone the save.
+      this.#schedule.within(saveDelayMs, () => void this.#save());
     }
+  }
+
+  async #save(): Promise<void> {
+    const changeCount = this.#changeCount;
+    this.#isSaving = true;
+    try {
+      await this.#replaceFile([...this.#configs.values()]);
+      this.#savedChangeCount = changeCount;
+    } catch (error) {
+      this.#warnOfFailedSave(error);
+    }
+    this.#isSaving = false;
+    this.#scheduleSave();
+  }
+
+  /** Writes in parts: the text of 100,000 groups at once would block the node for longer than its lease allows. */
+  async #replaceFile(configs: readonly GroupConfig[]): Promise<void> {
+    const { files } = this.#runtime;
+    const partialPath = `${fileOf(this.#directory)}.partial`;
+    files.removeSync(partialPath);
+    {
+      using file = files.openSync(partialPath, 'create');
+      let sizeBytes = 0;
+      for (const text of jsonInParts(configs)) {
+        const part = Buffer.from(text);
+        await file.write(part, sizeBytes);
+        sizeBytes += part.length;
+      }
+      await file.sync();
+    }
+    // A node that has stopped meanwhile has saved a later state.
+    if (!this.#schedule.hasEnded) {
+      files.renameSync(partialPath, fileOf(this.#directory));
+      files.syncDirectorySync(this.#directory);
+    }
+  }
+
+  #warnOfFailedSave(error: unknown): void {
+    this.#runtime.logger.warn({ error: asQuorateError(error).message }, 'cannot save the last groups');
   }
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
-    if (this.#hasChanged) {
-      this.#save();
+    try {
+      if (this.#savedChangeCount < this.#changeCount) {
+        const content = Buffer.from(JSON.stringify([...this.#configs.values()]));
+        this.#runtime.files.writeFileAtomicSync(fileOf(this.#directory), content);
+      }
+    } catch (error) {
+      this.#warnOfFailedSave(error);
     }
   }
+}
+
+/** The parts of the JSON text of a list. */
+function* jsonInParts(configs: readonly GroupConfig[]): Generator<string, void> {
+  let opening = '[';
+  for (let start = 0; start < configs.length; start += groupsPerPart) {
+    yield opening + JSON.stringify(configs.slice(start, start + groupsPerPart)).slice(1, -1);
+    opening = ',';
+  }
+  yield configs.length === 0 ? '[]' : ']';
 }

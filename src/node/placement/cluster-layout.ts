@@ -1,5 +1,5 @@
 import type { GroupConfig, GroupMember, GroupState, NodeCoordination } from '../../cluster/interface.ts';
-import type { Clock } from '../../runtime/interface.ts';
+import type { Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import type { GrpcGroupPeers } from '../group/group-peers.ts';
@@ -23,10 +23,15 @@ const goneAfterMs = 15_000;
  */
 export type PauseReason = 'paused' | 'earlier-version' | 'nodes-away' | 'settling';
 
+interface ClusterPlan extends PlacementPlan {
+  /** The group of a database with a move, as it was when the planning began. */
+  readonly configOf: (database: string) => GroupConfig;
+}
+
 interface ClusterLayoutOptions {
   readonly map: Pick<NodeCoordination['map'], 'group' | 'node'>;
   readonly peers: Pick<GrpcGroupPeers, 'requestInventory'>;
-  readonly clock: Clock;
+  readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
 }
@@ -39,7 +44,7 @@ export class ClusterLayout {
 
   constructor(options: ClusterLayoutOptions) {
     this.#options = options;
-    this.presence = new NodePresence(options.clock, (nodeId) => options.isAlive(nodeId) === true);
+    this.presence = new NodePresence(options.runtime.clock, (nodeId) => options.isAlive(nodeId) === true);
   }
 
   /** The group of `systemdb`, which lists the nodes; undefined unless new databases get groups with them. */
@@ -134,11 +139,17 @@ export class ClusterLayout {
   }
 
   /** @param changed takes the place of the group with its name, for a dry run */
-  plan(systemGroup: GroupConfig, inventory: ClusterInventory, changed?: GroupConfig): PlacementPlan {
-    const withChange = (group: IndexedGroup) =>
-      group.config.database === changed?.database ? { ...group, config: changed } : group;
-    const { presence, builtInGroups } = this;
-    const groups = this.index.groups.values().map(withChange);
-    return planCluster({ systemGroup, groups, builtInGroups, presence, inventory, nowMs: this.#options.clock.nowMs() });
+  async plan(systemGroup: GroupConfig, inventory: ClusterInventory, changed?: GroupConfig): Promise<ClusterPlan> {
+    const { presence, builtInGroups, index } = this;
+    const groups = new Map(index.groups);
+    if (changed !== undefined) {
+      groups.set(changed.database, { config: changed, primary: groups.get(changed.database)?.primary });
+    }
+    const { clock, timers } = this.#options.runtime;
+    const state = { systemGroup, groups, movingGroups: this.movingGroups(), builtInGroups, presence, inventory };
+    const plan = await planCluster({ ...state, nowMs: clock.nowMs() }, timers);
+    const plannedGroup = (database: string) =>
+      groups.get(database) ?? builtInGroups.find(({ config }) => config.database === database);
+    return { ...plan, configOf: (database) => (plannedGroup(database) as IndexedGroup).config };
   }
 }

@@ -6,17 +6,22 @@ import {
   type GroupMember,
   mayBeElected,
 } from '../../cluster/interface.ts';
+import type { Timers } from '../../runtime/interface.ts';
 import type { ClusterInventory } from './inventories.ts';
 import type { NodePresence } from './node-presence.ts';
 import type { IndexedGroup } from './placement-index.ts';
 import { defaultRepairAfterMs, isPlacedMember, wantedCopies } from './placement-rules.ts';
 import { planPlacement } from './planner/placement-plan.ts';
+import { planWithoutBlocking } from './planner/threaded-planner.ts';
 import type { Move, PlacementPlan, PlannedDatabase, PlannedNode } from './planner/types.ts';
 
 export interface ClusterState {
   /** The group of `systemdb`, which lists the nodes and has the settings of the cluster. */
   readonly systemGroup: GroupConfig;
-  readonly groups: Iterable<IndexedGroup>;
+  /** The groups of all other databases. They must not change while the plan is made. */
+  readonly groups: ReadonlyMap<string, IndexedGroup>;
+  /** The groups with a running move. */
+  readonly movingGroups: readonly IndexedGroup[];
   /** The groups of the built-in databases. They are on every node, so only their primaries move, and only to drain a node. */
   readonly builtInGroups: readonly IndexedGroup[];
   readonly presence: Pick<NodePresence, 'presenceOf'>;
@@ -26,11 +31,11 @@ export interface ClusterState {
 }
 
 /** The moves that the cluster needs now. */
-export function planCluster(state: ClusterState): PlacementPlan {
-  const nodes = describeNodes(state);
+export async function planCluster(state: ClusterState, timers: Timers): Promise<PlacementPlan> {
+  const nodes = describeNodes(state).map((node) => withoutReservedRoom(node, state));
   const runningNodes = new Set(nodes.filter(({ presence }) => presence === 'up').map(({ id }) => id));
   const describe = (group: IndexedGroup) => describeDatabase(state, runningNodes, group);
-  const plan = planPlacement(nodes, Array.from(state.groups, describe));
+  const plan = await planWithoutBlocking(nodes, state.groups.values().map(describe), timers);
   const builtIn = state.builtInGroups.map(
     (group): PlannedDatabase => ({ ...describe(group), copies: 'unchanged', isPrimaryPinned: true }),
   );
@@ -38,6 +43,14 @@ export function planCluster(state: ClusterState): PlacementPlan {
   const builtInPlan = planPlacement(nodes, builtIn);
   const moves: Move[] = [...builtInPlan.moves, ...plan.moves];
   return { ...plan, moves, obstacles: [...builtInPlan.obstacles, ...plan.obstacles] };
+}
+
+/** Subtracts the copies that a node is still receiving. They may be partly on its disk already, so they never make it count as full. */
+function withoutReservedRoom(node: PlannedNode, { movingGroups, inventory }: ClusterState): PlannedNode {
+  const reservedBytes = movingGroups
+    .filter(({ config }) => config.target?.joining.includes(node.id))
+    .reduce((sum, { config }) => sum + (inventory.bytes.get(config.database) ?? 0), 0);
+  return { ...node, roomBytes: Math.min(node.roomBytes, Math.max(0, node.roomBytes - reservedBytes)) };
 }
 
 /** A node whose inventory is unknown has no room. */

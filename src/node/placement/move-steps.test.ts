@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupConfig, MoveTarget } from '../../cluster/interface.ts';
 import { nextMoveStep } from './move-steps.ts';
-import { beginMove, exchangeMembers, promoteJoiningMembers } from './placement-rules.ts';
+import { beginMove, exchangeMembers, promoteJoiningMembers, withChosenPrimary } from './placement-rules.ts';
 import { describeMembers, groupConfig, groupMember } from './testing/groups.ts';
 
 function moving(members: Parameters<typeof groupConfig>[0], target: Partial<MoveTarget>): GroupConfig {
@@ -44,11 +44,23 @@ test('a repair does not wait for the lost member', () => {
   assert.equal(stepOf(moving('abc', { joining: ['d'], leaving: ['c'] }), 'c'), 'exchange members');
 });
 
+test('no member leaves while the others could not take writes without it', () => {
+  assert.equal(stepOf(moving('abc', { leaving: ['b'] }), 'c'), 'wait');
+  assert.equal(stepOf(moving('abc', { leaving: ['b'] })), 'exchange members');
+  assert.equal(stepOf(moving('abc', { joining: ['d'], leaving: ['b'] }), 'c'), 'exchange members');
+});
+
 test('a primary that leaves hands over its role first', () => {
   assert.deepEqual(stagesOf(moving('abc', { joining: ['d'], leaving: ['a'], primary: 'c' })), [
     'c: a b c d?',
     'c: b c d',
   ]);
+});
+
+test('a move leaves the primary where somebody has put it meanwhile', () => {
+  assert.deepEqual(stagesOf(withChosenPrimary(moving('abc', { primary: 'b' }), 'a')), []);
+  const ofCopy = moving('abc', { joining: ['d'], leaving: ['b'], primary: 'd' });
+  assert.deepEqual(stagesOf(withChosenPrimary(ofCopy, 'a')), ['a: a c d']);
 });
 
 test('a joining member becomes primary only when it has a vote', () => {

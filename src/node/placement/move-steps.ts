@@ -7,7 +7,14 @@
  * leaves hands over its role first. Each step follows from the stored group alone, so any later primary continues the move.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { type GroupConfig, type GroupMember, type MoveTarget, mayBeElected } from '../../cluster/interface.ts';
+import {
+  computeQuorumSizes,
+  countsForAcks,
+  type GroupConfig,
+  type GroupMember,
+  type MoveTarget,
+  mayBeElected,
+} from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { exchangeMembers, promoteJoiningMembers } from './placement-rules.ts';
@@ -43,12 +50,23 @@ export function nextMoveStep(config: GroupConfig, primaryId: string, { hasCaught
     return stepOfLeavingPrimary(members, target, hasCaughtUp);
   }
   if (joining.length > 0 || leaving.length > 0) {
-    return { kind: 'exchange members' };
+    return { kind: hasWriteQuorumAfterExchange(config, primaryId, isReady) ? 'exchange members' : 'wait' };
   }
   if (nextPrimary === primaryId || !mayBeElected(memberOf(nextPrimary) as GroupMember)) {
     return { kind: 'end' };
   }
   return hasCaughtUp(nextPrimary) ? { kind: 'switch over', to: nextPrimary } : { kind: 'wait' };
+}
+
+/** Without it, each attempt at the exchange would pause writes until its time limit, and then fail. */
+function hasWriteQuorumAfterExchange(
+  config: GroupConfig,
+  primaryId: string,
+  isReady: (nodeId: string) => boolean,
+): boolean {
+  const exchanged = exchangeMembers(config, { nodeId: primaryId, term: 0 });
+  const readyVoters = exchanged.members.filter((member) => countsForAcks(member) && isReady(member.nodeId));
+  return readyVoters.length >= computeQuorumSizes(exchanged).holders;
 }
 
 function stepOfLeavingPrimary(

@@ -2,6 +2,7 @@
 import type { ClusterPlacement, GroupConfig, GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
+import { Slots } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
@@ -9,6 +10,9 @@ import { isPlacedMember, withRule } from './placement-rules.ts';
 import { describePlacement } from './placement-status.ts';
 
 export const placementLimits = { maxCopies: 9, maxZones: 16, minRepairAfterMs: 1_000 } as const;
+
+/** Each plan can take a thread, and memory for all databases. */
+const plansForUsers = { maxRunning: 2, maxWaiting: 16 } as const;
 
 export interface PlacementCommandsOptions {
   readonly cluster: ClusterLayout;
@@ -18,14 +22,32 @@ export interface PlacementCommandsOptions {
 /** See the top of this file. */
 export class PlacementCommands {
   readonly #options: PlacementCommandsOptions;
+  readonly #planSlots = new Slots(plansForUsers.maxRunning);
+  #waitingForPlanSlot = 0;
 
   constructor(options: PlacementCommandsOptions) {
     this.#options = options;
   }
 
-  /** @throws QuorateError NOT_IN_GROUP outside a cluster */
-  status({ plan }: wire.PlacementRequest): Promise<wire.PlacementStatus> {
-    return describePlacement(this.#options.cluster, this.#requireSystemGroup(), { withPlan: plan });
+  /** @throws QuorateError NOT_IN_GROUP outside a cluster; OVERLOADED */
+  async status({ plan }: wire.PlacementRequest): Promise<wire.PlacementStatus> {
+    using _slot = plan ? await this.#acquirePlanSlot() : undefined;
+    return await describePlacement(this.#options.cluster, this.#requireSystemGroup(), { withPlan: plan });
+  }
+
+  /** @throws QuorateError OVERLOADED */
+  async #acquirePlanSlot(): Promise<Disposable> {
+    if (this.#waitingForPlanSlot >= plansForUsers.maxWaiting) {
+      throw new QuorateError('OVERLOADED', 'too many requests wait for a plan of the placement', {
+        hint: 'Try again in a moment.',
+      });
+    }
+    this.#waitingForPlanSlot += 1;
+    try {
+      return await this.#planSlots.acquire();
+    } finally {
+      this.#waitingForPlanSlot -= 1;
+    }
   }
 
   /**
@@ -35,6 +57,8 @@ export class PlacementCommands {
   async change(request: wire.ChangePlacementRequest): Promise<wire.PlacementStatus> {
     const { cluster, storeOf } = this.#options;
     const { database: rule, dryRun } = request;
+    // The slot comes first, so that a refused request has changed nothing.
+    using _slot = await this.#acquirePlanSlot();
     await storeOf(systemDatabaseName).read();
     this.#requireSupport(this.#requireSystemGroup());
     const changeSettings = (config: GroupConfig) => ({ ...config, clusterPlacement: changedSettings(config, request) });

@@ -62,3 +62,17 @@ test('a heartbeat does not change the version, but a new primary does', () => {
   });
   assert.deepEqual(versions, [1, 1, 2]);
 });
+
+test('databases with the same members and primary are one kind, in whichever order the members are listed', () => {
+  const index = new PlacementIndex();
+  const put = (database: string, members: string, primary: string) =>
+    index.update(database, ledBy(primary, groupConfig(members, { database })));
+  const kinds = () => Array.from(index.kinds, (kind) => [...kind].join());
+  put('one', 'abc', 'a');
+  put('two', 'cba', 'a');
+  put('three', 'abc', 'b');
+  assert.deepEqual(kinds(), ['one,two', 'three']);
+  put('three', 'abc', 'a');
+  index.update('one', undefined);
+  assert.deepEqual(kinds(), ['two,three']);
+});

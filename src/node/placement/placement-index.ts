@@ -30,6 +30,7 @@ export class PlacementIndex {
   readonly #counts = new Map<string, NodeCounts>();
   readonly #moving = new Set<string>();
   readonly #releasing = new Set<string>();
+  readonly #kinds = new Map<string, Set<string>>();
   #version = 0;
 
   get groups(): ReadonlyMap<string, IndexedGroup> {
@@ -44,6 +45,11 @@ export class PlacementIndex {
   /** Databases with a released copy that is not deleted yet. */
   get releasing(): ReadonlySet<string> {
     return this.#releasing;
+  }
+
+  /** The databases, in sets with the same members, primary and rules. Those of one set fail alike. */
+  get kinds(): Iterable<ReadonlySet<string>> {
+    return this.#kinds.values();
   }
 
   /** Grows with each change. */
@@ -65,14 +71,32 @@ export class PlacementIndex {
       return;
     }
     this.#version += 1;
-    before && this.#count(before, -1);
-    this.#groups.delete(database);
+    if (before !== undefined) {
+      this.#groups.delete(database);
+      this.#count(before, -1);
+      this.#removeFromKind(before);
+    }
     if (config !== undefined) {
       this.#groups.set(database, { config, primary });
       this.#count({ config, primary }, 1);
+      this.#addToKind({ config, primary });
     }
     config?.target === undefined ? this.#moving.delete(database) : this.#moving.add(database);
     config?.released === undefined ? this.#releasing.delete(database) : this.#releasing.add(database);
+  }
+
+  #addToKind(group: IndexedGroup): void {
+    const key = kindOf(group);
+    this.#kinds.set(key, (this.#kinds.get(key) ?? new Set<string>()).add(group.config.database));
+  }
+
+  #removeFromKind(group: IndexedGroup): void {
+    const key = kindOf(group);
+    const databases = this.#kinds.get(key);
+    databases?.delete(group.config.database);
+    if (databases?.size === 0) {
+      this.#kinds.delete(key);
+    }
   }
 
   #count({ config, primary }: IndexedGroup, change: 1 | -1): void {
@@ -92,4 +116,9 @@ export class PlacementIndex {
     add('incoming', config.target?.joining ?? []);
     add('outgoing', [...(config.target?.leaving ?? []), ...(config.released ?? []).map(({ member }) => member.nodeId)]);
   }
+}
+
+function kindOf({ config: { members, acks, failover, pausedUntilMs }, primary }: IndexedGroup): string {
+  const sortedMembers = members.toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+  return JSON.stringify([sortedMembers, acks, failover, pausedUntilMs, primary]);
 }

@@ -45,6 +45,13 @@ export function withRule(config: GroupConfig, change: PlacementRule): GroupConfi
   return { ...config, placement: { ...config.placement, ...change } };
 }
 
+/** Records that somebody has chosen the primary. A running move then no longer takes the role to another member. */
+export function withChosenPrimary(config: GroupConfig, nodeId: string): GroupConfig {
+  const { joining = [], leaving = [] } = config.target ?? {};
+  const target = joining.length + leaving.length === 0 ? undefined : { joining, leaving };
+  return { ...withRule(config, { chosenPrimary: nodeId }), target };
+}
+
 /** Begins a move: the joining nodes become learners, which copy the database and have no vote. */
 export function beginMove(config: GroupConfig, target: MoveTarget, nodes: readonly GroupMember[]): GroupConfig {
   const learners = nodes

@@ -39,15 +39,16 @@ export async function describePlacement(
     const bytes = joining.length * (inventory.bytes.get(database) ?? 0);
     return describeMove({ database, reason: '', joining, leaving, primary, bytes });
   });
-  return {
+  const status = {
     copies,
     repairAfterMs,
     pauseReason: cluster.pauseReason(systemGroup) ?? '',
     databases: cluster.index.groups.size,
     nodes: describeNodePlacements(cluster, systemGroup, inventory),
     runningMoves: running.slice(0, maxListed),
-    plan: withPlan ? describePlan(cluster.plan(systemGroup, inventory, changed), describeMove) : undefined,
   };
+  const plan = withPlan ? await cluster.plan(systemGroup, inventory, changed) : undefined;
+  return { ...status, plan: plan && describePlan(plan, describeMove) };
 }
 
 function describeNodePlacements(

@@ -7,26 +7,32 @@
  */
 import type * as wire from '../../proto/interface.ts';
 import { toWireGroup } from '../group/group-wire.ts';
-import type { IndexedGroup } from './placement-index.ts';
+import type { IndexedGroup, PlacementIndex } from './placement-index.ts';
 
 /** Maximum number of kinds of groups in a survey. Three copies on 22 nodes, with any of them as primary, stay below it. */
 const maxGroupKinds = 5_000;
 
-/** Describes groups without their health. Those with the same members, primary and rules are one kind, because they fail alike. */
-export function summarizeGroups(
-  groups: Iterable<IndexedGroup>,
+/**
+ * Describes the groups that this node takes no part in, without their health: one example and a count for each kind.
+ * @param isLocal whether this node takes part in the group of a database
+ */
+export function summarizeRemoteGroups(
+  { kinds, groups }: Pick<PlacementIndex, 'kinds' | 'groups'>,
+  isLocal: (database: string) => boolean,
 ): Pick<wire.PlacementSurvey, 'remoteGroups' | 'isComplete'> {
-  const kinds = new Map<string, wire.GroupKind>();
-  for (const group of groups) {
-    const { members, acks, failover, pausedUntilMs } = group.config;
-    const key = JSON.stringify([members, acks, failover, pausedUntilMs, group.primary]);
-    const kind = kinds.get(key) ?? { example: describeGroup(group), count: 0 };
-    if (kind.count === 0 && kinds.size === maxGroupKinds) {
-      return { remoteGroups: [...kinds.values()], isComplete: false };
+  const remoteGroups: wire.GroupKind[] = [];
+  for (const kind of kinds) {
+    const remote = [...kind].filter((database) => !isLocal(database));
+    const example = groups.get(remote[0] ?? '');
+    if (example === undefined) {
+      continue;
     }
-    kinds.set(key, { ...kind, count: kind.count + 1 });
+    if (remoteGroups.length === maxGroupKinds) {
+      return { remoteGroups, isComplete: false };
+    }
+    remoteGroups.push({ example: describeGroup(example), count: remote.length });
   }
-  return { remoteGroups: [...kinds.values()], isComplete: true };
+  return { remoteGroups, isComplete: true };
 }
 
 /** Assumes the worse of what is unknown here: that the next request needs an election, and that no member is within `maxLag`. */

@@ -22,14 +22,14 @@ import { ClusterLayout } from './cluster-layout.ts';
 import { localInventory } from './inventories.ts';
 import { chooseFirstPrimary, chooseMembers, type NewDatabase } from './new-members.ts';
 import { PlacementCommands } from './placement-commands.ts';
-import { withRule } from './placement-rules.ts';
+import { withChosenPrimary, withRule } from './placement-rules.ts';
 import { Rebalancer } from './rebalancer.ts';
 import { type ReleaseContext, removeReleasedCopy } from './released-copies.ts';
 import { ReleasedFolders } from './released-folders.ts';
 
 /** What placement needs to know about the disk and the limits of its node. */
 export interface PlacementResources {
-  readonly directory: Pick<NodeDirectory, 'freeBytes' | 'releasedPath'>;
+  readonly directory: Pick<NodeDirectory, 'freeBytes' | 'releasedPath' | 'isPlaced' | 'markPlaced'>;
   readonly maxDatabases: number;
   /** Free bytes below which writes are refused. */
   readonly minFreeBytes: number;
@@ -61,12 +61,15 @@ export class Placement implements Disposable {
   #rebalancer: Rebalancer | undefined;
   #isRoundRunning = false;
   #isFull = false;
+  /** What the data folder says about `isEnabled`. */
+  #isMarkedPlaced: boolean;
 
   constructor(options: PlacementOptions) {
     const { coordination, runtime, directory } = options;
     this.#options = options;
+    this.#isMarkedPlaced = directory.isPlaced;
     this.#schedule = new Schedule(runtime.timers);
-    this.cluster = new ClusterLayout({ ...options, map: coordination.map, clock: runtime.clock });
+    this.cluster = new ClusterLayout({ ...options, map: coordination.map });
     this.commands = new PlacementCommands({ cluster: this.cluster, storeOf: (name) => coordination.storeOf(name) });
     const isDiskShort = () => directory.freeBytes() < diskReserveFactor * options.minFreeBytes;
     this.#folders = new ReleasedFolders({ directory: directory.releasedPath, runtime, isDiskShort });
@@ -75,7 +78,15 @@ export class Placement implements Disposable {
 
   /** Whether the cluster has settings for placement. Without them, each node answers only for the databases that it has. */
   get isEnabled(): boolean {
-    return this.cluster.systemGroup?.clusterPlacement !== undefined;
+    const { systemGroup } = this.cluster;
+    // Until its map is loaded, a restarted node would otherwise claim that the databases of the others do not exist.
+    const isUnknown = systemGroup === undefined && !this.#options.coordination.map.isLoaded;
+    return isUnknown ? this.#isMarkedPlaced : systemGroup?.clusterPlacement !== undefined;
+  }
+
+  /** Whether the cluster has databases, on any nodes, besides the built-in ones. True while that is unknown. */
+  get mayHaveDatabases(): boolean {
+    return this.isEnabled && (this.cluster.index.groups.size > 0 || !this.#options.coordination.map.isLoaded);
   }
 
   /** What this node publishes about itself in the coordinator. */
@@ -93,6 +104,7 @@ export class Placement implements Disposable {
     const { index } = this.cluster;
     const movesBefore = index.moving.size;
     this.cluster.onGroupsChanged(databases);
+    this.#markFolder();
     if (this.#rebalancer !== undefined && index.moving.size < movesBefore) {
       this.#schedule.within(roundIntervalMs.afterChange, () => void this.#runRound(), 'after a move');
     }
@@ -175,13 +187,16 @@ export class Placement implements Disposable {
   /** Call this when somebody has chosen the primary of a database, so that the planner leaves it there. Failures are only logged. */
   async recordChosenPrimary(database: string, nodeId: string): Promise<void> {
     if (this.#isPlanning && !builtInDatabases.has(database)) {
-      await this.amendRule(database, () => ({ chosenPrimary: nodeId })).catch((thrown: unknown) => {
-        const { code, message: error } = asQuorateError(thrown);
-        this.#options.runtime.logger.warn(
-          { database, code, error },
-          'could not record the chosen primary; the cluster may move it',
-        );
-      });
+      const store = this.#options.coordination.storeOf(database);
+      await store
+        .amendConfig((config) => withChosenPrimary(config, nodeId))
+        .catch((thrown: unknown) => {
+          const { code, message: error } = asQuorateError(thrown);
+          this.#options.runtime.logger.warn(
+            { database, code, error },
+            'could not record the chosen primary; the cluster may move it',
+          );
+        });
     }
   }
 
@@ -214,6 +229,20 @@ export class Placement implements Disposable {
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;
       void coordination.announce();
+    }
+  }
+
+  /** A failure, such as on a full disk, is only logged. The next change of a group tries again. */
+  #markFolder(): void {
+    const { directory, runtime } = this.#options;
+    const { isEnabled } = this;
+    try {
+      if (isEnabled !== this.#isMarkedPlaced) {
+        directory.markPlaced(isEnabled);
+        this.#isMarkedPlaced = isEnabled;
+      }
+    } catch (thrown) {
+      runtime.logger.warn({ error: asQuorateError(thrown).message }, 'cannot note the use of placement in the folder');
     }
   }
 

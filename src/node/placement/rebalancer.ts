@@ -10,7 +10,6 @@ import { asQuorateError } from '../../errors/interface.ts';
 import { BoundedCache, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
 import type { ClusterInventory } from './inventories.ts';
-import type { IndexedGroup } from './placement-index.ts';
 import { beginMove, cancelMove, withoutReleases } from './placement-rules.ts';
 import type { Move } from './planner/types.ts';
 
@@ -77,6 +76,10 @@ export class Rebalancer {
       return;
     }
     await this.#planIfDue(systemGroup);
+    // Planning can take seconds, in which somebody may have paused the moves, or drained one of their targets.
+    if (cluster.nodesFingerprint(cluster.systemGroup ?? systemGroup) !== this.#lastPlan.nodesFingerprint) {
+      return;
+    }
     await mapConcurrently(this.#dequeueStartableMoves(), maxConcurrentChanges, (queued) =>
       this.#start(queued, systemGroup),
     );
@@ -117,14 +120,15 @@ export class Rebalancer {
       const content = await cluster.collectInventories(systemGroup, { withDatabases: true });
       this.#inventory = { content, atMs: this.#nowMs };
     }
-    const { moves } = cluster.plan(systemGroup, this.#inventory.content);
+    const plannedVersion = cluster.index.version;
+    const { moves, configOf } = await cluster.plan(systemGroup, this.#inventory.content);
     const isCoolingDown = ({ database }: Move) => (this.#cooldowns.get(database)?.untilMs ?? -Infinity) > startMs;
     this.#queue = moves
       .filter((move) => !isCoolingDown(move))
-      .map((move) => ({ move, config: (cluster.groupOf(move.database) as IndexedGroup).config }));
+      .map((move) => ({ move, config: configOf(move.database) }));
     // A plan that had to leave something out is made again, although no group may change.
     const isComplete = this.#queue.length === moves.length && !this.#hasUnknownDatabases;
-    const indexVersion = isComplete ? cluster.index.version : -1;
+    const indexVersion = isComplete ? plannedVersion : -1;
     this.#lastPlan = { ...this.#lastPlan, atMs: this.#nowMs, durationMs: this.#nowMs - startMs, indexVersion };
   }
 

@@ -62,8 +62,7 @@ export function unnamedDatabase(
   { options, databases, groups }: Pick<Node, 'options' | 'databases' | 'groups'>,
   host = 'HOST',
 ): string {
-  const placement = groups?.placement;
-  const hasOthersElsewhere = placement?.isEnabled === true && placement.cluster.index.groups.size > 0;
+  const hasOthersElsewhere = groups?.placement?.mayHaveDatabases === true;
   if (options.httpDatabase === undefined && (!databases.hasOnlyBuiltIn || hasOthersElsewhere)) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
