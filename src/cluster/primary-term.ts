@@ -4,6 +4,7 @@
  * is lost.
  */
 import { isDeepStrictEqual } from 'node:util';
+import type { PauseOptions, PauseUntil } from '../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, holdsInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
@@ -12,7 +13,7 @@ import type { PrimaryLease } from './leases/primary-lease.ts';
 import { checkGroupConfig, computeQuorumSizes, countsForAcks, primaryAckSettings } from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, PlannedSwitch } from './types.ts';
 
-export interface SwitchoverRequest {
+export interface SwitchoverRequest extends PauseOptions {
   /** Name or id of the new primary. */
   readonly to: string;
   /** Only check whether it is possible. */
@@ -45,6 +46,8 @@ interface PrimaryTermOptions {
 const idlePolling = { limitMs: 1_000, tickMs: 5 };
 /** How long writes may be paused while the group or its primary changes, and how often progress is checked, in milliseconds. */
 const changePolling = { limitMs: 5_000, tickMs: 2 };
+/** Milliseconds after which a change that spares an open transaction gives up, so that the writes behind it do not time out. */
+const sparingPauseMs = 1_000;
 /** Maximum time in milliseconds until the target of a switchover is connected. */
 const connectTimeoutMs = 2_000;
 /** Milliseconds for which the other members leave the role to the target. */
@@ -138,7 +141,11 @@ export class PrimaryTerm {
    * need not be committed first: they commit once the group continues without it. A primary that no longer counts resigns.
    * @throws QuorateError INVALID_ARGUMENT; WAIT_TIMEOUT if the members do not catch up in time; LEASE_LOST
    */
-  async reconfigure(state: GroupState, change: (config: GroupConfig) => GroupConfig): Promise<GroupConfig> {
+  async reconfigure(
+    state: GroupState,
+    change: (config: GroupConfig) => GroupConfig,
+    options: PauseOptions = {},
+  ): Promise<GroupConfig> {
     const { store, local, lease } = this.#options;
     const before = state.config as GroupConfig;
     const next = change(before);
@@ -151,7 +158,7 @@ export class PrimaryTerm {
     } else {
       try {
         // With 'logged', the pause waits only until the last transaction is durable here, not until it is committed.
-        const txId = await local.pauseWrites(changePolling.limitMs, 'logged');
+        const txId = await this.#pauseWrites('logged', options);
         await this.#waitForWriteQuorum(next, txId);
         if (this.#countsForAcksIn(next)) {
           await this.#configureAcks(await this.#storeConfig(state, next));
@@ -166,6 +173,11 @@ export class PrimaryTerm {
     }
     lease.changeDuration(leaseMs);
     return next;
+  }
+
+  #pauseWrites(until: PauseUntil, { sparesTransaction = false }: PauseOptions): Promise<number> {
+    const limitMs = sparesTransaction ? sparingPauseMs : changePolling.limitMs;
+    return this.#options.local.pauseWrites(limitMs, until, { sparesTransaction });
   }
 
   /** Whether the copy of this member counts for acknowledgements in a group. */
@@ -213,7 +225,8 @@ export class PrimaryTerm {
    * Moves the primary role to another member: pauses writes until the target has everything, so that no write is lost or in
    * doubt.
    */
-  async switchOver({ config }: GroupState, { to, dryRun, reason }: SwitchoverRequest): Promise<SwitchoverReport> {
+  async switchOver({ config }: GroupState, request: SwitchoverRequest): Promise<SwitchoverReport> {
+    const { to, dryRun, reason } = request;
     const { peers, runtime, nodeId } = this.#options;
     const { database, members } = config as GroupConfig;
     const self = members.find((member) => member.nodeId === nodeId) as GroupMember;
@@ -223,7 +236,7 @@ export class PrimaryTerm {
       return { ...report, pauseMs: 0 };
     }
     const startMs = runtime.clock.monotonicMs();
-    const txId = await this.#pauseUntilCaughtUp(target);
+    const txId = await this.#pauseUntilCaughtUp(target, request);
     const untilMs = runtime.clock.nowMs() + targetReservationMs;
     await this.resign({ from: nodeId, to: target.nodeId, txId, untilMs, reason });
     await Promise.all([this.end(), peers.takeOver(target, database)]);
@@ -255,12 +268,12 @@ export class PrimaryTerm {
   }
 
   /** Pauses writes until the target has everything; resumes them if that takes too long. */
-  async #pauseUntilCaughtUp(target: GroupMember): Promise<number> {
+  async #pauseUntilCaughtUp(target: GroupMember, options: PauseOptions): Promise<number> {
     const { local, runtime } = this.#options;
     const { limitMs, tickMs } = changePolling;
     const untilMs = runtime.clock.monotonicMs() + limitMs;
     try {
-      const txId = await local.pauseWrites(limitMs, 'committed');
+      const txId = await this.#pauseWrites('committed', options);
       const waits = { limitMs: untilMs - runtime.clock.monotonicMs(), tickMs };
       if (!(await holdsInTime(runtime, waits, () => local.replicaDurableTxId(target.nodeId) >= txId))) {
         throw new QuorateError('WAIT_TIMEOUT', `${target.name} did not catch up within ${limitMs} ms`, {

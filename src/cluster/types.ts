@@ -3,7 +3,7 @@
  * is the set of copies of one database (its members) that elect a primary; they record it in the coordinator (etcd or a shared folder). A
  * database is idle while it is closed because nobody uses it.
  */
-import type { AckSettings, PauseUntil, Position } from '../database/interface.ts';
+import type { AckSettings, PauseOptions, PauseUntil, Position } from '../database/interface.ts';
 
 /** A node that belongs to a failover group. */
 export interface GroupMember {
@@ -253,7 +253,7 @@ export interface MemberDatabase {
    * `logged` when it is durable here, even if it still waits for other members.
    * @throws QuorateError QUORUM_UNAVAILABLE
    */
-  pauseWrites(limitMs: number, until: PauseUntil): Promise<number>;
+  pauseWrites(limitMs: number, until: PauseUntil, options?: PauseOptions): Promise<number>;
   resumeWrites(): Promise<void>;
   /** Last transaction that a replica is known to have on disk; 0 if it is not connected. */
   replicaDurableTxId(nodeId: string): number;

@@ -72,6 +72,7 @@ export type {
   LeadRequest,
   LogEnds,
   MemberPosition,
+  PauseOptions,
   PauseUntil,
   RejoinReport,
   RejoinRequest,

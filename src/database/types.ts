@@ -400,6 +400,11 @@ export interface ReplicationSink {
 /** State of the log when writes are paused: `logged` records may still wait for replicas. */
 export type PauseUntil = 'committed' | 'logged';
 
+export interface PauseOptions {
+  /** Whether the pause fails, instead of rolling back an interactive transaction that outlasts its time limit. Default: false. */
+  readonly sparesTransaction?: boolean | undefined;
+}
+
 /** The replica id of a database on a node. */
 export function replicaIdOf(nodeId: string, database: string): string {
   return `${nodeId}/${database}`;

@@ -61,7 +61,7 @@ test(`status and plans cover ${count} databases, and cost the node no primary`, 
   const before = await eventually(system, (group) => group?.leader !== '');
 
   await timed('table of nodes', () => placement(false));
-  const { survey } = await timed('status', () => client.clusterStatus());
+  const { survey } = await timed('status', () => client.groups.survey(''));
   const kinds = survey?.placement?.remoteGroups ?? [];
   assert.equal(
     kinds.reduce((sum, kind) => sum + kind.count, 0),

@@ -105,7 +105,7 @@ test('a cluster with five machines and three copies', { skip }, async (t) => {
     await machines.stop('one');
     await machines.start('one');
     const restarted = await connect(t, machines, 'one');
-    await assert.rejects(restarted.read('most', [{ sql: 'SELECT 1' }]), { code: 'COORDINATOR_UNAVAILABLE' });
+    await assert.rejects(restarted.execute('most', [{ sql: 'SELECT 1' }]), { code: 'COORDINATOR_UNAVAILABLE' });
   });
 
   await t.test('keeps all surviving nodes and their databases after losing the majority of etcd', async () => {

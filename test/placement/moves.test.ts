@@ -69,7 +69,12 @@ test('idle databases move to a new node, away from a drained one, and in place o
 });
 
 test('one database on four nodes', async (t) => {
-  const flagsOf = (name: string) => [`--zone=${name}`, '--transaction-idle-timeout=2m', '--transaction-timeout=2m'];
+  const flagsOf = (name: string) => [
+    `--zone=${name}`,
+    '--log-level=info',
+    '--transaction-idle-timeout=2m',
+    '--transaction-total-timeout=2m',
+  ];
   const names = ['one', 'two', 'three', 'four'];
   const cluster = await PlacedCluster.start(t, Object.fromEntries(names.map((name) => [name, flagsOf(name)])), {
     copies: 3,

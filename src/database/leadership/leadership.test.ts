@@ -279,6 +279,19 @@ test('while writes are paused they wait; an open transaction may end in time and
   assert.deepEqual([primary.settings.role, primary.positions().tip, shown(primary)], ['replica', 3, 2]);
 });
 
+test('a pause that spares an open transaction fails instead, and writes resume', async () => {
+  using folder = new TestFolder();
+  await using pair = await Pair.open(folder);
+  const { leadership, writer } = pair.primary;
+  const slow = await writer.begin();
+  await slow.run({ sql: "INSERT INTO t (v) VALUES ('slow')" });
+  const paused = leadership.pauseWrites(20, 'committed', { sparesTransaction: true });
+  const waiting = writer.transact(insert('later'));
+  await assert.rejects(paused, hasCode('DATABASE_LOCKED'));
+  await slow.commit();
+  assert.equal((await waiting).position.txId, 3);
+});
+
 test('a pause ends by itself when the replicas do not acknowledge what is in the log', async () => {
   using folder = new TestFolder();
   await using pair = await Pair.open(folder);

@@ -5,7 +5,7 @@ import type { DatabaseContext } from '../database-context.ts';
 import { type DatabaseFiles, type TermPromise, withoutUpstream } from '../database-files.ts';
 import { checkAckSettings, defaultAckSettings } from '../primary/acks.ts';
 import type { SnapshotInbox } from '../snapshots/types.ts';
-import type { DatabaseSettings, LeadRequest, MemberPosition, PauseUntil } from '../types.ts';
+import type { DatabaseSettings, LeadRequest, MemberPosition, PauseOptions, PauseUntil } from '../types.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
 import { AnswerLease } from './answer-lease.ts';
@@ -249,10 +249,11 @@ export class Leadership {
    * Makes new writes wait, each at most for the time limit of acknowledgements. An open interactive transaction may finish within
    * the time limit; then it is rolled back (STEPPED_DOWN).
    * @returns the end of the log when all of it is committed; with `logged`, when all of it is durable here
-   * @throws QuorateError QUORUM_UNAVAILABLE when the time limit is exceeded, and writes resume; OVERLOADED during an import
+   * @throws QuorateError QUORUM_UNAVAILABLE when the time limit is exceeded, and writes resume; OVERLOADED during an import;
+   * DATABASE_LOCKED for a transaction that is spared
    */
-  pauseWrites(timeLimitMs: number, until: PauseUntil = 'committed'): Promise<LogPosition> {
-    return this.#options.client().call('pauseWrites', { limitMs: timeLimitMs, until });
+  pauseWrites(timeLimitMs: number, until: PauseUntil = 'committed', options: PauseOptions = {}): Promise<LogPosition> {
+    return this.#options.client().call('pauseWrites', { ...options, limitMs: timeLimitMs, until });
   }
 
   /** @throws QuorateError WRONG_ROLE */

@@ -424,17 +424,22 @@ export class PrimaryRole implements WriterRole {
 
   /**
    * Pauses new writes, and answers the call when all started ones are committed or logged, as `limits.until` says. An open interactive
-   * transaction is rolled back if it does not finish within the time limit.
+   * transaction is rolled back if it does not finish within the time limit, unless `limits` spares it.
    */
   pauseWrites(limits: PauseLimits, call: PendingCall): void {
     if (this.#runningImport !== undefined) {
       throw new QuorateError('OVERLOADED', 'an import is running', { hint: 'Retry when it has finished.' });
     }
-    this.#pause.begin(limits, call, () => this.#onPauseTimeout(limits.limitMs));
+    this.#pause.begin(limits, call, () => this.#onPauseTimeout(limits));
     this.#services.wake();
   }
 
-  #onPauseTimeout(limitMs: number): void {
+  #onPauseTimeout({ limitMs, sparesTransaction }: PauseLimits): void {
+    if (sparesTransaction && this.#session !== undefined) {
+      this.#pause.end(new QuorateError('DATABASE_LOCKED', `a transaction is still open after ${limitMs} ms`));
+      this.#services.wake();
+      return;
+    }
     this.#session?.abort(
       new QuorateError('STEPPED_DOWN', 'the transaction was rolled back: another node is becoming primary', {
         hint: 'Retry the whole transaction.',

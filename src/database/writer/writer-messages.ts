@@ -34,6 +34,7 @@ import type {
   ConsumerHold,
   DatabaseFailure,
   LogEnds,
+  PauseOptions,
   PauseUntil,
   Position,
   RejoinReport,
@@ -179,7 +180,7 @@ export interface ImportSpec {
   readonly inParts: boolean;
 }
 
-export interface PauseLimits {
+export interface PauseLimits extends PauseOptions {
   readonly limitMs: number;
   readonly until: PauseUntil;
 }

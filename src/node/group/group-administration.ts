@@ -84,7 +84,8 @@ export class GroupAdministration {
   }
 
   /** Moves the primary role to another member. @throws QuorateError WRONG_ROLE, WAIT_TIMEOUT, INVALID_ARGUMENT … */
-  async switchOver(database: string, { to, dryRun, reason }: SwitchoverRequest): Promise<SwitchoverReport> {
+  async switchOver(database: string, request: SwitchoverRequest): Promise<SwitchoverReport> {
+    const { to, dryRun, reason } = request;
     const { peers, wakeAndAwaitPrimary } = this.#options;
     const membership = await wakeAndAwaitPrimary(database);
     const { leader } = membership;
@@ -94,9 +95,13 @@ export class GroupAdministration {
       });
     }
     if (!leader.isSelf) {
+      if (request.sparesTransaction) {
+        // The other node would take this for the request of a person. It continues a move by itself.
+        throw new QuorateError('WRONG_ROLE', `${leader.member.name} has become the primary of ${database}`);
+      }
       return await peers.switchOver(leader.member, { database, to, dryRun });
     }
-    const report = await membership.asPrimary((primary, state) => primary.switchOver(state, { to, dryRun, reason }));
+    const report = await membership.asPrimary((primary, state) => primary.switchOver(state, request));
     const chosen = membership.config?.members.find(({ name }) => name === report.to);
     if (chosen !== undefined && !dryRun && reason === undefined) {
       await this.#options.onPrimaryChosen(database, chosen.nodeId);

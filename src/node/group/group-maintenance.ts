@@ -21,14 +21,14 @@ import type { LocalMember } from './local-member.ts';
 export interface GroupMaintenanceOptions
   extends Pick<GroupReconcilerOptions, 'databases' | 'identity' | 'peers' | 'runtime'> {
   readonly local: (database: string) => LocalMember;
-  /** Changes a group as its primary. */
+  /** Changes a group as its primary. Nobody has asked for these changes, so they fail rather than roll back an open transaction. */
   readonly reconfigure: MoveRunnerOptions['reconfigure'];
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Called at each check of a group. */
   readonly onCheck: (config: GroupConfig) => void;
   /** Moves the primary role to another member. The reason appears in the history. */
-  readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
+  readonly switchOver: MoveRunnerOptions['switchOver'];
 }
 
 /** How many transactions a learner may lag when it becomes a full member. */
@@ -206,6 +206,6 @@ export class GroupMaintenance {
         `writes need ${holders} members with free space, and ${membersWithSpace.length} have it`,
       );
     }
-    await switchOver(name, best.member.nodeId, `The disk of ${identity.nodeName} was full`);
+    await switchOver(name, { to: best.member.nodeId, reason: `The disk of ${identity.nodeName} was full` });
   }
 }

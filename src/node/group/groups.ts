@@ -171,10 +171,12 @@ export class Groups implements AsyncDisposable {
       ...options,
       local,
       reconfigure: (database, change) =>
-        this.get(database).asPrimary((term, state) => term.reconfigure(state, (config) => change(config, term.number))),
+        this.get(database).asPrimary((term, state) =>
+          term.reconfigure(state, (config) => change(config, term.number), { sparesTransaction: true }),
+        ),
       isAlive: (nodeId) => this.isAlive(nodeId),
       onCheck: (config) => this.placement?.forgetFormerMembers(config),
-      switchOver: (database, to, reason) => this.commands.switchOver(database, { to, dryRun: false, reason }),
+      switchOver: (database, request) => this.commands.switchOver(database, { ...request, dryRun: false }),
     });
     const config = (database: string) => this.find(database)?.config;
     this.commands = new GroupAdministration({

@@ -7,6 +7,7 @@ import type { GroupMember, MemberDatabase, MemberPosition } from '../../cluster/
 import {
   type AckSettings,
   type DatabaseSettings,
+  type PauseOptions,
   type PauseUntil,
   replicaIdOf,
   type Upstream,
@@ -202,8 +203,8 @@ export class LocalMember implements MemberDatabase {
     }
   }
 
-  async pauseWrites(limitMs: number, until: PauseUntil): Promise<number> {
-    const { txId } = await this.#managed.require().leadership.pauseWrites(limitMs, until);
+  async pauseWrites(limitMs: number, until: PauseUntil, options?: PauseOptions): Promise<number> {
+    const { txId } = await this.#managed.require().leadership.pauseWrites(limitMs, until, options);
     return txId;
   }
 

@@ -14,6 +14,7 @@ import {
   type GroupMember,
   type MoveTarget,
   mayBeElected,
+  type SwitchoverRequest,
 } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -96,10 +97,10 @@ export interface MoveRunnerOptions {
     database: string,
     change: (config: GroupConfig, term: number) => GroupConfig,
   ) => Promise<unknown>;
-  readonly switchOver: (database: string, to: string, reason: string) => Promise<unknown>;
+  readonly switchOver: (database: string, request: Omit<SwitchoverRequest, 'dryRun'>) => Promise<unknown>;
 }
 
-/** Milliseconds after a failed step. Each attempt can pause writes, for example while a long transaction is open. */
+/** Milliseconds after a failed step. Each attempt pauses writes for a moment, and gives up if an interactive transaction stays open. */
 const retryDelayMs = 2_000;
 
 /** Runs the steps of the moves of all groups that this node leads. */
@@ -139,7 +140,7 @@ export class MoveRunner {
   async #run({ database, members, target }: GroupConfig, step: MoveStep): Promise<void> {
     const { nodeId, confirmCopy, reconfigure, switchOver } = this.#options;
     if (step.kind === 'switch over') {
-      await switchOver(database, step.to, 'The cluster has moved the primary');
+      await switchOver(database, { to: step.to, reason: 'The cluster has moved the primary', sparesTransaction: true });
       return;
     }
     const learners = members.filter((member) => member.learner && target?.joining.includes(member.nodeId));

@@ -49,8 +49,8 @@ export const exchangeWithoutQuorum: Mutation = {
   name: 'members that are exchanged before a write quorum of the new ones has everything',
   install: () =>
     patch(LocalMember.prototype, 'pauseWrites', (pauseWrites) => {
-      return async function (this: LocalMember, limitMs, until) {
-        const txId = await pauseWrites.call(this, limitMs, until);
+      return async function (this: LocalMember, limitMs, until, options) {
+        const txId = await pauseWrites.call(this, limitMs, until, options);
         return until === 'logged' ? 0 : txId;
       };
     }),
