@@ -134,4 +134,21 @@ test('one database on four nodes', async (t) => {
     assert.deepEqual(notes.flat(), ['slow', 'after the backup', 'after the restore']);
     assert.ok(readdirSync(path.join(cluster.server('four').directory, 'databases')).includes('shop'));
   });
+
+  await t.test(
+    'neither a join by hand nor a machine that replaces a member breaks a restriction to zones',
+    async () => {
+      const join = { database: 'shop', self: undefined, replace: false };
+      await assert.rejects((await cluster.server('four').client()).groups.join(join), {
+        message: 'database shop is restricted to the zones one, two, three, and four is in zone four',
+      });
+      const { directory } = cluster.server('three');
+      await cluster.stop('three', 'SIGKILL');
+      rmSync(directory, { recursive: true });
+      await cluster.add('three', '--zone=elsewhere');
+      const { plan } = await cluster.untilStill(({ nodes }) => nodes.some(({ zone }) => zone === 'elsewhere'));
+      assert.deepEqual(plan?.obstacles, [{ database: 'shop', cause: 'no-node' }]);
+      assert.deepEqual(readdirSync(path.join(directory, 'databases')).sort(), ['defaultdb', 'systemdb']);
+    },
+  );
 });

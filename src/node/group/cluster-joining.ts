@@ -140,9 +140,7 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
     copies.add(database);
     onJoined();
   };
-  // A node also takes the places of a lost one with its name.
-  const isWanted = ({ database, members }: Group) =>
-    groups.belongsOnThisNode(database) || members.some(({ name }) => name === identity.nodeName);
+  const isWanted = ({ database }: Group) => groups.belongsOnThisNode(database);
   const missing = async () =>
     (await groups.listAll()).filter((group) => !group.deleted && !findOwnMember(group, identity) && isWanted(group));
   // Repeat, because databases can be created meanwhile. Once this node is in the group of `systemdb`, new groups include it from the start.

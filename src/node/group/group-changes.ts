@@ -8,6 +8,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { ChangeGroupRequest, CreateGroupRequest } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { refuseBuiltIn } from '../databases/database-names.ts';
+import { requireAllowedZone } from '../placement/placement-rules.ts';
 import { fromWireMember, mergeGroupAcks } from './group-wire.ts';
 
 /** Limits of the lease: milliseconds for which a primary may go without a heartbeat. */
@@ -125,11 +126,8 @@ function checkNewDatabases({ database, newDatabases }: Pick<GroupConfig, 'databa
   }
 }
 
-function changedMembers(
-  { members }: GroupConfig,
-  member: GroupMember | undefined,
-  remove: string,
-): readonly GroupMember[] {
+function changedMembers(config: GroupConfig, member: GroupMember | undefined, remove: string): readonly GroupMember[] {
+  const { members, database } = config;
   if (remove !== '' && !members.some(({ nodeId, name }) => nodeId === remove || name === remove)) {
     throw new QuorateError('INVALID_ARGUMENT', `${remove} is not a member of the group`, {
       hint: `Members: ${members.map(({ name }) => name).join(', ')}`,
@@ -140,6 +138,10 @@ function changedMembers(
     return kept;
   }
   const isKnown = kept.some(({ nodeId }) => nodeId === member.nodeId);
+  const hasCopy = kept.some(({ nodeId, witness }) => nodeId === member.nodeId && !witness);
+  if (!member.witness && !hasCopy) {
+    requireAllowedZone(config, member, `To allow more zones: quorate database placement ${database} --zones ZONES`);
+  }
   return isKnown ? kept.map((one) => (one.nodeId === member.nodeId ? { ...one, ...member } : one)) : [...kept, member];
 }
 

@@ -30,7 +30,7 @@ import { builtInDatabases } from '../databases/database-names.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { Placement, type PlacementResources } from '../placement/placement.ts';
-import { belongsOnEveryNode, releaseOf } from '../placement/placement-rules.ts';
+import { belongsOnEveryNode, isAllowedZone, releaseOf } from '../placement/placement-rules.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
@@ -707,7 +707,10 @@ export class Groups implements AsyncDisposable {
     return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#describeLoadedGroup(one)]));
   }
 
-  /** Whether this node copies a database when it joins the cluster. The planner places the others. */
+  /**
+   * Whether this node copies a database when it joins the cluster. It also takes the places of a lost node with its name, if it is in their
+   * zones. The planner places the others.
+   */
   belongsOnThisNode(name: string): boolean {
     const { map } = this.#coordination;
     const { config: systemGroup } = map.group(systemDatabaseName);
@@ -715,7 +718,9 @@ export class Groups implements AsyncDisposable {
     if (systemGroup === undefined || config === undefined || builtInDatabases.has(name)) {
       return true;
     }
-    return belongsOnEveryNode(systemGroup, config, this.#options.self().zone);
+    const { zone } = this.#options.self();
+    const hasPlaceToTake = config.members.some((member) => member.name === this.#options.identity.nodeName);
+    return belongsOnEveryNode(systemGroup, config, zone) || (hasPlaceToTake && isAllowedZone(config, zone));
   }
 
   /** The groups of this node that `list` leaves out. */

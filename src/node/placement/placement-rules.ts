@@ -12,6 +12,7 @@ import {
   type PlacementRule,
   type ReleasedCopy,
 } from '../../cluster/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { PlannedDatabase } from './planner/types.ts';
 
 /** Milliseconds for which a node may be away before its copies are replaced. */
@@ -37,7 +38,26 @@ export function wantedCopies(
 
 /** Whether a node that joins the cluster copies a database at once. It gets the others from the planner. */
 export function belongsOnEveryNode(systemGroup: GroupConfig, config: GroupConfig, zone: string): boolean {
-  return typeof wantedCopies(systemGroup, config) !== 'number' && (config.placement?.zones?.includes(zone) ?? true);
+  return typeof wantedCopies(systemGroup, config) !== 'number' && isAllowedZone(config, zone);
+}
+
+/** Whether a database may have a copy in a zone. */
+export function isAllowedZone({ placement }: Pick<GroupConfig, 'placement'>, zone: string): boolean {
+  return placement?.zones?.includes(zone) ?? true;
+}
+
+/** @throws QuorateError INVALID_ARGUMENT if the database may have no copy on this node */
+export function requireAllowedZone(
+  config: GroupConfig,
+  { name, zone }: Pick<GroupMember, 'name' | 'zone'>,
+  hint: string,
+): void {
+  if (!isAllowedZone(config, zone)) {
+    const zones = config.placement?.zones?.join(', ');
+    const where = zone === '' ? 'has no zone' : `is in zone ${zone}`;
+    const message = `database ${config.database} is restricted to the zones ${zones}, and ${name} ${where}`;
+    throw new QuorateError('INVALID_ARGUMENT', message, { hint });
+  }
 }
 
 /** Changes some fields of the rule of a database. */
