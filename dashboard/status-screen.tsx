@@ -23,7 +23,7 @@ interface StatusProps {
   readonly children?: ComponentChildren;
 }
 
-/** One database on this node: its size, its backup, the members of its group, and how these have elected primaries. */
+/** One database on this node, or on one that has a copy: its size, its backup, the members of its group, and how these have elected primaries. */
 export function StatusScreen({ database, hasGroup, mayManage, children }: StatusProps) {
   const { answer, error } = usePolled('admin/status', { database }, lookMs);
   const status = answer?.databases[0];
@@ -40,7 +40,7 @@ export function StatusScreen({ database, hasGroup, mayManage, children }: Status
           <Hint text={status.lastError.hint} />
         </div>
       )}
-      {status !== undefined && <Facts status={status} />}
+      {status !== undefined && <Facts status={status} nodeName={answer?.nodeName ?? ''} />}
       {hasGroup && <GroupPart database={database} mayManage={mayManage} />}
       {(status?.state === 'open' || status?.state === 'idle') && (
         <TableSizes database={database} sizeBytes={status.storage?.databaseSizeBytes ?? 0} />
@@ -103,12 +103,13 @@ function GroupPart({ database, mayManage }: Pick<StatusProps, 'database' | 'mayM
   );
 }
 
-function Facts({ status }: { readonly status: DatabaseStatusJson }) {
+/** @param nodeName of the node whose copy is described. That is another one if the node that serves the page has none. */
+function Facts({ status, nodeName }: { readonly status: DatabaseStatusJson; readonly nodeName: string }) {
   const { role, state, storage, logSizeBytes, tipTxId, loss, backups, replicator, lastError } = status;
   const range = `transactions ${numberText(storage?.firstTxId ?? 0)} to ${numberText(tipTxId)}`;
   const isAlone = role === 'primary' && !status.inGroup && status.replicas.length + (storage?.holds.length ?? 0) === 0;
   const facts: readonly (readonly [string, string])[] = [
-    ['This node', state === 'open' || lastError !== undefined ? role : `${role}, ${state}`],
+    [`On ${nodeName}`, state === 'open' || lastError !== undefined ? role : `${role}, ${state}`],
     ['Replicas', isAlone && state === 'open' ? 'none: only this node has the database' : ''],
     ['Follows', replicator === undefined ? '' : `${replicator.upstream}, ${replicator.state}`],
     ['Behind', replicator?.lagTransactions ? countText(replicator.lagTransactions, 'transaction') : ''],
@@ -121,7 +122,7 @@ function Facts({ status }: { readonly status: DatabaseStatusJson }) {
         .map(({ replicaName }) => replicaName)
         .join(', '),
     ],
-    ['If this disk fails now, you lose', loss?.summary ?? ''],
+    [`If the disk of ${nodeName} fails now, you lose`, loss?.summary ?? ''],
     ['Backup', backups.length === 0 ? 'none' : backups.map(backupText).join('; ')],
   ];
   return (
@@ -266,7 +267,7 @@ const reasons: Readonly<Record<string, string>> = {
 };
 
 function Election({ decision }: { readonly decision: DecisionJson }) {
-  const { atMs, candidate, term, refusal, kind, silentMs, previousTerm, mayLose, votes, timings } = decision;
+  const { atMs, candidate, term, refusal, kind, reason, silentMs, previousTerm, mayLose, votes, timings } = decision;
   const tookMs = Object.values(timings).reduce((sum, ms) => sum + ms, 0);
   return (
     <li>
@@ -285,7 +286,8 @@ function Election({ decision }: { readonly decision: DecisionJson }) {
           )}
         </p>
         <p class="hint">
-          {previousTerm > 0 && `${reasons[kind] ?? kind} ${durationText(silentMs)}. `}
+          {previousTerm > 0 &&
+            (reason === undefined ? `${reasons[kind] ?? kind} ${durationText(silentMs)}. ` : `${reason}. `)}
           {refusal === undefined &&
             (mayLose === 0 ? 'Nothing was lost.' : `Up to ${countText(mayLose, 'transaction')} may be lost.`)}
         </p>

@@ -82,6 +82,8 @@ export interface DecisionJson {
   readonly atMs: number;
   readonly previousTerm: number;
   readonly silentMs: number;
+  /** Why the old primary gave up its role by itself. */
+  readonly reason?: string | undefined;
   readonly votes: readonly {
     readonly nodeId: string;
     readonly name: string;

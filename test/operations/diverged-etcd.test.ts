@@ -54,6 +54,12 @@ test('a machine that meets two others from old images follows them, and saves wh
     await cluster.run('two', 'group', 'pause', 'shop', '--for', `${count}m`);
     await cluster.run('two', 'group', 'resume', 'shop');
   }
+  // The history with the later term wins. Terms follow the revisions of etcd, so an election now makes that of the two the later one.
+  await untilState('the two elect a primary again', async () => {
+    const switchOver = (to: string) => cluster.run('two', 'switchover', 'shop', '--to', to).then(Boolean, () => false);
+    return (await switchOver('two')) || (await switchOver('three'));
+  });
+  await write('two', 2);
   await fleet.start(['one']);
   await untilState('one replaces its member of etcd', () =>
     cluster.lines.some((line) => line.includes('one logs') && line.includes('gives up its member')),

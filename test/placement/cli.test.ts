@@ -60,9 +60,14 @@ test('the commands show and change placement, and status covers the databases of
   // Only the groups that `one` is not in lose their spare member.
   await run('database placement shop --copies 1 --zones d');
   await cluster.untilStill();
-  await statusUntil(/writes stop if four fails/);
+  assert.match(await statusUntil(/writes stop if four fails/), /quorate database placement shop --copies 3/);
   await cluster.stop('four', 'SIGKILL');
   await statusUntil(/writes fail on 1 of 2 databases/);
+  const metrics = await eventually(
+    () => cluster.server('one').metrics(),
+    (text) => text.includes('quorate_placement_up{member="four"} 0'),
+  );
+  assert.match(metrics, /^quorate_placement_copies\{member="four"\} 1$/m);
 });
 
 test('cluster create refuses settings that a folder without a running server cannot store', async () => {

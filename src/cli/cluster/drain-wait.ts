@@ -48,7 +48,8 @@ async function waitForMoves(drain: Drain): Promise<PlacementStatus> {
       return status;
     }
     onProgress('moves', `draining ${node.name}: ${remaining} left, ${status.runningMoves.length} moves running`);
-    if (status.runningMoves.length > 0 || remaining !== last.remaining) {
+    // The cluster cancels a stuck move, but not a first copy, which has a reason. Only the former may prolong the wait.
+    if (status.runningMoves.some(({ reason }) => reason === '') || remaining !== last.remaining) {
       last = { ...last, remaining, activeAtMs: nowMs };
     } else if (plan && (isBlocked(drain, status) || nowMs - last.activeAtMs > stallLimitMs)) {
       throw blockedError(drain, status);
@@ -86,7 +87,7 @@ function isBlocked(drain: Drain, status: PlacementStatus): boolean {
   }
   // A node that is deleting its former copy of a database can get a new one afterwards.
   const isDeleting = nodes.some(({ presence, outgoing }) => presence === 'up' && outgoing > 0);
-  return plan?.moveCount === 0 && plan.obstacleCount > 0 && !isDeleting;
+  return plan?.moveCount === 0 && plan.obstacleCount > 0 && !isDeleting && status.runningMoves.length === 0;
 }
 
 function blockedError(drain: Drain, status: PlacementStatus): QuorateError {

@@ -29,7 +29,7 @@ import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
-import { Placement, type PlacementResources } from '../placement/placement.ts';
+import { Placement, type PlacementReport, type PlacementResources } from '../placement/placement.ts';
 import { belongsOnEveryNode, isAllowedZone, releaseOf } from '../placement/placement-rules.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { checkExport } from './export-rule.ts';
@@ -482,7 +482,7 @@ export class Groups implements AsyncDisposable {
       isFailsafe: membership.term?.lease.isFailsafe === true,
     }));
     const { hooks, coordinator } = this.#options;
-    return { groups, hooks: hooks.counts(), coordinator: coordinator.usage() };
+    return { groups, hooks: hooks.counts(), coordinator: coordinator.usage(), placement: this.placement?.report() };
   }
 
   /** The role of this node in each group that is in use. */
@@ -841,4 +841,5 @@ export interface GroupsReport {
   readonly groups: readonly GroupReport[];
   readonly hooks: ReturnType<RoleHooks['counts']>;
   readonly coordinator: CoordinatorUsage;
+  readonly placement?: PlacementReport | undefined;
 }

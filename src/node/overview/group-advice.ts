@@ -4,15 +4,18 @@
  * acknowledged write, and `automatic` says whether the group fails over by itself.
  */
 import type { Group } from '../../proto/interface.ts';
+import { builtInDatabases } from '../databases/database-names.ts';
 import type { GroupForecast } from '../group/group-forecast.ts';
 import { namesText } from './status-words.ts';
 
-/** How a lost node is removed from all groups. */
+/** How nodes are added to the groups of a cluster, and how a lost one is removed from all of them. */
 export interface RemovalRules {
   /** Whether the nodes run etcd, so that machines are added and removed with `quorate cluster`. */
   readonly isManaged: boolean;
   /** Names of the nodes without which some group has too few members for a safe removal. */
   readonly nodesNeedingForce: readonly string[];
+  /** The number of nodes, if the cluster spreads its databases. It then decides on the members of their groups. */
+  readonly placedNodes?: number | undefined;
 }
 
 /** A group with its forecast, which says whether it accepts writes now and after a failure. */
@@ -109,7 +112,14 @@ export function failoverAdvice(group: GroupWithForecast): string {
 }
 
 function addMembersAdvice({ database, dataMembers, removal }: GroupWithForecast): string {
-  const machines = dataMembers === 1 ? 'two more machines' : 'a third machine';
+  const { placedNodes } = removal;
+  if (placedNodes !== undefined && placedNodes >= minMembersForFailover && !builtInDatabases.has(database)) {
+    return `Give it more copies: quorate database placement ${database} --copies ${minMembersForFailover}`;
+  }
+  if (placedNodes !== undefined && !removal.isManaged) {
+    return 'Start more servers with --join.';
+  }
+  const machines = (placedNodes ?? dataMembers) === 1 ? 'two more machines' : 'a third machine';
   return removal.isManaged
     ? `Let ${machines} join, with a token from: quorate cluster token`
     : `Add a member with data, on another node: quorate group join ${database}`;

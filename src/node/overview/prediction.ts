@@ -154,6 +154,7 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const forecasts = all.map((group) => ({ ...group, forecast: forecastOf(group) }));
   const removal = {
     isManaged: etcd.length > 0,
+    ...(survey?.placement?.status && { placedNodes: survey.placement.status.nodes.length }),
     // `forcedRemovals` names the unreachable members whose removal may lose acknowledged writes.
     nodesNeedingForce: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
   };

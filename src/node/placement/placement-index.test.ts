@@ -76,3 +76,14 @@ test('databases with the same members and primary are one kind, in whichever ord
   index.update('one', undefined);
   assert.deepEqual(kinds(), ['two,three']);
 });
+
+test('a learner outside a move counts as a running copy until it has its vote', () => {
+  const index = new PlacementIndex();
+  const copyingAfter = (config: GroupConfig) => {
+    index.update('shop', ledBy('a', config));
+    return [...index.copying];
+  };
+  assert.deepEqual(copyingAfter(groupConfig(['a', groupMember('b', { learner: true })])), ['shop']);
+  assert.deepEqual(copyingAfter(moving), []);
+  assert.deepEqual(copyingAfter(group), []);
+});

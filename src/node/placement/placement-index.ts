@@ -29,6 +29,7 @@ export class PlacementIndex {
   readonly #groups = new Map<string, IndexedGroup>();
   readonly #counts = new Map<string, NodeCounts>();
   readonly #moving = new Set<string>();
+  readonly #copying = new Set<string>();
   readonly #releasing = new Set<string>();
   readonly #kinds = new Map<string, Set<string>>();
   #version = 0;
@@ -40,6 +41,11 @@ export class PlacementIndex {
   /** Databases with a running move. */
   get moving(): ReadonlySet<string> {
     return this.#moving;
+  }
+
+  /** Databases without a move that have a learner, as new ones do. They cannot move until it has its copy, or is away. */
+  get copying(): ReadonlySet<string> {
+    return this.#copying;
   }
 
   /** Databases with a released copy that is not deleted yet. */
@@ -82,6 +88,8 @@ export class PlacementIndex {
       this.#addToKind({ config, primary });
     }
     config?.target === undefined ? this.#moving.delete(database) : this.#moving.add(database);
+    const isCopying = config?.target === undefined && config?.members.some(({ learner }) => learner) === true;
+    isCopying ? this.#copying.add(database) : this.#copying.delete(database);
     config?.released === undefined ? this.#releasing.delete(database) : this.#releasing.add(database);
   }
 

@@ -34,21 +34,38 @@ export async function describePlacement(
     const nameOf = (nodeId: string) => names.get(nodeId) ?? nodeId;
     return { ...move, joining: joining.map(nameOf), leaving: leaving.map(nameOf), primary: nameOf(primary ?? '') };
   };
-  const running = cluster.movingGroups().map(({ config: { database, target } }) => {
-    const { joining = [], leaving = [], primary } = target ?? {};
-    const bytes = joining.length * (inventory.bytes.get(database) ?? 0);
-    return describeMove({ database, reason: '', joining, leaving, primary, bytes });
-  });
+  const running = runningMovesOf(cluster)
+    .slice(0, maxListed)
+    .map((move) => describeMove({ ...move, bytes: move.joining.length * (inventory.bytes.get(move.database) ?? 0) }));
   const status = {
     copies,
     repairAfterMs,
     pauseReason: cluster.pauseReason(systemGroup) ?? '',
     databases: cluster.index.groups.size,
     nodes: describeNodePlacements(cluster, systemGroup, inventory),
-    runningMoves: running.slice(0, maxListed),
+    runningMoves: running,
   };
   const plan = withPlan ? await cluster.plan(systemGroup, inventory, changed) : undefined;
   return { ...status, plan: plan && describePlan(plan, describeMove) };
+}
+
+/** With the copies that running nodes make outside a move. The plan leaves those databases out, so nothing else would show them. */
+function runningMovesOf(
+  cluster: ClusterLayout,
+): (Omit<Move, 'reason' | 'bytes'> & { readonly reason: '' | 'copies' })[] {
+  const moves = cluster.movingGroups().map(({ config: { database, target } }) => {
+    const { joining = [], leaving = [], primary } = target ?? {};
+    return { database, reason: '' as const, joining, leaving, primary };
+  });
+  const copies = [...cluster.index.copying].flatMap((database) => {
+    const joining = (cluster.groupOf(database)?.config.members ?? [])
+      .filter(({ learner, nodeId }) => learner && cluster.presence.awayMs(nodeId) === undefined)
+      .map(({ nodeId }) => nodeId);
+    return joining.length === 0
+      ? []
+      : { database, reason: 'copies' as const, joining, leaving: [], primary: undefined };
+  });
+  return [...moves, ...copies];
 }
 
 function describeNodePlacements(

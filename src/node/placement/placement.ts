@@ -22,6 +22,7 @@ import { ClusterLayout } from './cluster-layout.ts';
 import { localInventory } from './inventories.ts';
 import { chooseFirstPrimary, chooseMembers, type NewDatabase } from './new-members.ts';
 import { PlacementCommands } from './placement-commands.ts';
+import type { NodeCounts } from './placement-index.ts';
 import { withChosenPrimary, withRule } from './placement-rules.ts';
 import { Rebalancer } from './rebalancer.ts';
 import { type ReleaseContext, removeReleasedCopy } from './released-copies.ts';
@@ -42,6 +43,14 @@ export interface PlacementOptions extends Omit<ReleaseContext, 'folders' | 'peer
   readonly peers: Pick<GrpcGroupPeers, 'upstream' | 'requestInventory'>;
   /** Whether this node is the primary of `systemdb`, on which the planner runs. */
   readonly isPlanner: () => boolean;
+}
+
+export interface PlacementReport {
+  readonly nodes: readonly (NodeCounts & { readonly name: string; readonly isUp: boolean })[];
+  /** Number of running moves. */
+  readonly moves: number;
+  /** Whether no move starts, for any reason. */
+  readonly isPaused: boolean;
 }
 
 /** Milliseconds between two rounds: at rest, and after a change of a group while moves are running. */
@@ -210,6 +219,20 @@ export class Placement implements Disposable {
         openDatabase?.knownReplicas.forget(formerId);
       }
     }
+  }
+
+  /** Totals for metrics; undefined unless the cluster spreads its databases. It asks no other node. */
+  report(): PlacementReport | undefined {
+    const { systemGroup, index, presence } = this.cluster;
+    if (systemGroup?.clusterPlacement === undefined) {
+      return undefined;
+    }
+    const nodes = systemGroup.members.map(({ nodeId, name }) => ({
+      ...index.countsOf(nodeId),
+      name,
+      isUp: presence.awayMs(nodeId) === undefined,
+    }));
+    return { nodes, moves: index.moving.size, isPaused: this.cluster.pauseReason(systemGroup) !== undefined };
   }
 
   /** What this node tells the planner and the status about itself. */

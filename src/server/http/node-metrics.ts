@@ -345,6 +345,20 @@ function fileMetrics(metrics: MetricsText, files: FileSystem): void {
   }
 }
 
+function placementMetrics(
+  metrics: MetricsText,
+  { nodes, moves, isPaused }: NonNullable<GroupsReport['placement']>,
+): void {
+  metrics.gauge('quorate_placement_moves', 'Running moves of databases in the cluster.', moves);
+  metrics.gauge('quorate_placement_paused', 'Whether no move starts, for any reason.', Number(isPaused));
+  for (const { name, isUp, copies, primaries } of nodes) {
+    const labels = { member: name };
+    metrics.gauge('quorate_placement_up', 'Whether a node of the cluster runs.', Number(isUp), labels);
+    metrics.gauge('quorate_placement_copies', 'Databases that a node of the cluster has.', copies, labels);
+    metrics.gauge('quorate_placement_primaries', 'Databases that a node of the cluster leads.', primaries, labels);
+  }
+}
+
 /** Metrics of groups, role change hooks and the coordinator. */
 export function groupMetrics(metrics: MetricsText, maxGroups: number, report: GroupsReport | undefined): void {
   metrics.gauge('quorate_groups', 'Groups of this node that are not idle.', report?.groups.length ?? 0);
@@ -352,7 +366,10 @@ export function groupMetrics(metrics: MetricsText, maxGroups: number, report: Gr
   if (report === undefined) {
     return;
   }
-  const { groups, hooks, coordinator } = report;
+  const { groups, hooks, coordinator, placement } = report;
+  if (placement !== undefined) {
+    placementMetrics(metrics, placement);
+  }
   for (const { database, term, members, hasLeader, isLeading, isFailsafe } of groups) {
     const labels = { database };
     metrics.gauge('quorate_group_term', 'Term of the primary; 0 if no primary is known.', term, labels);

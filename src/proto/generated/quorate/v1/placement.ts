@@ -102,7 +102,7 @@ export interface NodePlacement {
 /** Nodes are given by their names. */
 export interface PlacementMove {
   database: string;
-  /** "repair", "zones", "drain", "copies", "disk" or "balance"; empty for a running move. */
+  /** "repair", "zones", "drain", "copies", "disk" or "balance". A running move has none; "copies" there is a first copy, as of a new database. */
   reason: string;
   joining: string[];
   leaving: string[];
