@@ -19,6 +19,7 @@ import {
   DatabaseAccess,
   type FollowRequest,
   type Identity,
+  inheritedRule,
   type ManagedDatabase,
   type Node,
   openChangeStream,
@@ -34,7 +35,7 @@ import { holdsInTime } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
-import { pinCopy } from './pinned-copy.ts';
+import { PendingPins, pinCopy } from './pinned-copy.ts';
 import { forwardedWrites } from './processes/forwarded-writes.ts';
 import type { DatabaseStatus, UpstreamOptions } from './types.ts';
 
@@ -74,6 +75,7 @@ export class NodeHost {
   readonly #node: Node;
   readonly #collections: CollectionAdministration;
   readonly #sql: SqlEndpoint;
+  readonly #pendingPins: PendingPins;
   readonly #close: () => Promise<void>;
   readonly #handlers: Handlers;
   readonly #changes = new Map<number, ChangeSubscription>();
@@ -89,7 +91,11 @@ export class NodeHost {
     this.#node = node;
     this.#collections = new CollectionAdministration(node);
     this.#sql = { node, admit: () => {}, maxTimeoutMs: Infinity, positionWaitMs: Infinity };
-    this.#close = close;
+    this.#pendingPins = new PendingPins(node);
+    this.#close = () => {
+      this.#pendingPins[Symbol.dispose]();
+      return close();
+    };
     this.#handlers = {
       attach: (request) => this.#attach(request),
       lend: ({ name, to, limitMs }) => this.#lend(name, to, limitMs),
@@ -137,7 +143,9 @@ export class NodeHost {
 
   /** Keeps a database open until `release`. */
   async #hold(name: string): Promise<{ readonly database: Database; readonly release: () => void }> {
-    await pinCopy(this.#node, name);
+    if (!(await pinCopy(this.#node, name))) {
+      this.#pendingPins.add(name);
+    }
     const release = this.#node.databases.get(name).keepOpen();
     const database = await this.#require(name).catch((error: unknown) => {
       release();
@@ -215,12 +223,19 @@ export class NodeHost {
   }
 
   async #copy(name: string, template: string): Promise<undefined> {
-    return await this.#make(name, () => createFromTemplate(this.#node, name, template, standalonePrimary));
+    const node = this.#node;
+    await pinCopy(node, template);
+    const copy = () => createFromTemplate(node, name, template, standalonePrimary);
+    return await this.#make(name, copy, await inheritedRule(node, template));
   }
 
   /** Creates a database; in a cluster, on all members. */
-  async #make(name: string, make: () => Promise<unknown>): Promise<undefined> {
-    await createInGroup({ node: this.#node }, name, async () => void (await make()));
+  async #make(
+    name: string,
+    make: () => Promise<unknown>,
+    rule?: Parameters<typeof createInGroup>[3],
+  ): Promise<undefined> {
+    await createInGroup({ node: this.#node }, name, async () => void (await make()), rule);
     return undefined;
   }
 

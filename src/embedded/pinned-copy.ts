@@ -3,15 +3,15 @@
  * for one by adding itself to the pinned nodes of the database, from which the cluster never moves it away.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
-import type { Node } from '../node/interface.ts';
-import { holdsInTime } from '../runtime/interface.ts';
+import { builtInDatabases, type Node } from '../node/interface.ts';
+import { holdsInTime, Schedule } from '../runtime/interface.ts';
 
 /** How long an application waits for its copy, and how often that is checked, in milliseconds. */
 const copyPolling = { limitMs: 60_000, tickMs: 20 } as const;
 
 /**
- * Makes sure that this node has a database of the cluster, and keeps it. Returns false if the cluster does not spread its databases, or has
- * none with this name.
+ * Makes sure that this node has a database of the cluster, and keeps it. Returns false if it is not pinned: the cluster does not spread its
+ * databases, has none with this name, or its coordinator is down.
  * @throws QuorateError INVALID_ARGUMENT if the database is restricted to other zones; UNAVAILABLE if the copy takes too long;
  * COORDINATOR_UNAVAILABLE
  */
@@ -29,20 +29,15 @@ export async function pinCopy(node: Node, name: string): Promise<boolean> {
   const hasCopy = () => placement.remoteMembers(name) === undefined;
   requireAllowedZone(name, config.placement?.zones, node.options.cluster?.zone ?? '');
   try {
-    if (!config.placement?.pinnedNodes?.includes(nodeId)) {
-      await placement.amendRule(name, ({ pinnedNodes = [] }) =>
-        pinnedNodes.includes(nodeId) ? undefined : { pinnedNodes: [...pinnedNodes, nodeId] },
-      );
-    }
+    await addPin(node, name);
   } catch (error) {
     if (!hasCopy()) {
       throw error;
     }
     // Nothing moves while the coordinator is down, and the application can read its copy.
-    const hint = 'The cluster may move it away. Open the database again when the coordinator is back.';
     const { message } = asQuorateError(error);
-    node.runtime.logger.warn({ database: name, error: message, hint }, 'could not pin the database to this node');
-    return true;
+    node.runtime.logger.warn({ database: name, error: message }, 'could not pin the database to this node yet');
+    return false;
   }
   // A move that began before the pin can still take the copy away. The cluster then brings it back.
   const isLeaving = () => placement.cluster.groupOf(name)?.config.target?.leaving.includes(nodeId) === true;
@@ -56,6 +51,64 @@ export async function pinCopy(node: Node, name: string): Promise<boolean> {
     );
   }
   return true;
+}
+
+/** The planner ignores the pin of a node outside the zones of the database. @throws QuorateError COORDINATOR_UNAVAILABLE */
+async function addPin(node: Node, name: string): Promise<void> {
+  const placement = node.requirePlacement();
+  const { nodeId } = node.identity;
+  if (!placement.cluster.groupOf(name)?.config.placement?.pinnedNodes?.includes(nodeId)) {
+    await placement.amendRule(name, ({ pinnedNodes = [] }) =>
+      pinnedNodes.includes(nodeId) ? undefined : { pinnedNodes: [...pinnedNodes, nodeId] },
+    );
+  }
+}
+
+/** Milliseconds between two attempts of `PendingPins`. The planner starts moves once a second. */
+const pendingPinsIntervalMs = 250;
+
+/**
+ * Pins the databases that an application has opened when that was not possible: before its node had reached the coordinator, or before the
+ * cluster began to spread its databases. The cluster would otherwise move them away while they are open.
+ */
+export class PendingPins implements Disposable {
+  readonly #node: Node;
+  readonly #schedule: Schedule;
+  readonly #names = new Set<string>();
+  #isRunning = false;
+
+  constructor(node: Node) {
+    this.#node = node;
+    this.#schedule = new Schedule(node.runtime.timers);
+  }
+
+  /** Ignores a database that never moves. */
+  add(name: string): void {
+    if (this.#node.databases.isInGroup(name) && !builtInDatabases.has(name)) {
+      this.#names.add(name);
+      void (this.#isRunning ? undefined : this.#run());
+    }
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#names.size > 0 && (await this.#schedule.pause(pendingPinsIntervalMs))) {
+      // The coordinator reports its own failures, and the next round tries again.
+      await (this.#node.groups?.placement?.isEnabled ? this.#pinAll().catch(() => {}) : undefined);
+    }
+    this.#isRunning = false;
+  }
+
+  async #pinAll(): Promise<void> {
+    for (const name of this.#names) {
+      await (this.#node.databases.isInGroup(name) ? addPin(this.#node, name) : undefined);
+      this.#names.delete(name);
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
 }
 
 function requireAllowedZone(name: string, zones: readonly string[] | undefined, zone: string): void {

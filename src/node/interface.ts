@@ -35,7 +35,7 @@ export {
   type SqlResults,
 } from './databases/database-access.ts';
 export { createFromTemplate } from './databases/database-catalog.ts';
-export { defaultDatabaseName, refuseSystemDatabase } from './databases/database-names.ts';
+export { builtInDatabases, defaultDatabaseName, refuseSystemDatabase } from './databases/database-names.ts';
 export { ManagedDatabase } from './databases/managed-database.ts';
 export { LocalComparedNode } from './databases/scrubber.ts';
 export { sourceDatabaseOf } from './databases/specification.ts';
@@ -98,10 +98,16 @@ export {
   deleteUnreachableDatabase,
   forgetGrantsAsPrimary,
   forgetGrantsInCluster,
+  inheritedRule,
   requestedRule,
 } from './placement/placed-lifecycle.ts';
 export { placementLimits } from './placement/placement-commands.ts';
-export { elsewhereState, noCopyAnswersError, refuseRemoteDatabase } from './placement/remote-databases.ts';
+export {
+  elsewhereState,
+  noCopyAnswersError,
+  refuseRemoteDatabase,
+  refuseReplicaOfRemoteDatabase,
+} from './placement/remote-databases.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { RowRecovery } from './recovery/past-rows.ts';

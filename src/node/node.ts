@@ -445,9 +445,12 @@ export class Node implements AsyncDisposable {
       httpAddress: () => this.#httpAddress,
       onDeleted: (database) => this.security.forgetDatabase(database),
       onReleased: (database) => {
+        const message = `${database} has moved to other nodes`;
         const hint = 'Open the stream again; any node of the cluster accepts it.';
-        const reason = new QuorateError('UNAVAILABLE', `${database} has moved to other nodes`, { hint });
-        void this.changeStreams.end(reason, database);
+        void this.changeStreams.end(new QuorateError('UNAVAILABLE', message, { hint }), database);
+        // Its replicas learn where it is when they connect again.
+        databases.find(database)?.endStreams(new QuorateError('UNAVAILABLE', message));
+        this.waitingReplicas.wakeAll(database);
       },
       isSecure: this.certificate !== undefined,
       onPrimary: (database) => this.#onBecamePrimary(database),

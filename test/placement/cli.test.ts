@@ -28,8 +28,10 @@ test('the commands show and change placement, and status covers the databases of
       () => run('status'),
       (text) => pattern.test(text),
     );
-  await client.createDatabase({ database: 'shop', role: 'primary', replication: undefined });
-  await run('database placement shop --zones a,b,c');
+  assert.match(await failureOf('database create shop --zones a,,c'), /a name is missing/);
+  assert.match(await failureOf('database create shop --copies 2 --zones a'), /too few for 2 copies/);
+  await run('database create shop --zones a,b,c');
+  assert.deepEqual(await cluster.holders('shop'), ['one', 'three', 'two']);
   await cluster.untilStill();
   assert.match(
     await run('cluster placement'),

@@ -1,15 +1,18 @@
 /** Any node of a cluster takes the commands, lists and change streams for any database, also if it has no copy. */
 import assert from 'node:assert/strict';
 import { on } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
+import Database from 'quorate/better-sqlite3';
 import { WebSocket } from 'ws';
+import { Quorate } from '../../src/embedded/interface.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
 import type { DatabasePermission, SummaryResponse } from '../../src/proto/interface.ts';
+import { runHere } from '../command-in-process.ts';
 import { quorate } from '../command-line.ts';
-import type { ServerProcess } from '../server-process.ts';
+import { adminPassword, streams as isStreaming, type ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
 
@@ -44,13 +47,32 @@ function auditCount({ directory }: ServerProcess, action: string): number {
   return lines.filter((line) => line.includes(`"${action}"`)).length;
 }
 
+/** Each zone has one node, so only a database that is restricted to one cannot have two copies. */
+async function requireRestricted(cluster: PlacedCluster, database: string): Promise<void> {
+  const twoCopies = cluster.change({ database: { database, copies: 2, zones: undefined }, dryRun: true });
+  await assert.rejects(twoCopies, { message: /too few for 2 copies/ });
+}
+
+/** Runs a command as the administrator, and returns all that it prints. */
+async function command({ token }: Scene, { port }: ServerProcess, line: string): Promise<string> {
+  const { stdout, stderr } = await runHere([...line.split(' '), '--port', String(port), '--token', token]);
+  return stdout + stderr;
+}
+
+function temporaryPath({ entry }: Scene, name: string): string {
+  return path.join(entry.directory, '..', name);
+}
+
 async function creates({ cluster, entry, client, token }: Scene): Promise<void> {
   const left = cluster.server('left');
   await client.createDatabase({ database: 'shop', role: '', placement: inZone('l') });
   await left.execute('shop', 'CREATE TABLE notes (name)', "INSERT INTO notes VALUES ('first')");
-  const copy = await post(entry, token, 'databases/copy', { template: 'shop', copies: 1, zones: ['l'] });
+  const outside = await post(entry, token, 'databases/copy', { template: 'shop', copies: 1, zones: ['r'] });
+  assert.match(await outside.text(), /shop has no copy in r/);
+  const copy = await post(entry, token, 'databases/copy', { template: 'shop', copies: 1 });
   assert.equal(copy.status, 200, await copy.text());
   assert.deepEqual(await left.query('copy', 'SELECT name FROM notes'), [['first']]);
+  await requireRestricted(cluster, 'copy');
   await assert.rejects(client.createDatabase({ database: 'shop', role: '', placement: inZone('r') }), {
     code: 'DATABASE_EXISTS',
   });
@@ -60,13 +82,16 @@ async function creates({ cluster, entry, client, token }: Scene): Promise<void> 
   assert.deepEqual(cluster.running.flatMap(stored), ['copy', 'shop']);
 }
 
-async function exportsAndImports({ cluster, entry, client }: Scene): Promise<void> {
+async function exportsAndImports(scene: Scene): Promise<void> {
+  const { cluster, entry } = scene;
   const right = cluster.server('right');
-  const content = () => client.exportDatabase('shop');
-  const imported = { database: 'imported', role: '', placement: inZone('r') };
-  await assert.rejects(client.importDatabase({ database: 'shop', role: '' }, content()), { code: 'DATABASE_EXISTS' });
-  await assert.rejects(client.importDatabase(imported, content()), { message: /not in the zones/ });
-  await (await right.client()).importDatabase(imported, content());
+  const file = temporaryPath(scene, 'shop.sqlite');
+  assert.match(await command(scene, entry, `database export shop ${file}`), /wrote/);
+  assert.match(await command(scene, entry, `database import shop ${file}`), /already exists, on left/);
+  const importInZone = `database import imported ${file} --zones r`;
+  assert.match(await command(scene, entry, importInZone), /not in the zones/);
+  await command(scene, right, importInZone);
+  await requireRestricted(cluster, 'imported');
   assert.deepEqual(await right.query('imported', 'SELECT name FROM notes'), [['first']]);
   assert.deepEqual(stored(entry), []);
 }
@@ -164,7 +189,7 @@ async function streams(scene: Scene): Promise<void> {
 
 async function backsUp(scene: Scene): Promise<void> {
   const { cluster, entry, client } = scene;
-  const backupTo = pathToFileURL(path.join(entry.directory, '..', 'shop-backups')).href;
+  const backupTo = pathToFileURL(temporaryPath(scene, 'shop-backups')).href;
   await client.updateDatabase({ database: 'shop', backupTo });
   await moveShop(scene, 'l', 'left');
   const left = cluster.server('left');
@@ -179,6 +204,99 @@ async function backsUp(scene: Scene): Promise<void> {
   assert.equal((await scoped.status('shop')).databases[0]?.backups[0]?.target, '');
 }
 
+async function restores(scene: Scene): Promise<void> {
+  const { cluster, entry, client } = scene;
+  const left = cluster.server('left');
+  const restore = (via: NodeClient, more: object = {}) =>
+    via.backups.restore(
+      { target: '', database: 'shop', databaseId: '', newName: '', replace: false, dryRun: false, ...more },
+      async () => {},
+    );
+  const inPlace = { newName: 'shop', replace: true };
+  await assert.rejects(restore(client), { code: 'INVALID_ARGUMENT', hint: /node in l/ });
+  await assert.rejects(restore(client, inPlace), { code: 'WRONG_ROLE', hint: /left/ });
+  await restore(await left.client());
+  const moved = "SELECT name FROM notes WHERE name = 'moved'";
+  assert.deepEqual(await entry.query('shop-restored', moved), [['moved']]);
+  await requireRestricted(cluster, 'shop-restored');
+
+  const { commitTxId } = await left.database('shop');
+  await entry.execute('shop', 'DELETE FROM notes');
+  await restore(await left.client(), { ...inPlace, until: { $case: 'txId', value: commitTxId } });
+  assert.deepEqual(await entry.query('shop', moved), [['moved']]);
+}
+
+/** Starts replicas that follow `left`, and returns a check for the time after `shop` has moved to `right`. */
+async function followLeft(t: TestContext, scene: Scene): Promise<() => Promise<void>> {
+  const { cluster, entry, client } = scene;
+  const { port } = cluster.server('left');
+  const replication = { enabled: true, primaryHost: '127.0.0.1', primaryPort: port, primaryDatabase: 'shop' };
+  const login = { primaryUsername: 'admin', primaryPassword: adminPassword };
+  await client.createDatabase({ database: 'mirror', role: '', replication: { ...replication, ...login } });
+  await entry.until('mirror', isStreaming);
+  const application = await Quorate.open({ directory: temporaryPath(scene, 'application') });
+  t.after(() => application.close());
+  const embedded = await application.replica('shop', {
+    host: '127.0.0.1',
+    port,
+    username: 'admin',
+    password: adminPassword,
+  });
+  await eventually(
+    () => embedded.all('SELECT name FROM sqlite_schema'),
+    (tables) => tables.length > 0,
+  );
+  return async () => {
+    const txId = await entry.execute('shop', "INSERT INTO notes VALUES ('followed')");
+    const followed = "SELECT name FROM notes WHERE name = 'followed'";
+    await eventually(
+      () => embedded.get(followed),
+      (row) => row !== undefined,
+    );
+    await application.close();
+
+    await entry.until('mirror', ({ replicator }) => replicator?.lastError?.code === 'WRONG_ROLE');
+    const status = await command(scene, entry, 'status mirror');
+    assert.match(status, /no copy of shop, which is on right/);
+    const [, remedy = ''] = /quorate (database update .*)/.exec(status) ?? assert.fail(status);
+    const passwordFile = temporaryPath(scene, 'password');
+    writeFileSync(passwordFile, adminPassword, { mode: 0o600 });
+    await command(scene, entry, remedy.replace('REPLICA', 'mirror').replace('FILE', passwordFile));
+    assert.deepEqual(await entry.query('mirror', followed, txId), [['followed']]);
+    await client.deleteDatabase('mirror');
+  };
+}
+
+async function replacesBetterSqlite3(scene: Scene): Promise<void> {
+  const { entry } = scene;
+  const file = temporaryPath(scene, 'shop.db');
+  const upstream = { host: '127.0.0.1', port: entry.port, username: 'admin', password: adminPassword };
+  const settings = Object.entries(upstream).map(([name, value]) => [`replication-primary-${name}`, value]);
+  writeFileSync(`${file}-quorate.json`, JSON.stringify(Object.fromEntries(settings)), { mode: 0o600 });
+  const db = new Database(file, { timeout: 60_000 });
+  try {
+    db.exec("INSERT INTO notes SELECT 'after ' || name FROM notes WHERE name = 'first'");
+    assert.equal(db.prepare("SELECT name FROM notes WHERE name LIKE 'after %'").pluck().get(), 'after first');
+  } finally {
+    db.close();
+  }
+  assert.deepEqual(await entry.query('shop', "SELECT name FROM notes WHERE name LIKE 'after %'"), [['after first']]);
+}
+
+async function keepsScopes({ cluster, entry, client }: Scene): Promise<void> {
+  // Like a node of an earlier version, this one counts as unable to take part in placement.
+  const earlier = await cluster.add('earlier', '--no-node-lease');
+  await eventually(
+    () => cluster.holders('systemdb'),
+    (names) => names.includes('earlier'),
+  );
+  const token = await tokenOf(client, 'admin', [{ database: 'defaultdb', permission: 'read' }]);
+  const statusOf = async ({ ready }: ServerProcess) =>
+    (await post(entry, token, `admin/status?node=${ready.nodeId}`, {})).text();
+  assert.match(await statusOf(cluster.server('left')), /"nodeName":"left"/);
+  assert.match(await statusOf(earlier), /only valid for requests to the node itself/);
+}
+
 test('a node without a copy answers for a database', async (t) => {
   const nodes = { entry: ['--zone=e'], left: ['--zone=l'], right: ['--zone=r'] };
   const cluster = await PlacedCluster.start(t, nodes, { copies: 1 });
@@ -190,6 +308,11 @@ test('a node without a copy answers for a database', async (t) => {
   await t.test('commands run on a member, within the scope of the token', () => relays(scene));
   await t.test('lists have the databases of all nodes that the user may read', () => lists(scene));
   await t.test('a deletion removes the grants, and is audited once', () => deletes(scene));
+  const checkReplicas = await followLeft(t, scene);
   await t.test('a named consumer continues after a move', () => streams(scene));
+  await t.test('after a move, an embedded replica continues, and that of a server names the remedy', checkReplicas);
+  await t.test('a replica of better-sqlite3 finds the database through any node', () => replacesBetterSqlite3(scene));
   await t.test('the backup targets of a database move with it', () => backsUp(scene));
+  await t.test('a restore keeps the zones of the original, and can replace it', () => restores(scene));
+  await t.test('a token with a scope is not relayed to a node that may ignore the scope', () => keepsScopes(scene));
 });

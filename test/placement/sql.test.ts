@@ -1,11 +1,13 @@
 /** A node without a copy of a database answers its SQL, also while the database moves or its primary fails. */
 import assert from 'node:assert/strict';
+import { on } from 'node:events';
 import { after, before, type TestContext, test } from 'node:test';
 import { type Client, createClient } from '@libsql/client';
+import { WebSocket } from 'ws';
 import { connect } from '../../src/client/interface.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { until } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
 
 const database = 'shop';
@@ -16,7 +18,9 @@ let adminToken: string;
 
 before(async () => {
   const scope = { after: (action: () => unknown) => void cleanups.push(action) };
-  cluster = await PlacedCluster.start(scope, Object.fromEntries(names.map((name) => [name, []])), { copies: 3 });
+  // The built-in databases take both places, so the nodes close any other that is unused for some seconds.
+  const flags = ['--max-open-databases=2'];
+  cluster = await PlacedCluster.start(scope, Object.fromEntries(names.map((name) => [name, flags])), { copies: 3 });
   const admin = await cluster.server('one').client();
   await admin.createDatabase({ database, role: '' });
   await cluster.server('one').execute(database, 'CREATE TABLE items (name TEXT, n INTEGER)');
@@ -236,9 +240,49 @@ test('clients see no error while the database leaves their node or arrives on it
   assert.equal(primaryOfClient(), await primaryName());
 });
 
-test('a write through a node without a copy waits for the failover', async () => {
+/** Creates a database with one row that a certain node leads. */
+async function createLedBy(name: string, primary: string, entry: ServerProcess): Promise<void> {
+  const admin = await entry.client();
+  await admin.createDatabase({ database: name, role: '' });
+  await entry.execute(name, 'CREATE TABLE items (name TEXT, n INTEGER)', insert('before').sql);
+  const { leader } = await eventually(
+    () => cluster.group(name),
+    ({ members }) => members.every(({ learner }) => !learner),
+  );
+  if (leader !== cluster.server(primary).ready.nodeId) {
+    await admin.groups.switchover({ database: name, to: primary, dryRun: false });
+  }
+}
+
+test('when the primary fails, requests wait for the next one, also for idle databases, and a change stream reports it', async (t) => {
   const entry = await nodeWithoutCopy();
-  await cluster.stop(await primaryName(), 'SIGKILL');
-  await (await entry.client()).execute(database, [insert('failover')], { key: 'after the failure' });
-  assert.deepEqual(await entry.query(database, "SELECT name FROM items WHERE name = 'failover'"), [['failover']]);
+  const primary = await primaryName();
+  const socket = new WebSocket(`${entry.httpUrl}/v1/changes/${database}`, {
+    headers: { authorization: `Bearer ${adminToken}` },
+  });
+  t.after(() => socket.terminate());
+  const messages = on(socket, 'message', { close: ['close'] });
+  await messages.next();
+  const idle = ['written', 'read'];
+  await Promise.all(idle.map((name) => createLedBy(name, primary, entry)));
+  const isIdleEverywhere = async () => {
+    const statuses = await Promise.all(cluster.running.map(async (server) => (await server.client()).status()));
+    return statuses.every(({ databases }) =>
+      databases.every((one) => !idle.includes(one.database) || one.state === 'idle'),
+    );
+  };
+  await until('the databases are idle', isIdleEverywhere);
+  await cluster.stop(primary, 'SIGKILL');
+
+  const admin = await entry.client();
+  const stmt = { sql: 'SELECT name FROM items', quorate: { consistency: { level: 'linearizable' } } };
+  const [linearizable] = await Promise.all([
+    hrana(entry, { type: 'execute', stmt }, 'read/'),
+    ...[database, 'written'].map((name) => admin.execute(name, [insert('failover')], { key: 'after the failure' })),
+  ]);
+  assert.match(linearizable, /"value":"before"/);
+  for (const name of [database, 'written']) {
+    assert.deepEqual(await entry.query(name, "SELECT name FROM items WHERE name = 'failover'"), [['failover']]);
+  }
+  assert.match(String((await Array.fromAsync(messages)).at(-1)), /"error".*UNAVAILABLE/);
 });

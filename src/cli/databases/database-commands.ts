@@ -16,7 +16,15 @@ import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
 import { sqlCell } from '../terminal/sql-values.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { renderTable } from '../terminal/text-table.ts';
-import { createRequest, databaseOptions, templateOptions, updateRequest, waitOptions } from './database-options.ts';
+import {
+  createRequest,
+  databaseOptions,
+  givenPlacement,
+  newPlacementOptions,
+  templateOptions,
+  updateRequest,
+  waitOptions,
+} from './database-options.ts';
 import { addRejoinCommand } from './rejoin-command.ts';
 import { waitForReplica } from './replica-wait.ts';
 
@@ -45,9 +53,10 @@ function addCreate(group: Command, context: CommandContext): void {
   const command = group
     .command('create <database>')
     .description('Create a database or, with replication flags, a replica of another database.');
-  describe(command, { ...databaseOptions, ...templateOptions, ...waitOptions }, [
+  describe(command, { ...databaseOptions, ...templateOptions, ...newPlacementOptions, ...waitOptions }, [
     'database create shop',
     'database create tenant --from-template shop',
+    'database create shop --copies 3 --zones eu-1,eu-2,eu-3',
     'database create shop-copy --replication-enabled --replication-primary-database shop --replication-primary-username admin --replication-primary-password-file ./password.txt',
     'database create shop --replication-enabled --replication-primary-host 10.0.0.5 --replication-primary-username admin --replication-primary-password-file ./password.txt',
     'database create catalogue --replication-enabled --replication-snapshot-schedule "0 3 * * *" --replication-primary-host 10.0.0.5 --replication-primary-username admin --replication-primary-password-file ./password.txt',
@@ -57,8 +66,9 @@ function addCreate(group: Command, context: CommandContext): void {
     const { json } = parsed.values;
     const { wait = !json && context.streams.terminal !== undefined } = context.parse(command, waitOptions).values;
     const { fromTemplate: template } = context.parse(command, templateOptions).values;
+    const placement = givenPlacement(context.parse(command, newPlacementOptions).values);
     using client = context.connect(parsed.values);
-    const created = await client.createDatabase({ ...createRequest(name, parsed), template });
+    const created = await client.createDatabase({ ...createRequest(name, parsed), template, placement });
     if (!wait || created.replicator === undefined) {
       return printDatabase(context, json, created);
     }
@@ -155,8 +165,9 @@ function addImport(group: Command, context: CommandContext): void {
   const command = group
     .command('import <database> <file>')
     .description('Create a database from an SQLite file. The file is not changed.');
-  onServer(context, command, {}, ['database import shop ./shop.sqlite']).run(
-    async ({ client, json }, name: string, file: string) => {
+  onServer(context, command, newPlacementOptions, ['database import shop ./shop.sqlite']).run(
+    async ({ client, json, copies, zones }, name: string, file: string) => {
+      const placement = givenPlacement({ copies, zones });
       if (!existsSync(file)) {
         throw new QuorateError('INVALID_ARGUMENT', `file not found: ${file}`);
       }
@@ -165,7 +176,7 @@ function addImport(group: Command, context: CommandContext): void {
           hint: `Create the database with: quorate database create ${name}. Then load a CSV file with: quorate shell ${name} -c ".import FILE TABLE", or an SQL dump with: quorate shell ${name} < FILE`,
         });
       }
-      const create = { database: name, role: '', replication: undefined };
+      const create = { database: name, role: '', replication: undefined, placement };
       printDatabase(context, json, await client.importDatabase(create, cancellable(streamFileForImport(file))));
     },
   );

@@ -2,15 +2,18 @@ import {
   defaultPort,
   defineOptions,
   delayOptions,
+  type OptionValues,
   option,
   type ParsedOptions,
   replicationOptions,
   syncOptions,
 } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import { placementLimits } from '../../node/interface.ts';
 import type {
   AckSettings,
   CreateDatabaseRequest,
+  DatabasePlacement,
   ReplicationSettings,
   UpdateDatabaseRequest,
 } from '../../proto/interface.ts';
@@ -41,6 +44,31 @@ export const templateOptions = defineOptions('Content', {
     'Start with the content of this database of the same server.',
   ),
 });
+
+export const newPlacementOptions = defineOptions('Placement', {
+  copies: option.integer(
+    { min: 1, max: placementLimits.maxCopies, placeholder: 'N' },
+    'Number of machines of the cluster that have this database (default: that of the cluster).',
+  ),
+  zones: option.string(
+    { placeholder: 'ZONES' },
+    'The only zones in which it may have copies, comma-separated, or any (default: those of its template, or any).',
+  ),
+});
+
+/** The rule of a new database; undefined without such flags. @throws QuorateError INVALID_ARGUMENT */
+export function givenPlacement({
+  copies,
+  zones,
+}: OptionValues<typeof newPlacementOptions>): DatabasePlacement | undefined {
+  const names = zones === 'any' ? [] : zones?.split(',').map((name) => name.trim());
+  if (names?.includes('')) {
+    throw new QuorateError('INVALID_ARGUMENT', `--zones: a name is missing in ${JSON.stringify(zones)}`, {
+      hint: 'Separate the zones with commas.',
+    });
+  }
+  return copies === undefined && names === undefined ? undefined : { database: '', copies, zones: names && { names } };
+}
 
 type Parsed = ParsedOptions<typeof databaseOptions>;
 

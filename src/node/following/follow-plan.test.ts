@@ -39,6 +39,14 @@ test('a database that nobody can follow yet is neither created nor taken for del
   assert.deepEqual(plan([listed('a', { state: 'unloaded', databaseId: Buffer.alloc(0) })], [local('a')]), nothing);
 });
 
+test('a database on other nodes of the followed cluster is reported as not followed, and its replica is kept', () => {
+  const elsewhere = { state: 'elsewhere', databaseId: Buffer.alloc(0), path: [] };
+  assert.deepEqual(plan([listed('a', elsewhere), listed('b', elsewhere)], [local('b')]), {
+    ...nothing,
+    leftAlone: ['a'],
+  });
+});
+
 test('what a person made here is left alone, whether the other server has the name or not', () => {
   const own: Partial<LocalDatabase> = { followedNodeId: undefined, databaseId: Buffer.from([9]) };
   assert.deepEqual(plan([listed('a')], [local('a', own), local('b', own)]), { ...nothing, leftAlone: ['a'] });

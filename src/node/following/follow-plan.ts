@@ -1,5 +1,6 @@
 /** A pure function that plans how a node replicates all databases of another server. `server-follower.ts` executes the plan. */
 import type { ListDatabasesResponse, ListedDatabase } from '../../proto/interface.ts';
+import { elsewhereState } from '../placement/remote-databases.ts';
 
 /** A database of this node, as input for the plan. */
 export interface LocalDatabase {
@@ -73,6 +74,9 @@ function stepFor(
   // `path` has the replica ids of the listed database and of its upstreams. Following one that follows this node would be a loop.
   if (localDatabase === undefined && path.some((id) => id.startsWith(`${nodeId}/`))) {
     return { leftAlone: 'it follows a database of this server' };
+  }
+  if (localDatabase === undefined && state === elsewhereState) {
+    return { leftAlone: 'only other nodes of its cluster have it; create a replica that follows one of them' };
   }
   if (localDatabase === undefined) {
     return state === 'open' ? 'create' : 'none';

@@ -82,7 +82,15 @@ export class HubNodes {
       this.#switchAtMs = undefined;
       this.#backoff.reset();
       await (this.#areAddressesCurrent ? undefined : this.#discoverNodes(hub.openDatabase));
-    } else if (status.state === 'backing-off' && status.lastError?.code === 'UNAVAILABLE') {
+      return;
+    }
+    const code = status.state === 'backing-off' ? status.lastError?.code : undefined;
+    if (code === 'UNAVAILABLE' && this.#isSwitchDue()) {
+      await this.#switchUpstream(hub);
+    } else if (code === 'WRONG_ROLE' && this.#isSwitchDue()) {
+      // The database is on other nodes of a cluster, perhaps on none of the known ones. The followed node can name them.
+      this.#postponeSwitch();
+      await this.#discoverNodes(hub.openDatabase);
       await this.#switchUpstream(hub);
     }
   }
@@ -106,14 +114,22 @@ export class HubNodes {
     }
   }
 
-  async #switchUpstream(hub: OtherDatabase): Promise<void> {
+  #isSwitchDue(): boolean {
     const nowMs = this.#options.runtime.clock.monotonicMs();
     this.#switchAtMs ??= nowMs + this.#backoff.nextDelayMs();
+    return nowMs >= this.#switchAtMs;
+  }
+
+  #postponeSwitch(): void {
+    this.#switchAtMs = this.#options.runtime.clock.monotonicMs() + this.#backoff.nextDelayMs();
+  }
+
+  async #switchUpstream(hub: OtherDatabase): Promise<void> {
     const { upstream } = hub.openDatabase?.settings.replication ?? {};
-    if (nowMs < this.#switchAtMs || upstream === undefined || this.#addresses.length < 2) {
+    if (upstream === undefined || this.#addresses.length < 2) {
       return;
     }
-    this.#switchAtMs = nowMs + this.#backoff.nextDelayMs();
+    this.#postponeSwitch();
     const next =
       this.#addresses[(this.#addresses.findIndex((one) => isSameAddress(one, upstream)) + 1) % this.#addresses.length];
     await hub.update(({ replication, ...settings }) => ({

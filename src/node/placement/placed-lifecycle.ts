@@ -2,10 +2,11 @@
 import type { PlacementRule } from '../../cluster/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { CreateDatabaseRequest } from '../../proto/interface.ts';
+import type { Identity } from '../auth/authenticator.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { checkDatabaseName } from '../following/follow-settings.ts';
 import type { Node } from '../node.ts';
-import { nodesOf } from './remote-databases.ts';
+import { completeCopies, nodesOf } from './remote-databases.ts';
 
 /** Milliseconds for which the copy of a template may lag behind its primary. */
 const templateWaitMs = 10_000;
@@ -18,10 +19,22 @@ export function createsReplica({ role, replication }: CreateDatabaseRequest): bo
   return role === 'replica' || replication?.enabled === true;
 }
 
-/** The checked rule of a request to create a database; undefined if it has none. @throws QuorateError INVALID_ARGUMENT, NOT_IN_GROUP … */
-export async function requestedRule(node: Node, request: CreateDatabaseRequest): Promise<PlacementRule | undefined> {
-  const { placement } = request;
-  if (placement === undefined || (!placement.copies && !placement.zones?.names.length)) {
+/**
+ * The checked rule of a request to create a database; undefined if it has none. Without zones of its own, the copy of a template gets
+ * the `inheritedRule`.
+ * @throws QuorateError INVALID_ARGUMENT, PERMISSION_DENIED, NOT_IN_GROUP …
+ */
+export async function requestedRule(
+  node: Node,
+  request: CreateDatabaseRequest,
+  identity: Pick<Identity, 'isSysadmin'>,
+): Promise<PlacementRule | undefined> {
+  const { placement: own, template } = request;
+  const inherits = template !== undefined && own?.zones === undefined && !createsReplica(request);
+  const inherited = inherits ? await inheritedRule(node, template) : undefined;
+  const copies = own?.copies ?? inherited?.copies;
+  const zones = [...(own?.zones?.names ?? inherited?.zones ?? [])];
+  if (!copies && zones.length === 0) {
     return undefined;
   }
   checkDatabaseName(request.database);
@@ -34,7 +47,51 @@ export async function requestedRule(node: Node, request: CreateDatabaseRequest):
       },
     );
   }
-  return await node.requirePlacement().commands.prepareRule(placement);
+  await (identity.isSysadmin ? undefined : requireEnabledPlacement(node));
+  await (template !== undefined && zones.length > 0 ? requireTemplateInZones(node, template, zones) : undefined);
+  return await node.requirePlacement().commands.prepareRule({ database: '', copies, zones: { names: zones } });
+}
+
+/**
+ * The rule of a database that gets the data of another one, as a restore or the copy of a template does: it must not leave the zones of
+ * the original. Undefined if that has none.
+ * @throws QuorateError COORDINATOR_UNAVAILABLE
+ */
+export async function inheritedRule({ groups }: Node, original: string): Promise<PlacementRule | undefined> {
+  if (!groups?.placement?.isEnabled) {
+    return undefined;
+  }
+  // The map may lack a restriction that was just set through another node.
+  const { config } = await groups.storeOf(original).read();
+  const { zones, copies } = config?.placement ?? {};
+  return config?.deleted ? undefined : zones && { zones, copies };
+}
+
+/** The first rule turns placement on for all databases, which the administrator of one must not decide. */
+async function requireEnabledPlacement(node: Node): Promise<void> {
+  const placement = node.requirePlacement();
+  await (placement.isEnabled ? undefined : node.requireGroups().storeOf(systemDatabaseName).read());
+  if (placement.cluster.systemGroup !== undefined && !placement.isEnabled) {
+    throw new QuorateError(
+      'PERMISSION_DENIED',
+      'this cluster does not spread its databases yet, and only a super-admin can start that',
+      {
+        hint: 'Omit the copies and zones, or ask a super-admin to run: quorate cluster placement --copies N',
+      },
+    );
+  }
+}
+
+/** A template is copied on a node that has it, and that node is the first member of the new database. */
+async function requireTemplateInZones(node: Node, template: string, zones: readonly string[]): Promise<void> {
+  const placement = node.requirePlacement();
+  await placement.locate(template);
+  const group = placement.cluster.groupOf(template);
+  if (group !== undefined && !completeCopies(group).some(({ zone }) => zones.includes(zone))) {
+    throw new QuorateError('INVALID_ARGUMENT', `the template ${template} has no copy in ${zones.join(', ')}`, {
+      hint: 'Export it, and import the file on a node there: quorate database import NAME FILE --zones ZONES',
+    });
+  }
 }
 
 /**

@@ -46,11 +46,36 @@ export function remoteStatus(group: IndexedGroup): DatabaseStatus {
 export async function refuseRemoteDatabase({ groups }: PlacedNode, database: string): Promise<void> {
   const members = await groups?.placement?.locate(database);
   if (members !== undefined) {
-    const nodes = members.map(({ name, host, port }) => `${name} (${host}:${port})`).join(', ');
     throw new QuorateError('WRONG_ROLE', `this node has no copy of ${database}, which this command needs`, {
-      hint: `Run it with --host and --port of a node that has one: ${nodes}`,
+      hint: `Run it with --host and --port of a node that has one: ${addressesText(members)}`,
     });
   }
+}
+
+/**
+ * Refuses a replica that asks a node outside the group of a database. A copy that has moved away stays on disk for a while and gets no more
+ * transactions, so its replicas would look current.
+ * @throws QuorateError WRONG_ROLE, which names the nodes that have a copy
+ */
+export function refuseReplicaOfRemoteDatabase(
+  { groups, identity }: PlacedNode & { readonly identity: { readonly nodeId: string } },
+  database: string,
+): void {
+  const placement = groups?.placement;
+  const members = placement?.remoteMembers(database) ?? [];
+  const [best] = members;
+  const isOwn = ({ nodeId }: GroupMember) => nodeId === identity.nodeId;
+  if (best !== undefined && !placement?.cluster.groupOf(database)?.config.members.some(isOwn)) {
+    const { host, port } = best;
+    const message = `the followed node has no copy of ${database}, which is on ${addressesText(members)}`;
+    throw new QuorateError('WRONG_ROLE', message, {
+      hint: `Follow one of them: quorate database update REPLICA --replication-primary-host ${host} --replication-primary-port ${port} --replication-primary-password-file FILE`,
+    });
+  }
+}
+
+function addressesText(members: readonly GroupMember[]): string {
+  return members.map(({ name, host, port }) => `${name} (${host}:${port})`).join(', ');
 }
 
 /** The error for a request that none of the nodes with its database has accepted. @param reasons one for each node that was tried */

@@ -3,6 +3,7 @@ import {
   awaitCurrentTemplate,
   createFromTemplate,
   everyDatabase,
+  type Identity,
   requestedRule,
   Summaries,
   systemDatabaseName,
@@ -127,7 +128,8 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
         }
       },
       audit: 'database.create',
-      run: (request) => statusAfter(context, request.database, createDatabase(context, request)),
+      run: (request, { identity }) =>
+        statusAfter(context, request.database, createDatabase(context, request, identity)),
     },
     updateDatabase: {
       may(identity, { database, backupTo }) {
@@ -170,7 +172,7 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
   };
 }
 
-async function createDatabase(context: RpcContext, request: CreateDatabaseRequest): Promise<void> {
+async function createDatabase(context: RpcContext, request: CreateDatabaseRequest, identity: Identity): Promise<void> {
   const { node } = context;
   const { database, template } = request;
   const follow = followRequestOf(request);
@@ -182,7 +184,7 @@ async function createDatabase(context: RpcContext, request: CreateDatabaseReques
       await createFromTemplate(node, database, template, follow);
     }
   };
-  await createInGroup(context, database, create, await requestedRule(node, request));
+  await createInGroup(context, database, create, await requestedRule(node, request, identity));
 }
 
 /** In a cluster that moves databases, new backup targets apply to all copies, also to later ones. */

@@ -2,6 +2,7 @@ import type { PlacementRule } from '../../cluster/interface.ts';
 import {
   checkNewDatabase,
   compareRows,
+  inheritedRule,
   LocalArchive,
   LocalRestorer,
   refuseRemoteDatabase,
@@ -73,8 +74,7 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
 }
 
 /**
- * The name and the rule of a restored database. In a cluster that spreads its databases, the original may be on other nodes. A restored
- * copy has the same data, so it keeps the zones of the original.
+ * The name and the rule of a restored database. In a cluster that spreads its databases, the original may be on other nodes.
  * @throws QuorateError DATABASE_EXISTS; WRONG_ROLE or INVALID_ARGUMENT if the restore must run on another node
  */
 async function placeRestore(
@@ -87,8 +87,7 @@ async function placeRestore(
   }
   const isElsewhere = (await placement.locate(database)) !== undefined;
   const name = newName || (isElsewhere || node.databases.has(database) ? `${database}-restored` : database);
-  const original = placement.cluster.groupOf(database)?.config.placement;
-  const rule = original?.zones && { zones: original.zones, copies: original.copies };
+  const rule = await inheritedRule(node, database);
   if (replace) {
     await refuseRemoteDatabase(node, name);
   }

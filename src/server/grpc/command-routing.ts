@@ -7,7 +7,14 @@
  */
 import type { GroupMember } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
-import { createsReplica, isNotStarted, type Node, noCopyAnswersError, requestedRule } from '../../node/interface.ts';
+import {
+  createsReplica,
+  type Identity,
+  isNotStarted,
+  type Node,
+  noCopyAnswersError,
+  requestedRule,
+} from '../../node/interface.ts';
 import type {
   CreateDatabaseRequest,
   EventsRequest,
@@ -22,11 +29,11 @@ interface Route<Request> {
   /** The database that this node must have; empty for none. */
   database(request: Request): string;
   /** The nodes to try, in order; undefined to run the method here. Default: those with the database, unless this node has it. */
-  choose?(node: Node, request: Request): Promise<readonly GroupMember[] | undefined>;
+  choose?(node: Node, request: Request, identity: Identity): Promise<readonly GroupMember[] | undefined>;
   /** Whether this node runs the method itself if none of them has begun it. */
   readonly hasLocalFallback?: boolean;
   /** Whether the method is routed although the cluster has no settings for placement yet. */
-  enablesPlacement?(request: Request): boolean;
+  enablesPlacement?(request: Request, identity: Identity): boolean;
 }
 
 interface DatabaseRequest {
@@ -50,7 +57,8 @@ const toAnyCopy: Route<DatabaseRequest> = {
 function onlyIf<Request extends DatabaseRequest>(isRouted: (request: Request) => boolean): Route<Request> {
   return {
     ...toCompleteCopy,
-    choose: async (node, request) => (isRouted(request) ? await toAnyCopy.choose?.(node, request) : undefined),
+    choose: async (node, request, identity) =>
+      isRouted(request) ? await toAnyCopy.choose?.(node, request, identity) : undefined,
   };
 }
 
@@ -62,14 +70,14 @@ const toSource: Route<DatabaseRequest & { readonly source: string }> = {
 /** The node that creates a database also leads it, so the cluster chooses one. */
 const toCreator: Route<CreateDatabaseRequest> = {
   database: ({ template = '' }) => template,
-  enablesPlacement: ({ placement }) => placement !== undefined,
+  enablesPlacement: ({ placement }, { isSysadmin }) => placement !== undefined && isSysadmin,
   hasLocalFallback: true,
-  async choose(node, request) {
+  async choose(node, request, identity) {
     const { database: name, template } = request;
     if (createsReplica(request) || node.databases.has(name)) {
       return undefined;
     }
-    const rule = await requestedRule(node, request);
+    const rule = await requestedRule(node, request, identity);
     const placement = node.groups?.placement;
     await (template && placement?.locate(template));
     const creator = placement?.creatorOf({ name, rule }, template);
@@ -166,14 +174,15 @@ async function runElsewhere(
 ): Promise<object | undefined> {
   const { node } = context;
   const placement = node.groups?.placement;
-  const isPlaced = placement !== undefined && (placement.isEnabled || route.enablesPlacement?.(request) === true);
+  const isPlaced =
+    placement !== undefined && (placement.isEnabled || route.enablesPlacement?.(request, caller.identity) === true);
   // A refusal is repeated and audited here, and reveals nothing about the database.
   if (!isPlaced || !isAllowed(operation, request, caller)) {
     return undefined;
   }
   const database = route.database(request);
   const locate = async () => (database === '' ? undefined : await placement.locate(database));
-  const members = await (route.choose === undefined ? locate() : route.choose(node, request));
+  const members = await (route.choose === undefined ? locate() : route.choose(node, request, caller.identity));
   const reasons: string[] = [];
   for (const member of members ?? []) {
     try {

@@ -2,6 +2,7 @@ import type { GroupMember } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   checkNewDatabase,
+  type Identity,
   type Node,
   noCopyAnswersError,
   refuseRemoteDatabase,
@@ -59,14 +60,17 @@ export async function runImport(
   const { node } = context;
   const workPath = node.newWorkPath();
   try {
-    const check = (request: CreateDatabaseRequest) => importAccess.may(identity, request);
+    const check = async (request: CreateDatabaseRequest) => {
+      importAccess.may(identity, request);
+      await checkImport(node, request, identity);
+    };
     const request = await receive(context, upload, { workPath, check });
     return await runAs(context, importAccess, { identity, address, request }, async () => {
       const { database } = request;
       const fill = async () => void (await node.databases.import(database, followRequestOf(request), workPath));
       await (node.databases.has(database)
         ? fill()
-        : createInGroup(context, database, fill, await requestedRule(node, request)));
+        : createInGroup(context, database, fill, await requestedRule(node, request, identity)));
       return node.databaseStatus(database);
     });
   } finally {
@@ -75,10 +79,10 @@ export async function runImport(
 }
 
 /** Checks the name and the zones of an import before any of its bytes is stored. @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT … */
-async function checkImport(node: Node, request: CreateDatabaseRequest): Promise<void> {
+async function checkImport(node: Node, request: CreateDatabaseRequest, identity: Identity): Promise<void> {
   const { database } = request;
   await node.databases.checkImport(database);
-  const rule = await requestedRule(node, request);
+  const rule = await requestedRule(node, request, identity);
   if (!node.databases.has(database)) {
     return await checkNewDatabase(node, database, rule);
   }
@@ -110,7 +114,7 @@ async function* messagesOf(upload: Upload): AsyncGenerator<ImportDatabaseRequest
 async function receive(
   context: RpcContext,
   upload: Upload,
-  { workPath, check }: { readonly workPath: string; readonly check: (request: CreateDatabaseRequest) => void },
+  { workPath, check }: { readonly workPath: string; readonly check: (request: CreateDatabaseRequest) => Promise<void> },
 ): Promise<CreateDatabaseRequest> {
   let create: CreateDatabaseRequest | undefined;
   let file: FileHandle | undefined;
@@ -118,9 +122,9 @@ async function receive(
   try {
     for await (const { message } of messagesOf(upload)) {
       if (message?.$case === 'create' && create === undefined) {
-        check(message.value);
-        await checkImport(context.node, message.value);
-        create = message.value;
+        // An import ignores the template, so it must not get its zones either.
+        create = { ...message.value, template: undefined };
+        await check(create);
         file = context.node.runtime.files.openSync(workPath, 'create');
       } else if (message?.$case === 'chunk' && file !== undefined) {
         context.node.databases.checkDiskForFile(message.value.content.length);

@@ -66,7 +66,7 @@ export async function relay(
   { identity, address }: Pick<Caller, 'identity' | 'address'>,
 ): Promise<object> {
   const { requestSerialize, responseDeserialize } = definitionOf(service, method);
-  const user = node.security.relayedUser(identity, { readsScopes: node.groups?.placement?.isEnabled === true });
+  const user = node.security.relayedUser(identity, { readsScopes: readsScopes(node, nodeId) });
   const call = { service, method, request: requestSerialize(request), user, address };
   const { response } = await node
     .requireGroups()
@@ -86,11 +86,25 @@ export async function relayToMember(
   { identity, address, signal }: Caller,
 ): Promise<object> {
   const { requestSerialize, responseDeserialize } = definitionOf(service, method);
+  if (!identity.isUnscoped && !readsScopes(node, member.nodeId)) {
+    throw notStartedError('it may have an earlier version, which ignores the scope of a token');
+  }
   const user = node.security.relayedUser(identity, { readsScopes: true });
   const routing = { usersTxId: node.databases.find(systemDatabaseName)?.openDatabase?.positions().applied ?? 0 };
   const call = { service, method, request: requestSerialize(request), user, address, routing };
   const { response } = await node.requireGroups().peers.route(member, call, signal).catch(refuse);
   return responseDeserialize(response);
+}
+
+/**
+ * Whether another node certainly applies the scope of a token. One of an earlier version, which can still join after placement was turned
+ * on, would give the token all permissions of its user.
+ */
+function readsScopes({ groups }: RpcContext['node'], nodeId: string): boolean {
+  const cluster = groups?.placement?.isEnabled ? groups.placement.cluster : undefined;
+  const systemGroup = cluster?.systemGroup;
+  const isThatNode = (member: GroupMember) => member.nodeId === nodeId;
+  return systemGroup?.members.some(isThatNode) === true && !cluster?.unsupportedNodes(systemGroup).some(isThatNode);
 }
 
 /** @throws QuorateError a `notStartedError` if this node has no complete copy of the database, or is starting or stopping */

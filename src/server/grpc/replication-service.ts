@@ -1,7 +1,13 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { DirectAddress, ReplicaUser } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { checkMemberId, type Identity, versions, type Waiter } from '../../node/interface.ts';
+import {
+  checkMemberId,
+  type Identity,
+  refuseReplicaOfRemoteDatabase,
+  versions,
+  type Waiter,
+} from '../../node/interface.ts';
 import {
   type AwaitChangesRequest,
   type AwaitChangesResponse,
@@ -57,7 +63,7 @@ function exportTx(context: RpcContext): ReplicationServer['exportTx'] {
       }
       const { database, replicaId } = message.value;
       channel.require(database, 'replication');
-      const managed = context.node.databases.get(database);
+      const managed = followedDatabase(context, channel.identity, database);
       const accept = () => {
         // The members of an idle group are not known before its database is open.
         const user = replicaUser(context, channel.identity, message.value);
@@ -70,6 +76,14 @@ function exportTx(context: RpcContext): ReplicationServer['exportTx'] {
     };
     serveStream(call, channel, new LateSession(channel, begin));
   };
+}
+
+/** Other nodes of the cluster are not refused: the map of this one may lag behind theirs. @throws QuorateError WRONG_ROLE, DATABASE_NOT_FOUND */
+function followedDatabase({ node }: RpcContext, { isNode }: Identity, database: string) {
+  if (!isNode) {
+    refuseReplicaOfRemoteDatabase(node, database);
+  }
+  return node.databases.get(database);
 }
 
 /** Where replicas can connect to the thread of a writer: beside the gRPC port, with the same certificates. */
@@ -116,7 +130,7 @@ async function sendSnapshot(context: RpcContext, call: SnapshotCall): Promise<vo
   try {
     const send = (message: NonNullable<ExportSnapshotResponse['message']>) =>
       sendMessage(call, { message }, gone.signal);
-    const managed = context.node.databases.get(database);
+    const managed = followedDatabase(context, identity, database);
     await managed.use(() => managed.requireExporter().sendSnapshot(call.request, user, send, gone.signal));
   } finally {
     unwatch();

@@ -25,6 +25,9 @@ const checkIntervalMs = 500;
 /** Headers of a connection, which a proxy must not copy (https://www.rfc-editor.org/rfc/rfc9110#section-7.6.1). */
 const connectionHeaders: readonly string[] = ['connection', 'keep-alive', 'transfer-encoding'];
 
+/** The code of a WebSocket that has ended without a close frame (https://www.rfc-editor.org/rfc/rfc6455#section-7.4.1). */
+const abnormalClosure = 1006;
+
 /** A request for changes that other nodes must answer. */
 export interface ProxiedChanges {
   readonly node: Node;
@@ -73,12 +76,12 @@ export async function proxyEvents(proxied: ProxiedChanges, response: ServerRespo
   });
 }
 
-/** Connects a client's WebSocket to that of a member, until one of them ends. @throws QuorateError UNAVAILABLE before the first message */
+/** Connects a client's WebSocket to that of a member, until one of them ends. @throws QuorateError UNAVAILABLE */
 export async function proxySocket(proxied: ProxiedChanges, client: WebSocket): Promise<void> {
   await withFirstMember(proxied, async (url, { headers, ...tls }, signal) => {
     // A transaction is one message, whose size only the member limits.
     const member = new WebSocket(url, { ...(tls as object), headers, perMessageDeflate: false, maxPayload: 0 });
-    const closed = new Promise<void>((resolve) => member.once('close', () => resolve()));
+    const closed = new Promise<number>((resolve) => member.once('close', resolve));
     signal.addEventListener('abort', () => member.terminate());
     const first = Promise.withResolvers<void>();
     member.on('error', first.reject).once('close', () => first.reject(new Error('it closed the connection')));
@@ -94,7 +97,12 @@ export async function proxySocket(proxied: ProxiedChanges, client: WebSocket): P
     return async () => {
       client.on('message', (data: Buffer) => passMessage(data, client, member));
       client.once('close', () => member.close());
-      await (client.readyState === client.OPEN ? closed : undefined);
+      // Without an error, the client would take the loss of the member for the normal end of its stream.
+      if (client.readyState === client.OPEN && (await closed) === abnormalClosure) {
+        throw new QuorateError('UNAVAILABLE', `the node that sent the changes of ${proxied.database} is gone`, {
+          hint: 'Open the stream again; any node of the cluster accepts it.',
+        });
+      }
     };
   });
 }
@@ -134,11 +142,16 @@ async function withFirstMember(proxied: ProxiedChanges, connect: Connect): Promi
         ended.abort();
       }
     });
+    let passOn: (() => Promise<void>) | undefined;
     try {
       const late = () => new Error('it did not answer in time');
-      const passOn = await inTime(timers, answerTimeoutMs, connectTo(proxied, member, connect, ended.signal), late);
+      passOn = await inTime(timers, answerTimeoutMs, connectTo(proxied, member, connect, ended.signal), late);
       return await passOn();
     } catch (error) {
+      if (passOn !== undefined) {
+        // The next member would send the same changes again.
+        throw error;
+      }
       reasons.push(`${member.name}: ${error instanceof Error ? error.message : asQuorateError(error).message}`);
     } finally {
       ended.abort();

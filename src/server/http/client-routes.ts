@@ -87,8 +87,10 @@ function placementOf({ copies, zones }: JsonObject): Pick<CreateDatabaseRequest,
   if (!isAbsent(copies) && !(Number.isSafeInteger(copies) && Number(copies) > 0)) {
     return malformed('copies must be a positive integer');
   }
-  const names = isAbsent(zones) ? [] : listOf(zones, 'zones').map((zone) => textOf(zone, 'a zone'));
-  return { placement: { database: '', copies: isAbsent(copies) ? undefined : Number(copies), zones: { names } } };
+  const names = isAbsent(zones) ? undefined : listOf(zones, 'zones').map((zone) => textOf(zone, 'a zone'));
+  return {
+    placement: { database: '', copies: isAbsent(copies) ? undefined : Number(copies), zones: names && { names } },
+  };
 }
 
 /** A damaged upload is a fault of the request, and nothing on the server needs a repair. */
