@@ -239,6 +239,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Membership/Confirm': [{ database, term: 7n, forMs: 1_000n }],
   'Membership/TakeOver': [{ database }],
   'Membership/Change': [{ database, member, remove: 'two', acks: groupAcks, clearMaxLag: true, leaseMs: 1_000n }],
+  'Membership/ForgetDatabase': [{ database: 'made' }],
   'Membership/Inventory': [{ withDatabases: true, after: database }],
   'Membership/Relay': [
     {

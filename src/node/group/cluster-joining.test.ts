@@ -13,6 +13,7 @@ function joiningNode(maxDatabases: number) {
   const groupOf = (database: string) => ({ database, members: [joined.get(database) ?? { nodeId: 'other' }] });
   const groups = {
     listAll: async () => names.map(groupOf),
+    belongsOnThisNode: () => true,
     find: (database: string) => ({ config: groupOf(database) }),
     join: async ({ database }: { database: string }) => {
       await setImmediate();

@@ -9,6 +9,7 @@ import { Activity } from '../../../src/node/activity/activity.ts';
 import { NodeBackups } from '../../../src/node/backup/node-backups.ts';
 import { StandaloneView } from '../../../src/node/cluster-view.ts';
 import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
+import { SqlProxy } from '../../../src/node/databases/sql-proxy.ts';
 import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
 import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
 import { Groups } from '../../../src/node/group/groups.ts';
@@ -63,6 +64,7 @@ export class MemberProcess implements HostedProcess {
   #services: NodeServices | undefined;
   #databases: DatabaseCatalog | undefined;
   #groups: Groups | undefined;
+  #sqlProxy: SqlProxy | undefined;
   #server: MemberServer | undefined;
 
   constructor(parts: ProcessParts, groupWorld: GroupWorld) {
@@ -224,6 +226,8 @@ export class MemberProcess implements HostedProcess {
 
   #newNode(services: NodeServices, databases: DatabaseCatalog, groups: Groups): Node {
     const { runtime, options, identity, readers, upstreams, waitingReplicas, heartbeats } = services;
+    const requirePlacement = () => groups.placement as NonNullable<Groups['placement']>;
+    this.#sqlProxy = new SqlProxy({ identity, options, runtime, databases, upstreams, groups, requirePlacement });
     return partial<Node>({
       runtime,
       options,
@@ -235,7 +239,8 @@ export class MemberProcess implements HostedProcess {
       databases,
       groups,
       requireGroups: () => groups,
-      requirePlacement: () => groups.placement as NonNullable<Groups['placement']>,
+      requirePlacement,
+      sqlProxy: this.#sqlProxy,
       isReady: true,
       activity: new Activity(runtime, options.databaseLimits),
       clusterView: new StandaloneView({ databases, upstreams, runtime, status: () => partial({}), zone: undefined }),
@@ -257,6 +262,7 @@ export class MemberProcess implements HostedProcess {
     waitingReplicas.endStreams(reason);
     openDatabases[Symbol.dispose]();
     upstreamChanges[Symbol.dispose]();
+    this.#sqlProxy?.[Symbol.dispose]();
     await this.#groups?.[Symbol.asyncDispose]();
     await this.#databases?.closeAll();
   }

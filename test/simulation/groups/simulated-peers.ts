@@ -9,7 +9,7 @@ import type {
 } from '../../../src/cluster/interface.ts';
 import type { DatabaseSettings, Upstream, Writer } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
-import type { NodeClient } from '../../../src/grpc-client/interface.ts';
+import type { NodeClient, RemoteDatabase } from '../../../src/grpc-client/interface.ts';
 import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
 import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
 import { fromWirePosition, fromWireView } from '../../../src/node/group/group-wire.ts';
@@ -156,8 +156,8 @@ interface Replica {
   readonly settings: DatabaseSettings;
 }
 
-/** The requests other than replication that replicas of one life of one node send to their upstreams. */
-export class SimulatedUpstreams implements Pick<UpstreamClients, 'use' | 'writer'> {
+/** The requests other than replication that one life of one node sends to the upstreams of its replicas, or proxies. */
+export class SimulatedUpstreams implements Pick<UpstreamClients, 'use' | 'writer' | 'remoteDatabase'> {
   readonly #world: GroupWorld;
   readonly #self: Endpoint;
 
@@ -170,23 +170,39 @@ export class SimulatedUpstreams implements Pick<UpstreamClients, 'use' | 'writer
   async use<T>(replica: Replica, action: (client: NodeClient, name: string) => Promise<T>): Promise<T> {
     const verification = partial<NodeClient['verification']>({
       positions: (database, txIds) =>
-        this.#call(replica, 'UNAVAILABLE', (server) =>
+        this.#call(upstreamOf(replica.settings), 'UNAVAILABLE', (server) =>
           server.verification.positions.run({ database, txIds: [...txIds] }, caller),
         ),
     });
     return await action(partial<NodeClient>({ verification }), replica.name);
   }
 
-  writer(replica: Replica): Writer {
+  writer({ name, settings }: Replica): Writer {
+    return this.#writerOn(upstreamOf(settings), name);
+  }
+
+  remoteDatabase({ host, database }: Upstream): RemoteDatabase {
+    return partial<RemoteDatabase>({
+      ...this.#writerOn(host, database),
+      read: (statements, { waitFor, timeoutMs, level }) =>
+        this.#call(host, 'UNAVAILABLE', async (server) => {
+          const access = server.accessOfNode(database);
+          await (waitFor && access.waitForPosition(waitFor, caller.signal, timeoutMs));
+          return await access.read(statements, { consistency: level === 'linearizable' ? { level } : undefined });
+        }),
+    });
+  }
+
+  #writerOn(host: string, database: string): Writer {
     return {
       begin: () => Promise.reject(new QuorateError('NOT_IMPLEMENTED', 'only whole transactions are forwarded')),
       transact: (statements) =>
-        this.#call(replica, 'COMMIT_IN_DOUBT', (server) => server.accessOfNode(replica.name).transact(statements)),
+        this.#call(host, 'COMMIT_IN_DOUBT', (server) => server.accessOfNode(database).transact(statements)),
     };
   }
 
-  async #call<T>({ settings }: Replica, code: 'UNAVAILABLE' | 'COMMIT_IN_DOUBT', handle: Handle<T>): Promise<T> {
-    const to = this.#world.node(upstreamOf(settings));
+  async #call<T>(host: string, code: 'UNAVAILABLE' | 'COMMIT_IN_DOUBT', handle: Handle<T>): Promise<T> {
+    const to = this.#world.node(host);
     const options = { from: this.#self, to, limitMs: forwardLimitMs, silence: noAnswer(code, to.name), isLossy: false };
     return await this.#world.calls.make(options, () => handle(to.requireServer()));
   }
