@@ -283,6 +283,19 @@ async function replacesBetterSqlite3(scene: Scene): Promise<void> {
   assert.deepEqual(await entry.query('shop', "SELECT name FROM notes WHERE name LIKE 'after %'"), [['after first']]);
 }
 
+async function outlastsStall({ cluster, entry, client }: Scene): Promise<void> {
+  const left = cluster.server('left');
+  await entry.execute('shop', "INSERT INTO notes VALUES ('before the stall')");
+  await left.suspend();
+  const write = entry.execute('shop', "INSERT INTO notes VALUES ('stalled')");
+  const resumeWhenAway = eventually(
+    () => client.nodes.placement({ plan: false }),
+    ({ nodes }) => nodes.some(({ name, presence }) => name === 'left' && presence === 'away'),
+  ).finally(() => left.resume());
+  await Promise.all([write, resumeWhenAway]);
+  assert.deepEqual(await entry.query('shop', "SELECT count(*) FROM notes WHERE name = 'stalled'"), [[1n]]);
+}
+
 async function keepsScopes({ cluster, entry, client }: Scene): Promise<void> {
   // Like a node of an earlier version, this one counts as unable to take part in placement.
   const earlier = await cluster.add('earlier', '--no-node-lease');
@@ -314,5 +327,6 @@ test('a node without a copy answers for a database', async (t) => {
   await t.test('a replica of better-sqlite3 finds the database through any node', () => replacesBetterSqlite3(scene));
   await t.test('the backup targets of a database move with it', () => backsUp(scene));
   await t.test('a restore keeps the zones of the original, and can replace it', () => restores(scene));
+  await t.test('a write without a key waits for a node that loses its lease for a moment', () => outlastsStall(scene));
   await t.test('a token with a scope is not relayed to a node that may ignore the scope', () => keepsScopes(scene));
 });

@@ -37,6 +37,12 @@ const attemptsOnPrimary = 8;
 /** Milliseconds between two checks whether the nodes that were sent requests still run. */
 const livenessIntervalMs = 250;
 
+/**
+ * Milliseconds for which a write without a key keeps waiting for a node that has lost its lease. It cannot be repeated, so cancelling it
+ * only fails it, whereas an overloaded node is back in a moment and answers.
+ */
+const unrepeatableGraceMs = 5_000;
+
 /** Number of databases whose last proxied write is remembered. */
 const maxRememberedWrites = 10_000;
 
@@ -81,6 +87,13 @@ interface Failure {
   readonly error: QuorateError;
 }
 
+/** Cancels the requests to a node that has lost its lease, because a machine that has failed answers nothing. */
+interface NodeWatch {
+  repeatable: AbortController;
+  readonly unrepeatable: AbortController;
+  lastAliveMs: number;
+}
+
 interface ProxiedWrite {
   readonly position: Position;
   /** The last node that is known to show it. */
@@ -91,8 +104,8 @@ interface ProxiedWrite {
 export class SqlProxy implements Disposable {
   readonly #node: ProxyingNode;
   #schedule: Schedule | undefined;
-  /** By node id. Aborted when the node loses its lease, because a machine that has failed answers nothing. */
-  readonly #goneSignals = new Map<string, AbortController>();
+  /** By node id. */
+  readonly #watches = new Map<string, NodeWatch>();
   /** By database; the oldest first. */
   readonly #lastWrites = new Map<string, ProxiedWrite>();
 
@@ -169,7 +182,7 @@ export class SqlProxy implements Disposable {
     const lockTimeoutMs = deadline.timeoutMs === undefined ? undefined : deadline.remainingMs;
     return member === undefined
       ? request.local(lockTimeoutMs)
-      : request.remote(this.#targetOf(member, name), lockTimeoutMs);
+      : request.remote(this.#targetOf(member, name, request.idempotency), lockTimeoutMs);
   }
 
   /** The members that may answer, the best first; undefined if this node does. */
@@ -202,16 +215,16 @@ export class SqlProxy implements Disposable {
     return this.#node.groups?.isAlive(nodeId) !== false;
   }
 
-  #targetOf({ nodeId, host, port }: GroupMember, name: string): ProxyTarget {
+  #targetOf({ nodeId, host, port }: GroupMember, name: string, idempotency: Idempotency): ProxyTarget {
     const { upstreams, options } = this.#node;
     const password = options.cluster?.clusterSecret ?? '';
     const upstream = { host, port, database: name, username: clusterUserName, password };
-    const gone = this.#goneSignalOf(nodeId);
+    const gone = this.#watchOf(nodeId)?.[idempotency === 'none' ? 'unrepeatable' : 'repeatable'].signal;
     return { nodeId, database: upstreams.remoteDatabase(upstream, { waitMs: connectTimeoutMs, gone }) };
   }
 
   /** Undefined for a node without a lease: it may run all the same, so its requests must not be cancelled at once. */
-  #goneSignalOf(nodeId: string): AbortSignal | undefined {
+  #watchOf(nodeId: string): NodeWatch | undefined {
     if (!this.#mayRun(nodeId)) {
       return undefined;
     }
@@ -219,20 +232,27 @@ export class SqlProxy implements Disposable {
       this.#schedule = new Schedule(this.#node.runtime.timers);
       this.#schedule.every(livenessIntervalMs, () => this.#abortRequestsToGoneNodes());
     }
-    let controller = this.#goneSignals.get(nodeId);
-    if (controller === undefined) {
-      controller = new AbortController();
-      setMaxListeners(0, controller.signal);
-      this.#goneSignals.set(nodeId, controller);
-    }
-    return controller.signal;
+    const watch = this.#watches.get(nodeId) ?? {
+      repeatable: sharedController(),
+      unrepeatable: sharedController(),
+      lastAliveMs: this.#node.runtime.clock.monotonicMs(),
+    };
+    this.#watches.set(nodeId, watch);
+    return watch;
   }
 
   #abortRequestsToGoneNodes(): void {
-    for (const [nodeId, controller] of this.#goneSignals) {
-      if (!this.#mayRun(nodeId)) {
-        this.#goneSignals.delete(nodeId);
-        controller.abort();
+    const nowMs = this.#node.runtime.clock.monotonicMs();
+    for (const [nodeId, watch] of this.#watches) {
+      if (this.#mayRun(nodeId)) {
+        watch.lastAliveMs = nowMs;
+        continue;
+      }
+      watch.repeatable.abort();
+      watch.repeatable = sharedController();
+      if (nowMs - watch.lastAliveMs >= unrepeatableGraceMs) {
+        this.#watches.delete(nodeId);
+        watch.unrepeatable.abort();
       }
     }
   }
@@ -275,6 +295,13 @@ export class SqlProxy implements Disposable {
   [Symbol.dispose](): void {
     this.#schedule?.[Symbol.dispose]();
   }
+}
+
+/** A controller to whose signal any number of requests may listen. */
+function sharedController(): AbortController {
+  const controller = new AbortController();
+  setMaxListeners(0, controller.signal);
+  return controller;
 }
 
 function maySucceedLater(

@@ -65,6 +65,7 @@ export class GroupReconciler implements Disposable {
   readonly #schedule: Schedule;
   /** Databases that wait for a check. Urgent ones are open, or have just changed. */
   readonly #pendingChecks = { urgent: new Set<string>(), background: new Set<string>() };
+  readonly #failedLastCheck = new Set<string>();
   readonly #awaitingRetry = new Set<string>();
   /** The last check or exclusive action of each database that has one running. */
   readonly #lastActionByDatabase = new Map<string, Promise<unknown>>();
@@ -155,9 +156,13 @@ export class GroupReconciler implements Disposable {
     this.#runningChecks += 1;
     try {
       await this.runExclusive(name, () => this.#reconcileGroup(name));
+      this.#failedLastCheck.delete(name);
     } catch (thrown) {
       const { code, message } = asQuorateError(thrown);
-      if (!this.#schedule.hasEnded) {
+      // In a move, the members often lag behind the released copy for a moment.
+      const isRoutine = code === 'UNAVAILABLE' && !this.#failedLastCheck.has(name);
+      this.#failedLastCheck.add(name);
+      if (!this.#schedule.hasEnded && !isRoutine) {
         const fields = { database: name, code, error: message };
         this.#options.runtime.logger.warn(fields, 'could not load all groups of this node; retrying');
       }

@@ -36,7 +36,9 @@ const emptyStatus = DatabaseStatus.decode(new Uint8Array());
 
 /** The entry of a database on other nodes in a status. */
 export function remoteStatus(group: IndexedGroup): DatabaseStatus {
-  return { ...emptyStatus, database: group.config.database, state: elsewhereState, nodes: nodesOf(group) };
+  const { database, databaseId } = group.config;
+  const id = Buffer.from(databaseId, 'hex');
+  return { ...emptyStatus, database, databaseId: id, state: elsewhereState, nodes: nodesOf(group) };
 }
 
 /**
