@@ -14,7 +14,6 @@ export {
   lowerThreadPriority,
   type Machine,
   machine,
-  noteClosedDatabase,
   openFileBytes,
 } from './machine.ts';
 export { tryMeasuring } from './measurement.ts';
@@ -70,4 +69,5 @@ export {
   type Timer,
   type Timers,
 } from './types.ts';
+export { noteClosedDatabase } from './unused-memory.ts';
 export { WebSocketFrames } from './web-socket-frames.ts';

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import process from 'node:process';
 import { test } from 'node:test';
-import { freeUnusedMemory } from './machine.ts';
+import { GCProfiler } from 'node:v8';
+import { freeUnusedMemory, noteClosedDatabase } from './unused-memory.ts';
 
 const rssMb = () => process.memoryUsage.rss() / 1_000_000;
 
@@ -19,4 +20,22 @@ test('memory that was freed between other allocations goes back to the system', 
   freeUnusedMemory();
   assert.ok(rssMb() < before + 100, `${before.toFixed(0)} MB became ${rssMb().toFixed(0)} MB`);
   assert.equal(kept.length, 600);
+});
+
+test('a busy process postpones the thorough collection after closing, which could cost a node its lease', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  let usage = { user: 5_000_000, system: 0 };
+  t.mock.method(process, 'cpuUsage', () => usage);
+  for (let closed = 0; closed < 100; closed += 1) {
+    noteClosedDatabase();
+  }
+  const collections = () => profiler.stop().statistics.filter(({ gcType }) => gcType === 'MarkSweepCompact').length;
+  const profiler = new GCProfiler();
+  profiler.start();
+  t.mock.timers.tick(10_000);
+  assert.equal(collections(), 0);
+  usage = { user: 1_000, system: 0 };
+  profiler.start();
+  t.mock.timers.tick(10_000);
+  assert.ok(collections() > 0);
 });
