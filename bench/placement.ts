@@ -13,10 +13,12 @@ import { insertItem, itemTableStatements, itemValues } from './nodes/item-table.
 const copies = 3;
 const builtInDatabases = 2;
 const addedNodes = ['four', 'five', 'six'];
-const writesPerSecond = 200;
+
+/** Two cores must keep up with this for six nodes, because an overloaded node does other work than a healthy one. */
+const writesPerSecond = 100;
 
 /** A new node compiles its code during its first writes, which must not count as its share of the work. */
-const warmUpSeconds = 10;
+const warmUpSeconds = 20;
 
 /** One database is moved again and again for this many times `seconds`. */
 const movingTimeFactor = 8;
@@ -167,7 +169,7 @@ async function measureProxy(context: Context): Promise<void> {
     contestant('direct', primaryOf(context, group)),
     contestant('proxied', cluster.nodes.find((node) => !hasCopy(node)) as ClusterNode),
   ];
-  const results = await runRounds(contestants, { rounds, seconds: seconds / 2, unit: 'writes/s', report });
+  const results = await runRounds(contestants, { rounds, seconds: seconds / 2, unit: 'writes/s', report, warmUpSeconds: warmUpSeconds / 2 });
   report.figure('placement.proxy_ratio', medianRatio(valuesOf(results, 'proxied'), valuesOf(results, 'direct')));
 }
 

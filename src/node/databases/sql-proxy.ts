@@ -16,7 +16,7 @@ import {
   QuorateError,
 } from '../../errors/interface.ts';
 import type { RemoteDatabase } from '../../grpc-client/interface.ts';
-import { createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import { clusterUserName } from '../auth/user-directory.ts';
 import type { UpstreamClients } from '../following/upstream-clients.ts';
@@ -25,14 +25,17 @@ import type { NodeOptions } from '../node-options.ts';
 import type { Placement } from '../placement/placement.ts';
 import type { DatabaseCatalog } from './database-catalog.ts';
 
-/** Backoff between attempts in milliseconds. Its maximum adds to the pause that clients see during a move. */
-const backoffMs = { initial: 10, max: 200 };
+/**
+ * The delay between two attempts is this share of the time since the first one, within the bounds in milliseconds. Doubling it would make the
+ * pause of a move up to twice as long.
+ */
+const retryDelay = { share: 0.2, minMs: 10, maxMs: 200 };
 
 /** Milliseconds that one attempt waits for a connection. */
 const connectTimeoutMs = 2_000;
 
-/** Attempts for which a primary that does not lead yet is the only member asked. Waking the others could make one of them take over. */
-const attemptsOnPrimary = 8;
+/** Milliseconds for which a primary that does not lead yet is the only member asked. Waking the others could make one of them take over. */
+const primaryOnlyMs = 1_000;
 
 /** Milliseconds between two checks whether the nodes that were sent requests still run. */
 const livenessIntervalMs = 250;
@@ -147,11 +150,12 @@ export class SqlProxy implements Disposable {
     const { runtime, options } = this.#node;
     const { idempotency } = request;
     const deadline = new LockDeadline(runtime.clock, request.lockTimeoutMs);
-    const retryUntilMs = runtime.clock.monotonicMs() + Math.min(options.limits.groupWriteWaitMs, deadline.remainingMs);
-    const backoff = createBackoff(runtime.random, backoffMs.initial, backoffMs.max);
+    const startMs = runtime.clock.monotonicMs();
+    const waitedMs = () => runtime.clock.monotonicMs() - startMs;
+    const retryUntilMs = startMs + Math.min(options.limits.groupWriteWaitMs, deadline.remainingMs);
     const failedNodes = new Set<string>();
     let doubt: QuorateError | undefined;
-    for (let attempt = 1; ; attempt += 1) {
+    for (;;) {
       const member = this.#chooseMember(this.#membersFor(placement, name, request), failedNodes);
       try {
         return await this.#attempt(name, request, member, deadline);
@@ -164,11 +168,12 @@ export class SqlProxy implements Disposable {
         if (decision.action !== 'repeat') {
           throw doubt ?? deadline.finalError({ error: isTransient ? noAnswerError(name, error) : error, isTransient });
         }
-        if (member !== undefined && !isAskedAgain(placement, name, { member, error }, attempt)) {
+        if (member !== undefined && !isAskedAgain(placement, name, { member, error }, waitedMs())) {
           failedNodes.add(member.nodeId);
         }
       }
-      await runtime.timers.sleep(backoff.nextDelayMs());
+      const { share, minMs, maxMs } = retryDelay;
+      await runtime.timers.sleep(Math.min(maxMs, Math.max(minMs, Math.round(share * waitedMs()))));
     }
   }
 
@@ -321,9 +326,9 @@ function maySucceedLater(
 }
 
 /** Whether the next attempt goes to the same member, because it is the recorded primary and may be about to lead. */
-function isAskedAgain(placement: Placement, name: string, { member, error }: Failure, attempt: number): boolean {
+function isAskedAgain(placement: Placement, name: string, { member, error }: Failure, waitedMs: number): boolean {
   const isPrimary = member?.nodeId === placement.cluster.groupOf(name)?.primary;
-  return isPrimary && error.code !== 'UNAVAILABLE' && attempt < attemptsOnPrimary;
+  return isPrimary && error.code !== 'UNAVAILABLE' && waitedMs < primaryOnlyMs;
 }
 
 /** Whether another member, or the same one a moment later, may answer. An error with the detail `hub` is not about this group. */
