@@ -337,9 +337,10 @@ export class PrimaryRole implements WriterRole {
           break;
         case 'import':
           this.#queue.shift();
-          this.#runningImport = new ImportRun(connection, first.spec, first.call, () => {
+          this.#runningImport = new ImportRun(connection, first.spec, first.call, {
+            maxTransactionBytes: this.#services.start.limits.maxTransactionBytes,
             // A large import runs in one critical section, and would look like a stall unless it reported its progress.
-            this.#services.positions.resetWatchdog();
+            onProgress: () => this.#services.positions.resetWatchdog(),
           });
           this.#services.wake();
           break;
@@ -586,14 +587,26 @@ class WritePause {
 /** Chunk limits with which a whole file is imported in one transaction. */
 const noChunkLimits = { chunkBytes: Number.POSITIVE_INFINITY, chunkSteps: Number.POSITIVE_INFINITY };
 
+/** The default chunks need a limit of a few megabytes. A record also has headers for each row, and the row that ends its chunk. */
+function chunkLimitsFor(maxTransactionBytes: number): { readonly chunkBytes?: number; readonly chunkSteps?: number } {
+  const isSmall = maxTransactionBytes < 16 * 1024 * 1024;
+  return isSmall ? { chunkBytes: maxTransactionBytes / 4, chunkSteps: maxTransactionBytes / 1024 } : {};
+}
+
 /** Imports a SQLite file, in one transaction or chunk by chunk. */
 class ImportRun {
   readonly #chunks: ReturnType<typeof importDatabase>;
   readonly #call: PendingCall;
   #hasFailed = false;
 
-  constructor(connection: PrimaryConnection, spec: ImportSpec, call: PendingCall, onProgress: () => void) {
-    this.#chunks = importDatabase(connection, spec.sourcePath, { ...(spec.inParts ? {} : noChunkLimits), onProgress });
+  constructor(
+    connection: PrimaryConnection,
+    spec: ImportSpec,
+    call: PendingCall,
+    { maxTransactionBytes, onProgress }: { readonly maxTransactionBytes: number; readonly onProgress: () => void },
+  ) {
+    const limits = spec.inParts ? chunkLimitsFor(maxTransactionBytes) : noChunkLimits;
+    this.#chunks = importDatabase(connection, spec.sourcePath, { ...limits, onProgress });
     this.#call = call;
   }
 
