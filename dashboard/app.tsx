@@ -8,6 +8,7 @@ import { DatabasesScreen } from './databases-screen.tsx';
 import { EventsScreen } from './events-screen.tsx';
 import { mayCreateDatabases, type Polled, routeTo, usePolled, useRoute } from './hooks.ts';
 import { LoginScreen } from './login.tsx';
+import { MigrationsScreen } from './migrations-screen.tsx';
 import { NewDatabaseScreen } from './new-database-screen.tsx';
 import { OverviewScreen } from './overview.tsx';
 import { Notice } from './parts.tsx';
@@ -45,6 +46,7 @@ const screens: readonly [Screen, ...Screen[]] = [
     parent: 'data',
     show: (_, [database = '']) => <DatabaseScreen key={database} database={database} route={[]} isAddingTable />,
   },
+  { name: 'migrations', title: 'Migrations', parent: 'data', show: () => <MigrationsScreen /> },
   { name: 'connect', title: 'Connect', show: (summary, route) => <ConnectScreen summary={summary} route={route} /> },
   { name: 'restore', title: 'Restore', show: (_, route) => <RestoreScreen route={route} /> },
   { name: 'streams', title: 'Conflicts and streams', show: (_, route) => <StreamsScreen route={route} /> },

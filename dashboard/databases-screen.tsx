@@ -48,6 +48,9 @@ export function DatabasesScreen({ mayCreate }: { readonly mayCreate: boolean }) 
           {answer !== undefined && countText(answer.found, 'database')}
           {(answer?.found ?? 0) > listed && `, the first ${listed} are shown`}
         </span>
+        <a class="action" href={routeTo('migrations')}>
+          Migrations
+        </a>
         {mayCreate && (
           <a class="action main" href={routeTo('new-database')}>
             New database

@@ -92,7 +92,17 @@ export type PlainRow = readonly (string | number | null)[];
 /** Runs a query without blobs. @throws ServerError */
 export async function plainRows(database: string, sql: string): Promise<readonly PlainRow[]> {
   const { rows } = await query(database, sql);
-  return rows.map((row) => row.map((value) => ('value' in value ? value.value : null)));
+  return rows.map((row) => row.map(plainValue));
+}
+
+/** Runs a query without blobs, and returns each row by the names of its columns. @throws ServerError */
+export async function rowObjects(database: string, sql: string): Promise<readonly Record<string, PlainRow[number]>[]> {
+  const { cols, rows } = await query(database, sql);
+  return rows.map((row) => Object.fromEntries(row.map((value, index) => [cols[index]?.name, plainValue(value)])));
+}
+
+function plainValue(value: SqlValue): PlainRow[number] {
+  return 'value' in value ? value.value : null;
 }
 
 /** Runs a query on a table that exists once it is needed; undefined before. @throws ServerError */

@@ -2,8 +2,9 @@
 export const layers: readonly (readonly string[])[] = [
   ['errors', 'proto'],
   ['runtime', 'position', 'formats'],
-  ['api', 'admin'],
+  ['api', 'admin', 'sql-text'],
   ['config'],
+  ['migrations'],
   ['log', 'sqlite', 'tls', 'tracing', 'client'],
   ['database'],
   ['replication', 'backup', 'changes'],

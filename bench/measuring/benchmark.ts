@@ -8,7 +8,7 @@ export interface BenchmarkOptions {
   readonly seconds: number;
   /** Size of the databases of those that copy, compare or keep large ones. */
   readonly megabytes: number;
-  /** How many `tenants`, `cluster` and `placement` have. */
+  /** How many `tenants`, `cluster`, `placement` and `migrate` have. */
   readonly databases: number;
   /** How many of them `cluster` keeps open. */
   readonly open: number | undefined;

@@ -20,6 +20,7 @@ export {
   consistencyLevel,
   flag,
   milliseconds,
+  type OptionRule,
   type OptionRules,
   object,
   oneOf,

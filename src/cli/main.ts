@@ -27,6 +27,7 @@ import { addReplicateCommand } from './databases/replicate-command.ts';
 import { addVerifyCommand } from './databases/verify-command.ts';
 import { addFailoverCommands } from './groups/failover-commands.ts';
 import { addGroupCommands } from './groups/group-commands.ts';
+import { addMigrateCommand } from './migrations/migrate-command.ts';
 import { addConflictCommands } from './multi-primary/conflict-commands.ts';
 import { addMultiCommands } from './multi-primary/multi-commands.ts';
 import { addPublicationCommands } from './multi-primary/publication-commands.ts';
@@ -95,6 +96,7 @@ const commands: Readonly<Record<string, (program: Command, context: CommandConte
   transactions: addTransactionsCommand,
   'restore-rows': addRestoreRowsCommand,
   query: addQueryCommand,
+  migrate: addMigrateCommand,
   shell: addShellCommand,
   changes: addChangesCommand,
   'dead-letters': addDeadLetterCommands,

@@ -1,15 +1,18 @@
 import process from 'node:process';
 import type { Command } from 'commander';
-import { defineOptions, option } from '../config/interface.ts';
+import { defineOptions, manyDatabasesOptions, option } from '../config/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { NodeClient, QueryResult } from '../grpc-client/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 import type { AckLevel } from '../proto/interface.ts';
 import { DumpDetector, splitStatements } from '../sqlite/interface.ts';
-import { type CommandContext, collect, onServer } from './command-context.ts';
+import { type CommandContext, collect, type Given, onServer } from './command-context.ts';
+import { queryDatabases, rowFormats } from './migrations/query-databases.ts';
+import { addSelectionFlags, type SelectionFlags } from './migrations/server-databases.ts';
 import { LoadProgress, loadScript } from './shell/script-load.ts';
 import { linesOf } from './shell/script-runner.ts';
 import { shellCommand } from './shell/shell-transaction.ts';
+import { confirmationOptions } from './terminal/prompts.ts';
 import { parseParameters, sqlJson, valuesTable } from './terminal/sql-values.ts';
 import { stopSignal } from './terminal/stop-signal.ts';
 
@@ -28,49 +31,99 @@ const queryOptions = defineOptions('Query', {
   timeoutMs: option.duration("How long the query may run, up to the server's own limit."),
 });
 
+const manyQueriesOptions = defineOptions('Many databases', {
+  ...manyDatabasesOptions,
+  ...confirmationOptions,
+  format: option.choice({ choices: rowFormats }, 'With --databases: the format of the rows (default: table).'),
+});
+
+interface QueryFlags extends SelectionFlags {
+  readonly param: string[];
+}
+
 export function addQueryCommand(program: Command, context: CommandContext): void {
   const command = program
-    .command('query <database> <sql>')
+    .command('query <database> [sql]')
+    .usage('[options] <database> <sql>\n       quorate query [options] --databases <patterns> <sql>')
     .description(
       'Run SQL as one transaction. Reads work on every node, writes on the primary. "-" reads SQL from stdin.',
     )
     .option('--param <value>', 'Value of the next ?, or :name=value; repeatable.', collect, []);
-  onServer(context, command, queryOptions, [
+  addSelectionFlags(command, 'Run one statement on each of these databases, instead of one.');
+  onServer(context, command, { ...queryOptions, ...manyQueriesOptions }, [
     'query defaultdb "SELECT name, total FROM orders LIMIT 5"',
     'query defaultdb "INSERT INTO orders (name, total) VALUES (?, ?)" --param Ada --param 9.5',
     'query defaultdb "SELECT * FROM orders WHERE id = :id" --param :id=7 --json',
     'query defaultdb - < schema.sql',
-  ]).run(
-    async (
-      { client, waitFor, timeoutMs, acks, key, json },
-      database: string,
-      sql: string,
-      flags: { param: string[] },
-    ) => {
-      const input = sql === '-' ? await readSqlInput() : { text: sql };
-      const requestOptions = { '--param': flags.param[0], '--wait-for': waitFor, '--acks': acks, '--key': key };
-      if ('lines' in input) {
-        requireNoOptions(requestOptions);
-        return await load(context, client, { database, lines: input.lines, json });
-      }
-      const statements = [{ sql: input.text, parameters: parseParameters(flags.param), exactNumbers: true }];
-      const request = client.execute(database, statements, {
-        waitFor: waitFor === undefined ? undefined : parsePosition(waitFor),
-        timeoutMs,
-        key,
-        acks: acks === undefined ? undefined : parseAckLevel(acks),
-      });
-      const mayLoad = sql === '-' && Object.values(requestOptions).every((value) => value === undefined);
-      const answer = await (mayLoad ? unlessDump(input.text, request) : request);
-      if (answer === undefined) {
-        return await load(context, client, { database, lines: input.text.split('\n'), json });
-      }
-      const { results, txId, term, acks: held } = answer;
-      const position = encodePosition({ txId, term });
-      context.print(json, { results: results.map(resultJson), txId, term, position, acks: held }, () =>
-        results.map(resultText).join('\n'),
-      );
-    },
+    `query --databases 'tenant-*' "SELECT count(*) FROM orders" --format csv`,
+  ]).run(async (given, first: string, second: string | undefined, flags: QueryFlags) => {
+    const { databases, exclude, param } = flags;
+    if (databases !== undefined && second === undefined) {
+      return await queryMany(context, given, { databases, exclude, sql: first, param });
+    }
+    if (second === undefined) {
+      throw usageError("missing required argument 'sql'");
+    }
+    if (databases !== undefined || exclude !== undefined) {
+      throw usageError('--databases and --exclude cannot be used with a database as an argument');
+    }
+    await queryOne(context, given, { database: first, sql: second, param });
+  });
+}
+
+interface GivenSql {
+  readonly sql: string;
+  readonly param: readonly string[];
+}
+
+async function queryMany(
+  context: CommandContext,
+  given: Given<typeof queryOptions & typeof manyQueriesOptions>,
+  { sql, param, ...selection }: GivenSql & { readonly databases: string; readonly exclude: string | undefined },
+): Promise<void> {
+  if (given.waitFor !== undefined) {
+    throw usageError('--databases cannot be used with --wait-for');
+  }
+  await queryDatabases(context, {
+    ...given,
+    ...selection,
+    statement: { sql, parameters: parseParameters(param), exactNumbers: true },
+    format: given.json ? 'json' : (given.format ?? 'table'),
+    acks: given.acks === undefined ? undefined : parseAckLevel(given.acks),
+  });
+}
+
+function usageError(message: string): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', message, { hint: 'For usage, run: quorate query --help' });
+}
+
+async function queryOne(
+  context: CommandContext,
+  { client, waitFor, timeoutMs, acks, key, json }: Given<typeof queryOptions>,
+  { database, sql, param }: GivenSql & { readonly database: string },
+): Promise<void> {
+  const input = sql === '-' ? await readSqlInput() : { text: sql };
+  const requestOptions = { '--param': param[0], '--wait-for': waitFor, '--acks': acks, '--key': key };
+  if ('lines' in input) {
+    requireNoOptions(requestOptions);
+    return await load(context, client, { database, lines: input.lines, json });
+  }
+  const statements = [{ sql: input.text, parameters: parseParameters(param), exactNumbers: true }];
+  const request = client.execute(database, statements, {
+    waitFor: waitFor === undefined ? undefined : parsePosition(waitFor),
+    timeoutMs,
+    key,
+    acks: acks === undefined ? undefined : parseAckLevel(acks),
+  });
+  const mayLoad = sql === '-' && Object.values(requestOptions).every((value) => value === undefined);
+  const answer = await (mayLoad ? unlessDump(input.text, request) : request);
+  if (answer === undefined) {
+    return await load(context, client, { database, lines: input.text.split('\n'), json });
+  }
+  const { results, txId, term, acks: held } = answer;
+  const position = encodePosition({ txId, term });
+  context.print(json, { results: results.map(resultJson), txId, term, position, acks: held }, () =>
+    results.map(resultText).join('\n'),
   );
 }
 

@@ -25,7 +25,7 @@ import { Session } from './session.ts';
 import type { ClientLimits, ClientStatus, ConnectOptions, ReadPreference, Topology } from './types.ts';
 import { wrongAddress } from './unreachable.ts';
 
-const connectOptions: OptionRules<ConnectOptions> = {
+export const connectOptions: OptionRules<ConnectOptions> = {
   nodes: texts,
   database: text,
   token: text,
@@ -117,21 +117,41 @@ export class FollowingClient extends Session implements QuorateDatabase {
  */
 export async function connect(options: ConnectOptions): Promise<FollowingClient> {
   checkOptions(options, connectOptions, ['nodes', 'database']);
-  return await connectOn(createNodeRuntime(options.logger), options);
+  return await connectWith(clientBasisOf(options), options);
 }
 
-async function connectOn(runtime: Runtime, options: ConnectOptions): Promise<FollowingClient> {
-  const { nodes, database, token, user, password, ca, zone } = options;
-  const { readPreference = 'nearest', consistency = 'session', idempotent = true } = options;
+/** What the clients of several databases can share, so that they log in once. */
+export interface ClientBasis {
+  readonly runtime: Runtime;
+  readonly limits: ClientLimits;
+  readonly credentials: Credentials;
+}
+
+/** @throws QuorateError INVALID_ARGUMENT */
+export function clientBasisOf({
+  token,
+  user,
+  password,
+  ca,
+  ...options
+}: Omit<ConnectOptions, 'database'>): ClientBasis {
+  const runtime = createNodeRuntime(options.logger);
   const limits = limitValues(followingOptions, options.limits ?? {});
-  const credentials = new Credentials({
-    token,
-    user,
-    password,
-    ca,
-    timeoutMs: limits.connectTimeoutMs,
-    clock: runtime.clock,
-  });
+  const timeoutMs = limits.connectTimeoutMs;
+  return {
+    runtime,
+    limits,
+    credentials: new Credentials({ token, user, password, ca, timeoutMs, clock: runtime.clock }),
+  };
+}
+
+/** @throws as `connect` does */
+export async function connectWith(
+  { runtime, limits, credentials }: ClientBasis,
+  options: ConnectOptions,
+): Promise<FollowingClient> {
+  const { nodes, database, ca, zone } = options;
+  const { readPreference = 'nearest', consistency = 'session', idempotent = true } = options;
   const discovery = new Discovery({ nodes, database, credentials, limits, ca, runtime, zone });
   await firstAnswer(discovery, runtime, limits.timeoutMs);
   discovery.start();

@@ -354,7 +354,8 @@ function identityOf({ term, primary, members }: Topology): unknown {
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
-function originOf(address: string): string {
+/** @throws QuorateError INVALID_ARGUMENT unless it is the HTTP address of a node */
+export function originOf(address: string): string {
   const url = URL.canParse(address) ? new URL(address) : undefined;
   if (url === undefined || (url.protocol !== 'http:' && url.protocol !== 'https:')) {
     throw new QuorateError('INVALID_ARGUMENT', `invalid node address: ${JSON.stringify(address)}`, {

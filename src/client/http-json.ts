@@ -10,13 +10,19 @@ export interface JsonRequest {
   readonly body?: object | undefined;
   readonly timeoutMs: number;
   readonly ca?: string | undefined;
+  /** Default: 1 MiB, which is enough for the view of a group. */
+  readonly maxAnswerBytes?: number | undefined;
 }
 
-/** Maximum response size in bytes; the largest response is the view of a group. */
-const maxAnswerBytes = 1024 * 1024;
-
 /** @throws QuorateError UNAVAILABLE if there is no answer; otherwise the node's error */
-export function requestJson({ url, token, body, timeoutMs, ca }: JsonRequest): Promise<unknown> {
+export function requestJson({
+  url,
+  token,
+  body,
+  timeoutMs,
+  ca,
+  maxAnswerBytes = 1024 * 1024,
+}: JsonRequest): Promise<unknown> {
   const send = url.protocol === 'https:' ? httpsRequest : httpRequest;
   const headers = {
     ...(token !== undefined && { authorization: `Bearer ${token}` }),

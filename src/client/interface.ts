@@ -22,9 +22,19 @@ export type {
   WriteResult,
 } from '../api/interface.ts';
 export { type ErrorCode, type ErrorDetails, errorCodes, isQuorateError, QuorateError } from '../errors/interface.ts';
+export {
+  IncompleteMigrationError,
+  type MigrateOptions,
+  type MigrationResult,
+  migrate,
+  type RolloutOptions,
+  type RolloutProgress,
+  type RolloutReport,
+} from '../migrations/interface.ts';
 export type { Logger } from '../runtime/interface.ts';
 export { connect, type FollowingClient } from './connect.ts';
 export type { OperationOptions, QueryOptions } from './deprecated-names.ts';
+export { migrateDatabases } from './migrate-databases.ts';
 export type { Session } from './session.ts';
 export type {
   ClientLimits,

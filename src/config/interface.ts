@@ -21,6 +21,7 @@ export {
   type ReplicationLimits,
   replicationLimitOptions,
 } from './limit-options.ts';
+export { manyDatabasesOptions, rolloutOptions } from './migration-options.ts';
 export {
   defineOptions,
   formatOptionValue,

@@ -1,4 +1,5 @@
 import type { MessagePort } from 'node:worker_threads';
+import type { DatabaseStatusJson } from '../admin/interface.ts';
 import type { DatabaseLimits } from '../config/interface.ts';
 import type { DataThreadStart, LogEntry } from '../database/interface.ts';
 import type { SerializedError } from '../errors/interface.ts';
@@ -86,6 +87,14 @@ export interface HostCalls {
       readonly consistency?: ReadConsistency | undefined;
     };
     readonly answer: StatementResult;
+  };
+  /** The databases of this node, and of the other nodes of its cluster. */
+  clusterDatabases: { readonly request: undefined; readonly answer: readonly DatabaseStatusJson[] };
+  /** Runs SQL wherever the database is. Unlike a handle, this does not pin it to this node. */
+  readAnywhere: { readonly request: { readonly name: string; readonly sql: string }; readonly answer: StatementResult };
+  writeAnywhere: {
+    readonly request: { readonly name: string; readonly statements: readonly string[] };
+    readonly answer: undefined;
   };
   /** Returns the number of the stream. */
   openChanges: {

@@ -24,6 +24,15 @@ export type {
   WriteResult,
 } from '../api/interface.ts';
 export { type ErrorCode, type ErrorDetails, errorCodes, isQuorateError, QuorateError } from '../errors/interface.ts';
+export {
+  IncompleteMigrationError,
+  type MigrateOptions,
+  type MigrationResult,
+  migrate,
+  type RolloutOptions,
+  type RolloutProgress,
+  type RolloutReport,
+} from '../migrations/interface.ts';
 export type { Logger } from '../runtime/interface.ts';
 /** For programs that have installed this package under the name of better-sqlite3. */
 export { default, SqliteError } from './better-sqlite3/entry.ts';

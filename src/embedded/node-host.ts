@@ -28,11 +28,14 @@ import {
   type SubscriptionRequest,
   sourceDatabaseOf,
   standalonePrimary,
+  statusJson,
   unrestoredDatabaseWarnings,
+  visibleClusterStatus,
   writerOf,
 } from '../node/interface.ts';
 import { holdsInTime } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
+import type { Statement } from '../sqlite/interface.ts';
 import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
 import { PendingPins, pinCopy } from './pinned-copy.ts';
@@ -120,6 +123,12 @@ export class NodeHost {
       export: ({ name, path }) => this.#export(name, path),
       digest: ({ name }) => this.#digest(name),
       query: (request) => this.#query(request),
+      clusterDatabases: async () => statusJson(visibleClusterStatus(node, application)).databases,
+      readAnywhere: ({ name, sql }) => this.#read(name, { sql }, { bigint: true }),
+      writeAnywhere: async ({ name, statements }) => {
+        await new DatabaseAccess(this.#sql, name, application).transact(statements.map((sql) => ({ sql })));
+        return undefined;
+      },
       openChanges: ({ name, wanted }) => this.#openChanges(name, wanted),
       nextChanges: (request) => this.#nextChanges(request),
       closeChanges: (request) => this.#closeChanges(request),
@@ -348,6 +357,10 @@ export class NodeHost {
 
   async #query({ name, statement, ...options }: HostCalls['query']['request']) {
     await this.#require(name);
+    return await this.#read(name, statement, options);
+  }
+
+  async #read(name: string, statement: Statement, options: Parameters<DatabaseAccess['read']>[1]) {
     const { results } = await new DatabaseAccess(this.#sql, name, application).read([statement], options);
     const [result] = results;
     assertInvariant(result !== undefined, 'a query of one statement has one result');

@@ -1,4 +1,11 @@
 import path from 'node:path';
+import { rowsOf } from '../api/interface.ts';
+import {
+  type DatabaseSource,
+  migrateDatabases,
+  type RolloutOptions,
+  type RolloutReport,
+} from '../migrations/interface.ts';
 import { createNodeRuntime, nullLogger, type Runtime } from '../runtime/interface.ts';
 import { requireNodeFeatures } from '../sqlite/interface.ts';
 import { useApplicationTracer } from '../tracing/interface.ts';
@@ -153,6 +160,23 @@ export class Quorate implements AsyncDisposable {
   async deleteDatabase(name: string, options: { readonly source?: string | undefined } = {}): Promise<void> {
     checkNames(options);
     await this.#host.request('delete', { name, source: options.source });
+  }
+
+  /**
+   * Applies a folder of migrations to all databases whose names match, in a cluster also to those on other nodes. It can be interrupted,
+   * repeated, or run twice at once. For one database, there is the function `migrate`.
+   * @throws IncompleteMigrationError with a report, unless all databases have all migrations; QuorateError DATABASE_NOT_FOUND …
+   */
+  async migrateDatabases(folder: string | URL, options: RolloutOptions): Promise<RolloutReport> {
+    const source: DatabaseSource = {
+      list: () => this.#host.request('clusterDatabases', undefined),
+      use: (name, action) =>
+        action({
+          all: async (sql) => rowsOf(await this.#host.request('readAnywhere', { name, sql }), false),
+          batch: (statements) => this.#host.request('writeAnywhere', { name, statements }),
+        }),
+    };
+    return await migrateDatabases({ source, runtime: this.#runtime }, folder, options);
   }
 
   /** Status of all databases, by name. `systemdb` holds users; `defaultdb` is for your data. */

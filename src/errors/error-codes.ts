@@ -146,6 +146,8 @@ export const errorCodes = {
   ADDRESS_IN_USE: entry(grpc.failedPrecondition, 409, 17, 'Another process is listening on the address.'),
   NOT_IMPLEMENTED: entry(grpc.unimplemented, 501, 18, 'The peer does not support this request.'),
   CANCELLED: entry(1, 499, 19, 'The caller cancelled the request, or the node is shutting down.', { retry: 'later', outcome: 'unknown', transaction: 'ends' }),
+  MIGRATION_CONFLICT: entry(grpc.failedPrecondition, 409, 21, 'The migrations that a database has recorded do not agree with their folder.'),
+  PARTIAL_FAILURE: entry(grpc.aborted, 409, 22, 'A command for many databases has failed for some or all of them, and lists those.'),
   INTERNAL: entry(grpc.internal, 500, 70, 'A bug in Quorate; please report it.'),
 } as const satisfies Record<string, CodeEntry>;
 

@@ -12,7 +12,7 @@ export {
   differingParts,
   type RowDifference,
 } from './comparison.ts';
-export { forwardedUserHeader, NodeClient, type NodeClientOptions } from './node-client.ts';
+export { type ExecuteOptions, forwardedUserHeader, NodeClient, type NodeClientOptions } from './node-client.ts';
 export type { RemoteBackups } from './remote-backups.ts';
 export { RemoteDatabase } from './remote-database.ts';
 export type { MemberRequest } from './remote-multi.ts';

@@ -1,3 +1,4 @@
+import { databaseNameFilter } from '../admin/interface.ts';
 import { type ManagedEtcd, memberReplicas } from '../cluster/interface.ts';
 import { DataThreads, ReaderPool, type Upstream } from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
@@ -36,7 +37,7 @@ import type { ClusterView } from './cluster-view.ts';
 import { GroupView, PlacedView, StandaloneView } from './cluster-view.ts';
 import { DatabaseCatalog } from './databases/database-catalog.ts';
 import { databaseList, remoteListEntry } from './databases/database-list.ts';
-import { databaseNameFilter, defaultDatabaseName } from './databases/database-names.ts';
+import { defaultDatabaseName } from './databases/database-names.ts';
 import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
 import { SqlProxy } from './databases/sql-proxy.ts';

@@ -5,6 +5,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../errors/interface.ts';
+import { quoteIdentifier } from '../sql-text/interface.ts';
 import type { CaptureBuffer } from './capture/capture-buffer.ts';
 import type { FinalState } from './capture/capture-strategy.ts';
 import { readRowsWithStrings } from './digest/stored-rows.ts';
@@ -20,7 +21,6 @@ import {
   statisticsSql,
 } from './schema/sqlite-tables.ts';
 import type { SchemaSnapshot } from './schema/table-catalogue.ts';
-import { quoteIdentifier } from './sql/tokenizer.ts';
 import { initialCounters } from './statements/connection-counters.ts';
 import type { ConnectionCounters, SqlValue } from './types.ts';
 

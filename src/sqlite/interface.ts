@@ -5,6 +5,20 @@
  * `src/sqlite/DESIGN.md` explains how changes are captured, and why.
  */
 
+export type { PragmaCall } from '../sql-text/interface.ts';
+export {
+  type CooperativeSplitOptions,
+  classifyStatement,
+  firstKeyword,
+  isPragmaValueOn,
+  pragmaOf,
+  quoteIdentifier,
+  type SplitScript,
+  splitCooperatively,
+  splitScript,
+  splitStatements,
+  tokenize,
+} from '../sql-text/interface.ts';
 export { inverseOperations } from './apply/operation-applier.ts';
 export type { OverwrittenRow } from './apply/row-applier.ts';
 export type { RepairedRow, RepairOutcome, RowCorrection } from './apply/row-repair.ts';
@@ -167,24 +181,9 @@ export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
 export { isDatabaseEmptySql, suspendedTriggersTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
-export type { PragmaCall } from './sql/pragmas.ts';
-export {
-  ConnectionSettings,
-  enforcesForeignKeys,
-  isClientScopedPragma,
-  isPragmaValueOn,
-  pragmaOf,
-} from './sql/pragmas.ts';
+export { ConnectionSettings, enforcesForeignKeys, isClientScopedPragma } from './sql/pragmas.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
-export {
-  type CooperativeSplitOptions,
-  classifyStatement,
-  type SplitScript,
-  splitCooperatively,
-  splitScript,
-  splitStatements,
-} from './sql/statement-splitter.ts';
 export {
   ForeignKeysPragmaChecker,
   parseSavepoint,
@@ -197,7 +196,6 @@ export {
   savepointsAfter,
   type TransactionCommand,
 } from './sql/statement-text.ts';
-export { firstKeyword, quoteIdentifier, tokenize } from './sql/tokenizer.ts';
 export { leavesTransactionOpen, newerSqliteHint, sqlError, withOpenTransaction } from './sqlite-errors.ts';
 export {
   counterFunctions,

@@ -6,6 +6,7 @@ import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node
 import { type Row, type RowOptions, rowObject, rowsOf } from '../api/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { Position, TermStart } from '../position/interface.ts';
+import { classifyStatement, foldCase, pragmaOf, singleStatement } from '../sql-text/interface.ts';
 import {
   clearAuthorizerAndClose,
   type FallbackAccess,
@@ -19,13 +20,10 @@ import { StateTable, suspendedTriggersTable } from './schema/internal-schema.ts'
 import {
   type ConnectionSettings,
   isClientScopedPragma,
-  pragmaOf,
   pragmaRefusal,
   pragmaToRun,
   readPragmaRefusal,
 } from './sql/pragmas.ts';
-import { classifyStatement, singleStatement } from './sql/statement-splitter.ts';
-import { foldCase } from './sql/tokenizer.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
 import { counterFunctions, initialCounters } from './statements/connection-counters.ts';
 import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from './statements/forwarded-triggers.ts';

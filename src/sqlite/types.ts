@@ -70,15 +70,4 @@ export interface AppliedPosition {
   readonly hash: Uint8Array;
 }
 
-/** The kind of a statement. */
-export type StatementKind =
-  /** Changes nothing. */
-  | 'read'
-  /** May change rows. */
-  | 'write'
-  /** Changes the schema. */
-  | 'schema'
-  /** A supported pragma, logged or local; others are refused. */
-  | 'pragma'
-  /** BEGIN, COMMIT, END, ROLLBACK, SAVEPOINT, RELEASE. */
-  | 'transaction-control';
+export type { StatementKind } from '../sql-text/interface.ts';

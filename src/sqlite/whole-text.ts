@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
-import { firstKeyword, tokenize, topLevelTokenIndexes } from './sql/tokenizer.ts';
+import { firstKeyword, tokenize, topLevelTokenIndexes } from '../sql-text/interface.ts';
 import { closeIteratorIgnoringErrors, closeStatement } from './statements/sqlite-statement.ts';
 import type { SqlValue } from './types.ts';
 

@@ -1,4 +1,4 @@
-import { type Token, tokenize } from '../../src/sqlite/sql/tokenizer.ts';
+import { type Token, tokenize } from '../../src/sql-text/interface.ts';
 import type { SqlValue, Statement } from '../../src/sqlite/types.ts';
 import type { RandomSource } from '../random-source.ts';
 

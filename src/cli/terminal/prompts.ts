@@ -98,7 +98,7 @@ export const confirmationOptions = defineOptions('Confirmation', {
  * Asks the user to type the name of the database, to confirm that its data may be lost.
  * @throws QuorateError CANCELLED for any other answer; INVALID_ARGUMENT without a terminal
  */
-export async function confirmByName(warning: string, name: string): Promise<void> {
+export async function confirmByName(warning: string, name: string, what = 'database name'): Promise<void> {
   const { stdin, stderr } = process;
   if (!stdin.isTTY) {
     throw new QuorateError('INVALID_ARGUMENT', 'confirmation needs a terminal', {
@@ -109,7 +109,7 @@ export async function confirmByName(warning: string, name: string): Promise<void
   const closed = new AbortController();
   lines.once('close', () => closed.abort());
   lines.once('SIGINT', () => lines.close());
-  const question = `${warning}\nType the database name to continue: `;
+  const question = `${warning}\nType the ${what} to continue: `;
   const answer = await lines.question(question, { signal: closed.signal }).catch(() => '');
   if (answer.trim() !== name) {
     throw new QuorateError('CANCELLED', 'cancelled: the name does not match, and nothing was changed');

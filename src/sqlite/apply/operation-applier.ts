@@ -5,6 +5,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { firstKeyword } from '../../sql-text/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { decodeKeyedTransaction, IdempotencyKeys } from '../idempotency-keys.ts';
@@ -31,7 +32,6 @@ import { LoggedStatementRunner, SchemaHistory } from '../schema/schema-history.t
 import { parseDrop } from '../schema/schema-statements.ts';
 import { incrementSchemaVersion, isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
-import { firstKeyword } from '../sql/tokenizer.ts';
 import { mapSqliteError, newerSqliteHint } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
 import { type DivergedRowHandler, RowApplier } from './row-applier.ts';

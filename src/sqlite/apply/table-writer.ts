@@ -1,10 +1,10 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
 import { type ColumnShape, collateClause, type TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { StatementCache } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
 

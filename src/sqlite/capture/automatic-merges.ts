@@ -9,9 +9,9 @@
  * read-only mode: a merge then fails it, and the primary recovers the transaction from its log.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 
 /** The row of the `…_stat` table that stores the setting: https://www.sqlite.org/fts3.html#shadow_tables */
 const automergeRowId = 2;

@@ -4,11 +4,17 @@
  * captures virtual tables.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import {
+  firstKeyword,
+  foldCase,
+  keywordsOf,
+  parsePragma,
+  tokenize,
+  topLevelTokenIndexes,
+} from '../../sql-text/interface.ts';
 import { parseDrop } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { parsePragma } from '../sql/pragmas.ts';
-import { firstKeyword, foldCase, keywordsOf, tokenize, topLevelTokenIndexes } from '../sql/tokenizer.ts';
 import { resultStabilityOf } from '../statements/built-in-functions.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
 import type { StatementKind } from '../types.ts';

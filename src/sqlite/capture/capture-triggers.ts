@@ -5,9 +5,9 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 
 /** Captures a change in plain form; returns 1 if it needs the raw form. */
 export const captureFunctionName = '_quorate_capture';

@@ -25,13 +25,13 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import type { KeyBlocks } from '../merge/key-blocks.ts';
 import { hasHiddenRowid } from '../merge/row-identity.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { defaultMaxHeldBytes, defaultMaxTransactionBytes, type PrimaryOptions } from '../primary-options.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { rethrowIfTransactionEnded } from '../sqlite-errors.ts';
 import { iterateStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue, StatementResult } from '../types.ts';

@@ -3,13 +3,12 @@
  * which shares one COMMIT. And the TEMP triggers that capture changed rows for the log change which statements SQLite accepts.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { foldCase, quoteIdentifier, tokenize, verbOf } from '../../sql-text/interface.ts';
 import { keyCondition } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
-import { verbOf } from '../sql/statement-splitter.ts';
-import { foldCase, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { foreignKeyViolationError } from '../sqlite-errors.ts';
 import { deferredProbeFunctionName } from './capture-triggers.ts';
 import { convertsParentKey } from './net-tables.ts';

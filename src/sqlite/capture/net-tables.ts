@@ -2,9 +2,10 @@
  * Finds the tables of a schema whose changes AFTER triggers cannot record correctly for the log, by following its foreign-key actions and
  * triggers. For these tables the *net effect* of each statement is logged instead: the difference between the rows before and after it.
  */
+
+import { foldCase } from '../../sql-text/interface.ts';
 import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
 import type { TriggerTraits } from '../schema/trigger-traits.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 
 /** A trigger, and the table or view that it belongs to. */
 export interface TableTrigger extends TriggerTraits {

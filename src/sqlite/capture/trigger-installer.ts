@@ -1,7 +1,7 @@
 import type { DatabaseSync } from 'node:sqlite';
+import { firstKeyword } from '../../sql-text/interface.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { firstKeyword } from '../sql/tokenizer.ts';
 import {
   afterTriggers,
   type CaptureTrigger,

@@ -4,12 +4,12 @@
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
+import { foldCase, tokenize } from '../../sql-text/interface.ts';
 import { readRows } from '../digest/stored-rows.ts';
 import { encodeValues } from '../operations/row-image.ts';
 import { parseTableDefinition } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
-import { foldCase, tokenize } from '../sql/tokenizer.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
 
 interface UpdateStatement {

@@ -1,11 +1,11 @@
 /** The initial snapshot of a change stream: the rows that exist when a consumer starts, interleaved with the changes from the log. */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { keyCondition, readRows } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { decodeValues, encodeValues } from '../operations/row-image.ts';
 import { RowExpression } from '../sql/row-condition.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import type { RowEvent, RowImage } from './row-event.ts';
 import { restartStreamHint, type StreamedTable, type StreamedTables } from './streamed-tables.ts';
 

@@ -3,6 +3,7 @@
  * that time.
  */
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
 import { listOperations, RowChangeReader, rowChanges, type TableReference } from '../operations/row-changes.ts';
@@ -11,7 +12,6 @@ import { isInternalName } from '../schema/internal-schema.ts';
 import { PastSchema, type TableDefinitions } from '../schema/schema-history.ts';
 import { applyColumnRenames, parseRename, type Rename } from '../schema/schema-statements.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 
 /** A table at one record of the log. */
 export interface StreamedTable {

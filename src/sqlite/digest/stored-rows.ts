@@ -3,10 +3,10 @@
  * NUL or invalid UTF-8, so text is read as bytes.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { encodeValues, isSameStoredValue } from '../operations/row-image.ts';
 import { type ColumnShape, collateClause, type TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { closeStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
 

@@ -1,10 +1,9 @@
 /** VACUUM for a replicated database: recognizes the statement, and compacts a file without changing its rowids. */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { identifierOf, pragmaOf, quoteIdentifier, startsWithKeyword, tokenize } from '../../sql-text/interface.ts';
 import { markerIdBytes } from '../operations/operation-format.ts';
 import { internalPrefix } from '../schema/internal-schema.ts';
-import { pragmaOf } from '../sql/pragmas.ts';
-import { identifierOf, quoteIdentifier, startsWithKeyword, tokenize } from '../sql/tokenizer.ts';
 import type { Statement } from '../types.ts';
 
 /** The log represents a VACUUM as a marker (an operation that changes no rows) with this id. Replicas of earlier versions ignore it. */

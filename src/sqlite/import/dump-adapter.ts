@@ -1,7 +1,7 @@
 import { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, identifierOf, keywordsOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
 import { hasTable } from '../schema/internal-schema.ts';
-import { foldCase, identifierOf, keywordsOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { foreignKeyViolationError, mapSqliteError } from '../sqlite-errors.ts';
 import { type DumpStatement, isSqliteTable, parseDumpStatement, virtualTableOfShadow } from './dump-statements.ts';
 

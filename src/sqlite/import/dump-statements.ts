@@ -1,7 +1,6 @@
 /** Recognizes SQL dumps by their statements, because most programs that write them leave no mark. */
 import { QuorateError } from '../../errors/interface.ts';
-import { parsePragma } from '../sql/pragmas.ts';
-import { foldCase, identifierOf, keywordsOf, nextToken, type Token } from '../sql/tokenizer.ts';
+import { foldCase, identifierOf, keywordsOf, nextToken, parsePragma, type Token } from '../../sql-text/interface.ts';
 
 /** A statement of a kind that dumps consist of. */
 export interface DumpStatement {

@@ -5,12 +5,20 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
+import {
+  firstKeyword,
+  identifierOf,
+  parsePragma,
+  quoteIdentifier,
+  quoteString,
+  type Token,
+  tokenize,
+} from '../../sql-text/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { parsePragma, pragmaStatements } from '../sql/pragmas.ts';
+import { pragmaStatements } from '../sql/pragmas.ts';
 import { sqlLiteral } from '../sql/sql-literal.ts';
-import { firstKeyword, identifierOf, quoteIdentifier, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import { withLimitAsSubquery } from '../statements/limited-write.ts';
 import { withCopiedColumnsBackquoted } from '../statements/rewritten-statement.ts';

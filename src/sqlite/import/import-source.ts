@@ -2,6 +2,7 @@
 import { backup, type DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, realFilePath, ScratchFolder } from '../../runtime/interface.ts';
+import { identifierOf, quoteIdentifier, splitStatements, tokenize } from '../../sql-text/interface.ts';
 import { requireCapturable } from '../capture/capture-triggers.ts';
 import { readRows, type StoredRow } from '../digest/stored-rows.ts';
 import { findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
@@ -13,8 +14,6 @@ import { miscountedForeignKeysError } from '../schema/schema-rules.ts';
 import { statisticsSql } from '../schema/sqlite-tables.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { splitStatements } from '../sql/statement-splitter.ts';
-import { identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError, resultCodeOf } from '../sqlite-errors.ts';
 import { moduleRefusal } from '../statements/statement-authorizer.ts';
 import type { SqlValue } from '../types.ts';

@@ -3,6 +3,7 @@
  * like any other write, or a copy of the file is adopted as the content of the database, if that gives the same result.
  */
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { TableWriter, wholeRowChange } from '../apply/table-writer.ts';
 import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
@@ -15,7 +16,6 @@ import type { PrimaryConnection } from '../primary-connection.ts';
 import { StateTable } from '../schema/internal-schema.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { sqlLiteral } from '../sql/sql-literal.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { AppliedPosition, CapturedTransaction, SqlValue } from '../types.ts';
 import { openForWriting, withMappedErrors } from '../writing-connection.ts';

@@ -9,6 +9,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { conflictingRow } from '../apply/row-applier.ts';
 import { wholeRowChange } from '../apply/table-writer.ts';
 import { orphanSql } from '../capture/foreign-keys.ts';
@@ -34,7 +35,6 @@ import {
   valueChanges,
 } from '../operations/row-changes.ts';
 import { type ForeignKeyShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import { type CapturedRows, type MergeConnection, retireKey } from './captured-rows.ts';
 import type { PendingRows } from './hub-changes.ts';
 import type { HubSnapshot } from './hub-file.ts';

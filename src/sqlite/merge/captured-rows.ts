@@ -5,6 +5,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { TableWriter } from '../apply/table-writer.ts';
 import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts';
 import type { ChangeCapture, WriteResult } from '../capture/change-capture.ts';
@@ -16,7 +17,6 @@ import { publicationTable } from '../publications/publication.ts';
 import type { SavepointStack } from '../savepoint-stack.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { Statement, StatementResult } from '../types.ts';
 import {

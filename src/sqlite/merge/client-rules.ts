@@ -8,6 +8,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
 import type { CaptureBuffer } from '../capture/capture-buffer.ts';
 import type { ClientTransaction } from '../client-transaction.ts';
 import { readRow } from '../digest/stored-rows.ts';
@@ -28,7 +29,6 @@ import { isReservedChange } from '../publications/subscribers.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
-import { foldCase, quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { markStaleConflictRowids } from './conflict-log.ts';
 import { hasHiddenRowid } from './row-identity.ts';

@@ -5,13 +5,13 @@
  */
 import { formerRowid, type Writer, type Writers } from '../../admin/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
+import { quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { buildUpdate, changedValues, type RowChange } from '../operations/row-changes.ts';
 import { readableValues } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import { type MergedChange, type MergeTableShape, type TableChange, toPrimaryKeyChange } from './row-identity.ts';
 

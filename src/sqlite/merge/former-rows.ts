@@ -4,6 +4,7 @@
  */
 import type { ReadableRow } from '../../formats/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -17,7 +18,6 @@ import {
 import { isSameStoredValue } from '../operations/row-image.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import { readableColumns } from './conflict-log.ts';
 
 /** Maximum size of the records that are read for a table, because clients of the hub wait while they are read. */

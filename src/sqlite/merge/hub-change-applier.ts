@@ -16,6 +16,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { locate, type Position, type TermStart, termAt, type VisibleHistory } from '../../position/interface.ts';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import { decodeAllValues, type RecordHistory, tableOfRowId } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
@@ -23,7 +24,6 @@ import { CollectedContent } from '../publications/collection.ts';
 import { publicationSource, publicationTable, readPublication } from '../publications/publication.ts';
 import { PublishedContent } from '../publications/published-content.ts';
 import { StateTable } from '../schema/internal-schema.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 import {
   type ApplyContinuation,
   ApplyRound,

@@ -5,6 +5,7 @@
  */
 import { rethrowIfFatal } from '../../errors/interface.ts';
 import { locate, type Position, type VisibleHistory } from '../../position/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
 import { operationKinds, rowItems } from '../operations/operation-format.ts';
@@ -23,7 +24,6 @@ import {
   tableOfRowId,
 } from '../operations/row-changes.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import type { HubReplica, HubSnapshot } from './hub-file.ts';
 import { alteredNamesIn, alterStatementsIn } from './hub-schema-applier.ts';
 import { decodeMerge, type MergeOperation } from './merge-positions.ts';

@@ -2,6 +2,8 @@
  * Copies schema changes from a hub, the database that another one copies its rows from, to a multi-primary member (a writable copy) or a
  * publication (a read-only subset). It compares both schemas, and runs the statements that make them equal.
  */
+
+import { firstKeyword, foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
 import { operationKinds } from '../operations/operation-format.ts';
 import { schemaStatements } from '../operations/row-changes.ts';
 import { isUserDeclared, type SchemaRow } from '../schema/schema-hash.ts';
@@ -12,7 +14,6 @@ import {
   withoutForeignKeys,
 } from '../schema/schema-statements.ts';
 import { incrementSchemaVersion } from '../schema/sqlite-tables.ts';
-import { firstKeyword, foldCase, identifierOf, quoteIdentifier, tokenize } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { MergeConnection } from './captured-rows.ts';
 import type { HubSnapshot } from './hub-file.ts';

@@ -6,9 +6,6 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
 import {
   foldCase,
   identifierOf,
@@ -19,7 +16,10 @@ import {
   tokenize,
   topLevelTokenIndexes,
   withEdits,
-} from '../sql/tokenizer.ts';
+} from '../../sql-text/interface.ts';
+import type { StoredValue } from '../operations/byte-reader.ts';
+import type { TableCatalogue } from '../schema/table-catalogue.ts';
+import type { TableShape } from '../schema/table-shape.ts';
 
 /** Block n has the numbers from 1000 n on, and belongs to the database with slot n % 64. */
 const blockLength = 1000;

@@ -4,12 +4,12 @@
  * ranges of this one (`KeyBlocks`).
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { type TextEdit, tokenize, topLevelTokenIndexes, withEdits } from '../../sql-text/interface.ts';
 import type { SavepointStack } from '../savepoint-stack.ts';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { triggerParts } from '../schema/trigger-traits.ts';
 import { triggersPragma } from '../sql/pragmas.ts';
-import { type TextEdit, tokenize, topLevelTokenIndexes, withEdits } from '../sql/tokenizer.ts';
 import { definitionWithClientTotalChanges } from '../statements/writer-counters.ts';
 import type { KeyBlocks } from './key-blocks.ts';
 

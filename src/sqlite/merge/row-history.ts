@@ -2,6 +2,8 @@
  * Finds in the log records of a multi-primary hub who has last changed each row and each of its values: a client of the hub, or a member (a
  * writable copy whose transactions the hub merges). The merge needs that to detect and decide conflicts.
  */
+
+import { foldCase } from '../../sql-text/interface.ts';
 import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import {
@@ -16,7 +18,6 @@ import {
 } from '../operations/row-changes.ts';
 import { createdTableName } from '../schema/schema-statements.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import { type ChangeTime, decodeMerge } from './merge-positions.ts';
 import { newIdentityOf, primaryKeyShape, rowIdentityOf, shapeForMerging } from './row-identity.ts';
 import type { SchemaTranslator, TranslatedTable } from './schema-translator.ts';

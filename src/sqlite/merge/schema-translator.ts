@@ -8,6 +8,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Affinity, ReadableRow } from '../../formats/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
@@ -25,7 +26,6 @@ import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-hist
 import { applyColumnRenames, type ColumnRename } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type ColumnShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { type Conflict, droppedColumnConflicts, renumberedRowConflict, unknownTableConflict } from './conflict-log.ts';
 import { FormerRows } from './former-rows.ts';

@@ -4,6 +4,7 @@
  * so that they reveal nothing unpublished.
  */
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { keysOfChange, type RecordHistory } from '../operations/row-changes.ts';
@@ -12,7 +13,6 @@ import { PublishedRows, resolvePublishedTables, type SourceTable } from '../publ
 import { conflictTagOf, isReservedChange, type SubscriberScope } from '../publications/subscribers.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import type { CapturedRows, MergeConnection } from './captured-rows.ts';
 import { ownedRowConditions } from './client-rules.ts';
 import { type Conflict, writtenValuesOf } from './conflict-log.ts';

@@ -4,11 +4,11 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
+import { foldCase } from '../../sql-text/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import { applyColumnRenames } from '../schema/schema-statements.ts';
 import type { TableSuccessor } from '../schema/table-successors.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import type { SqlValue } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import type { MergeConnection } from './captured-rows.ts';

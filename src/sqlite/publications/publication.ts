@@ -5,8 +5,8 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, identifierOf, quoteString, type Token, tokenize } from '../../sql-text/interface.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import { foldCase, identifierOf, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
 import type { Statement } from '../types.ts';
 
 /** A database that contains a part of another one on the same node. */

@@ -4,13 +4,13 @@
  * "through" a parent table: then it has the rows whose foreign-key parent is published.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { isSameRow, keyCondition, prepareKeyQuery, RowReader, readKeys } from '../digest/stored-rows.ts';
 import type { HubSnapshot, PublicationContext } from '../merge/hub-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import { keyOfRowId, rowId, tableOfRowId } from '../operations/row-changes.ts';
 import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import { closeStatement } from '../statements/sqlite-statement.ts';
 import { type Publication, publicationTable, publicationValuesSql } from './publication.ts';
 import {

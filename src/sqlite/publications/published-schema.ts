@@ -4,6 +4,7 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { keyCondition } from '../digest/stored-rows.ts';
 import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import type { HubSnapshot } from '../merge/hub-file.ts';
@@ -11,7 +12,6 @@ import type { StoredValue } from '../operations/byte-reader.ts';
 import { withoutColumns, withoutForeignKeys } from '../schema/schema-statements.ts';
 import { columnNames, type ForeignKeyShape, type TableShape } from '../schema/table-shape.ts';
 import { checkRowCondition, rowMatchesSql } from '../sql/row-condition.ts';
-import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import {
   type Publication,
   type PublishedTable,

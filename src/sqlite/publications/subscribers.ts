@@ -5,13 +5,13 @@
  */
 import { createHash } from 'node:crypto';
 import { assertInvariant } from '../../errors/interface.ts';
+import { quoteString } from '../../sql-text/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { changedValues, type RowChange } from '../operations/row-changes.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { quoteString } from '../sql/tokenizer.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { type Publication, type PublishedTable, readPublication } from './publication.ts';
 

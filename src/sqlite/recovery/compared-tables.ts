@@ -1,11 +1,11 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { stateTable, termTable } from '../schema/internal-schema.ts';
 import type { SchemaRow } from '../schema/schema-hash.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
-import { foldCase } from '../sql/tokenizer.ts';
 import type { AppliedPosition } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { copySchema, pairTables, type TablePair } from './table-pair.ts';

@@ -3,11 +3,11 @@
  * names.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
 import { type ColumnRename, parseRename } from '../schema/schema-statements.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
-import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 
 /** Present names of tables by their names in an earlier state, both in lower case. */
 export type PresentNames = readonly (readonly [before: string, now: string])[];

@@ -1,5 +1,6 @@
 import type { DifferentRow } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { isSameStoredValue } from '../apply/row-repair.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
 import {
@@ -13,7 +14,6 @@ import {
 import { readableValue } from '../operations/row-image.ts';
 import { parseDrop } from '../schema/schema-statements.ts';
 import { checkRowCondition } from '../sql/row-condition.ts';
-import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { addChildRows } from './children.ts';
 import { type ChosenRow, ChosenRows, type Difference, type RowGroup } from './chosen-rows.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
-import { splitStatements } from '../sql/statement-splitter.ts';
+import { splitStatements } from '../../sql-text/interface.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
 import { type RowChoice, RowComparison, type RowKind, rowKinds } from './row-comparison.ts';
 import { rowWrites, triggerPause } from './row-writes.ts';

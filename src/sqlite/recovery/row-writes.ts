@@ -2,8 +2,9 @@
  * Plans the SQL that copies chosen rows from a restored copy back into the live database, in an order that satisfies unique constraints and
  * foreign keys.
  */
+
+import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { triggerTraits } from '../schema/trigger-traits.ts';
-import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 import { requireNoUnchosenChildren } from './children.ts';
 import type { ChosenRows } from './chosen-rows.ts';
 import type { RowComparison } from './row-comparison.ts';

@@ -3,8 +3,8 @@
  * on both sides.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { type ColumnShape, changesChildren, type ForeignKeyShape, type TableShape } from '../schema/table-shape.ts';
-import { foldCase, quoteIdentifier } from '../sql/tokenizer.ts';
 
 /** A column that both sides store. */
 export interface PairedColumn {

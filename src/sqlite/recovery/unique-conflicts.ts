@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { quoteIdentifier, quoteString } from '../sql/tokenizer.ts';
+import { quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
 import { type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
 import { keyColumnNames } from './row-history.ts';
 import { copyRowAlias, keyMatchesSql, liveRowAlias } from './table-pair.ts';

@@ -4,10 +4,10 @@
  */
 import { type DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, tokenize } from '../../sql-text/interface.ts';
 import { clearAuthorizerAndClose, openDatabaseFile } from '../files/database-file.ts';
 import { changesSchema, type TableReference } from '../operations/row-changes.ts';
 import { pragmaRefusal } from '../sql/pragmas.ts';
-import { foldCase, tokenize } from '../sql/tokenizer.ts';
 import { createInternalTables, schemaHistoryTable } from './internal-schema.ts';
 import type { ColumnRename } from './schema-statements.ts';
 import { type SchemaSnapshot, TableCatalogue } from './table-catalogue.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
-import { firstKeyword } from '../sql/tokenizer.ts';
+import { firstKeyword } from '../../sql-text/interface.ts';
 import { hasTable, isInternalName, suspendedTriggersTable } from './internal-schema.ts';
 import { canonicalRow, compareSchemaRows, isUserDeclared, type SchemaRow } from './schema-hash.ts';
 import { isDroppedWith, parseDrop } from './schema-statements.ts';

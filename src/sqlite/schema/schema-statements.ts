@@ -1,5 +1,12 @@
 /** Parses and edits CREATE, ALTER and DROP statements on the level of tokens, without a database. */
-import { foldCase, identifierOf, quoteIdentifier, quoteString, type Token, tokenize } from '../sql/tokenizer.ts';
+import {
+  foldCase,
+  identifierOf,
+  quoteIdentifier,
+  quoteString,
+  type Token,
+  tokenize,
+} from '../../sql-text/interface.ts';
 import type { TableShape } from './table-shape.ts';
 
 export type ColumnRename = readonly [from: string, to: string];

@@ -4,8 +4,8 @@
  * I7).
  */
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase, identifierOf, type Token, tokenize } from '../../sql-text/interface.ts';
 import type { ReplicaCapabilities } from '../operations/later-features.ts';
-import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';
 import { alterTokens, parseAddColumn, parseDropColumn, parseRename } from './schema-statements.ts';
 import { realConversions } from './stored-expressions.ts';
 import type { TableShape } from './table-shape.ts';

@@ -6,7 +6,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { type Affinity, affinityOf } from '../../formats/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
-import { foldCase, quoteIdentifier, rowidNames, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, quoteIdentifier, rowidNames, tokenize } from '../../sql-text/interface.ts';
 
 export interface ColumnShape {
   readonly name: string;

@@ -2,8 +2,9 @@
  * Follows the identity of tables through the schema statements of one transaction: renames, drops, and migrations that rebuild a table by
  * copying its rows into a new one.
  */
+
+import { foldCase, tokenize } from '../../sql-text/interface.ts';
 import { schemaStatements } from '../operations/row-changes.ts';
-import { foldCase, tokenize } from '../sql/tokenizer.ts';
 import { type ColumnRename, createdTableName, parseDrop, parseDropColumn, parseRename } from './schema-statements.ts';
 
 /** What became of a table. */

@@ -2,7 +2,7 @@
  * Derives from the text of a CREATE TRIGGER statement what the trigger can do. The primary needs this to choose how it records changed rows
  * for the log.
  */
-import { foldCase, identifierOf, type Token, tokenize } from '../sql/tokenizer.ts';
+import { foldCase, identifierOf, type Token, tokenize } from '../../sql-text/interface.ts';
 
 /** Effects of a trigger, derived from its text. Conservative: a trait may be set unnecessarily. */
 export interface TriggerTraits {

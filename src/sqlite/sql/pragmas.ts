@@ -3,15 +3,17 @@
  * connections, so a setting must never stay on one and affect others.
  */
 import { QuorateError } from '../../errors/interface.ts';
+import {
+  identifierOf,
+  isPragmaValueOn,
+  type PragmaCall,
+  parsePragma,
+  pragmaOf,
+  quoteString,
+  type Token,
+  tokenize,
+} from '../../sql-text/interface.ts';
 import type { Statement, StatementResult, TransactionPragmas } from '../types.ts';
-import { identifierOf, quoteString, startsWithKeyword, type Token, tokenize } from './tokenizer.ts';
-
-/** `PRAGMA [schema.]name [= argument]`. */
-export interface PragmaCall {
-  /** In lower case. */
-  readonly name: string;
-  readonly argument: string | null;
-}
 
 /** Pragmas that only read, with or without an argument. */
 const readOnlyPragmas = new Set([
@@ -98,23 +100,6 @@ const fixedPragmaHints: Readonly<Record<string, string>> = {
 
 /** A statement without effect, because SQLite ignores unknown pragmas. */
 const noOpSql = 'PRAGMA _quorate_ignored';
-
-/** Parses a PRAGMA statement. Undefined if it is malformed, which SQLite then reports. */
-export function parsePragma(sql: string): PragmaCall | undefined {
-  const tokens = tokenize(sql);
-  const at = tokens[2]?.text === '.' ? 3 : 1;
-  const nameToken = tokens[at];
-  if (nameToken === undefined) {
-    return undefined;
-  }
-  const hasArgument = tokens[at + 1]?.text === '=' || tokens[at + 1]?.text === '(';
-  const words = tokens.slice(at + 2).filter((token) => token.text !== ')');
-  const isQuoted = (token: Token) => token.kind === 'string' || token.kind === 'quoted';
-  const argument = words.map((token) =>
-    isQuoted(token) ? identifierOf(sql, token) : sql.slice(token.start, token.end),
-  );
-  return { name: identifierOf(sql, nameToken).toLowerCase(), argument: hasArgument ? argument.join('') : null };
-}
 
 /** Whether a pragma changes neither content nor settings. */
 export function isReadPragma({ name, argument }: PragmaCall): boolean {
@@ -218,16 +203,6 @@ function isReadableSetting(name: string): boolean {
 /** Whether `ConnectionSettings` stores this pragma for the client's later transactions. */
 export function isClientScopedPragma({ name }: PragmaCall): boolean {
   return clientScopedPragmas.has(name);
-}
-
-/** Whether SQLite interprets the argument of a pragma as "on". */
-export function isPragmaValueOn(argument: string): boolean {
-  return /^(on|yes|true)$/i.test(argument) || (/^\d+$/.test(argument) && Number(argument) % 256 !== 0);
-}
-
-/** The parsed pragma if the statement is one, otherwise undefined. */
-export function pragmaOf(sql: string): PragmaCall | undefined {
-  return startsWithKeyword(sql, 'PRAGMA') ? parsePragma(sql) : undefined;
 }
 
 /**

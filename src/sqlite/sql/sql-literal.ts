@@ -2,8 +2,9 @@
  * Writes stored values as SQL literals that SQLite reads back exactly. `RawText` is a text value that is kept as its bytes, because it may
  * not be valid UTF-8.
  */
+
+import { quoteString } from '../../sql-text/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { quoteString } from './tokenizer.ts';
 
 /** A value as an exact SQL literal, with the same type and bytes. */
 export function sqlLiteral(value: StoredValue): string {

@@ -1,4 +1,4 @@
-import { nextToken, type Token } from './tokenizer.ts';
+import { nextToken, type Token } from '../../sql-text/interface.ts';
 
 /** How many characters of a statement are read, and how many the result can have. */
 const maxReadLength = 16 * 1024;

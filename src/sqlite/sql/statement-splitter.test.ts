@@ -2,11 +2,10 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
+import { classifyStatement, splitScript, splitStatements, tokenize } from '../../sql-text/interface.ts';
 import { bindParameters } from '../statements/value-binding.ts';
 import type { SqlValue } from '../types.ts';
-import { classifyStatement, splitScript, splitStatements } from './statement-splitter.ts';
 import { readStatements } from './statement-text.ts';
-import { tokenize } from './tokenizer.ts';
 
 /** SQLite accepts all of these. Many of its keywords are also names. */
 const schema = `

@@ -3,20 +3,25 @@
  * checks of savepoints and scripts that need only this.
  */
 import { QuorateError } from '../../errors/interface.ts';
-import { isInternalName } from '../schema/internal-schema.ts';
-import { listParameters, type ParameterList } from '../statements/value-binding.ts';
-import type { Statement, StatementKind } from '../types.ts';
 import {
-  isClientScopedPragma,
-  isContentPragma,
+  classifyStatement,
+  firstKeyword,
+  foldCase,
+  identifierOf,
   isPragmaValueOn,
-  isReadPragma,
   type PragmaCall,
   parsePragma,
   pragmaOf,
-} from './pragmas.ts';
-import { classifyStatement, splitStatements, verbOf } from './statement-splitter.ts';
-import { firstKeyword, foldCase, identifierOf, startsWithKeyword, type Token, tokenize } from './tokenizer.ts';
+  splitStatements,
+  startsWithKeyword,
+  type Token,
+  tokenize,
+  verbOf,
+} from '../../sql-text/interface.ts';
+import { isInternalName } from '../schema/internal-schema.ts';
+import { listParameters, type ParameterList } from '../statements/value-binding.ts';
+import type { Statement, StatementKind } from '../types.ts';
+import { isClientScopedPragma, isContentPragma, isReadPragma } from './pragmas.ts';
 
 /** A parsed BEGIN, COMMIT, ROLLBACK or savepoint statement. */
 export type TransactionCommand =

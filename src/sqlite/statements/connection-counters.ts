@@ -2,7 +2,7 @@
  * Tracks `changes()`, `total_changes()` and `last_insert_rowid()` for each client. SQLite keeps them for each connection, but the
  * statements of a client run on connections that others use, too.
  */
-import { verbOf } from '../sql/statement-splitter.ts';
+import { verbOf } from '../../sql-text/interface.ts';
 import type { ConnectionCounters, StatementResult } from '../types.ts';
 import { type ProgramFunction, scalarFunction } from './program-functions.ts';
 

@@ -4,8 +4,8 @@
  * searched instead.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { foldCase, identifierOf, tokenize } from '../../sql-text/interface.ts';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';
-import { foldCase, identifierOf, tokenize } from '../sql/tokenizer.ts';
 import { calledFunctions } from './program-functions.ts';
 
 /** The functions that triggers may call in a write to these tables. Each name in the text of a trigger counts as a table that it changes. */

@@ -16,7 +16,7 @@ import {
   tokenize,
   topLevelTokenIndexes,
   withEdits,
-} from '../sql/tokenizer.ts';
+} from '../../sql-text/interface.ts';
 import { sqlError } from '../sqlite-errors.ts';
 import { withCommonTableExpressions } from './rewritten-statement.ts';
 import { listParameters } from './value-binding.ts';

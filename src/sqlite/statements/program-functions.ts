@@ -1,6 +1,6 @@
 /** User-defined SQL functions, which the program that embeds Quorate registers, and a search for function calls in SQL text. */
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
-import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../sql/tokenizer.ts';
+import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
 
 /** A scalar function or an aggregate of the program. SQLite identifies it by its name and the number of its arguments. */
 export interface ProgramFunction {

@@ -4,9 +4,9 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { firstKeyword, quoteIdentifier } from '../../sql-text/interface.ts';
 import { internalFunctionNames } from '../capture/capture-triggers.ts';
 import type { PrimaryOptions } from '../primary-options.ts';
-import { firstKeyword, quoteIdentifier } from '../sql/tokenizer.ts';
 import { resultCodeOf } from '../sqlite-errors.ts';
 import type { StatementKind } from '../types.ts';
 import type { StatementEffects } from './statement-authorizer.ts';

@@ -3,7 +3,6 @@
  * schema, so that migration tools do not rename or drop them.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import {
   foldCase,
   identifierOf,
@@ -14,7 +13,8 @@ import {
   tokenize,
   topLevelTokenIndexes,
   withEdits,
-} from '../sql/tokenizer.ts';
+} from '../../sql-text/interface.ts';
+import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 
 /** Options for the schema that a statement sees. */
 interface VisibleSchemaOptions {

@@ -2,7 +2,7 @@
 import type { StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
-import { firstKeyword } from '../sql/tokenizer.ts';
+import { firstKeyword } from '../../sql-text/interface.ts';
 import type { SqlValue, StatementDescription } from '../types.ts';
 import type { BoundParameters } from './value-binding.ts';
 

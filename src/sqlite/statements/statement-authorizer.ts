@@ -5,11 +5,11 @@
  */
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { identifierOf, tokenize } from '../../sql-text/interface.ts';
 import { internalFunctionNames } from '../capture/capture-triggers.ts';
 import { isInternalName } from '../schema/internal-schema.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { isClientScopedPragma, pragmaRefusal, triggersPragma } from '../sql/pragmas.ts';
-import { identifierOf, tokenize } from '../sql/tokenizer.ts';
 import type { StatementKind } from '../types.ts';
 
 /** Effects of a statement, recorded while SQLite prepares it. */

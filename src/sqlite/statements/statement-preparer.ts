@@ -1,4 +1,5 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { classifyStatement, firstKeyword, keywordsOf, singleStatement, tokenize } from '../../sql-text/interface.ts';
 import {
   type CaptureStrategy,
   chooseCaptureStrategy,
@@ -13,8 +14,6 @@ import { defaultMaxCachedStatements, type PrimaryOptions } from '../primary-opti
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { pragmaToRun } from '../sql/pragmas.ts';
-import { classifyStatement, singleStatement } from '../sql/statement-splitter.ts';
-import { firstKeyword, keywordsOf, tokenize } from '../sql/tokenizer.ts';
 import type { IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
 import { resultStabilityOf } from './built-in-functions.ts';
 import { withLimitAsSubquery } from './limited-write.ts';

@@ -1,7 +1,7 @@
 /** Finds the parameters of a statement, checks a client's values against them, and converts the values for node:sqlite. */
 import { unsupportedValue } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { firstKeyword, nextToken } from '../sql/tokenizer.ts';
+import { firstKeyword, nextToken } from '../../sql-text/interface.ts';
 import type { SqlParameters, SqlValue } from '../types.ts';
 
 /** Values for node:sqlite, which binds a `bigint` as INTEGER and a `number` as REAL. */

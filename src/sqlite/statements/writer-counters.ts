@@ -5,11 +5,6 @@
  * finds the values of its client there. Other statements cost nothing: their effect on the counters follows from their result.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import type { StatementAnalysis } from '../capture/capture-strategy.ts';
-import type { ChangeCapture } from '../capture/change-capture.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { dropsTable } from '../schema/table-successors.ts';
 import {
   foldCase,
   identifierOf,
@@ -18,7 +13,12 @@ import {
   type TextEdit,
   tokenize,
   withEdits,
-} from '../sql/tokenizer.ts';
+} from '../../sql-text/interface.ts';
+import type { StatementAnalysis } from '../capture/capture-strategy.ts';
+import type { ChangeCapture } from '../capture/change-capture.ts';
+import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
+import type { TableShape } from '../schema/table-shape.ts';
+import { dropsTable } from '../schema/table-successors.ts';
 import type { ConnectionCounters, StatementResult } from '../types.ts';
 import { setsChanges } from './connection-counters.ts';
 

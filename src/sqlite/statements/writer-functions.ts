@@ -11,8 +11,8 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { firstKeyword, foldCase } from '../../sql-text/interface.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import { firstKeyword, foldCase } from '../sql/tokenizer.ts';
 import { sqlError } from '../sqlite-errors.ts';
 import { isBuiltIn } from './built-in-functions.ts';
 import {

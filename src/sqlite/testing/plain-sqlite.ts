@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { compactFile } from '../files/compaction.ts';
 import { refreshParsedSchema } from '../schema/sqlite-tables.ts';
-import { quoteIdentifier } from '../sql/tokenizer.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { SqlValue, Statement, TransactionPragmas } from '../types.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { databaseNameFilter } from './database-names.ts';
+import { databaseNameFilter } from './name-patterns.ts';
 
 const names = ['shop', 'shop-eu', 'myshop', 'orders', 'test_1'];
 

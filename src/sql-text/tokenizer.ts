@@ -1,5 +1,5 @@
 /** A tokenizer for SQLite's dialect of SQL, with helpers to read and edit statements token by token. */
-import { foldCase } from '../../formats/interface.ts';
+import { foldCase } from '../formats/interface.ts';
 
 /** Kinds of SQL tokens. Comments and whitespace are not tokens. */
 export type TokenKind =
@@ -184,7 +184,7 @@ export function topLevelTokenIndexes(tokens: readonly Token[], from = 0, to = to
   return found;
 }
 
-export { quoteIdentifier, quoteString, rowidNames } from '../../formats/interface.ts';
+export { quoteIdentifier, quoteString, rowidNames } from '../formats/interface.ts';
 
 export { foldCase };
 

@@ -1,7 +1,19 @@
 /** Splits SQL text into statements, and classifies a statement by its verb, without a connection. */
-import { QuorateError } from '../../errors/interface.ts';
-import type { StatementKind } from '../types.ts';
+import { QuorateError } from '../errors/interface.ts';
 import { nextToken, type Token } from './tokenizer.ts';
+
+/** The kind of a statement. */
+export type StatementKind =
+  /** Changes nothing. */
+  | 'read'
+  /** May change rows. */
+  | 'write'
+  /** Changes the schema. */
+  | 'schema'
+  /** A supported pragma, logged or local; others are refused. */
+  | 'pragma'
+  /** BEGIN, COMMIT, END, ROLLBACK, SAVEPOINT, RELEASE. */
+  | 'transaction-control';
 
 /** EXPLAIN QUERY PLAN CREATE TEMP TRIGGER: TRIGGER is at most the sixth word. */
 const maxWordsUpToTrigger = 6;

@@ -1,0 +1,107 @@
+import type { Command } from 'commander';
+import { defineOptions, option, rolloutOptions } from '../../config/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import {
+  IncompleteMigrationError,
+  migrateDatabases,
+  type RolloutOptions,
+  type RolloutProgress,
+  type RolloutReport,
+} from '../../migrations/interface.ts';
+import { type CommandContext, type Given, onServer } from '../command-context.ts';
+import { barText } from '../status/storage-text.ts';
+import { lineBarWidth, ProgressLine } from '../terminal/progress-line.ts';
+import { stopSignal } from '../terminal/stop-signal.ts';
+import { dryRun } from './dry-run.ts';
+import { showStatus } from './migration-status.ts';
+import { rolloutText } from './report-text.ts';
+import { addSelectionFlags, type SelectionFlags, serverDatabases } from './server-databases.ts';
+
+const migrateOptions = defineOptions('Migrations', {
+  ...rolloutOptions,
+  dryRun: option.boolean({ default: false }, 'Only try the migrations, on local copies of a sample of the databases.'),
+  sample: option.integer({ default: 3, min: 1, max: 1_000 }, 'Databases that --dry-run copies, with the largest one.'),
+});
+
+interface MigrateFlags
+  extends SelectionFlags,
+    Pick<RolloutOptions, 'templates' | 'table' | 'baseline' | 'allowEdited'> {
+  readonly status?: true;
+}
+
+export function addMigrateCommand(program: Command, context: CommandContext): void {
+  const command = program
+    .command('migrate <folder>')
+    .description('Apply the migrations of Drizzle or Prisma, or numbered SQL files, to many databases.');
+  addSelectionFlags(command, 'The databases to migrate; required.')
+    .option(
+      '--templates <patterns>',
+      'Databases to migrate first (default: the selected ones with "template" in their name).',
+    )
+    .option('--status', 'Only show how many databases are at each migration, and which schemas differ.')
+    .option('--table <name>', 'The table with the history (default: that of the tool).')
+    .option('--baseline <migration>', 'For databases with tables but no history: the last migration that they have.')
+    .option('--allow-edited', 'Only warn about a file that was edited after it ran.');
+  onServer(context, command, migrateOptions, [
+    "migrate ./drizzle --databases 'tenant-*' --dry-run",
+    "migrate ./drizzle --databases 'tenant-*'",
+    "migrate ./prisma/migrations --databases 'tenant-*' --status",
+  ]).run(async (given, folder: string, flags: MigrateFlags) => {
+    const { databases, exclude, templates, table, baseline, allowEdited } = flags;
+    if (databases === undefined || (flags.status && given.dryRun)) {
+      const problem = databases === undefined ? '--databases is required' : '--status and --dry-run exclude each other';
+      throw new QuorateError('INVALID_ARGUMENT', problem, {
+        hint: "Such as: quorate migrate ./drizzle --databases 'tenant-*'",
+      });
+    }
+    const { client, json, canaries, concurrency, sample } = given;
+    const options = { databases, exclude, templates, table, baseline, allowEdited, canaries, concurrency };
+    if (flags.status) {
+      return await showStatus(context, { client, json, folder, concurrency }, options);
+    }
+    await (given.dryRun
+      ? dryRun(context, { client, json, folder, concurrency, sample }, options)
+      : rollOut(context, given, folder, options));
+  });
+}
+
+async function rollOut(
+  context: CommandContext,
+  { client, json }: Given<typeof migrateOptions>,
+  folder: string,
+  options: RolloutOptions,
+): Promise<void> {
+  const { runtime, streams } = context;
+  using stop = stopSignal();
+  using line = new ProgressLine(streams, runtime.clock);
+  const startMs = runtime.clock.monotonicMs();
+  const show = (progress: RolloutProgress) =>
+    line.show('migrating', progressText(progress, runtime.clock.monotonicMs() - startMs));
+  const print = (report: RolloutReport) => {
+    line.end();
+    context.print(json, report, () => rolloutText(report));
+  };
+  try {
+    const running = { ...options, signal: stop.signal, onProgress: json ? undefined : show };
+    print(await migrateDatabases({ source: serverDatabases(client), runtime }, folder, running));
+  } catch (error) {
+    if (error instanceof IncompleteMigrationError) {
+      print(error.report);
+    }
+    throw error;
+  }
+}
+
+/** Databases after which their rate says something about the rest. */
+const minDoneForEstimate = 10;
+
+function progressText({ done, failed, total }: RolloutProgress, elapsedMs: number): string {
+  const secondsLeft = Math.ceil((elapsedMs / done / 1_000) * (total - done));
+  const left = secondsLeft > 120 ? `${Math.round(secondsLeft / 60)} min` : `${secondsLeft} s`;
+  const parts = [
+    `${done} of ${total}`,
+    ...(failed > 0 ? [`${failed} failed`] : []),
+    ...(done >= minDoneForEstimate && done < total ? [`${left} left`] : []),
+  ];
+  return `${barText(done / total, lineBarWidth)}  ${parts.join(', ')}`;
+}

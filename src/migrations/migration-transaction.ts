@@ -1,0 +1,151 @@
+/**
+ * The transaction that applies one migration and records it. It is one request, so a client that dies holds no lock. SQL can raise an error
+ * only in a trigger, so its checks fail by passing their message to `json_extract` as a path, which SQLite then quotes.
+ */
+import { randomUUID } from 'node:crypto';
+import type { HistoryRow } from '../admin/interface.ts';
+import { QuorateError } from '../errors/interface.ts';
+import { quoteIdentifier, quoteString } from '../formats/interface.ts';
+import { firstKeyword, isPragmaValueOn, pragmaOf, tokenize } from '../sql-text/interface.ts';
+import type { Migration, MigrationFolder } from './migration-folder.ts';
+
+const historyChanged = 'quorate: the history has changed';
+const brokenReference = 'quorate: broken reference: ';
+
+/** Fails if any row lacks its parent. */
+const foreignKeyCheck = `SELECT json_extract('{}', '${brokenReference}rows of ' || "table" || ' refer to rows that ' || parent || ' does not have')
+  FROM pragma_foreign_key_check LIMIT 1`;
+
+/** What a client has read of the history before a transaction. */
+export interface KnownHistory {
+  readonly rowCount: number;
+  /** One of its rows, which shows its columns. */
+  readonly sample: HistoryRow | undefined;
+}
+
+/**
+ * The statements of the transaction. It fails unless the history is as the client knows it: so no migration runs twice, or without one
+ * before it that a failover has lost.
+ */
+export function migrationTransaction(
+  folder: MigrationFolder,
+  migration: Migration,
+  history: KnownHistory,
+): readonly string[] {
+  const hasKeysOff = migration.statements.some(needsForeignKeysOff);
+  return [
+    // SQLite ignores the pragma inside a transaction, but Quorate applies one that comes first.
+    `PRAGMA foreign_keys = ${hasKeysOff ? 'OFF' : 'ON'}`,
+    ...guardedHistory(folder, history),
+    ...migration.statements.filter((sql) => !isReplaced(sql)),
+    ...(hasKeysOff ? [foreignKeyCheck] : []),
+    recordSql(folder, migration, history),
+    // A handle of the library keeps the last value.
+    'PRAGMA foreign_keys = ON',
+  ];
+}
+
+/** The statements that begin a history with migrations that have run before. */
+export function baselineTransaction(folder: MigrationFolder, migrations: readonly Migration[]): readonly string[] {
+  const history = { rowCount: 0, sample: undefined };
+  return [...guardedHistory(folder, history), ...migrations.map((one) => recordSql(folder, one, history))];
+}
+
+/** With foreign keys on, `DROP TABLE` deletes the children of a table that is only being rebuilt. Files by hand often lack the pragma. */
+function needsForeignKeysOff(sql: string): boolean {
+  const pragma = pragmaOf(sql);
+  if (pragma?.name === 'foreign_keys') {
+    return pragma.argument !== null && !isPragmaValueOn(pragma.argument);
+  }
+  return firstKeyword(sql) === 'DROP' && tokenize(sql)[1]?.text === 'TABLE';
+}
+
+/** Whether the transaction around the migration does the job of a statement. */
+function isReplaced(sql: string): boolean {
+  return ['BEGIN', 'COMMIT', 'END'].includes(firstKeyword(sql)) || pragmaOf(sql)?.name === 'foreign_keys';
+}
+
+function guardedHistory(folder: MigrationFolder, { rowCount }: KnownHistory): string[] {
+  const table = quoteIdentifier(folder.table);
+  return [
+    `CREATE TABLE IF NOT EXISTS ${table} (${historyColumns(folder)})`,
+    `SELECT json_extract('{}', '${historyChanged} to ' || count(*)) FROM ${table} HAVING count(*) <> ${rowCount}`,
+  ];
+}
+
+/** The columns that each tool gives its table. */
+function historyColumns({ tool, hasJournal }: MigrationFolder): string {
+  switch (tool) {
+    case 'drizzle':
+      return hasJournal
+        ? 'id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric'
+        : 'id INTEGER PRIMARY KEY, hash text NOT NULL, created_at numeric, name text, applied_at TEXT';
+    case 'prisma':
+      return `id TEXT PRIMARY KEY NOT NULL, checksum TEXT NOT NULL, finished_at DATETIME, migration_name TEXT NOT NULL, logs TEXT,
+        rolled_back_at DATETIME, started_at DATETIME NOT NULL DEFAULT current_timestamp, applied_steps_count INTEGER UNSIGNED NOT NULL DEFAULT 0`;
+    case 'plain':
+      return 'name TEXT PRIMARY KEY NOT NULL, checksum TEXT NOT NULL, applied_at TEXT NOT NULL';
+  }
+}
+
+const nowAsText = "strftime('%Y-%m-%dT%H:%M:%fZ')";
+const nowInMs = "CAST(unixepoch('subsec') * 1000 AS INTEGER)";
+
+function recordSql(folder: MigrationFolder, migration: Migration, history: KnownHistory): string {
+  const values = recordedValues(folder, migration, history);
+  const columns = Object.keys(values).join(', ');
+  return `INSERT INTO ${quoteIdentifier(folder.table)} (${columns}) VALUES (${Object.values(values).join(', ')})`;
+}
+
+/** An SQL expression for each column. */
+function recordedValues(
+  { tool, hasJournal }: MigrationFolder,
+  migration: Migration,
+  { sample }: KnownHistory,
+): Record<string, string> {
+  const name = quoteString(migration.name);
+  const checksum = quoteString(migration.checksum);
+  switch (tool) {
+    case 'drizzle': {
+      // Drizzle 1 adds the names to an older table when it first sees it.
+      const hasNames = !hasJournal && (sample === undefined || 'name' in sample);
+      return {
+        hash: checksum,
+        created_at: `${migration.generatedAtMs}`,
+        ...(hasNames && { name, applied_at: nowAsText }),
+      };
+    }
+    case 'prisma':
+      return {
+        id: quoteString(randomUUID()),
+        checksum,
+        migration_name: name,
+        started_at: nowInMs,
+        finished_at: nowInMs,
+        applied_steps_count: '1',
+      };
+    case 'plain':
+      return { name, checksum, applied_at: nowAsText };
+  }
+}
+
+/** Whether a transaction has failed because the history was not as its client knew it. */
+export function isHistoryChanged({ code, message }: QuorateError): boolean {
+  return code === 'SQL_ERROR' && message.includes(historyChanged);
+}
+
+/** The error of a transaction in words about its migration. */
+export function migrationError(name: string, cause: QuorateError): QuorateError {
+  const details = { ...cause.details, migration: name };
+  const reference = cause.message.split(brokenReference)[1];
+  if (reference !== undefined) {
+    return new QuorateError('CONSTRAINT_VIOLATION', `${name}: ${reference.replace(/'[^']*$/, '')}`, {
+      details,
+      hint: 'Nothing was changed. PRAGMA foreign_key_check lists the rows that lacked their parent before. If it lists none: a migration that drops a table runs without ON DELETE and ON UPDATE, so it must change the children itself.',
+    });
+  }
+  const hint = /already exists|duplicate column name/.test(cause.message)
+    ? 'If the database got its tables in another way, name the last migration that it has with --baseline.'
+    : cause.hint;
+  return new QuorateError(cause.code, `${name}: ${cause.message}`, { cause, details, hint });
+}

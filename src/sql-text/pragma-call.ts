@@ -1,0 +1,35 @@
+import { identifierOf, startsWithKeyword, type Token, tokenize } from './tokenizer.ts';
+
+/** `PRAGMA [schema.]name [= argument]`. */
+export interface PragmaCall {
+  /** In lower case. */
+  readonly name: string;
+  readonly argument: string | null;
+}
+
+/** Parses a PRAGMA statement. Undefined if it is malformed, which SQLite then reports. */
+export function parsePragma(sql: string): PragmaCall | undefined {
+  const tokens = tokenize(sql);
+  const at = tokens[2]?.text === '.' ? 3 : 1;
+  const nameToken = tokens[at];
+  if (nameToken === undefined) {
+    return undefined;
+  }
+  const hasArgument = tokens[at + 1]?.text === '=' || tokens[at + 1]?.text === '(';
+  const words = tokens.slice(at + 2).filter((token) => token.text !== ')');
+  const isQuoted = (token: Token) => token.kind === 'string' || token.kind === 'quoted';
+  const argument = words.map((token) =>
+    isQuoted(token) ? identifierOf(sql, token) : sql.slice(token.start, token.end),
+  );
+  return { name: identifierOf(sql, nameToken).toLowerCase(), argument: hasArgument ? argument.join('') : null };
+}
+
+/** The parsed pragma if the statement is one, otherwise undefined. */
+export function pragmaOf(sql: string): PragmaCall | undefined {
+  return startsWithKeyword(sql, 'PRAGMA') ? parsePragma(sql) : undefined;
+}
+
+/** Whether SQLite interprets the argument of a pragma as "on". */
+export function isPragmaValueOn(argument: string): boolean {
+  return /^(on|yes|true)$/i.test(argument) || (/^\d+$/.test(argument) && Number(argument) % 256 !== 0);
+}
