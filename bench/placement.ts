@@ -169,7 +169,13 @@ async function measureProxy(context: Context): Promise<void> {
     contestant('direct', primaryOf(context, group)),
     contestant('proxied', cluster.nodes.find((node) => !hasCopy(node)) as ClusterNode),
   ];
-  const results = await runRounds(contestants, { rounds, seconds: seconds / 2, unit: 'writes/s', report, warmUpSeconds: warmUpSeconds / 2 });
+  const results = await runRounds(contestants, {
+    rounds,
+    seconds: seconds / 2,
+    unit: 'writes/s',
+    report,
+    warmUpSeconds: warmUpSeconds / 2,
+  });
   report.figure('placement.proxy_ratio', medianRatio(valuesOf(results, 'proxied'), valuesOf(results, 'direct')));
 }
 

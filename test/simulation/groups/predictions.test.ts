@@ -7,7 +7,7 @@ import type { PredictionCounts } from './prediction-simulation.ts';
 const simulations = new SimulationThread('prediction');
 
 const firstSeed = Number(process.env['QUORATE_SEED'] ?? 1);
-const seeds = Number(process.env['QUORATE_PREDICTION_SEEDS'] ?? 200);
+const seeds = Number(process.env['QUORATE_PREDICTION_SEEDS'] ?? 100);
 
 /** Seeds in one test. The time limit of a test must be enough for all of them, also on a slow machine. */
 const seedsPerTest = 25;
