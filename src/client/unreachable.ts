@@ -36,8 +36,10 @@ function find(cause: unknown): WrongAddress | undefined {
 /** The error for an address at which no node answers now. */
 export function unreachable(url: URL | string, cause: Error): QuorateError {
   const { host } = new URL(url);
-  const { reason = cause.message, hint = 'Check that the server is running, and that this is its HTTP port.' } =
-    find(cause) ?? {};
+  const {
+    reason = cause.message,
+    hint = 'Check that the server is running, and that this is its HTTP port. With TLS, use https://.',
+  } = find(cause) ?? {};
   return new QuorateError('UNAVAILABLE', `${host} cannot be reached: ${reason}`, { cause, hint });
 }
 

@@ -32,6 +32,10 @@ test('the commands show and change placement, and status covers the databases of
   assert.match(await failureOf('database create shop --copies 2 --zones a'), /too few for 2 copies/);
   await run('database create shop --zones a,b,c');
   assert.deepEqual(await cluster.holders('shop'), ['one', 'three', 'two']);
+  await eventually(
+    () => run('database placement shop'),
+    (text) => text.includes('zones:   a, b, c\n'),
+  );
   await cluster.untilStill();
   assert.match(
     await run('cluster placement'),

@@ -2,9 +2,11 @@
 import type { Command } from 'commander';
 import { defineOptions, type OptionValues, option } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import type { NodeClient } from '../../grpc-client/interface.ts';
 import { placementLimits } from '../../node/interface.ts';
 import type { ChangePlacementRequest, ZoneList } from '../../proto/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
+import { writeProblems } from '../terminal/output.ts';
 import { ProgressLine } from '../terminal/progress-line.ts';
 import { type Drain, waitForDrain } from './drain-wait.ts';
 import { dryRunText, hindrancesText, placementText, planSizeText } from './placement-text.ts';
@@ -176,20 +178,46 @@ function addUndrain(group: Command, context: CommandContext): void {
 export function addDatabasePlacementCommand(group: Command, context: CommandContext): void {
   const command = group
     .command('placement <database>')
-    .description('Give a database in a cluster its own number of copies, or restrict it to zones.');
+    .description('Show where a database of a cluster is, give it its own number of copies, or restrict it to zones.');
   onServer(context, command, ruleOptions, [
+    'database placement shop',
     'database placement shop --copies 5',
     'database placement shop --zones eu-1,eu-2,eu-3 --dry-run',
     'database placement shop --copies default --zones any --unpin',
   ]).run(async ({ client, json, copies, zones, unpin, dryRun }, database: string) => {
     if (copies === undefined && zones === undefined && !unpin) {
-      throw new QuorateError('INVALID_ARGUMENT', `nothing to change for ${database}`, {
-        hint: `Add --copies, --zones or --unpin. To see where it is: quorate status ${database}`,
-      });
+      return await showRule(context, { client, json }, database);
     }
     const rule = { database, copies: parseCopies(copies, 'default'), zones: parseZones(zones), unpin };
     const status = await client.nodes.changePlacement({ database: rule, dryRun });
+    const unknown = rule.zones?.names.filter((name) => status.nodes.every(({ zone }) => zone !== name)) ?? [];
+    writeProblems(
+      context.streams,
+      unknown.map((zone) => `no machine is in the zone ${zone}`),
+    );
     const changed = `changed the placement of ${database}; moves: ${planSizeText(status.plan)}\n`;
     context.print(json, status, () => (dryRun ? dryRunText(status) : changed + hindrancesText(status)));
   });
+}
+
+/** @throws QuorateError DATABASE_NOT_FOUND; NOT_IN_GROUP unless the cluster places it */
+async function showRule(
+  context: CommandContext,
+  { client, json }: { readonly client: NodeClient; readonly json: boolean },
+  database: string,
+): Promise<void> {
+  const { nodes } = (await client.clusterStatus()).databases.find((one) => one.database === database) ?? {};
+  if (nodes === undefined) {
+    await client.status(database);
+    throw new QuorateError('NOT_IN_GROUP', `${database} has no rule, because no cluster places it`, {
+      hint: 'To give it one, add --copies or --zones.',
+    });
+  }
+  const lines = [
+    `nodes:   ${nodes.names.join(', ')}`,
+    `primary: ${nodes.primary || 'none'}`,
+    `copies:  ${nodes.copies ?? 'as the cluster says'}`,
+    `zones:   ${nodes.zones.join(', ') || 'any'}`,
+  ];
+  context.print(json, { database, ...nodes }, () => `${lines.join('\n')}\n`);
 }

@@ -68,7 +68,7 @@ export function planSizeText(plan: PlacementPlan | undefined): string {
 /** What each cause of an obstacle means, and its remedy. */
 const obstacleTexts: Readonly<Record<string, string>> = {
   'no-node':
-    'no other node in the allowed zones runs and has room. Add a machine, free a disk, raise --max-databases, or lower the number of copies: quorate database placement NAME --copies N',
+    'no other node in the allowed zones runs and has room. Add a machine, free a disk, raise --max-databases, or change the --zones or --copies of the database. To see those: quorate database placement NAME',
   'no-primary':
     'no other member may become primary. Start the other members, end their drains, or add a copy: quorate database placement NAME --copies N',
   unavailable:

@@ -25,11 +25,12 @@ export function completeCopies({ config }: IndexedGroup): GroupMember[] {
   return config.members.filter(({ witness, learner }) => !witness && !learner);
 }
 
-/** The names of the nodes that have a database. */
+/** The names of the nodes that have a database, and its rule. */
 export function nodesOf(group: IndexedGroup): DatabaseNodes {
   const members = completeCopies(group);
   const primary = members.find(({ nodeId }) => nodeId === group.primary)?.name ?? '';
-  return { names: members.map(({ name }) => name), primary };
+  const { copies, zones = [] } = group.config.placement ?? {};
+  return { names: members.map(({ name }) => name), primary, copies, zones: [...zones] };
 }
 
 const emptyStatus = DatabaseStatus.decode(new Uint8Array());

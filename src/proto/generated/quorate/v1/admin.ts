@@ -440,6 +440,12 @@ export interface DatabaseNodes {
   names: string[];
   /** The one that leads it, or did so last; empty if none has. */
   primary: string;
+  /** Its own number of copies; absent for that of the cluster. */
+  copies?:
+    | number
+    | undefined;
+  /** The zones to which it is restricted; empty for any. */
+  zones: string[];
 }
 
 export interface DifferenceStatus {
@@ -4261,7 +4267,7 @@ export const DatabaseStatus: MessageFns<DatabaseStatus> = {
 };
 
 function createBaseDatabaseNodes(): DatabaseNodes {
-  return { names: [], primary: "" };
+  return { names: [], primary: "", copies: undefined, zones: [] };
 }
 
 export const DatabaseNodes: MessageFns<DatabaseNodes> = {
@@ -4271,6 +4277,12 @@ export const DatabaseNodes: MessageFns<DatabaseNodes> = {
     }
     if (message.primary !== "") {
       writer.uint32(18).string(message.primary);
+    }
+    if (message.copies !== undefined) {
+      writer.uint32(24).uint32(message.copies);
+    }
+    for (const v of message.zones) {
+      writer.uint32(34).string(v!);
     }
     return writer;
   },
@@ -4304,6 +4316,22 @@ export const DatabaseNodes: MessageFns<DatabaseNodes> = {
             message.primary = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.copies = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.zones.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4320,6 +4348,8 @@ export const DatabaseNodes: MessageFns<DatabaseNodes> = {
     return {
       names: globalThis.Array.isArray(object?.names) ? object.names.map((e: any) => globalThis.String(e)) : [],
       primary: isSet(object.primary) ? globalThis.String(object.primary) : "",
+      copies: isSet(object.copies) ? globalThis.Number(object.copies) : undefined,
+      zones: globalThis.Array.isArray(object?.zones) ? object.zones.map((e: any) => globalThis.String(e)) : [],
     };
   },
 };
