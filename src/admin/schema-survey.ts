@@ -1,4 +1,5 @@
 /** Counts how many databases are at each migration, and finds those whose schema differs from the others at the same one. */
+import { quoteString } from '../formats/interface.ts';
 import { type HistoryRow, historySql, historyTables, type MigrationTool } from './migration-history.ts';
 
 /** Runs a query on one database. */
@@ -11,16 +12,22 @@ export interface SchemaState {
   readonly history: { readonly tool: MigrationTool; readonly rows: readonly HistoryRow[] } | undefined;
 }
 
-const schemaSql = `SELECT type, name, sql FROM sqlite_schema
-  WHERE sql IS NOT NULL AND tbl_name NOT GLOB 'sqlite_*' AND tbl_name NOT GLOB 'quorate_*' AND tbl_name NOT GLOB '_quorate_*'
-  UNION ALL SELECT type, name, '' FROM sqlite_schema WHERE name = '${historyTables.plain}'`;
+/** Gives a history the name that was asked for, also if it begins like the tables of Quorate or has other capitals. */
+function schemaSql(histories: readonly string[]): string {
+  const names = histories.map(quoteString);
+  return [
+    `SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL AND name COLLATE NOCASE NOT IN (${names.join(', ')})
+      AND tbl_name NOT GLOB 'sqlite_*' AND tbl_name NOT GLOB 'quorate_*' AND tbl_name NOT GLOB '_quorate_*'`,
+    ...names.map((name) => `SELECT type, ${name}, '' FROM sqlite_schema WHERE name = ${name} COLLATE NOCASE`),
+  ].join(' UNION ALL ');
+}
 
 /** @param tables the history to look for. Default: that of any tool */
 export async function readSchemaState(
   read: ReadRows,
   tables: Readonly<Partial<Record<MigrationTool, string>>> = historyTables,
 ): Promise<SchemaState> {
-  const rows = await read(schemaSql);
+  const rows = await read(schemaSql(Object.values(tables)));
   const objects = new Map(rows.map(({ type, name, sql }) => [`${type} ${name}`, String(sql)]));
   const [found] = Object.entries(tables).filter(([, table]) => objects.delete(`table ${table}`));
   const history = found && { tool: found[0] as MigrationTool, rows: await read(historySql(found[1])) };

@@ -103,7 +103,8 @@ function timeOfName(name: string): number {
 }
 
 function readNumberedFiles(files: FileSystem, folder: string, names: readonly string[]): Content {
-  const scripts = names.filter((name) => /\.sql$/i.test(name) && !/[._-](down|undo)\.sql$/i.test(name));
+  const sqlFiles = names.filter((name) => /\.sql$/i.test(name));
+  const scripts = sqlFiles.filter((name) => !isUndoFile(name, sqlFiles));
   const unnumbered = scripts.find((name) => !/^v?\d/i.test(name));
   if (unnumbered !== undefined) {
     throw new QuorateError(
@@ -118,6 +119,14 @@ function readNumberedFiles(files: FileSystem, folder: string, names: readonly st
     .map((file) => ({ ...readMigration(files, path.join(folder, file), 'plain'), name: file.slice(0, -'.sql'.length) }))
     .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
   return { tool: 'plain', migrations };
+}
+
+/** `1_a_down.sql` undoes another file with its number. Without one, `2_thumbs_down.sql` is a migration. */
+function isUndoFile(name: string, names: readonly string[]): boolean {
+  const separator = /([._-])(?:down|undo)\.sql$/i.exec(name)?.[1];
+  const numberOf = (file: string) => /^v?\d+(?:[._-]\d+)*/i.exec(file)?.[0];
+  const isPartner = (other: string) => other !== name && numberOf(other) === numberOf(name);
+  return separator === '.' || (separator !== undefined && (numberOf(name) === undefined || names.some(isPartner)));
 }
 
 function readMigration(files: FileSystem, file: string, tool: MigrationTool): Omit<Migration, 'name'> {

@@ -29,8 +29,10 @@ export function planMigrations(
   const unknown = history.filter((entry) => !known.has(entry));
   const missing = folder.migrations.filter((migration) => !entries.has(migration));
   const passed = folder.hasJournal ? missing.filter((one) => isPassed(folder, one, entries, unknown)) : [];
+  const pending = missing.filter((migration) => !passed.includes(migration));
+  refuseRenamed(folder, pending, unknown);
   return {
-    pending: missing.filter((migration) => !passed.includes(migration)),
+    pending,
     warnings: [
       ...edited,
       ...unknown.map(({ name }) => `the migration ${name} has run, but is not in the folder`),
@@ -57,6 +59,22 @@ function refuseUnfinished(history: readonly HistoryEntry[]): void {
         hint: 'Undo or complete it by hand. Then set rolled_back_at or finished_at of its row in _prisma_migrations, as "prisma migrate resolve" does.',
       },
     );
+  }
+}
+
+/** A file that got another name or number after it ran would run a second time. */
+function refuseRenamed(
+  { table }: MigrationFolder,
+  pending: readonly Migration[],
+  unknown: readonly HistoryEntry[],
+): void {
+  for (const { name, checksum } of unknown) {
+    const renamed = pending.find((one) => one.statements.length > 0 && one.equivalentChecksums.has(checksum));
+    if (renamed !== undefined) {
+      throw new QuorateError('MIGRATION_CONFLICT', `${renamed.name} has already run as ${name}`, {
+        hint: `Undo the renaming, or change its row in ${table}. If it should run again, add a comment to the file.`,
+      });
+    }
   }
 }
 

@@ -40,7 +40,8 @@ export function migrationTransaction(
     ...migration.statements.filter((sql) => !isReplaced(sql)),
     ...(hasKeysOff ? [foreignKeyCheck] : []),
     recordSql(folder, migration, history),
-    // A handle of the library keeps the last value.
+    // A handle of the library keeps the last values, for the next migration and for the application.
+    ...(migration.statements.some(setsLegacyAlterTable) ? ['PRAGMA legacy_alter_table = OFF'] : []),
     'PRAGMA foreign_keys = ON',
   ];
 }
@@ -60,9 +61,16 @@ function needsForeignKeysOff(sql: string): boolean {
   return firstKeyword(sql) === 'DROP' && tokenize(sql)[1]?.text === 'TABLE';
 }
 
+function setsLegacyAlterTable(sql: string): boolean {
+  return pragmaOf(sql)?.name === 'legacy_alter_table';
+}
+
 /** Whether the transaction around the migration does the job of a statement. */
 function isReplaced(sql: string): boolean {
-  return ['BEGIN', 'COMMIT', 'END'].includes(firstKeyword(sql)) || pragmaOf(sql)?.name === 'foreign_keys';
+  const { name, argument } = pragmaOf(sql) ?? {};
+  // The commit ends the deferral. If the pragma does that earlier, SQLite forgets the violations that it has deferred.
+  const endsDeferral = name === 'defer_foreign_keys' && !isPragmaValueOn(argument ?? '');
+  return ['BEGIN', 'COMMIT', 'END'].includes(firstKeyword(sql)) || name === 'foreign_keys' || endsDeferral;
 }
 
 function guardedHistory(folder: MigrationFolder, { rowCount }: KnownHistory): string[] {

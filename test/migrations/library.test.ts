@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { after, test } from 'node:test';
+import { readSchemaState } from '../../src/admin/interface.ts';
+import { countContent, lossesOf } from '../../src/cli/migrations/lost-data.ts';
 import { IncompleteMigrationError, migrate, Quorate, QuorateError } from '../../src/embedded/interface.ts';
 import { migrateDatabases } from '../../src/migrations/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
@@ -37,6 +39,7 @@ test('a migration that breaks a foreign key or fails halfway leaves no trace', a
       /^2: rows of posts refer to rows that users does not have$/,
     'ALTER TABLE users RENAME TO old; CREATE TABLE users (id INTEGER PRIMARY KEY); INSERT INTO users VALUES (1); DROP TABLE old':
       /refer to rows that old/,
+    'PRAGMA defer_foreign_keys = ON; INSERT INTO posts VALUES (2, 99); PRAGMA defer_foreign_keys = OFF': /FOREIGN KEY/,
     'DROP TABLE posts; SELECT * FROM missing': /^2: no such table: missing/,
   };
   for (const [sql, message] of Object.entries(broken)) {
@@ -47,6 +50,16 @@ test('a migration that breaks a foreign key or fails halfway leaves no trace', a
     );
     await assert.rejects(database.run('INSERT INTO posts VALUES (2, 99)'), { code: 'CONSTRAINT_VIOLATION' });
   }
+});
+
+test('legacy_alter_table ends with its migration, also on a handle', async (t) => {
+  const database = await newDatabase();
+  const folder = folderWith(t, {
+    '1.sql': 'PRAGMA legacy_alter_table = ON; CREATE TABLE a (n); CREATE VIEW v AS SELECT n FROM a',
+    '2.sql': 'ALTER TABLE a RENAME TO b',
+  });
+  await migrate(database, folder);
+  assert.equal(await count(database, 'v'), 0);
 });
 
 test('calls at the same time, and repeats after a lost answer, apply each migration once', async (t) => {
@@ -107,6 +120,38 @@ test('an edited file is reported, but not one that was only saved differently', 
   assert.deepEqual(older.warnings, ['the migration 2 has run, but is not in the folder']);
 });
 
+test('a file that was renamed after it ran does not run again', async (t) => {
+  const database = await newDatabase();
+  const sql = 'CREATE TABLE IF NOT EXISTS t (n); INSERT INTO t VALUES (1)';
+  await migrate(database, folderWith(t, { '1_seed.sql': sql }));
+  await assert.rejects(migrate(database, folderWith(t, { '001_seed.sql': sql })), {
+    code: 'MIGRATION_CONFLICT',
+    message: '001_seed has already run as 1_seed',
+  });
+});
+
+test('the status finds a history under any name', async (t) => {
+  const database = await newDatabase();
+  await migrate(database, folderWith(t, { '1.sql': 'SELECT 1' }), { table: 'quorate_History' });
+  const { objects, history } = await readSchemaState((sql) => database.all(sql), { plain: 'quorate_history' });
+  assert.deepEqual([objects.size, history?.rows.length], [0, 1]);
+});
+
+test('losses include a column that is emptied, and a full-text index that cannot be scanned is no failure', async () => {
+  const database = await newDatabase();
+  await database.exec(`${createUsers} CREATE VIRTUAL TABLE bare USING fts4 (a, content='');
+    CREATE VIRTUAL TABLE search USING fts5 (name, content=users)`);
+  const lossesBy = async (...statements: string[]) => {
+    const before = countContent(database);
+    await database.batch(statements);
+    return lossesOf(before, countContent(database), statements);
+  };
+  assert.deepEqual(await lossesBy('ALTER TABLE users RENAME name TO title'), []);
+  assert.deepEqual(await lossesBy('ALTER TABLE users DROP title', 'ALTER TABLE users ADD title'), [
+    { table: 'users', column: 'title', count: 1, isEmptied: true },
+  ]);
+});
+
 test('what undoes a migration never runs, and a file without a turn is refused', async (t) => {
   const database = await newDatabase();
   const folder = folderWith(t, {
@@ -114,11 +159,14 @@ test('what undoes a migration never runs, and a file without a turn is refused',
     '1_a.down.sql': 'DROP TABLE a',
     '2_b.sql': '-- migrate:up\nCREATE TABLE b (n);\n-- migrate:down\nDROP TABLE b;',
     '3_c.SQL': '-- +goose Up\r\nCREATE TABLE c (n);\r\n-- +goose Down\r\nDROP TABLE c;',
+    '4_thumbs_down.sql': 'CREATE TABLE d (n)',
+    '5_e_up.sql': 'CREATE TABLE e (n)',
+    '5_e_down.sql': 'DROP TABLE e',
     '._3_c.sql': Buffer.from([0, 5]),
     'README.md': 'notes',
   });
   await migrate(database, folder);
-  assert.deepEqual(await Promise.all(['a', 'b', 'c'].map((table) => count(database, table))), [0, 0, 0]);
+  assert.deepEqual(await Promise.all([...'abcde'].map((table) => count(database, table))), [0, 0, 0, 0, 0]);
   const refused = [
     [{ 'seed.sql': 'SELECT 1' }, /seed\.sql has no number/],
     [{ '1.sql': Buffer.from('-- é', 'latin1') }, /1\.sql: line 1.*not valid UTF-8/],

@@ -169,14 +169,18 @@ async function tryMigrations(
   });
 }
 
+function lossText({ table, column, count, isEmptied }: Loss): string {
+  if (column === undefined) {
+    return `${countText(count, 'row')} of ${table}`;
+  }
+  const values = countText(count, 'value');
+  return isEmptied ? `${values} of ${table}.${column}` : `the column ${table}.${column} with ${values}`;
+}
+
 function trialText({ database, sizeBytes, migrations, error }: Trial, maxTransactionBytes: number): string {
   const lines = migrations.flatMap(({ name, durationMs, losses }) => [
     `  ${name}: ${durationMs} ms`,
-    ...losses.map(({ table, column, count }) =>
-      column === undefined
-        ? `    loses ${countText(count, 'row')} of ${table}`
-        : `    loses the column ${table}.${column} with ${countText(count, 'value')}`,
-    ),
+    ...losses.map((loss) => `    loses ${lossText(loss)}`),
   ]);
   if (error?.code === 'TRANSACTION_TOO_LARGE') {
     const limit = formatBytes(maxTransactionBytes);

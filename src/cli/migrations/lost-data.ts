@@ -3,16 +3,19 @@ import type { EmbeddedDatabase } from '../../embedded/interface.ts';
 import { foldCase } from '../../formats/interface.ts';
 import { identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
 
-/** Rows that a table loses, or the values of a column that is gone. */
+/** Rows that a table loses, or values of a column. */
 export interface Loss {
   readonly table: string;
   readonly column?: string | undefined;
   readonly count: number;
+  /** Set if the column still exists, and the values have become NULL. */
+  readonly isEmptied?: true;
 }
 
 interface TableCounts {
   readonly name: string;
-  readonly rows: number;
+  /** Undefined if the table cannot be scanned. */
+  readonly rows: number | undefined;
   /** The values that are not NULL, by column. */
   readonly values: ReadonlyMap<string, number>;
 }
@@ -21,39 +24,57 @@ interface TableCounts {
 export type ContentCounts = ReadonlyMap<string, TableCounts>;
 
 const tablesSql =
-  "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type IN ('table', 'virtual') AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_quorate_*'";
+  "SELECT name, type FROM pragma_table_list WHERE schema = 'main' AND type IN ('table', 'virtual') AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_quorate_*'";
 
 /** Reads every table once. */
 export function countContent(database: EmbeddedDatabase): ContentCounts {
-  const namesOf = (sql: string, ...args: string[]) =>
-    database.allSync<{ name: string }>(sql, args).map(({ name }) => name);
-  const tables = namesOf(tablesSql).map((name) => {
-    const columns = namesOf('SELECT name FROM pragma_table_info(?)', name);
-    const counts = ['*', ...columns.map(quoteIdentifier)].map((what) => `count(${what})`);
-    const sql = `SELECT ${counts.join(', ')} FROM ${quoteIdentifier(name)}`;
-    const [rows = 0, ...values] = database.getSync<number[]>(sql, [], { returnArrays: true }) ?? [];
-    return { name, rows, values: new Map(columns.map((column, index) => [column, values[index] ?? 0])) };
+  const tables = database.allSync<{ name: string; type: string }>(tablesSql).map(({ name, type }): TableCounts => {
+    try {
+      return countTable(database, name);
+    } catch (error) {
+      // A full-text index without content, or whose content has other columns by now, only answers searches.
+      if (type === 'virtual') {
+        return { name, rows: undefined, values: new Map() };
+      }
+      throw error;
+    }
   });
   return new Map(tables.map((table) => [foldCase(table.name), table]));
+}
+
+function countTable(database: EmbeddedDatabase, name: string): TableCounts {
+  const columns = database
+    .allSync<{ name: string }>('SELECT name FROM pragma_table_info(?)', [name])
+    .map((column) => column.name);
+  const counts = ['*', ...columns.map(quoteIdentifier)].map((what) => `count(${what})`);
+  const sql = `SELECT ${counts.join(', ')} FROM ${quoteIdentifier(name)}`;
+  const [rows = 0, ...values] = database.getSync<number[]>(sql, [], { returnArrays: true }) ?? [];
+  return { name, rows, values: new Map(columns.map((column, index) => [column, values[index] ?? 0])) };
 }
 
 /** @param statements of the migration, which tell what was only renamed */
 export function lossesOf(before: ContentCounts, after: ContentCounts, statements: readonly string[]): Loss[] {
   const renames = statements.flatMap(renameOf);
-  return [...before].flatMap(([key, { name: table, rows, values }]): Loss[] => {
+  const losses = [...before].flatMap(([key, { name: table, rows = 0, values }]): Loss[] => {
     const renamed = renames.reduce((name, { table: of, column, to }) => (of === name && !column ? to : name), key);
     // A rebuild may rename the old table and drop it.
     const now = after.get(renamed) ?? after.get(key);
-    const lostRows = rows - (now?.rows ?? 0);
-    const columns = new Set([...(now?.values.keys() ?? [])].map(foldCase));
-    const isKept = (column: string) =>
-      columns.has(column) ||
-      renames.some((one) => [key, renamed].includes(one.table) && one.column === column && columns.has(one.to));
-    const lostColumns = now === undefined ? [] : [...values].filter(([column]) => !isKept(foldCase(column)));
-    return [{ table, count: lostRows }, ...lostColumns.map(([column, count]) => ({ table, column, count }))].filter(
-      ({ count }) => count > 0,
-    );
+    if (now?.rows === undefined) {
+      return now === undefined ? [{ table, count: rows }] : [];
+    }
+    const lostRows = Math.max(0, rows - now.rows);
+    const counts = new Map([...now.values].map(([column, count]) => [foldCase(column), count]));
+    const ownRenames = renames.filter((one) => [key, renamed].includes(one.table));
+    const lostValues = [...values].map(([column, count]): Loss => {
+      const newName = ownRenames.reduce((name, one) => (one.column === name ? one.to : name), foldCase(column));
+      const left = counts.get(newName) ?? counts.get(foldCase(column));
+      return left === undefined
+        ? { table, column, count }
+        : { table, column, count: count - left - lostRows, isEmptied: true };
+    });
+    return [{ table, count: lostRows }, ...lostValues];
   });
+  return losses.filter(({ count }) => count > 0);
 }
 
 /** Names are in folded case. */
