@@ -16,6 +16,20 @@ const brokenReference = 'quorate: broken reference: ';
 const foreignKeyCheck = `SELECT json_extract('{}', '${brokenReference}rows of ' || "table" || ' refer to rows that ' || parent || ' does not have')
   FROM pragma_foreign_key_check LIMIT 1`;
 
+/** Has a row in a multi-primary database. */
+export const multiPrimarySql = "SELECT 1 FROM sqlite_schema WHERE name = 'quorate_conflicts'";
+
+/**
+ * A member passes a transaction to its hub only if it changes the schema. Without such a change, each member would apply a migration of
+ * rows itself, and the hub would merge them all.
+ */
+const detourToHub = ['CREATE VIEW quorate_migrating AS SELECT 1', 'DROP VIEW quorate_migrating'];
+
+/** False only if a migration certainly changes the schema. */
+export function mayKeepSchema({ statements }: Migration): boolean {
+  return !statements.some((sql) => /^ALTER\s+TABLE\s/i.test(sql));
+}
+
 /** What a client has read of the history before a transaction. */
 export interface KnownHistory {
   readonly rowCount: number;
@@ -31,11 +45,13 @@ export function migrationTransaction(
   folder: MigrationFolder,
   migration: Migration,
   history: KnownHistory,
+  { needsHub }: { readonly needsHub: boolean },
 ): readonly string[] {
   const hasKeysOff = migration.statements.some(needsForeignKeysOff);
   return [
     // SQLite ignores the pragma inside a transaction, but Quorate applies one that comes first.
     `PRAGMA foreign_keys = ${hasKeysOff ? 'OFF' : 'ON'}`,
+    ...(needsHub ? detourToHub : []),
     ...guardedHistory(folder, history),
     ...migration.statements.filter((sql) => !isReplaced(sql)),
     ...(hasKeysOff ? [foreignKeyCheck] : []),

@@ -8,8 +8,10 @@ import { planMigrations } from './migration-plan.ts';
 import {
   baselineTransaction,
   isHistoryChanged,
+  mayKeepSchema,
   migrationError,
   migrationTransaction,
+  multiPrimarySql,
 } from './migration-transaction.ts';
 
 /** The methods of a database that migrations use. Those of `quorate` and `quorate/client` have them. */
@@ -142,9 +144,11 @@ export class Migrator {
     if (progress.current !== undefined && !pending.includes(progress.current)) {
       noteEnd(progress, { isOwn: progress.doubt !== undefined });
     }
+    const needsHub = pending.some(mayKeepSchema) && (await database.all(multiPrimarySql)).length > 0;
     for (const [index, migration] of pending.entries()) {
       progress.current = migration;
-      const statements = migrationTransaction(folder, migration, { rowCount: rows.length + index, sample: rows[0] });
+      const history = { rowCount: rows.length + index, sample: rows[0] };
+      const statements = migrationTransaction(folder, migration, history, { needsHub });
       await around(migration, async () => void (await database.batch(statements)));
       noteEnd(progress, { isOwn: true });
     }

@@ -1,9 +1,10 @@
 /** Migrations run on the hub, which alone knows their idempotency keys. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { connect } from 'quorate/client';
+import { connect, migrate as migrateFolder } from 'quorate/client';
 import { command } from '../failover/group-fixture.ts';
 import { TcpProxy } from '../faults/tcp-proxy.ts';
+import { addFiles, folderWith } from '../migrations/folders.ts';
 import { adminPassword, ServerFixture, type TestScope } from '../server-process.ts';
 import { until } from '../until.ts';
 
@@ -33,13 +34,27 @@ test('a migration that is repeated on a member with its key takes effect once, a
 });
 
 test('a repeated transaction takes effect once, although its migration has nothing to do any more', async (t) => {
-  const { member } = await startMember(t);
+  const { hub, member } = await startMember(t);
   const client = await member.client();
   const statements = [{ sql: 'CREATE TABLE IF NOT EXISTS item (a)' }, { sql: 'INSERT INTO item VALUES (1)' }];
   for (const count of [2, 0, 0]) {
     assert.equal((await client.execute('shop', statements, { key: 'first' })).results.length, count);
   }
   assert.deepEqual(await member.query('shop', 'SELECT a FROM item'), [[1n]]);
+
+  await t.test('a file that only changes rows runs on the hub, so that no two members apply it', async () => {
+    await using shop = await connect({
+      nodes: [member.httpUrl],
+      database: 'shop',
+      user: 'admin',
+      password: adminPassword,
+    });
+    const folder = folderWith(t, { '1.sql': '-- begins the history' });
+    await migrateFolder(shop, folder);
+    await migrateFolder(shop, addFiles(folder, { '2.sql': 'INSERT INTO item VALUES (2)' }));
+    // A member takes its rowids from a range of its own.
+    assert.deepEqual(await hub.query('shop', 'SELECT rowid FROM quorate_migrations ORDER BY rowid'), [[1n], [2n]]);
+  });
 });
 
 test('a migration whose COMMIT gets no answer from the hub is not reported as rolled back', async (t) => {
