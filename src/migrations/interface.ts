@@ -26,5 +26,6 @@ export {
   type RolloutOptions,
   type RolloutProgress,
   type RolloutReport,
+  requireMigratable,
   requireSelection,
 } from './rollout.ts';

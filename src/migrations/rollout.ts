@@ -137,6 +137,19 @@ export function requireSelection(statuses: readonly DatabaseStatusJson[], patter
   return selected(statuses, patterns);
 }
 
+/** The databases that get their schema from no other one. @throws QuorateError WRONG_ROLE if there are none */
+export function requireMigratable(databases: readonly SelectedDatabase[]): SelectedDatabase[] {
+  const own = databases.filter(({ follows }) => follows === undefined);
+  if (own.length === 0) {
+    const [first] = databases;
+    throw new QuorateError(
+      'WRONG_ROLE',
+      `no selected database can be migrated here, such as ${first?.name}: ${first?.follows}`,
+    );
+  }
+  return own;
+}
+
 /** What has become of a database with a certain id. */
 type Outcome = { readonly id: string } & ({ readonly result: MigrationResult } | { readonly error: QuorateError });
 
@@ -164,13 +177,7 @@ class Rollout {
 
   async run(): Promise<RolloutReport> {
     this.#setDatabases(requireSelection(await this.#source.list(), this.#options));
-    const [first] = this.#databases;
-    if (this.#total === 0) {
-      throw new QuorateError(
-        'WRONG_ROLE',
-        `no selected database can be migrated here, such as ${first?.name}: ${first?.follows}`,
-      );
-    }
+    requireMigratable(this.#databases);
     await this.#migrateCanaries();
     for (let round = 1; round <= maxRounds && !this.#signal.aborted; round += 1) {
       const remaining = this.#remaining();

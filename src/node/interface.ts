@@ -39,7 +39,7 @@ export { builtInDatabases, defaultDatabaseName, refuseSystemDatabase } from './d
 export { ManagedDatabase } from './databases/managed-database.ts';
 export { LocalComparedNode } from './databases/scrubber.ts';
 export { sourceDatabaseOf } from './databases/specification.ts';
-export { CooperativeScheduler, executeSql } from './databases/sql.ts';
+export { CooperativeScheduler, checkStatementCount, executeSql } from './databases/sql.ts';
 export { EventLoopWatch, HungWriters } from './databases/writer-watch.ts';
 export { requireJoined, writerOf } from './databases/writers.ts';
 export type { NodeAddress } from './following/follow-settings.ts';

@@ -68,6 +68,11 @@ test('the commands for many databases', async (t) => {
         ],
       ],
     );
+    const long = folderWith(t, { '1_users.sql': createUsers, '2.sql': 'SELECT 1;'.repeat(10_000) });
+    assert.match(
+      (await runHere(['migrate', long, '--databases=tenant-a', '--dry-run', ...connection])).stdout,
+      /FAILS: 2: .* 10000 statements/,
+    );
     const { stdout, exitCode } = await tried(requireNames, '--sample=2');
     assert.match(
       stdout,
@@ -158,6 +163,8 @@ test('the commands for many databases', async (t) => {
     const upstream = { primaryHost: '127.0.0.1', primaryPort: server.port, primaryDatabase: 'tenant-b' };
     const replication = { enabled: true, ...upstream, primaryUsername: 'admin', primaryPassword: adminPassword };
     await client.createDatabase({ database: 'tenant-mirror', role: '', replication });
+    const tried = await runHere(['migrate', folder, '--databases=tenant-mirror', '--dry-run', ...connection]);
+    assert.match(tried.stderr, /no selected database can be migrated here/);
     await client.updateDatabase({ database: 'tenant-a', backupTo });
     const { commitTxId } = await server.until('tenant-a', ({ backups }) => backups[0]?.state === 'current');
     addFiles(folder, { '3_notes.sql': 'CREATE TABLE notes (text)' });

@@ -11,14 +11,16 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   forEachDatabase,
   groupFailures,
+  type MigrationTarget,
   Migrator,
   planMigrations,
   type RolloutOptions,
   readHistory,
   readMigrationFolder,
+  requireMigratable,
   requireSelection,
 } from '../../migrations/interface.ts';
-import { bytesText } from '../../node/interface.ts';
+import { bytesText, checkStatementCount } from '../../node/interface.ts';
 import { ScratchFolder } from '../../runtime/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { receiveFile } from '../databases/database-commands.ts';
@@ -52,7 +54,7 @@ export async function dryRun(
   const { client, json } = request;
   using stop = stopSignal();
   const migrator = new Migrator(runtime, readMigrationFolder(runtime.files, request.folder, options.table), options);
-  const databases = requireSelection(await serverDatabases(client).list(), options).filter(({ follows }) => !follows);
+  const databases = requireMigratable(requireSelection(await serverDatabases(client).list(), options));
   const sample = await chooseSample(request, await withSizes(request, databases), { migrator, options });
   const maxTransactionBytes = await transactionLimit(context, client);
   const trials: Trial[] = [];
@@ -159,7 +161,14 @@ async function tryMigrations(
   trial: Trial,
 ): Promise<void> {
   let before = countContent(copy);
-  await migrator.run(copy, async ({ name, statements }, apply) => {
+  const likeServer: MigrationTarget = {
+    all: (sql) => copy.all(sql),
+    async batch(statements) {
+      checkStatementCount(statements.length);
+      await copy.batch(statements);
+    },
+  };
+  await migrator.run(likeServer, async ({ name, statements }, apply) => {
     const startMs = clock.monotonicMs();
     await apply();
     const durationMs = Math.round(clock.monotonicMs() - startMs);

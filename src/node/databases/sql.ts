@@ -63,16 +63,21 @@ async function splitAll(statements: readonly Statement[], scheduler: Cooperative
       });
     }
     split.push(...texts.map((sql) => (texts.length === 1 ? { ...statement, sql } : { sql })));
-    if (split.length > maxStatements) {
-      throw new QuorateError('MESSAGE_TOO_LARGE', `the request exceeds the limit of ${maxStatements} statements`, {
-        hint: 'Split them into several requests.',
-      });
-    }
+    checkStatementCount(split.length);
   }
   if (split.length === 0) {
     throw new QuorateError('INVALID_ARGUMENT', 'the request contains no SQL statement');
   }
   return split;
+}
+
+/** @throws QuorateError MESSAGE_TOO_LARGE if a request cannot have this many statements */
+export function checkStatementCount(count: number): void {
+  if (count > maxStatements) {
+    throw new QuorateError('MESSAGE_TOO_LARGE', `the request exceeds the limit of ${maxStatements} statements`, {
+      hint: 'Split them into several requests.',
+    });
+  }
 }
 
 /** Characters of SQL that a request may parse before it yields to the event loop; they take a few milliseconds. */
