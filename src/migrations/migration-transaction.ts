@@ -16,6 +16,20 @@ const brokenReference = 'quorate: broken reference: ';
 const foreignKeyCheck = `SELECT json_extract('{}', '${brokenReference}rows of ' || "table" || ' refer to rows that ' || parent || ' does not have')
   FROM pragma_foreign_key_check LIMIT 1`;
 
+/** Has a row in a multi-primary database. */
+export const multiPrimarySql = "SELECT 1 FROM sqlite_schema WHERE name = 'quorate_conflicts'";
+
+/**
+ * A member passes a transaction to its hub only if it changes the schema. Without such a change, each member would apply a migration of
+ * rows itself, and the hub would merge them all.
+ */
+const detourToHub = ['CREATE VIEW quorate_migrating AS SELECT 1', 'DROP VIEW quorate_migrating'];
+
+/** False only if a migration certainly changes the schema. */
+export function mayKeepSchema({ statements }: Migration): boolean {
+  return !statements.some((sql) => /^ALTER\s+TABLE\s/i.test(sql));
+}
+
 /** What a client has read of the history before a transaction. */
 export interface KnownHistory {
   readonly rowCount: number;
@@ -31,16 +45,19 @@ export function migrationTransaction(
   folder: MigrationFolder,
   migration: Migration,
   history: KnownHistory,
+  { needsHub }: { readonly needsHub: boolean },
 ): readonly string[] {
   const hasKeysOff = migration.statements.some(needsForeignKeysOff);
   return [
     // SQLite ignores the pragma inside a transaction, but Quorate applies one that comes first.
     `PRAGMA foreign_keys = ${hasKeysOff ? 'OFF' : 'ON'}`,
+    ...(needsHub ? detourToHub : []),
     ...guardedHistory(folder, history),
     ...migration.statements.filter((sql) => !isReplaced(sql)),
     ...(hasKeysOff ? [foreignKeyCheck] : []),
     recordSql(folder, migration, history),
-    // A handle of the library keeps the last value.
+    // A handle of the library keeps the last values, for the next migration and for the application.
+    ...(migration.statements.some(setsLegacyAlterTable) ? ['PRAGMA legacy_alter_table = OFF'] : []),
     'PRAGMA foreign_keys = ON',
   ];
 }
@@ -60,9 +77,16 @@ function needsForeignKeysOff(sql: string): boolean {
   return firstKeyword(sql) === 'DROP' && tokenize(sql)[1]?.text === 'TABLE';
 }
 
+function setsLegacyAlterTable(sql: string): boolean {
+  return pragmaOf(sql)?.name === 'legacy_alter_table';
+}
+
 /** Whether the transaction around the migration does the job of a statement. */
 function isReplaced(sql: string): boolean {
-  return ['BEGIN', 'COMMIT', 'END'].includes(firstKeyword(sql)) || pragmaOf(sql)?.name === 'foreign_keys';
+  const { name, argument } = pragmaOf(sql) ?? {};
+  // The commit ends the deferral. If the pragma does that earlier, SQLite forgets the violations that it has deferred.
+  const endsDeferral = name === 'defer_foreign_keys' && !isPragmaValueOn(argument ?? '');
+  return ['BEGIN', 'COMMIT', 'END'].includes(firstKeyword(sql)) || name === 'foreign_keys' || endsDeferral;
 }
 
 function guardedHistory(folder: MigrationFolder, { rowCount }: KnownHistory): string[] {
