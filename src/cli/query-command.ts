@@ -1,5 +1,5 @@
 import process from 'node:process';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { defineOptions, manyDatabasesOptions, option } from '../config/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { NodeClient, QueryResult } from '../grpc-client/interface.ts';
@@ -7,7 +7,7 @@ import { decodePosition, encodePosition, type Position } from '../position/inter
 import type { AckLevel } from '../proto/interface.ts';
 import { DumpDetector, splitStatements } from '../sqlite/interface.ts';
 import { type CommandContext, collect, type Given, onServer } from './command-context.ts';
-import { queryDatabases, rowFormats } from './migrations/query-databases.ts';
+import { type ManyQueries, queryDatabases, rowFormats } from './migrations/query-databases.ts';
 import { addSelectionFlags, type SelectionFlags } from './migrations/server-databases.ts';
 import { LoadProgress, loadScript } from './shell/script-load.ts';
 import { linesOf } from './shell/script-runner.ts';
@@ -34,11 +34,11 @@ const queryOptions = defineOptions('Query', {
 const manyQueriesOptions = defineOptions('Many databases', {
   ...manyDatabasesOptions,
   ...confirmationOptions,
-  format: option.choice({ choices: rowFormats }, 'With --databases: the format of the rows (default: table).'),
 });
 
 interface QueryFlags extends SelectionFlags {
   readonly param: string[];
+  readonly format?: ManyQueries['format'];
 }
 
 export function addQueryCommand(program: Command, context: CommandContext): void {
@@ -49,7 +49,9 @@ export function addQueryCommand(program: Command, context: CommandContext): void
       'Run SQL as one transaction. Reads work on every node, writes on the primary. "-" reads SQL from stdin.',
     )
     .option('--param <value>', 'Value of the next ?, or :name=value; repeatable.', collect, []);
-  addSelectionFlags(command, 'Run one statement on each of these databases, instead of one.');
+  addSelectionFlags(command, 'Run one statement on each of these databases, instead of one.').addOption(
+    new Option('--format <format>', 'With --databases: the format of the rows (default: table).').choices(rowFormats),
+  );
   onServer(context, command, { ...queryOptions, ...manyQueriesOptions }, [
     'query defaultdb "SELECT name, total FROM orders LIMIT 5"',
     'query defaultdb "INSERT INTO orders (name, total) VALUES (?, ?)" --param Ada --param 9.5',
@@ -57,15 +59,15 @@ export function addQueryCommand(program: Command, context: CommandContext): void
     'query defaultdb - < schema.sql',
     `query --databases 'tenant-*' "SELECT count(*) FROM orders" --format csv`,
   ]).run(async (given, first: string, second: string | undefined, flags: QueryFlags) => {
-    const { databases, exclude, param } = flags;
+    const { databases, exclude, param, format } = flags;
     if (databases !== undefined && second === undefined) {
-      return await queryMany(context, given, { databases, exclude, sql: first, param });
+      return await queryMany(context, given, { databases, exclude, format: format ?? 'table', sql: first, param });
     }
     if (second === undefined) {
       throw usageError("missing required argument 'sql'");
     }
-    if (databases !== undefined || exclude !== undefined) {
-      throw usageError('--databases and --exclude cannot be used with a database as an argument');
+    if ([databases, exclude, format].some((flag) => flag !== undefined)) {
+      throw usageError('--databases, --exclude and --format cannot be used with a database as an argument');
     }
     await queryOne(context, given, { database: first, sql: second, param });
   });
@@ -79,7 +81,7 @@ interface GivenSql {
 async function queryMany(
   context: CommandContext,
   given: Given<typeof queryOptions & typeof manyQueriesOptions>,
-  { sql, param, ...selection }: GivenSql & { readonly databases: string; readonly exclude: string | undefined },
+  { sql, param, ...selection }: GivenSql & Pick<ManyQueries, 'databases' | 'exclude' | 'format'>,
 ): Promise<void> {
   if (given.waitFor !== undefined) {
     throw usageError('--databases cannot be used with --wait-for');
@@ -88,7 +90,7 @@ async function queryMany(
     ...given,
     ...selection,
     statement: { sql, parameters: parseParameters(param), exactNumbers: true },
-    format: given.json ? 'json' : (given.format ?? 'table'),
+    format: given.json ? 'json' : selection.format,
     acks: given.acks === undefined ? undefined : parseAckLevel(given.acks),
   });
 }

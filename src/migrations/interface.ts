@@ -8,6 +8,7 @@ export {
   forEachDatabase,
   groupFailures,
   groupNotes,
+  NodeCircuitBreaker,
 } from './many-databases.ts';
 export { type Migration, type MigrationFolder, readMigrationFolder } from './migration-folder.ts';
 export { lastMigrationOf, planMigrations } from './migration-plan.ts';

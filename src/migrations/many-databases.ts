@@ -1,6 +1,6 @@
 /** What the commands for many databases share: bounded concurrency, and results that are grouped by their message. */
 import type { SelectedDatabase } from '../admin/interface.ts';
-import { asQuorateError, type ErrorCode } from '../errors/interface.ts';
+import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { mapConcurrently, Slots } from '../runtime/interface.ts';
 
 /** Databases that one command works on at the same time, on all nodes together. */
@@ -19,6 +19,40 @@ export async function forEachDatabase(
   };
   const byNode = Map.groupBy(databases, ({ node }) => node);
   await Promise.all([...byNode.values()].map((ofNode) => mapConcurrently(ofNode, concurrency, run)));
+}
+
+/** Databases of one node in a row that get no answer, after which its others are not tried. */
+const maxUnanswered = 8;
+
+/** Fails the databases of a lost node at once. Each would otherwise wait for a primary, which takes hours for thousands. */
+export class NodeCircuitBreaker {
+  readonly #unanswered = new Map<string, number>();
+
+  isOpen(node: string): boolean {
+    return node !== '' && (this.#unanswered.get(node) ?? 0) >= maxUnanswered;
+  }
+
+  /** @throws QuorateError UNAVAILABLE; what the action throws */
+  async run<Result>(node: string, action: () => Promise<Result>): Promise<Result> {
+    if (this.isOpen(node)) {
+      throw new QuorateError(
+        'UNAVAILABLE',
+        `not tried, because ${maxUnanswered} databases of the node ${node} have not answered`,
+        {
+          hint: 'See which nodes are missing with: quorate status',
+        },
+      );
+    }
+    let isAnswered = true;
+    try {
+      return await action();
+    } catch (error) {
+      isAnswered = !['UNAVAILABLE', 'COMMIT_IN_DOUBT'].includes(asQuorateError(error).code);
+      throw error;
+    } finally {
+      this.#unanswered.set(node, isAnswered ? 0 : (this.#unanswered.get(node) ?? 0) + 1);
+    }
+  }
 }
 
 /** Databases with the same warning. */
@@ -40,20 +74,20 @@ export function groupNotes(notes: Iterable<readonly [database: string, message: 
     .sort((a, b) => b.databases.length - a.databases.length);
 }
 
-/** Groups pairs of a database and its error; the most frequent first. The name of the database becomes `DATABASE` in their texts. */
+/** Groups pairs of a database and its error; the most frequent first. If an error names its database, a group has the text of its first one. */
 export function groupFailures(failures: Iterable<readonly [database: string, error: unknown]>): DatabaseFailures[] {
   const notes = [...failures].map(([database, thrown]) => {
     const { code, message, hint } = asQuorateError(thrown);
     // In an error of the SQL, the same word would be a table.
     const isAboutSql = code === 'SQL_ERROR' || code === 'CONSTRAINT_VIOLATION' || code === 'MIGRATION_CONFLICT';
     const name = new RegExp(`(?<![\\w-])${database}(?![\\w-])`, 'g');
-    const general = (text: string) => (isAboutSql ? text : text.replace(name, 'DATABASE'));
-    return { database, code, message: general(message), hint: hint && general(hint) };
+    return { database, code, message, hint, key: `${code} ${isAboutSql ? message : message.replace(name, '')}` };
   });
-  return [...Map.groupBy(notes, ({ code, message }) => `${code} ${message}`).values()]
+  return [...Map.groupBy(notes, ({ key }) => key).values()]
     .map((group) => {
-      const { code, message, hint } = group[0] as (typeof notes)[number];
-      return { code, message, hint, databases: group.map(({ database }) => database).sort() };
+      const sorted = group.toSorted((a, b) => (a.database < b.database ? -1 : 1));
+      const { code, message, hint } = sorted[0] as (typeof notes)[number];
+      return { code, message, hint, databases: sorted.map(({ database }) => database) };
     })
     .sort((a, b) => b.databases.length - a.databases.length);
 }

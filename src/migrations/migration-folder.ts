@@ -27,6 +27,8 @@ export interface MigrationFolder {
   readonly table: string;
   /** In the order in which they run. */
   readonly migrations: readonly Migration[];
+  /** SQL files that never run, because Drizzle's journal does not list them. */
+  readonly unlisted: readonly string[];
 }
 
 /** Drizzle sends the parts between these comments separately, so they need no semicolon. */
@@ -38,8 +40,13 @@ const downSection = /^--[ \t]*(?:migrate:down\b|\+goose down\b|\+migrate down\b|
 /** @throws QuorateError INVALID_ARGUMENT, IO_ERROR */
 export function readMigrationFolder(files: FileSystem, given: string | URL, table?: string): MigrationFolder {
   const folder = given instanceof URL ? fileURLToPath(given) : given;
-  if (!files.existsSync(folder)) {
-    throw new QuorateError('INVALID_ARGUMENT', `the folder of migrations does not exist: ${folder}`);
+  if (typeof folder !== 'string') {
+    throw new QuorateError('INVALID_ARGUMENT', 'the folder of migrations must be a path or a URL');
+  }
+  if (!files.existsSync(`${folder}/`)) {
+    throw new QuorateError('INVALID_ARGUMENT', `${folder} is no folder`, {
+      hint: 'Name the folder that has all migrations.',
+    });
   }
   const hasJournal = files.existsSync(path.join(folder, 'meta', '_journal.json'));
   const { tool, migrations } = hasJournal ? readJournal(files, folder) : readListing(files, folder);
@@ -48,7 +55,11 @@ export function readMigrationFolder(files: FileSystem, given: string | URL, tabl
       hint: 'Name the folder that Drizzle or Prisma writes, such as ./drizzle or ./prisma/migrations, or one with files like 001_init.sql.',
     });
   }
-  return { tool, hasJournal, table: table ?? historyTables[tool], migrations };
+  const listed = new Set(migrations.map(({ name }) => `${name}.sql`));
+  const unlisted = hasJournal
+    ? files.listSync(folder).filter((name) => /^[^.].*\.sql$/i.test(name) && !listed.has(name))
+    : [];
+  return { tool, hasJournal, table: table ?? historyTables[tool], migrations, unlisted };
 }
 
 type Content = Pick<MigrationFolder, 'tool' | 'migrations'>;

@@ -35,6 +35,7 @@ export function planMigrations(
     pending,
     warnings: [
       ...edited,
+      ...folder.unlisted.map((file) => `${file} does not run, because meta/_journal.json does not list it`),
       ...unknown.map(({ name }) => `the migration ${name} has run, but is not in the folder`),
       ...passed.map(({ name }) => `${name} has not run, and Drizzle skips it because a later migration has`),
     ],

@@ -158,8 +158,11 @@ export function isHistoryChanged({ code, message }: QuorateError): boolean {
   return code === 'SQL_ERROR' && message.includes(historyChanged);
 }
 
-/** The error of a transaction in words about its migration. */
-export function migrationError(name: string, cause: QuorateError): QuorateError {
+/** Characters of a failed statement that its error quotes. */
+const maxQuoted = 200;
+
+/** The error of a transaction in words about its migration. @param sql the statement that has failed, if that is known */
+export function migrationError(name: string, cause: QuorateError, sql: string | undefined): QuorateError {
   const details = { ...cause.details, migration: name };
   const reference = cause.message.split(brokenReference)[1];
   if (reference !== undefined) {
@@ -169,7 +172,7 @@ export function migrationError(name: string, cause: QuorateError): QuorateError 
     });
   }
   const hint = /already exists|duplicate column name/.test(cause.message)
-    ? 'If the database got its tables in another way, name the last migration that it has with --baseline.'
-    : cause.hint;
+    ? 'If the database has tables but no history, name the last migration that it has with --baseline.'
+    : (cause.hint ?? (sql && `The statement is: ${sql.replace(/\s+/g, ' ').slice(0, maxQuoted)}`));
   return new QuorateError(cause.code, `${name}: ${cause.message}`, { cause, details, hint });
 }

@@ -83,8 +83,11 @@ export async function readHistory(
 /** The state of one call of `Migrator.run` across its attempts. */
 interface Progress {
   readonly applied: string[];
+  readonly warnings: string[];
   /** The migration whose transaction was sent last, unless that has succeeded. */
   current: Migration | undefined;
+  /** The statements of that transaction. */
+  statements?: readonly string[];
   /** The error of an attempt that may have committed it. */
   doubt: QuorateError | undefined;
   /** Undefined until an attempt has failed, and again after each success. */
@@ -104,10 +107,13 @@ export class Migrator {
     this.folder = folder;
     this.#options = options;
     const { migrations } = folder;
-    this.#baseline = migrations.slice(0, migrations.findIndex(({ name }) => name === options.baseline) + 1);
+    this.#baseline = migrations.slice(
+      0,
+      migrations.findIndex(({ name }) => [name, `${name}.sql`].includes(options.baseline ?? '')) + 1,
+    );
     if (options.baseline !== undefined && this.#baseline.length === 0) {
       throw new QuorateError('INVALID_ARGUMENT', `the folder has no migration ${options.baseline}`, {
-        hint: `Use a name like that of its last one: ${migrations.at(-1)?.name}`,
+        hint: 'Use the name of the file or subfolder of the last migration that the databases already have.',
       });
     }
   }
@@ -116,7 +122,13 @@ export class Migrator {
   async run(database: MigrationTarget, around: Around = (_, apply) => apply()): Promise<MigrationResult> {
     const { clock, random, timers } = this.#runtime;
     const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
-    const progress: Progress = { applied: [], current: undefined, doubt: undefined, retryUntilMs: undefined };
+    const progress: Progress = {
+      applied: [],
+      warnings: [],
+      current: undefined,
+      doubt: undefined,
+      retryUntilMs: undefined,
+    };
     for (;;) {
       try {
         return await this.#attempt(database, progress, around);
@@ -139,7 +151,7 @@ export class Migrator {
 
   async #attempt(database: MigrationTarget, progress: Progress, around: Around): Promise<MigrationResult> {
     const { folder } = this;
-    const rows = await this.#historyWithBaseline(database);
+    const rows = await this.#historyWithBaseline(database, progress);
     const { pending, warnings } = planMigrations(folder, rows, this.#options);
     if (progress.current !== undefined && !pending.includes(progress.current)) {
       noteEnd(progress, { isOwn: progress.doubt !== undefined });
@@ -149,13 +161,14 @@ export class Migrator {
       progress.current = migration;
       const history = { rowCount: rows.length + index, sample: rows[0] };
       const statements = migrationTransaction(folder, migration, history, { needsHub });
+      progress.statements = statements;
       await around(migration, async () => void (await database.batch(statements)));
       noteEnd(progress, { isOwn: true });
     }
-    return { applied: [...new Set(progress.applied)], warnings };
+    return { applied: [...new Set(progress.applied)], warnings: [...progress.warnings, ...warnings] };
   }
 
-  async #historyWithBaseline(database: MigrationTarget): Promise<readonly HistoryRow[]> {
+  async #historyWithBaseline(database: MigrationTarget, { warnings }: Progress): Promise<readonly HistoryRow[]> {
     const { folder } = this;
     const rows = await readHistory(database, folder);
     if (rows.length > 0 || this.#baseline.length === 0) {
@@ -165,6 +178,9 @@ export class Migrator {
     const { objects } = await readSchemaState((sql) => database.all(sql), { [folder.tool]: folder.table });
     if (objects.size > 0) {
       await database.batch(baselineTransaction(folder, this.#baseline));
+      warnings.push(
+        `the migrations up to ${this.#baseline.at(-1)?.name} were recorded as the baseline, and did not run`,
+      );
     }
     return await readHistory(database, folder);
   }
@@ -184,7 +200,7 @@ function noteEnd(progress: Progress, { isOwn }: { readonly isOwn: boolean }): vo
 
 /** An error of the SQL ends all doubt: the check of the history came before it, and has shown that no earlier attempt committed. */
 function finalError(
-  { current, doubt }: Progress,
+  { current, doubt, statements = [] }: Progress,
   error: QuorateError,
   { isTransient }: { readonly isTransient: boolean },
 ): QuorateError {
@@ -203,5 +219,5 @@ function finalError(
       hint: 'Run the migration again, or on the primary.',
     });
   }
-  return migrationError(current.name, error);
+  return migrationError(current.name, error, statements[Number(error.details?.['statement'])]);
 }

@@ -15,6 +15,7 @@ import {
   forEachDatabase,
   groupFailures,
   groupNotes,
+  NodeCircuitBreaker,
 } from './many-databases.ts';
 import { readMigrationFolder } from './migration-folder.ts';
 import { type MigrateOptions, type MigrationResult, type MigrationTarget, Migrator, migrateRules } from './migrator.ts';
@@ -123,18 +124,22 @@ function selected(statuses: readonly DatabaseStatusJson[], patterns: Patterns): 
   return selectDatabases(statuses, databaseNameFilter(included, exclude));
 }
 
-/** @throws QuorateError DATABASE_NOT_FOUND if the patterns select no database, which is probably a typing error */
+/** @throws QuorateError DATABASE_NOT_FOUND if patterns select nothing, or a name without `*` is unknown: that is probably a typing error */
 export function requireSelection(statuses: readonly DatabaseStatusJson[], patterns: Patterns): SelectedDatabase[] {
-  for (const databases of patterns.templates === undefined
-    ? [patterns.databases]
-    : [patterns.databases, patterns.templates]) {
-    if (selected(statuses, { databases, exclude: patterns.exclude }).length === 0) {
-      throw new QuorateError('DATABASE_NOT_FOUND', `no database matches ${databases}`, {
-        hint: 'Put a pattern in quotes. To see the databases that you may read: quorate database list',
-      });
-    }
+  const { databases, templates, exclude } = patterns;
+  const selection = selected(statuses, patterns);
+  const lists = templates === undefined ? [databases] : [databases, templates];
+  const known = new Set(statuses.map(({ database }) => database));
+  const names = lists.flatMap((list) => list.split(',').map((name) => name.trim()));
+  const unmatched =
+    names.find((name) => !name.includes('*') && !known.has(name)) ??
+    lists.find((list) => selected(statuses, { databases: list, exclude }).length === 0);
+  if (unmatched !== undefined) {
+    throw new QuorateError('DATABASE_NOT_FOUND', `no database matches ${unmatched}`, {
+      hint: 'Put a pattern in quotes. To see the databases that you may read: quorate database list',
+    });
   }
-  return selected(statuses, patterns);
+  return selection;
 }
 
 /** The databases that get their schema from no other one. @throws QuorateError WRONG_ROLE if there are none */
@@ -159,6 +164,7 @@ class Rollout {
   readonly #options: RolloutOptions;
   readonly #limits: OptionValues<typeof rolloutOptions>;
   readonly #outcomes = new Map<string, Outcome>();
+  readonly #breaker = new NodeCircuitBreaker();
   readonly #stop = new AbortController();
   readonly #signal: AbortSignal;
   /** The selection of the last list. */
@@ -207,15 +213,17 @@ class Rollout {
     }
   }
 
-  async #migrate({ name, id }: SelectedDatabase): Promise<void> {
+  async #migrate({ name, id, node }: SelectedDatabase): Promise<void> {
     try {
-      const result = await this.#source.use(name, (database) => this.#migrator.run(database));
+      const result = await this.#breaker.run(node, () =>
+        this.#source.use(name, (database) => this.#migrator.run(database)),
+      );
       this.#outcomes.set(name, { id, result });
     } catch (thrown) {
       const error = asQuorateError(thrown);
       this.#outcomes.set(name, { id, error });
       this.#failed += 1;
-      if (['UNAVAILABLE', 'COMMIT_IN_DOUBT', 'UNAUTHENTICATED'].includes(error.code)) {
+      if (['UNAVAILABLE', 'COMMIT_IN_DOUBT', 'UNAUTHENTICATED'].includes(error.code) && !this.#breaker.isOpen(node)) {
         // If the server is gone, each further database would wait for it in vain.
         await this.#listOrStop();
       }

@@ -1,6 +1,6 @@
 import { test } from 'node:test';
 import { migrateDatabases } from '../../src/client/interface.ts';
-import { addFiles, createUsers, folderWith, requireNames } from '../migrations/folders.ts';
+import { addFiles, createUsers, folderWith, requireNames } from '../schema-migrations/folders.ts';
 import { adminPassword, ServerFixture } from '../server-process.ts';
 import { assertAccessible, skip, TestBrowser } from './browser.ts';
 

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { connect, migrate as migrateFolder } from 'quorate/client';
 import { command } from '../failover/group-fixture.ts';
 import { TcpProxy } from '../faults/tcp-proxy.ts';
-import { addFiles, folderWith } from '../migrations/folders.ts';
+import { addFiles, folderWith } from '../schema-migrations/folders.ts';
 import { adminPassword, ServerFixture, type TestScope } from '../server-process.ts';
 import { until } from '../until.ts';
 

@@ -41,6 +41,7 @@ interface Trial {
   readonly database: string;
   readonly sizeBytes: number;
   readonly migrations: TriedMigration[];
+  warnings?: readonly string[];
   error?: SerializedError;
 }
 
@@ -168,7 +169,7 @@ async function tryMigrations(
       await copy.batch(statements);
     },
   };
-  await migrator.run(likeServer, async ({ name, statements }, apply) => {
+  const { warnings } = await migrator.run(likeServer, async ({ name, statements }, apply) => {
     const startMs = clock.monotonicMs();
     await apply();
     const durationMs = Math.round(clock.monotonicMs() - startMs);
@@ -176,6 +177,7 @@ async function tryMigrations(
     trial.migrations.push({ name, durationMs, losses: lossesOf(before, after, statements) });
     before = after;
   });
+  trial.warnings = warnings;
 }
 
 function lossText({ table, column, count, isEmptied }: Loss): string {
@@ -186,11 +188,15 @@ function lossText({ table, column, count, isEmptied }: Loss): string {
   return isEmptied ? `${values} of ${table}.${column}` : `the column ${table}.${column} with ${values}`;
 }
 
-function trialText({ database, sizeBytes, migrations, error }: Trial, maxTransactionBytes: number): string {
+function trialText(
+  { database, sizeBytes, migrations, warnings = [], error }: Trial,
+  maxTransactionBytes: number,
+): string {
   const lines = migrations.flatMap(({ name, durationMs, losses }) => [
     `  ${name}: ${durationMs} ms`,
     ...losses.map((loss) => `    loses ${lossText(loss)}`),
   ]);
+  lines.push(...warnings.map((warning) => `  warning: ${warning}`));
   if (error?.code === 'TRANSACTION_TOO_LARGE') {
     const limit = formatBytes(maxTransactionBytes);
     lines.push(

@@ -7,6 +7,7 @@ import {
   groupNotes,
   lastMigrationOf,
   type MigrationFolder,
+  NodeCircuitBreaker,
   planMigrations,
   type RolloutOptions,
   readMigrationFolder,
@@ -38,10 +39,13 @@ export async function showStatus(
   const outdated: string[] = [];
   const notes: [string, string][] = [];
   const errors: [string, unknown][] = [];
-  await forEachDatabase(databases, request, async ({ name }) => {
+  const breaker = new NodeCircuitBreaker();
+  await forEachDatabase(databases, request, async ({ name, node }) => {
     try {
       const tables = { [folder.tool]: folder.table };
-      const state = await source.use(name, (database) => readSchemaState((sql) => database.all(sql), tables));
+      const state = await breaker.run(node, () =>
+        source.use(name, (database) => readSchemaState((sql) => database.all(sql), tables)),
+      );
       const rows = state.history?.rows ?? [];
       survey.add(name, lastMigrationOf(folder, rows), state);
       const { pending, warnings } = planMigrations(folder, rows, options);

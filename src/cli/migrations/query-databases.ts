@@ -1,10 +1,16 @@
 /** `quorate query --databases`: runs one statement on each database, and prints the rows with the name of their database. */
-import { randomUUID } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import type { SelectedDatabase } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { TableWriter } from '../../formats/interface.ts';
 import type { ExecuteOptions, NodeClient, QueryResult } from '../../grpc-client/interface.ts';
-import { type DatabaseFailures, forEachDatabase, groupFailures, requireSelection } from '../../migrations/interface.ts';
+import {
+  type DatabaseFailures,
+  forEachDatabase,
+  groupFailures,
+  NodeCircuitBreaker,
+  requireSelection,
+} from '../../migrations/interface.ts';
 import { readStatements, type SqlValue, type Statement } from '../../sqlite/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { type Streams, toJson } from '../terminal/output.ts';
@@ -35,17 +41,22 @@ export async function queryDatabases({ streams }: CommandContext, request: ManyQ
     const names = databasesText(databases.map(({ name }) => name));
     await confirmByName(`This writes to ${countText(databases.length)}: ${names}.`, request.databases, 'pattern');
   }
-  const key = request.key ?? (isWrite ? randomUUID() : undefined);
+  const runKey = request.key ?? randomUUID();
+  const hint = `To repeat the write only where it has not taken effect, add within 24 hours: --key ${runKey}`;
+  // The command may be killed before its end.
+  streams.err(isWrite && request.format !== 'json' ? `${hint}\n` : '');
+  const key = isWrite ? statementKey(runKey, statement) : undefined;
+  const breaker = new NodeCircuitBreaker();
   using stop = stopSignal();
   const output = new RowOutput(streams, request.format);
   const errors: [string, unknown][] = [];
   for (const part of partsOf(databases, concurrency)) {
     const results = new Map<string, QueryResult | undefined>();
-    await forEachDatabase(part, request, async ({ name }) => {
+    await forEachDatabase(part, request, async ({ name, node }) => {
       try {
         refuseIfStopped(stop.signal);
         const options = { acks, key, timeoutMs, signal: isWrite ? undefined : stop.signal };
-        results.set(name, (await client.execute(name, [statement], options)).results[0]);
+        results.set(name, (await breaker.run(node, () => client.execute(name, [statement], options))).results[0]);
       } catch (error) {
         errors.push([name, error]);
       }
@@ -59,8 +70,14 @@ export async function queryDatabases({ streams }: CommandContext, request: ManyQ
   const failures = groupFailures(errors);
   output.end(failures, databases.length);
   streams.err(request.format === 'json' ? '' : failuresText(failures));
-  const hint = `To repeat the write only where it has not taken effect, add within 24 hours: --key ${key}`;
   requireNoFailures(failures, databases.length, isWrite ? hint : undefined);
+}
+
+/** A corrected statement with the same key is another write, which must not be skipped. */
+function statementKey(runKey: string, { sql, parameters }: Statement): string {
+  return createHash('sha256')
+    .update(toJson([runKey, sql, parameters]))
+    .digest('base64url');
 }
 
 /** @throws QuorateError INVALID_ARGUMENT unless it is one statement */
@@ -100,6 +117,8 @@ class RowOutput {
   #writer: TableWriter | undefined;
   #tableRows: (readonly SqlValue[])[] = [];
   #hasPrintedTable = false;
+  /** Databases in which a write had run before, with the same key. */
+  #repeated = 0;
 
   constructor(streams: Streams, format: ManyQueries['format']) {
     this.#streams = streams;
@@ -109,6 +128,7 @@ class RowOutput {
   /** Returns an error if the result does not fit the others. @param result undefined for a write that has run before */
   add(database: string, result: QueryResult | undefined): QuorateError | undefined {
     if (result === undefined) {
+      this.#repeated += 1;
       return undefined;
     }
     const hasRows = result.columns.length > 0;
@@ -159,12 +179,15 @@ class RowOutput {
     const complete = failures.length === 0;
     this.#columns ??= this.#begin(['database']);
     if (this.#format === 'json') {
-      out(`],${toJson({ complete, databases, failures }).slice(1)}\n`);
+      out(`],${toJson({ complete, databases, repeated: this.#repeated, failures }).slice(1)}\n`);
       return;
     }
     if (this.#format === 'table' && (this.#tableRows.length > 0 || !this.#hasPrintedTable)) {
       this.#printTable();
     }
+    this.#streams.err(
+      this.#repeated > 0 ? `skipped ${countText(this.#repeated)} in which this write had run with this key\n` : '',
+    );
     out(complete ? '' : `# INCOMPLETE: ${countFailed(failures)} of ${countText(databases)} failed\n`);
   }
 }

@@ -23,7 +23,7 @@ export function printable(text: string): string {
 export function failuresText(failures: readonly DatabaseFailures[]): string {
   return failures
     .map(({ code, message, hint, databases }) => {
-      const remedy = hint ? `  hint: ${hint}\n` : '';
+      const remedy = hint ? `  hint: ${printable(hint)}\n` : '';
       return `failed in ${countText(databases.length)}: ${printable(message)} (${code})\n  ${databasesText(databases)}\n${remedy}`;
     })
     .join('');

@@ -183,7 +183,10 @@ test('a baseline begins the history of a database that has tables, and not that 
   const existing = await newDatabase();
   await existing.exec(createUsers);
   await assert.rejects(migrate(existing, folder), { message: /already exists/, hint: /baseline/ });
-  assert.deepEqual((await migrate(existing, folder, { baseline: '1_users' })).applied, ['2_names']);
+  assert.deepEqual(await migrate(existing, folder, { baseline: '1_users.sql' }), {
+    applied: ['2_names'],
+    warnings: ['the migrations up to 1_users were recorded as the baseline, and did not run'],
+  });
   assert.deepEqual((await migrate(await newDatabase(), folder, { baseline: '1_users' })).applied, [
     '1_users',
     '2_names',
@@ -198,7 +201,7 @@ test('the histories of the tools keep their meaning: Drizzle skips older migrati
     '2.sql': 'CREATE TABLE b (n)',
   });
   const database = await newDatabase();
-  await migrate(database, drizzle);
+  assert.match((await migrate(database, drizzle)).warnings.join(), /^1\.sql does not run/);
   const { applied, warnings } = await migrate(database, addFiles(drizzle, { 'meta/_journal.json': journal('1', '2') }));
   assert.deepEqual(applied, []);
   assert.match(warnings.join(), /^1 has not run, and Drizzle skips it/);
@@ -274,5 +277,35 @@ test('a run over many databases', async (t) => {
 
   await t.test('fails for a pattern that matches nothing', async () => {
     await assert.rejects(node.migrateDatabases(folder, { databases: 'tenants-*' }), { code: 'DATABASE_NOT_FOUND' });
+    await assert.rejects(node.migrateDatabases(folder, { databases: 'tenant-b,tenant-x' }), {
+      message: /matches tenant-x$/,
+    });
   });
+});
+
+test('the databases of a node that does not answer are given up after a few, and the others are migrated', async (t) => {
+  const database = await newDatabase();
+  const lost = Array.from({ length: 100 }, (_, index) => ({ database: `lost-${index}`, nodes: { primary: 'two' } }));
+  let tried = 0;
+  const source = {
+    list: async () => [...lost, { database: 'alive', nodes: { primary: 'one' } }] as never,
+    async use<Result>(name: string, action: (one: typeof database) => Promise<Result>) {
+      tried += 1;
+      return name === 'alive'
+        ? await action(database)
+        : Promise.reject(new QuorateError('UNAVAILABLE', `${name} has no primary`));
+    },
+  };
+  const folder = folderWith(t, { '1.sql': createUsers });
+  const options = { databases: '*', canaries: 0, concurrency: 1 };
+  await assert.rejects(
+    migrateDatabases({ source, runtime: createNodeRuntime() }, folder, options),
+    ({ report }: IncompleteMigrationError) => {
+      assert.deepEqual(
+        [report.migrated, report.failures.map(({ databases }) => databases.length), tried],
+        [1, [92, 8], 9],
+      );
+      return true;
+    },
+  );
 });

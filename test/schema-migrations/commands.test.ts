@@ -91,7 +91,7 @@ test('the commands for many databases', async (t) => {
     const failed = await migrateWith();
     assert.match(
       failed.stdout,
-      /failed in 1 database: 2_names: NOT NULL.*\n {2}tenant-e\n4 migrated, 0 already up to date, 1 failed/,
+      /failed in 1 database: 2_names: NOT NULL.*\n {2}tenant-e\n {2}hint: .*\n4 migrated, 0 already up to date, 1 failed/,
     );
     assert.equal(failed.exitCode, 22);
     await server.execute('tenant-b', 'CREATE INDEX by_hand ON users (name)');
@@ -117,6 +117,7 @@ test('the commands for many databases', async (t) => {
         rows: [{ _database: 'tenant-e', database: 2 }],
         complete: true,
         databases: 5,
+        repeated: 0,
         failures: [],
       },
     );
@@ -146,6 +147,9 @@ test('the commands for many databases', async (t) => {
     await server.execute('tenant-e', 'DELETE FROM users WHERE id = 2');
     const repeated = await query(sql, '--param=:name=bob', '--yes', '--format=csv', '--key', key);
     assert.deepEqual([repeated.stdout, repeated.exitCode], ['database,changes\ntenant-e,1\n', 0]);
+    assert.match(repeated.stderr, /skipped 4 databases/);
+    const corrected = await query("UPDATE users SET name = 'bobby' WHERE id = 2", '--yes', '--json', '--key', key);
+    assert.equal(JSON.parse(corrected.stdout).rows.length, 5);
   });
 
   const login = { nodes: [server.httpUrl], user: 'admin', password: adminPassword };
