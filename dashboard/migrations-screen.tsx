@@ -129,10 +129,8 @@ function Names({ databases }: { readonly databases: readonly string[] }) {
 
 async function readSurvey(patterns: string, onProgress: (text: string) => void, signal: AbortSignal): Promise<Survey> {
   const isSelected = databaseNameFilter(patterns, undefined);
-  const databases = selectDatabases(
-    (await call('admin/status', { everywhere: true }, { signal })).databases,
-    isSelected,
-  );
+  const status = await call('admin/status', { everywhere: true }, { signal });
+  const databases = selectDatabases(status.databases, isSelected).filter(({ isPartial }) => !isPartial);
   const survey = new SchemaSurvey();
   const failures = new Map<string, string[]>();
   const waiting = databases.values();

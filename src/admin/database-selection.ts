@@ -11,6 +11,8 @@ export interface SelectedDatabase {
   readonly sizeBytes: number | undefined;
   /** Why its schema cannot be changed here; undefined if it can. */
   readonly follows: string | undefined;
+  /** Whether it has only chosen rows of other databases, and so neither their schema nor their history. */
+  readonly isPartial: boolean;
 }
 
 /** The databases of a status that a filter selects, without `systemdb`, which accepts no SQL. */
@@ -26,6 +28,7 @@ export function selectDatabases(
       node: status.nodes?.primary ?? '',
       sizeBytes: status.storage?.databaseSizeBytes,
       follows: sourceOfSchema(status),
+      isPartial: status.publication !== undefined,
     }));
 }
 

@@ -95,7 +95,10 @@ test('the commands for many databases', async (t) => {
     );
     assert.equal(failed.exitCode, 22);
     await server.execute('tenant-b', 'CREATE INDEX by_hand ON users (name)');
+    const tables = [{ name: 'users', columns: [] }];
+    await client.publications.create({ database: 'tenant-part', source: 'tenant-a', tables });
     const { stdout, exitCode } = await migrateWith('--status');
+    await client.deleteDatabase('tenant-part');
     assert.match(stdout, /2_names +4 +tenant-a, tenant-b, tenant-c, tenant-d\n1_users +1 +tenant-e\n/);
     assert.match(
       stdout,

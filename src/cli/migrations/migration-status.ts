@@ -33,7 +33,7 @@ export async function showStatus(
 ): Promise<void> {
   const folder = readMigrationFolder(context.runtime.files, request.folder, options.table);
   const source = serverDatabases(request.client);
-  const databases = requireSelection(await source.list(), options);
+  const databases = requireSelection(await source.list(), options).filter(({ isPartial }) => !isPartial);
   const survey = new SchemaSurvey();
   const current: string[] = [];
   const outdated: string[] = [];
