@@ -65,7 +65,9 @@ export function etcdFlagsOf(options: ManagedEtcdOptions, begin: NonNullable<Memb
     'initial-cluster': isJoining ? begin.initialCluster : `${name}=${peerUrl}`,
     'initial-cluster-state': isJoining ? 'existing' : 'new',
     ...(begin !== undefined && 'token' in begin && { 'initial-cluster-token': begin.token }),
-    'quota-backend-bytes': quotaBytes,
+    // A joining member may replay the writes that have filled the others. With their quota, it would raise the alarm again, each time that it
+    // is replaced, because etcd cannot defragment a learner.
+    'quota-backend-bytes': isJoining ? 2 * quotaBytes : quotaBytes,
     // Quorate needs old revisions only briefly, to resume a watch or a paged read.
     'auto-compaction-mode': 'periodic',
     'auto-compaction-retention': '5m',
