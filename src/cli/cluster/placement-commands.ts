@@ -84,7 +84,8 @@ function parseCopies(text: string | undefined, resetWord: string): number | unde
   return Number(text);
 }
 
-function parseZones(text: string | undefined): ZoneList | undefined {
+/** Parses `--zones`; `any` is an empty list. @throws QuorateError INVALID_ARGUMENT */
+export function parseZones(text: string | undefined): ZoneList | undefined {
   const names = text === 'any' ? [] : text?.split(',').map((name) => name.trim());
   if (names?.includes('')) {
     throw new QuorateError('INVALID_ARGUMENT', `--zones: a name is missing in ${JSON.stringify(text)}`, {

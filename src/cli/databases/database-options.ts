@@ -18,6 +18,7 @@ import type {
   UpdateDatabaseRequest,
 } from '../../proto/interface.ts';
 import { clientOptions } from '../client-options.ts';
+import { parseZones } from '../cluster/placement-commands.ts';
 
 const roleOptions = defineOptions('Role', {
   role: option.choice(
@@ -61,13 +62,7 @@ export function givenPlacement({
   copies,
   zones,
 }: OptionValues<typeof newPlacementOptions>): DatabasePlacement | undefined {
-  const names = zones === 'any' ? [] : zones?.split(',').map((name) => name.trim());
-  if (names?.includes('')) {
-    throw new QuorateError('INVALID_ARGUMENT', `--zones: a name is missing in ${JSON.stringify(zones)}`, {
-      hint: 'Separate the zones with commas.',
-    });
-  }
-  return copies === undefined && names === undefined ? undefined : { database: '', copies, zones: names && { names } };
+  return copies === undefined && zones === undefined ? undefined : { database: '', copies, zones: parseZones(zones) };
 }
 
 type Parsed = ParsedOptions<typeof databaseOptions>;

@@ -25,10 +25,11 @@ import { ScratchFolder } from '../../runtime/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { receiveFile } from '../databases/database-commands.ts';
 import { writeProblems } from '../terminal/output.ts';
+import { printable } from '../terminal/sql-values.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { countContent, type Loss, lossesOf } from './lost-data.ts';
 import type { FolderRequest } from './migration-status.ts';
-import { countText, failuresText, printable, requireNoFailures } from './report-text.ts';
+import { countText, failuresText, requireNoFailures } from './report-text.ts';
 import { serverDatabases } from './server-databases.ts';
 
 interface TriedMigration {

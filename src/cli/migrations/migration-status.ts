@@ -14,8 +14,9 @@ import {
   requireSelection,
 } from '../../migrations/interface.ts';
 import type { CommandContext } from '../command-context.ts';
+import { printable } from '../terminal/sql-values.ts';
 import { renderTable } from '../terminal/text-table.ts';
-import { countText, databasesText, failuresText, notesText, printable, requireNoFailures } from './report-text.ts';
+import { countText, databasesText, failuresText, notesText, requireNoFailures } from './report-text.ts';
 import { serverDatabases } from './server-databases.ts';
 
 export interface FolderRequest {

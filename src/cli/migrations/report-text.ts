@@ -1,7 +1,7 @@
 /** The texts with which commands for many databases end. */
 import { QuorateError } from '../../errors/interface.ts';
 import type { DatabaseFailures, DatabaseNotes, RolloutReport } from '../../migrations/interface.ts';
-import { sqlCell } from '../terminal/sql-values.ts';
+import { printable } from '../terminal/sql-values.ts';
 
 /** Names in one line of a text; `--json` has all. */
 const maxNames = 10;
@@ -13,11 +13,6 @@ export function countText(count: number, noun = 'database'): string {
 export function databasesText(names: readonly string[]): string {
   const more = names.length > maxNames ? ` and ${names.length - maxNames} more` : '';
   return names.slice(0, maxNames).join(', ') + more;
-}
-
-/** Messages can quote the data of users, which must not control the terminal. */
-export function printable(text: string): string {
-  return sqlCell(text).text;
 }
 
 export function failuresText(failures: readonly DatabaseFailures[]): string {

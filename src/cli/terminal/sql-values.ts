@@ -79,7 +79,7 @@ export function valuesTable(heading: readonly string[], rows: readonly (readonly
 }
 
 /** Escapes control characters, which could move the cursor of a terminal. */
-function printable(text: string): string {
+export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (character) => escapes.get(character) ?? hexEscape(character));
 }
 
