@@ -303,6 +303,22 @@ export class Database implements AsyncDisposable {
     this.verifications.rejectWaitsIfFailed();
   }
 
+  /**
+   * Records how this replica differs from its upstream; undefined if it does not. A comparison can end after the replica has stopped, and
+   * says nothing about an unfinished repair, so it replaces neither of these reports.
+   */
+  recordComparison(difference: string | undefined): void {
+    const hasStopped = this.#failure !== undefined && isUnappliableRecord(this.#failure);
+    if (hasStopped || this.differences.hasUnfinishedRepair) {
+      return;
+    }
+    if (difference !== undefined) {
+      this.differences.setOwnReport(difference);
+    } else if (this.#failure === undefined) {
+      this.differences.clearOwnReport();
+    }
+  }
+
   #checkLogStart(): void {
     const first = this.#positions.get('logFirst');
     if (first !== this.#firstTxId) {

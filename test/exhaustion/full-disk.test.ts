@@ -223,6 +223,14 @@ test('members and hubs on full disks lose nothing, say what is full, and go on w
   await shown(hub, many + 1);
   await shown(before, many + 1);
 
+  // A writer looks at the free space twice a second. A disk that fills completely in between leaves a logged write in doubt.
+  disk.fill(2 * 1024 * 1024);
+  await untilState('the member notices the lack of space', () =>
+    before.execute('shop', 'UPDATE item SET text = randomblob(8) WHERE id = 1').then(
+      () => false,
+      (error) => error.code === 'DISK_FULL',
+    ),
+  );
   disk.fill();
   await hub.execute('shop', insert);
   await assert.rejects(before.execute('shop', insert), { code: 'DISK_FULL' });

@@ -427,12 +427,8 @@ export class DatabaseFollower {
       databaseBytes: () => database.source.databaseBytes(),
       intervalMs: () => scrubIntervalMs * Math.max(1, scrubbers.size / scrubsPerInterval),
       bytesPerSecond,
-      onDifference: (message) => database.differences.setOwnReport(message),
-      onEqual: () => {
-        if (database.failure() === undefined && !database.differences.hasUnfinishedRepair) {
-          database.differences.clearOwnReport();
-        }
-      },
+      onDifference: (message) => database.recordComparison(message),
+      onEqual: () => database.recordComparison(undefined),
       isDifferenceOpen: () => database.differences.ownReport !== undefined,
     });
     scrubbers.add(scrubber);
