@@ -26,6 +26,7 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   cluster: () => import('./cluster.ts'),
   placement: () => import('./placement.ts'),
   migrate: () => import('./migrate.ts'),
+  bucket: () => import('./bucket.ts'),
   sync: () => import('./sync.ts'),
 };
 
@@ -34,7 +35,7 @@ NAME is one of: ${Object.keys(benchmarks).join(', ')}
   --rounds N   how often each contestant runs
   --seconds N  how long it runs each time
   --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000)
-  --databases N of \`tenants\` (default: 10000), \`cluster\` and \`migrate\` (default: 5000), and \`placement\` (default: 60)
+  --databases N of \`tenants\` (default: 10000), \`cluster\` and \`migrate\` (default: 5000), \`bucket\` (1000) and \`placement\` (60)
   --open N     databases that \`cluster\` keeps open (default: a tenth)
   --phases A,B of \`cluster\`: create (always runs), rest, writes, failover-all, failover-requested, recovery
   --keep DIR   use this new folder for the data and logs, and keep it

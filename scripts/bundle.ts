@@ -127,6 +127,8 @@ const cheapPasswordHashes: Plugin = {
 export const forTests: BuildOptions = {
   ...shorter,
   packages: 'bundle',
+  // A bundled package in CommonJS has no named exports when it is imported on demand.
+  external: ['@aws-sdk/client-s3'],
   plugins: [cheapPasswordHashes],
   // Bundled packages in CommonJS call `require`, which ES modules lack.
   banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },

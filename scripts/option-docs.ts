@@ -1,5 +1,6 @@
 import {
   backupOptions,
+  bucketOptions,
   clusterOptions,
   coordinatorOptions,
   databaseLimitOptions,
@@ -90,6 +91,11 @@ const groups: readonly { readonly title: string; readonly text: string; readonly
     title: 'Coordinator',
     text: 'Options of `quorate server` ([coordinators](coordinators.md)).',
     options: coordinatorOptions,
+  },
+  {
+    title: 'Bucket as coordinator',
+    text: 'Options of `quorate server` ([one or two machines and a bucket](bucket.md)).',
+    options: bucketOptions,
   },
   {
     title: 'Tracing',

@@ -1,4 +1,5 @@
 import {
+  bucketOptions,
   clusterOptions,
   coordinatorOptions,
   databaseLimitOptions,
@@ -23,6 +24,6 @@ export const nodeDefaults = {
 
 /** Settings of a cluster, for its nodes; the secret is missing. */
 export const clusterDefaults = {
-  ...parseOptions({ ...clusterOptions, ...coordinatorOptions }, { files }).values,
+  ...parseOptions({ ...clusterOptions, ...coordinatorOptions, ...bucketOptions }, { files }).values,
   allowPlainText: false,
 } as const;

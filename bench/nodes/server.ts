@@ -60,10 +60,14 @@ export class BenchServer implements AsyncDisposable {
     return this.#child.pid ?? 0;
   }
 
+  async untilExit(): Promise<void> {
+    await exitOf(this.#child);
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     this.client[Symbol.dispose]();
     this.#child.kill('SIGTERM');
-    await exitOf(this.#child);
+    await this.untilExit();
   }
 }
 

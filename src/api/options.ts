@@ -38,9 +38,11 @@ const ackLevel: OptionRule = {
   accepts: (value) => {
     const { kind, acks } = isObject(value) ? value : {};
     const isCounted = kind === 'sync' || kind === 'applied';
-    return isCounted ? Number.isSafeInteger(acks) && Number(acks) > 0 : kind === 'async' || kind === 'quorum';
+    return isCounted
+      ? Number.isSafeInteger(acks) && Number(acks) > 0
+      : kind === 'async' || kind === 'quorum' || kind === 'bucket';
   },
-  hint: "Use { kind: 'async' }, { kind: 'quorum' }, { kind: 'sync', acks: 1 } or { kind: 'applied', acks: 1 }, with any number of replicas.",
+  hint: "Use { kind: 'async' }, { kind: 'quorum' }, { kind: 'bucket' }, { kind: 'sync', acks: 1 } or { kind: 'applied', acks: 1 }, with any number of replicas.",
 };
 
 export const consistencyLevel: OptionRule = {

@@ -46,6 +46,8 @@ export type AckLevel =
   | { readonly kind: 'sync'; readonly acks: number }
   /** A majority of the primary and the named replicas has it on disk. */
   | { readonly kind: 'quorum' }
+  /** The bucket has it, so that it survives the loss of the machine. Needs the coordinator `bucket`. */
+  | { readonly kind: 'bucket' }
   /** `acks` replicas have it on disk and have applied it. */
   | { readonly kind: 'applied'; readonly acks: number };
 

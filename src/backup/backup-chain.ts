@@ -24,6 +24,9 @@ const maxRecentLogs = 64;
 const maxRecentBytes = 64 * 1024 * 1024;
 const manifestLogsPerUpload = 16;
 
+/** Number of former primaries whose next upload stays taken. */
+const maxFences = 20;
+
 /**
  * The content of a backup: the newest manifest and the uploads after it. All nodes that write to the backup number their objects
  * in one sequence and never overwrite one. So each of them notices what the others have written.
@@ -34,8 +37,9 @@ export class BackupChain implements BackupContent {
   #generation: number;
   #recent: StoredLog[];
 
-  static async load(folder: BackupFolder): Promise<BackupChain> {
-    return new BackupChain(folder, await newestContent(folder));
+  /** @param known spares the requests */
+  static async load(folder: BackupFolder, known?: NewestContent): Promise<BackupChain> {
+    return new BackupChain(folder, known ?? (await newestContent(folder)));
   }
 
   private constructor(folder: BackupFolder, { manifest, generation, recent }: NewestContent) {
@@ -78,10 +82,10 @@ export class BackupChain implements BackupContent {
    * Uploads records as the next object. If another upload has its number, that one becomes part of the chain.
    * @returns whether the records were uploaded
    */
-  async append(section: LogSection, followsGap: boolean): Promise<boolean> {
+  async append(section: LogSection, followsGap: boolean, signal?: AbortSignal): Promise<boolean> {
     const seq = this.lastSeq + 1;
     const key = logKey(this.#folder.path, seq);
-    const created = await this.#folder.createLog(key, [{ ...section, seq, followsGap }]);
+    const created = await this.#folder.createLog(key, [{ ...section, seq, followsGap }], signal);
     this.#recent.push(created ?? (await this.#folder.readLog(key)).log);
     return created !== undefined;
   }
@@ -108,6 +112,7 @@ export class BackupChain implements BackupContent {
       serverId: serverId ?? this.#manifest?.serverId,
       hasBaseline:
         (generation === 1 && isLogAudited) || this.#manifest?.hasBaseline === true || snapshots.some(isBaseline),
+      ...((renewal.keepsFences || this.#manifest?.fences !== undefined) && { fences: this.#fences }),
     };
     if (!(await this.#folder.createManifest(manifest))) {
       return false;
@@ -116,6 +121,12 @@ export class BackupChain implements BackupContent {
     this.#generation = generation;
     this.#recent = this.#recent.filter(({ firstSeq }) => firstSeq > throughSeq);
     return true;
+  }
+
+  /** Numbers of the latest uploads in which a term begins. */
+  get #fences(): readonly number[] {
+    const recent = this.#recent.filter(({ runs }) => runs.some(({ after, end }) => end.term > after.term));
+    return [...(this.#manifest?.fences ?? []), ...recent.map(({ firstSeq }) => firstSeq)].slice(-maxFences);
   }
 }
 
@@ -129,6 +140,8 @@ interface Renewal {
   /** See `BackupUploaderOptions`. */
   readonly serverId?: string | undefined;
   readonly isLogAudited?: boolean | undefined;
+  /** Whether the backup begins to keep fences, see `Manifest`. Default: only if it does already. */
+  readonly keepsFences?: boolean | undefined;
 }
 
 /** Maximum size of the records in a merged object. */

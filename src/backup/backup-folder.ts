@@ -63,8 +63,9 @@ export class BackupFolder {
   async create(
     key: string,
     { header, body }: ObjectContent,
+    signal = this.#options.signal,
   ): Promise<{ readonly isNew: boolean; readonly sizeBytes: number }> {
-    const { store, seal: options, sealer = { seal }, signal } = this.#options;
+    const { store, seal: options, sealer = { seal } } = this.#options;
     const object = await sealer.seal(key, header, body, options);
     return { isNew: await store.create(key, object, signal), sizeBytes: object.length };
   }
@@ -98,8 +99,8 @@ export class BackupFolder {
   }
 
   /** Undefined if the key exists with other content. */
-  async createLog(key: string, runs: readonly RecordedRun[]): Promise<StoredLog | undefined> {
-    const { isNew, sizeBytes } = await this.create(key, encodeRuns(runs));
+  async createLog(key: string, runs: readonly RecordedRun[], signal?: AbortSignal): Promise<StoredLog | undefined> {
+    const { isNew, sizeBytes } = await this.create(key, encodeRuns(runs), signal);
     return isNew ? storedLog(key, sizeBytes, runs) : undefined;
   }
 
@@ -196,7 +197,7 @@ async function recentLogs(folder: BackupFolder, afterSeq: number, damaged: Damag
     const found = await unlessDamaged(key, () => folder.readLog(key), damaged);
     return found?.log ?? storedLog(key, 0, []);
   };
-  return await Array.fromAsync(readAhead(objects, read));
+  return await Array.fromAsync(readAhead(objects, read, maxRecentReads));
 }
 
 /** Undefined if the object is damaged, and was not only changed on its way. */
@@ -235,11 +236,11 @@ export async function deleteUnused(folder: BackupFolder, manifest: Manifest): Pr
 }
 
 /** `path`: kind, name and part. */
-function isOutdated(path: string, { generation, throughSeq, snapshots }: Manifest): boolean {
+function isOutdated(path: string, { generation, throughSeq, snapshots, fences = [] }: Manifest): boolean {
   const [kind, name = '', part = ''] = path.split('/');
   switch (kind) {
     case 'log':
-      return numberOf(name) <= throughSeq;
+      return numberOf(name) <= throughSeq && !fences.includes(numberOf(name));
     case 'merged':
       return numberOf(name) <= generation;
     case 'manifest':
@@ -268,6 +269,9 @@ export function snapshotNumber(id: string | undefined): number {
 const maxReads = 8;
 const maxReadAheadBytes = 64 * 1024 * 1024;
 
+/** The uploads after a manifest are small together, and a new primary waits for all of them. */
+const maxRecentReads = 32;
+
 interface Sized {
   /** Size in memory, without compression. */
   readonly sizeBytes: number;
@@ -277,11 +281,12 @@ interface Sized {
 export async function* readAhead<Item extends Sized, Result>(
   items: Iterable<Item>,
   read: (item: Item) => Promise<Result>,
+  limit = maxReads,
 ): AsyncGenerator<Result, void, undefined> {
   const running: { readonly sizeBytes: number; readonly result: Promise<Result> }[] = [];
   const bytes = () => running.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   for (const item of items) {
-    while (running.length === maxReads || (running.length > 0 && bytes() + item.sizeBytes > maxReadAheadBytes)) {
+    while (running.length === limit || (running.length > 0 && bytes() + item.sizeBytes > maxReadAheadBytes)) {
       yield await (running.shift() as (typeof running)[0]).result;
     }
     const result = read(item);

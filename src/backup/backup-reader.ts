@@ -21,7 +21,14 @@ import {
   stretchAt,
   unreadableEnd,
 } from './backup-content.ts';
-import { BackupFolder, type DamagedObject, MissingObject, newestContent, readAhead } from './backup-folder.ts';
+import {
+  BackupFolder,
+  type DamagedObject,
+  MissingObject,
+  type NewestContent,
+  newestContent,
+  readAhead,
+} from './backup-folder.ts';
 import { explainBreak, notRestorable } from './broken-chain.ts';
 import { type LogRun, partKeys, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
 import { lastRecordUntil } from './time-search.ts';
@@ -61,6 +68,8 @@ export class BackupReader {
   #damaged: readonly DamagedObject[] = [];
   /** See `BackupUploaderOptions`; undefined if an earlier version has written the backup. */
   serverId: string | undefined;
+  /** The result of the last `refresh`, with which an uploader can begin. */
+  newest: NewestContent | undefined;
 
   /** Opens the one with the newest transaction. @throws QuorateError as `openBackup` does */
   static async open(store: ObjectStore, database: string, options: ReaderOptions = {}): Promise<BackupReader> {
@@ -122,7 +131,8 @@ export class BackupReader {
 
   /** Finds what was uploaded, merged or removed since. */
   async refresh(): Promise<void> {
-    const { manifest, recent, damaged } = await newestContent(this.folder);
+    this.newest = await newestContent(this.folder);
+    const { manifest, recent, damaged } = this.newest;
     const logs = [...(manifest?.logs ?? []), ...recent].filter(({ runs }) => runs.length > 0);
     // The transactions of a damaged upload are a gap.
     const endsWithGap = recent.at(-1)?.runs.length === 0;

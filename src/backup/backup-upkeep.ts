@@ -30,6 +30,7 @@ interface BackupUpkeepOptions
     | 'retentionClock'
     | 'serverId'
     | 'isLogAudited'
+    | 'acks'
   > {
   /** Ends the work. */
   readonly schedule: Schedule;
@@ -158,7 +159,8 @@ export class BackupUpkeep implements AsyncDisposable {
     const serverId = this.#options.serverId?.();
     const isLogAudited = this.#options.isLogAudited?.();
     const sinceMs = nowMs - retentionMs;
-    if (!(await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited }))) {
+    const keepsFences = this.#options.acks !== undefined;
+    if (!(await chain.renew({ nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited, keepsFences }))) {
       return onReplaced();
     }
     if (finished !== undefined) {

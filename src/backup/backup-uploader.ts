@@ -6,12 +6,15 @@ import { BackupChain } from './backup-chain.ts';
 import { endOf, restorableRange } from './backup-content.ts';
 import { folderFor } from './backup-folder.ts';
 import { BackupUpkeep } from './backup-upkeep.ts';
-import { committedTxId, contains } from './committed-log.ts';
+import { committedTxId, contains, wholeLogOf } from './committed-log.ts';
 import { LogUploader } from './log-uploader.ts';
-import type { BackupStatus, BackupUploaderOptions } from './types.ts';
+import type { BackupSource, BackupStatus, BackupUploaderOptions } from './types.ts';
 
 const retryInitialMs = 1000;
 const retryMaxMs = 30_000;
+
+/** The same for a backup that writes can wait for. */
+const awaitedRetryMs = { initial: 40, max: 2_000 } as const;
 
 /** How long another history must be found before it is reported: a new primary has its role a moment before its term. */
 const conflictPatienceMs = 3000;
@@ -30,9 +33,13 @@ interface Flush {
  *
  * Uploads are numbered and never overwritten. If two nodes upload at the same time, one of them finds its number taken; it reads
  * that upload and continues after it, or stops if it has another history. An idle database causes no requests and has no timer.
+ *
+ * With the option `acks`, records are uploaded before their commit, and at once if the writer waits for them.
  */
 export class BackupUploader implements AsyncDisposable {
   readonly #options: BackupUploaderOptions;
+  /** Those of the database itself, in which a record that waits for its upload is not committed. */
+  readonly #positions: BackupSource['positions'];
   readonly #schedule: Schedule;
   readonly #backoff: Backoff;
   readonly #log: LogUploader;
@@ -53,12 +60,15 @@ export class BackupUploader implements AsyncDisposable {
   #wake: (() => void) | undefined;
   #isIdle = false;
 
-  constructor(options: BackupUploaderOptions) {
-    const { runtime, source } = options;
+  constructor(given: BackupUploaderOptions) {
+    const options = given.acks === undefined ? given : { ...given, source: wholeLogOf(given.source) };
+    const { runtime, source, acks } = options;
     this.#options = options;
+    this.#positions = () => given.source.positions();
     this.#withoutSnapshotMs = runtime.clock.monotonicMs();
     this.#schedule = new Schedule(runtime.timers);
-    this.#backoff = createBackoff(runtime.random, retryInitialMs, retryMaxMs);
+    const retryMs = acks === undefined ? { initial: retryInitialMs, max: retryMaxMs } : awaitedRetryMs;
+    this.#backoff = createBackoff(runtime.random, retryMs.initial, retryMs.max);
     this.#upkeep = new BackupUpkeep({
       ...options,
       schedule: this.#schedule,
@@ -68,8 +78,29 @@ export class BackupUploader implements AsyncDisposable {
     });
     this.#log = new LogUploader({ ...options, signal: this.#schedule.signal });
     this.#keepLog(source.firstTxId());
-    this.#unsubscribe = source.subscribe(() => (this.#isIdle ? this.#wake?.() : undefined), { readsAtOnce: false });
+    this.#unsubscribe = source.subscribe(() => this.#onLogChanged(), { readsAtOnce: false });
     this.#running = this.#run();
+  }
+
+  #onLogChanged(): void {
+    const { acks } = this.#options;
+    if (this.#isIdle || this.#isAwaited) {
+      this.#wake?.();
+    }
+    if (acks !== undefined && acks.awaitedTxId() > 0 && !this.#isAwaited) {
+      // A writer that was opened again has forgotten the last confirmation.
+      acks.confirm(this.savedTxId);
+    }
+  }
+
+  /** Whether the writer waits for a record that the backup lacks. */
+  get #isAwaited(): boolean {
+    return (this.#options.acks?.awaitedTxId() ?? 0) > this.savedTxId;
+  }
+
+  /** Whether the backup has records that this log lacks. */
+  get hasOtherHistory(): boolean {
+    return this.#log.obstacle === 'conflict';
   }
 
   /**
@@ -105,10 +136,10 @@ export class BackupUploader implements AsyncDisposable {
   }
 
   status(): BackupStatus {
-    const { source, store, runtime } = this.#options;
+    const { store, runtime } = this.#options;
     const { chain } = this.#log;
     // As in `flush`, with transactions whose records have yet to arrive.
-    const { commit, durable } = source.positions();
+    const { commit, durable } = this.#positions();
     const committed = Math.min(commit, durable);
     const exposureTransactions = this.#log.obstacle === 'behind' ? 0 : Math.max(0, committed - this.#savedTxId);
     const nowMs = runtime.clock.monotonicMs();
@@ -158,7 +189,7 @@ export class BackupUploader implements AsyncDisposable {
     }
     const nowMs = runtime.clock.monotonicMs();
     this.#pendingSinceMs ??= nowMs;
-    const isUrgent = this.#flushes.size > 0 || this.#log.chain === undefined;
+    const isUrgent = this.#flushes.size > 0 || this.#isAwaited || this.#log.chain === undefined;
     const delayMs = isUrgent ? 0 : settings.intervalMs;
     return (this.#retryAtMs ?? this.#pendingSinceMs + delayMs) - nowMs;
   }
@@ -208,6 +239,7 @@ export class BackupUploader implements AsyncDisposable {
       const nowMs = this.#options.runtime.clock.monotonicMs();
       this.#withoutSnapshotMs = uploaded.snapshot === undefined ? (this.#withoutSnapshotMs ?? nowMs) : undefined;
       this.#savedTxId = uploaded.snapshot === undefined ? this.#savedTxId : uploaded.end.txId;
+      this.#options.acks?.confirm(this.savedTxId);
       this.#keepLog(uploaded.end.txId + 1);
       this.#upkeep.check(uploaded);
     } else if (this.#log.obstacle === 'behind') {

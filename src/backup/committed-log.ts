@@ -20,6 +20,31 @@ export function committedTxId(source: BackupSource): TxId {
   return Math.min(commit, durable, source.exportableTxId());
 }
 
+/** The same log, in which every durable record counts as committed. Writes that wait for a backup are uploaded before their commit. */
+export function wholeLogOf(source: BackupSource): BackupSource {
+  return {
+    get databaseId() {
+      return source.databaseId;
+    },
+    get role() {
+      return source.role;
+    },
+    positions: () => {
+      const positions = source.positions();
+      return { ...positions, commit: positions.durable };
+    },
+    exportableTxId: () => (source.role === 'primary' ? source.exportableTxId() : source.positions().durable),
+    positionOf: (txId) => source.positionOf(txId),
+    read: (fromTxId, maxBytes) => source.read(fromTxId, maxBytes),
+    subscribe: (listener, options) => source.subscribe(listener, options),
+    truncationCount: () => source.truncationCount(),
+    firstTxId: () => source.firstTxId(),
+    tipBytes: () => source.tipBytes(),
+    databaseBytes: () => source.databaseBytes(),
+    keep: (reader, fromTxId) => source.keep(reader, fromTxId),
+  };
+}
+
 /** Records as they are in the log. */
 export type LogSection = Omit<RecordedRun, 'seq' | 'followsGap'>;
 
@@ -66,11 +91,13 @@ type Continuation =
 /**
  * Compares the end of a backup with this node's log. If they differ, the later term is right, as between nodes: a failover has
  * dropped the end of the other one. With the same term, both belong to copies of one database that were both written to.
+ * @param options.mayReplace false if writes were acknowledged because the backup had them, so that its history is always right
  */
 export async function continuationOf(
   source: BackupSource,
   folder: BackupFolder,
   { logs, snapshots }: BackupContent,
+  { mayReplace = true } = {},
 ): Promise<Continuation> {
   const logEnd = endOf(logs)?.end;
   const snapshotEnd = snapshots.at(-1)?.position;
@@ -87,6 +114,9 @@ export async function continuationOf(
   }
   if (await isOutdated(source, end, endOf(logs)?.lastMs)) {
     return { kind: source.role === 'replica' && end.txId > committedTxId(source) ? 'behind' : 'conflict' };
+  }
+  if (!mayReplace && end.txId + 1 >= source.firstTxId()) {
+    return { kind: 'conflict' };
   }
   const after = await forkPoint(source, folder, currentHistory(logs));
   return after === undefined ? { kind: 'gap' } : { kind: 'continues', after, followsGap: false };
@@ -121,7 +151,7 @@ export async function contains(source: BackupSource, position: LogPosition): Pro
 }
 
 /** The last position in common; undefined when it is no longer in this node's log. */
-async function forkPoint(
+export async function forkPoint(
   source: BackupSource,
   folder: BackupFolder,
   history: readonly HistoryPiece[],

@@ -1,16 +1,22 @@
 /** Public interface of the `backup` layer: continuous backups of databases to folders and S3 buckets, and restores. */
+
+export type { NewestContent } from './backup-folder.ts';
 export { listBackups, openBackup, type StoredBackup } from './backup-list.ts';
 export { BackupReader, type ReaderOptions } from './backup-reader.ts';
 export { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-verification.ts';
 export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from './baseline.ts';
 export { withRestoreCommand } from './broken-chain.ts';
+export { catchUpWithBackup } from './catch-up.ts';
 export type { LogRun, Manifest, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { openObjectStore } from './open-store.ts';
+export { RequestMeter, type RequestRates } from './request-meter.ts';
+export { RequestTimeouts } from './request-timeouts.ts';
 export { type RestoreOptions, type RestoreProgress, type RestoreReport, restoreDatabase } from './restore.ts';
 export { RetentionClock } from './retention-clock.ts';
 export { readKeyFile, seal, unseal } from './sealed-object.ts';
 export { Budget } from './store-limits.ts';
+export { probeStore } from './store-probe.ts';
 export { addTestRecord, type BackupTest, readTestRecord, type TestRecord, testRecordSchema } from './test-record.ts';
 export { unknownTime } from './time-search.ts';
 export type {
@@ -25,6 +31,7 @@ export type {
   RestorableRange,
   RestorePlan,
   RestorePoint,
+  Sealer,
   SealOptions,
   StoredObject,
 } from './types.ts';

@@ -2,9 +2,10 @@ import { asQuorateError } from '../errors/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
 import { BackupChain } from './backup-chain.ts';
 import { newestUsable } from './backup-content.ts';
-import { BackupFolder } from './backup-folder.ts';
-import { committedTxId, contains, continuationOf, readCommitted } from './committed-log.ts';
+import { BackupFolder, type NewestContent } from './backup-folder.ts';
+import { committedTxId, contains, continuationOf, type LogSection, readCommitted } from './committed-log.ts';
 import type { StoredSnapshot } from './objects.ts';
+import { RequestTimeouts } from './request-timeouts.ts';
 import { limitsOf } from './store-limits.ts';
 import type { BackupUploaderOptions } from './types.ts';
 
@@ -17,8 +18,14 @@ const maxUploadBytes = 8 * 1024 * 1024;
  */
 const chainValidMs = 30 * 60 * 1000;
 
+/** Milliseconds after which an upload that writes wait for is sent again, because its answer may be lost. */
+const awaitedUploadTimeoutMs = 2_000;
+
 export interface LogUploaderOptions
-  extends Pick<BackupUploaderOptions, 'source' | 'store' | 'database' | 'seal' | 'sealer' | 'runtime'> {
+  extends Pick<
+    BackupUploaderOptions,
+    'source' | 'store' | 'database' | 'seal' | 'sealer' | 'runtime' | 'acks' | 'knownContent'
+  > {
   readonly signal: AbortSignal;
 }
 
@@ -56,9 +63,13 @@ export class LogUploader {
   /** Time of the last upload, in milliseconds since 1970; 0 if there was none. */
   uploadedAtMs = 0;
   #obstacle: { readonly kind: Obstacle; readonly logState: string } | undefined;
+  #knownContent: NewestContent | undefined;
+  readonly #timeouts: RequestTimeouts;
 
   constructor(options: LogUploaderOptions) {
     this.#options = options;
+    this.#knownContent = options.knownContent;
+    this.#timeouts = new RequestTimeouts({ ...options, limitMs: awaitedUploadTimeoutMs });
   }
 
   get chain(): BackupChain | undefined {
@@ -138,7 +149,8 @@ export class LogUploader {
     if (this.#chain === undefined || nowMs - this.#chainKnownMs >= chainValidMs) {
       this.forget();
       this.#folder = new BackupFolder({ ...this.#options, databaseId: source.databaseId ?? new Uint8Array(), signal });
-      this.#chain = await BackupChain.load(this.#folder);
+      this.#chain = await BackupChain.load(this.#folder, this.#knownContent);
+      this.#knownContent = undefined;
       const { damaged } = this.#chain;
       if (damaged.length > 0) {
         runtime.logger.warn({ database, objects: damaged }, 'uploads in the backup are damaged; replacing them');
@@ -155,7 +167,8 @@ export class LogUploader {
     }
     const truncationCount = source.truncationCount();
     const logState = this.#logState();
-    const found = await continuationOf(source, this.#folder as BackupFolder, chain);
+    const mayReplace = this.#options.acks === undefined;
+    const found = await continuationOf(source, this.#folder as BackupFolder, chain, { mayReplace });
     if (found.kind === 'behind' || found.kind === 'conflict') {
       this.#obstacle = { kind: found.kind, logState };
       return undefined;
@@ -190,7 +203,7 @@ export class LogUploader {
     }
     share.resize(section.sizeBytes);
     const begunMs = runtime.clock.monotonicMs();
-    const isOwn = await chain.append(section, next.followsGap);
+    const isOwn = await this.#append(chain, section, next);
     this.uploadedAtMs = runtime.clock.nowMs();
     this.#located = isOwn ? { ...next, after: section.end, followsGap: false } : undefined;
     if (runtime.clock.monotonicMs() - this.#chainKnownMs >= chainValidMs) {
@@ -198,5 +211,11 @@ export class LogUploader {
     } else {
       this.#chainKnownMs = begunMs;
     }
+  }
+
+  #append(chain: BackupChain, section: LogSection, { followsGap }: NextUpload): Promise<boolean> {
+    return this.#options.acks === undefined
+      ? chain.append(section, followsGap)
+      : this.#timeouts.run((signal) => chain.append(section, followsGap, signal));
   }
 }

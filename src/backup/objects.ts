@@ -103,6 +103,8 @@ const manifestSchema = v.object({
   serverId: v.optional(v.string()),
   /** Whether the backup has ever had a baseline snapshot, or has begun with a log that needs none. */
   hasBaseline: v.optional(v.boolean()),
+  /** Numbers of the uploads with which the latest primaries began. They are kept, so that a former primary finds its next number taken. */
+  fences: v.optional(listOf(count)),
   madeMs: v.number(),
   logs: listOf(storedLogSchema),
   snapshots: listOf(snapshotSchema),

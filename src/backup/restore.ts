@@ -224,16 +224,17 @@ interface BackupCopy {
 
 /**
  * Copies the snapshot of the plan; continues if the inbox has a part of it.
+ * @param promisedTerm the last vote of a member of a group
  * @throws QuorateError DISK_FULL, BACKUP_CORRUPT, BACKUP_UNAVAILABLE, CANCELLED …
  */
-export async function copySnapshot(copy: BackupCopy, inbox: SnapshotInbox): Promise<void> {
+export async function copySnapshot(copy: BackupCopy, inbox: SnapshotInbox, promisedTerm = 0): Promise<void> {
   const { backup, plan, signal } = copy;
   const { id: snapshotId, sizeBytes, position, sha256 } = plan.snapshot;
   const received = inbox.resumePoint();
   let offset = received.snapshotId === snapshotId ? received.bytes : 0;
   const report = progressOf(copy, 'snapshot', offset);
   try {
-    await inbox.begin({ snapshotId, sizeBytes, databaseId: plan.databaseId, position }, offset, 0);
+    await inbox.begin({ snapshotId, sizeBytes, databaseId: plan.databaseId, position }, offset, promisedTerm);
     for await (const content of backup.snapshotContent(plan.snapshot, offset)) {
       checkSignal(signal);
       const { length, buffer } = content;

@@ -1,5 +1,6 @@
 import type { S3 } from '@aws-sdk/client-s3';
 import { QuorateError } from '../errors/interface.ts';
+import type { RequestMeter } from './request-meter.ts';
 import { Budget } from './store-limits.ts';
 import type { ListOptions, ObjectStore, StoredObject } from './types.ts';
 
@@ -11,7 +12,7 @@ const idleTimeoutMs = 30_000;
 const maxCheckedBytes = 64 * 1024;
 
 /** Requests at the same time; others wait for their turn. */
-const maxRequests = 8;
+const maxRequests = 32;
 const maxAttempts = 3;
 
 export interface S3Target {
@@ -45,7 +46,7 @@ export class S3Store implements ObjectStore {
     this.#prefix = prefix;
   }
 
-  static async open(name: string, target: S3Target): Promise<S3Store> {
+  static async open(name: string, target: S3Target, meter?: RequestMeter): Promise<S3Store> {
     const { S3: Client } = await import('@aws-sdk/client-s3');
     const { endpoint } = target;
     const { config } = new Client();
@@ -69,6 +70,17 @@ export class S3Store implements ObjectStore {
         socketTimeout: idleTimeoutMs,
       },
     });
+    // This step runs for each attempt, because the store also charges for those that the client repeats by itself.
+    client.middlewareStack.add(
+      (next, { commandName }) =>
+        (request) => {
+          if (commandName !== 'DeleteObjectCommand') {
+            meter?.count(commandName === 'GetObjectCommand' ? 'read' : 'write');
+          }
+          return next(request);
+        },
+      { step: 'deserialize' },
+    );
     return new S3Store(name, client, target);
   }
 

@@ -1,7 +1,8 @@
-import type { DatabaseFailure, ReplicationSource, SnapshotSource } from '../database/interface.ts';
+import type { DatabaseFailure, ReplicationSource, SnapshotSource, UploadAcks } from '../database/interface.ts';
 import type { LogPosition, TxId } from '../log/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import type { RecordSummary } from '../sqlite/interface.ts';
+import type { NewestContent } from './backup-folder.ts';
 import type { StoredSnapshot } from './objects.ts';
 import type { RetentionClock } from './retention-clock.ts';
 
@@ -95,6 +96,10 @@ export interface BackupUploaderOptions {
   /** Shared by all databases of a node, because it notices jumps of the clock. Default: one of its own. */
   readonly retentionClock?: RetentionClock | undefined;
   readonly runtime: Runtime;
+  /** Set for the backup that writes wait for, and that every new primary continues. Its history is never replaced. */
+  readonly acks?: UploadAcks | undefined;
+  /** What the backup was found to consist of a moment ago. Default: it is read. */
+  readonly knownContent?: NewestContent | undefined;
 }
 
 /** For work on the backup of an open database beside its uploader, which may be another node. */

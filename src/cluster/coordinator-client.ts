@@ -1,10 +1,12 @@
 /**
- * Opens the coordinator (etcd or a shared folder, where failover groups store who is primary), and wraps it with argument checks, a limit
+ * Opens the coordinator (etcd, a bucket or a shared folder, where failover groups store who is primary), and wraps it with argument checks, a limit
  * on concurrent calls, and metrics.
  */
+import { openObjectStore, type RequestMeter, readKeyFile } from '../backup/interface.ts';
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { durationBounds, Histogram, type HistogramCounts, type Runtime } from '../runtime/interface.ts';
 import { channelSecurity } from '../tls/interface.ts';
+import { BucketCoordinator } from './bucket/bucket-coordinator.ts';
 import {
   type CommitAnswer,
   type Coordinator,
@@ -44,12 +46,35 @@ export async function openCoordinator(
       const directory = requireOption(settings.coordinatorDir, 'local', 'coordinator-dir');
       return new CoordinatorClient(await LocalCoordinator.open({ directory, timeoutMs }, runtime), runtime);
     }
+    case 'bucket':
+      return await openBucketCoordinator(settings, runtime);
     // `managed` is an etcd that the nodes run themselves; `etcd` is one that somebody else operates.
     case 'managed':
     case 'etcd':
       return new CoordinatorClient(openEtcd(settings, runtime, managed), runtime);
   }
 }
+
+/** The place of the coordinator `bucket`. @throws QuorateError INVALID_ARGUMENT */
+export function bucketUrlOf({ backupTo }: Pick<CoordinatorSettings, 'backupTo'>): string {
+  return requireOption(backupTo?.split(',')[0]?.trim(), 'bucket', 'backup-to');
+}
+
+/** Opens the coordinator `bucket`. It has connections of its own, so that uploads never delay a lease. @throws as `BucketCoordinator.open` */
+export async function openBucketCoordinator(
+  settings: CoordinatorSettings,
+  runtime: Runtime,
+  meter?: RequestMeter,
+): Promise<CoordinatorClient> {
+  const { backupKeyFile, coordinatorTimeoutMs } = settings;
+  const seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
+  const store = await openObjectStore(bucketUrlOf(settings), runtime, meter);
+  const timeoutMs = Math.max(coordinatorTimeoutMs, minBucketTimeoutMs);
+  return new CoordinatorClient(await BucketCoordinator.open({ store, seal, timeoutMs }, runtime), runtime);
+}
+
+/** A commit in a bucket takes several round trips after a lost race or a lost answer. In milliseconds. */
+const minBucketTimeoutMs = 5_000;
 
 function openEtcd(
   settings: CoordinatorSettings,

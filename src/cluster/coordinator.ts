@@ -1,5 +1,5 @@
 /**
- * The interface and limits of the coordinator: the linearizable key-value store, etcd or a SQLite file in a shared folder, in which
+ * The interface and limits of the coordinator: the linearizable key-value store, etcd, a bucket or a SQLite file in a shared folder, in which
  * failover groups record who is primary. As in etcd, each commit gets a new revision and can be conditional on the revisions of keys. A
  * mirror is a read of all keys under a prefix, followed by a watch.
  */
@@ -10,6 +10,9 @@ import { QuorateError } from '../errors/interface.ts';
 export interface CoordinatorSettings extends OptionValues<typeof coordinatorOptions> {
   /** Whether unencrypted connections to etcd on other machines are allowed. */
   readonly allowPlainText: boolean;
+  /** For the coordinator `bucket`, which is in the first of the places of the backups and has their encryption. */
+  readonly backupTo?: string | undefined;
+  readonly backupKeyFile?: string | undefined;
 }
 
 /** The store in which nodes agree on the primary: small values with conditional changes. */

@@ -17,6 +17,10 @@
  *    acknowledged write is lost (I1).
  * 5. Lead. Only now does its database accept writes.
  *
+ * In a group with a bucket, the candidate first copies what the bucket has beyond its own log. Where `mayLeadFromBucket` holds, that is
+ * enough: it needs no promises of others, even as a learner, and step 2 makes it the only voter. Step 5 ends with an upload, which fences
+ * the old primary (`primary-pipeline.ts`). If the old one has uploaded something meanwhile, the new one resigns and starts again.
+ *
  * A candidate that fails after step 2 resigns, so that the next one need not wait for its lease to expire. Only a forced failover and the
  * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
  * lists the reasons for a refusal.
@@ -30,6 +34,7 @@ import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from
 import type { GroupState } from './group-state.ts';
 import { type GroupStore, recoveryTermGap } from './group-store.ts';
 import {
+  asVotingMember,
   type Candidate,
   compareCandidates,
   countMissingTransactions,
@@ -40,6 +45,7 @@ import {
   isAhead,
   lacksData,
   mayBeElected,
+  mayLeadFromBucket,
   primaryAckSettings,
   type QuorumSizes,
   quorumSizesToReplace,
@@ -47,6 +53,7 @@ import {
   recordedPosition,
   type Vote,
   whyIneligible,
+  withOnlyVoter,
 } from './promotion-rules.ts';
 import type {
   GroupConfig,
@@ -66,7 +73,7 @@ const backoffMs = { initial: 100, max: 5_000 };
 export const flappingThreshold = { primaries: 15, withinMs: 30_000 } as const;
 
 /** Rules whose failures are retried with backoff; for the others, the member only waits for the situation to change. */
-const rulesWithBackoff: ReadonlySet<RefusalRule> = new Set(['promises', 'fetch', 'failed']);
+const rulesWithBackoff: ReadonlySet<RefusalRule> = new Set(['promises', 'fetch', 'bucket', 'failed']);
 
 type CandidacyContext = Omit<ElectionContext, 'runtime' | 'isFlapping' | 'defersToBetterCandidate'>;
 
@@ -223,6 +230,8 @@ export interface AcquiredRole {
   readonly sinceMs: number;
   /** The node lease that the entry in the coordinator names. Without one, the primary must send heartbeats. */
   readonly lease: LeaseEpoch | undefined;
+  /** The group in this term. */
+  readonly config: GroupConfig;
 }
 
 /** Milliseconds for a member to answer. */
@@ -285,9 +294,13 @@ class Election {
   #term: number | undefined;
   #acquiredRevision: number | undefined;
   #isFetching = false;
+  /** Whether the copy of this member has every acknowledged write without the help of a bucket. */
+  readonly #wasVoter: boolean;
 
   constructor(context: ElectionContext) {
-    this.#context = context;
+    const { self, state } = context;
+    this.#wasVoter = countsForAcks(self);
+    this.#context = mayLeadFromBucket(state.config) ? { ...context, self: asVotingMember(self) } : context;
     this.#quorumSizes = quorumSizesToReplace(context.state, context.local.position()?.durable);
     this.#startedAtMs = context.runtime.clock.nowMs();
   }
@@ -296,6 +309,7 @@ class Election {
   async run(): Promise<Decision> {
     try {
       this.#checkOwnEligibility();
+      await this.#catchUpWithBucket();
       const answers = await this.#runTimedStep('ask', () => this.#collectViews());
       this.#checkAnswers(answers);
       if (this.#context.dryRun) {
@@ -304,6 +318,7 @@ class Election {
       await this.#runTimedStep('take', () => this.#acquireRole());
       const promises = await this.#runTimedStep('promise', () => this.#collectPromises());
       await this.#runTimedStep('fetch', () => this.#fetchMissingRecords(promises));
+      await (this.#isFetching ? this.#catchUpWithBucket() : undefined);
       await this.#runTimedStep('lead', () => this.#startLeading());
       return this.#buildDecision(undefined);
     } catch (error) {
@@ -314,8 +329,21 @@ class Election {
     }
   }
 
+  /** The group as it is with this member as its primary. */
   get #config(): GroupConfig {
-    return this.#context.state.config;
+    const { state, self } = this.#context;
+    return mayLeadFromBucket(state.config) ? withOnlyVoter(state.config, self.nodeId) : state.config;
+  }
+
+  async #catchUpWithBucket(): Promise<void> {
+    const { local, dryRun } = this.#context;
+    const { acks, databaseId } = this.#config;
+    if (acks.hasBucket && !dryRun) {
+      const catchUp = () => local.catchUpWithBucket(databaseId, { isComplete: this.#wasVoter });
+      await this.#runTimedStep('bucket', catchUp).catch((error: unknown) => {
+        throw new ElectionRefusal('bucket', asQuorateError(error).message);
+      });
+    }
   }
 
   get #isManual(): boolean {
@@ -344,7 +372,8 @@ class Election {
     if (!this.#isManual && isFlapping) {
       throw new ElectionRefusal('flapping', 'the primary has changed too often recently');
     }
-    if (lacksData(local.position(), state.leader, self.nodeId)) {
+    const isRestorable = this.#config.acks.hasBucket && this.#quorumSizes.dataMembers <= 1;
+    if (!isRestorable && !mayLeadFromBucket(this.#config) && lacksData(local.position(), state.leader, self.nodeId)) {
       throw new ElectionRefusal('no-data', `${self.name} has no data of this database yet`);
     }
     if (hasConfirmedPrimary) {
@@ -353,7 +382,8 @@ class Election {
   }
 
   #otherMembers(): GroupMember[] {
-    return this.#config.members.filter(({ nodeId }) => nodeId !== this.#context.self.nodeId);
+    const { state, self } = this.#context;
+    return state.config.members.filter(({ nodeId }) => nodeId !== self.nodeId);
   }
 
   async #collectViews(): Promise<MemberAnswer[]> {
@@ -501,13 +531,14 @@ class Election {
     const sinceMs = runtime.clock.monotonicMs();
     const termBase = termBaseAbove(this.#highestPromisedTerm, state);
     const withLease = lease && { lease, tipTxId: this.#ownPosition().durable.txId, atMs: runtime.clock.nowMs() };
-    const acquiredRevision = await store.acquire(state, self.nodeId, termBase, withLease);
+    const config = { ...this.#config, termBase };
+    const acquiredRevision = await store.acquire(state, self.nodeId, config, withLease);
     if (acquiredRevision === undefined) {
       throw new ElectionRefusal('race', 'another member was faster, or the group has changed');
     }
     this.#acquiredRevision = acquiredRevision;
     this.#term = termBase + acquiredRevision;
-    onAcquired({ revision: acquiredRevision, term: this.#term, sinceMs, lease });
+    onAcquired({ revision: acquiredRevision, term: this.#term, sinceMs, lease, config });
   }
 
   /** Members store a promise durably before they give it, and never confirm a lower term afterwards. */

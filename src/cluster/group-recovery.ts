@@ -118,10 +118,16 @@ const probeKey = 'moving';
 /**
  * Moves all groups to another coordinator, which their nodes must use from then on. Each group ends in the old one before it begins in
  * the new one, where its terms are higher than all before. Until its nodes restart, it has no primary. Can be repeated after a failure.
+ * @param leaseMs the lease that the other coordinator needs. Default: each group keeps its own
  * @returns their names
  * @throws QuorateError INVALID_ARGUMENT if both are the same; GROUP_EXISTS, COORDINATOR_UNAVAILABLE
  */
-export async function moveGroups(from: Coordinator, to: Coordinator, { random }: Runtime): Promise<readonly string[]> {
+export async function moveGroups(
+  from: Coordinator,
+  to: Coordinator,
+  { random }: Runtime,
+  leaseMs?: number,
+): Promise<readonly string[]> {
   const value = Buffer.from(random.bytes(16)).toString('hex');
   await from.commit([], [{ key: probeKey, value }]);
   const isSame = (await to.get(probeKey))?.value === value;
@@ -134,7 +140,7 @@ export async function moveGroups(from: Coordinator, to: Coordinator, { random }:
     const oldStore = new GroupStore(from, database);
     const closed = await oldStore.closeForMove();
     if (closed !== undefined) {
-      await new GroupStore(to, database).continueAfterMove(closed, await oldStore.readDecisions());
+      await new GroupStore(to, database).continueAfterMove(closed, await oldStore.readDecisions(), leaseMs);
     }
   });
   return databases;

@@ -33,6 +33,7 @@ const ackLevelSchema = v.variant('kind', [
   v.looseObject({ kind: v.literal('async') }),
   v.looseObject({ kind: v.literal('sync'), acks: count }),
   v.looseObject({ kind: v.literal('quorum') }),
+  v.looseObject({ kind: v.literal('bucket') }),
   v.looseObject({ kind: v.literal('applied'), acks: count }),
 ]);
 
@@ -65,6 +66,7 @@ export const groupConfigSchema = v.looseObject({
     whenShort: v.picklist(['block', 'degrade']),
     degradeAfterMs: v.number(),
     timeoutMs: v.number(),
+    hasBucket: v.optional(v.boolean()),
   }),
   failover: v.looseObject({ automatic: v.boolean(), maxLag: v.optional(count), leaseMs: count }),
   pausedUntilMs: v.optional(v.number()),

@@ -50,7 +50,7 @@ test("a member's new address is published at once, although an election and anot
   const seen = await store.read();
   const movedAnna = { ...anna, port: 2 };
   const movedBert = { ...bert, port: 3 };
-  assert.ok(await store.acquire(seen, 'anna', 0));
+  assert.ok(await store.acquire(seen, 'anna', seen.config ?? assert.fail()));
   assert.equal(await store.updateMember(seen, anna, movedAnna), true);
   assert.equal(await store.updateMember(seen, bert, movedBert), true);
   assert.deepEqual((await store.read()).config?.members, [movedAnna, movedBert]);
@@ -155,7 +155,7 @@ test('heartbeats fail together when the coordinator does not answer', async () =
 test('a group that moves ends in the old coordinator for good, and goes on in the new one with higher terms', async () => {
   const { coordinator: old, store } = await group();
   const state = await store.read();
-  const acquiredRevision = (await store.acquire(state, 'bert', 0)) as number;
+  const acquiredRevision = (await store.acquire(state, 'bert', state.config ?? assert.fail())) as number;
   const heartbeat = { nodeId: 'bert', term: acquiredRevision, tipTxId: 7, atMs: 0, count: 1, resigned: false };
   await store.sendHeartbeat(acquiredRevision, heartbeat);
   const other = directCoordinator(new CoordinatorServer(new SimulatedTime()));
@@ -168,7 +168,7 @@ test('a group that moves ends in the old coordinator for good, and goes on in th
   const moved = new GroupStore(other, 'shop');
   const { config: now, leader } = await moved.read();
   assert.deepEqual([now?.failover.automatic, now?.moved, leader], [true, undefined, heartbeat]);
-  const next = (await moved.acquire(await moved.read(), 'anna', now?.termBase ?? 0)) as number;
+  const next = (await moved.acquire(await moved.read(), 'anna', now ?? assert.fail())) as number;
   assert.ok((now?.termBase ?? 0) + next > acquiredRevision);
   // And back again.
   await moveGroups(other, old, runtime);

@@ -72,13 +72,13 @@ export class GroupStore {
   /**
    * Acquires the primary role if the group has not changed since `observed`. Returns the revision, or undefined if another member
    * was faster.
-   * @param termBase replaces that of the group
+   * @param config replaces that of the group
    * @param withLease names the lease of the node; without it, the primary must send heartbeats
    */
   async acquire(
     observed: GroupState,
     nodeId: string,
-    termBase: number,
+    config: GroupConfig,
     withLease?: Pick<NodeLeaseEntry, 'lease' | 'tipTxId' | 'atMs'>,
   ): Promise<number | undefined> {
     const conditions = [
@@ -89,11 +89,9 @@ export class GroupStore {
     const { done, revision } = await this.#coordinator.commit(conditions, [
       this.#changeOf('term', { nodeId }),
       // Without a node lease, the entry is deleted here. The first heartbeat writes it, once the term is known.
-      this.#changeOf('leader', withLease && { ...withLease, nodeId, termBase }),
+      this.#changeOf('leader', withLease && { ...withLease, nodeId, termBase: config.termBase }),
       this.#changeOf('planned', undefined),
-      ...(observed.config === undefined || observed.config.termBase === termBase
-        ? []
-        : this.#configChanges({ ...observed.config, termBase })),
+      ...(isDeepStrictEqual(observed.config, config) ? [] : this.#configChanges(config)),
     ]);
     return done ? revision : undefined;
   }
@@ -239,10 +237,16 @@ export class GroupStore {
    * Continues a group here that was closed in another coordinator. Does nothing if that has happened already.
    * @throws QuorateError GROUP_EXISTS if there is a group of another database
    */
-  async continueAfterMove({ config, leader }: GroupState, decisions: readonly Decision[]): Promise<void> {
+  async continueAfterMove(
+    { config, leader }: GroupState,
+    decisions: readonly Decision[],
+    leaseMs?: number,
+  ): Promise<void> {
     assertInvariant(config?.moved !== undefined, 'a group continues only after it was closed elsewhere');
     const { automatic, termBase } = config.moved;
-    const next = { ...config, moved: undefined, termBase, failover: { ...config.failover, automatic } };
+    const acks = withoutBucket(config.acks);
+    const failover = { ...config.failover, automatic, leaseMs: leaseMs ?? config.failover.leaseMs };
+    const next = { ...config, moved: undefined, termBase, acks, failover };
     for (;;) {
       const existing = await this.read();
       if (existing.config !== undefined && existing.config.moved === undefined) {
@@ -477,6 +481,12 @@ export class GroupStore {
 /** Replaces a fixed number of acknowledgements by a quorum, for a group that has lost members and may never reach that number again. */
 function withoutFixedAcks({ acks }: GroupConfig): GroupConfig['acks'] {
   return acks.level.kind === 'async' ? acks : { ...acks, level: { kind: 'quorum' } };
+}
+
+/** The rules in another coordinator. If that is a bucket, the next primary records it when it has uploaded its log there. */
+function withoutBucket({ hasBucket, ...acks }: GroupConfig['acks']): GroupConfig['acks'] {
+  const level = acks.level.kind === 'bucket' ? ({ kind: 'quorum' } as const) : acks.level;
+  return hasBucket ? { ...acks, level, whenShort: 'block' } : acks;
 }
 
 /** @throws QuorateError LEASE_LOST */

@@ -32,7 +32,7 @@ const usageQueryTimeoutMs = 1_000;
 export function needsIdlePosition(config: GroupConfig): boolean {
   // `holders` is the write quorum including the primary, and `dataMembers` the number of members that count towards it.
   const { holders, dataMembers } = computeQuorumSizes(config);
-  return holders === 1 && dataMembers > 1;
+  return holders === 1 && dataMembers > 1 && !config.acks.hasBucket;
 }
 
 /**

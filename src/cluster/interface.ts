@@ -1,4 +1,6 @@
 /** Interface of the `cluster` layer: elections, leases and the coordinator. */
+
+export { coordinatorFolder } from './bucket/commit-log.ts';
 export type { MapChange } from './cluster-map.ts';
 export {
   type CommitAnswer,
@@ -13,7 +15,13 @@ export {
   maxCoordinatorEntries,
   maxCoordinatorValueBytes,
 } from './coordinator.ts';
-export { type CoordinatorClient, type CoordinatorUsage, openCoordinator } from './coordinator-client.ts';
+export {
+  bucketUrlOf,
+  type CoordinatorClient,
+  type CoordinatorUsage,
+  openBucketCoordinator,
+  openCoordinator,
+} from './coordinator-client.ts';
 export { etcdAddresses } from './etcd-session.ts';
 export {
   continueAlone,
@@ -25,6 +33,7 @@ export {
 export { type GroupState, groupConfigSchema } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
 export type { KnownLeader } from './leader-tracker.ts';
+export { beatsPrefix, epochsPrefix, nodesPrefix } from './leases/node-store.ts';
 export { installedEtcdVersion } from './managed-etcd/etcd-process.ts';
 export type { EtcdProgram } from './managed-etcd/etcd-program.ts';
 export {
@@ -49,6 +58,7 @@ export {
   type Decision,
   type ElectionKind,
   mayBeElected,
+  mayLeadFromBucket,
   memberReplicas,
   primaryAckSettings,
   type QuorumSizes,

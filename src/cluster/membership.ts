@@ -141,6 +141,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return this.#group.state?.config;
   }
 
+  /** The result of the last election of this member. */
+  get lastDecision(): Decision | undefined {
+    return this.#candidacy.lastDecision;
+  }
+
   /** Whether this member is primary with a valid lease. */
   get isLeading(): boolean {
     return this.#term?.isValid === true;
@@ -464,11 +469,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         throw new QuorateError('UNAVAILABLE', 'the new group does not exist in the coordinator');
       }
       const number = config.termBase + acquiredRevision;
-      const term = this.#newTerm(local, config, {
+      const term = this.#newTerm(local, {
         revision: acquiredRevision,
         term: number,
         sinceMs,
         lease: undefined,
+        config,
       });
       this.#term = term;
       this.reloadGroup();
@@ -532,7 +538,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       onRemoved?.();
     }
     // A released copy follows until its running requests have ended: their forwarded writes are answered only once they are visible here.
-    if (ownMember !== undefined || config.released?.some(({ member }) => member.nodeId === nodeId)) {
+    // So does a node that is stopping, or joining again, in a group with a bucket.
+    const isReleased = config.released?.some(({ member }) => member.nodeId === nodeId);
+    if (ownMember !== undefined || isReleased || (config.acks.hasBucket && !config.deleted)) {
       await this.#followLeader(config, state);
     }
   }
@@ -613,13 +621,13 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       askPurpose,
       slackMs: coordination.slackMs,
       lease: () => coordination.nodeLeaseFor(config)?.validEpoch,
-      onAcquired: (acquired) => this.#onAcquired(local, config, acquired),
+      onAcquired: (acquired) => this.#onAcquired(local, acquired),
     });
     return dryRun ? decision : await this.#afterElection(decision, ownMember);
   }
 
-  #onAcquired(local: MemberDatabase, config: GroupConfig, acquired: AcquiredRole): void {
-    const term = this.#newTerm(local, config, acquired);
+  #onAcquired(local: MemberDatabase, acquired: AcquiredRole): void {
+    const term = this.#newTerm(local, acquired);
     this.#term = term;
     if (acquired.lease === undefined) {
       this.#startHeartbeat(term);
@@ -649,7 +657,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return decision;
   }
 
-  #newTerm(local: MemberDatabase, config: GroupConfig, { revision, term, sinceMs }: AcquiredRole): PrimaryTerm {
+  #newTerm(local: MemberDatabase, { revision, term, sinceMs, config }: AcquiredRole): PrimaryTerm {
     const { peers, runtime, nodeId, database, coordination } = this.#options;
     const shared = { store: this.store, peers, local, runtime, nodeId, config: () => this.config };
     const lease = new PrimaryLease({
@@ -706,12 +714,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Steps down; from here on, nothing is committed. */
   async #stepDown(reason: string): Promise<void> {
-    const { runtime, database, local } = this.#options;
+    const { runtime, database, local, coordination } = this.#options;
     const term = this.#term;
     this.#term = undefined;
     if (term !== undefined) {
       this.#setLeader(undefined);
-      runtime.logger[local?.isIdle ? 'debug' : 'warn'](
+      runtime.logger[local?.isIdle || coordination.hasReleasedLeases ? 'debug' : 'warn'](
         { database, term: term.number },
         `stepping down as primary: ${reason}`,
       );

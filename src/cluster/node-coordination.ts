@@ -23,10 +23,14 @@ export interface NodeCoordinationOptions {
   readonly nodeId: string;
   /** Whether this node uses node leases. If not, all its groups have heartbeats of their own. */
   readonly nodeLease: boolean;
+  /** Whether the coordinator charges for each request. Default: false. */
+  readonly isMetered?: boolean | undefined;
   /** Name and addresses of this node. @throws QuorateError UNAVAILABLE if it does not listen */
   readonly describeNode: () => Omit<NodeEntry, 'nodeLease'>;
   /** Whether a writer of this node is at work, so that it may be stalled. Default: always. */
   readonly hasBusyWriter?: () => boolean;
+  /** Called when the lease or the announcement of a node has changed. */
+  readonly onNodeChanged?: () => void;
   /** Called when groups have changed in the map, and with all of them when it was loaded. */
   readonly onGroupsChanged?: (change: Pick<MapChange, 'databases' | 'isFullReload'>) => void;
 }
@@ -175,6 +179,11 @@ export class NodeCoordination implements AsyncDisposable {
     return isSupported && failover.maxLag === undefined ? lease : undefined;
   }
 
+  /** Starts the lease of this node with a duration, and returns whether it is valid. */
+  holdsLease(leaseMs: number): boolean {
+    return this.#startLease(leaseMs)?.validEpoch !== undefined;
+  }
+
   /** Whether the coordinator renews an epoch for this node. */
   holdsEpoch({ leaseMs, epoch }: LeaseEpoch): boolean {
     return this.#leases.get(leaseMs)?.validEpoch?.epoch === epoch;
@@ -199,6 +208,7 @@ export class NodeCoordination implements AsyncDisposable {
         runtime,
         incarnation: this.#incarnation,
         address: describeNode,
+        isMetered: this.#options.isMetered,
         onValid: () => this.#retryOpenGroups(),
       });
       this.#leases.set(leaseMs, lease);
@@ -252,6 +262,7 @@ export class NodeCoordination implements AsyncDisposable {
 
   #onNodeChanged(nodeId: string): void {
     this.#retryMemberships([...this.#memberships.values()].filter((membership) => membership.dependsOn(nodeId)));
+    this.#options.onNodeChanged?.();
   }
 
   /** Under overload, this runs after each late renewal, so it must not wake idle databases. */
@@ -337,12 +348,22 @@ export class NodeCoordination implements AsyncDisposable {
 
   /** Ends the leases of this node, which makes all groups under them vacant at once. Dispose of the memberships afterwards. */
   async release(): Promise<void> {
-    this.#mayStartLeases = false;
     this.#schedule[Symbol.dispose]();
     this.monitor[Symbol.dispose]();
     for (const membership of this.#memberships.values()) {
       membership.halt();
     }
+    await this.releaseLeases();
+  }
+
+  /** Whether this node is stopping, and has given up its leases. */
+  get hasReleasedLeases(): boolean {
+    return this.#options.nodeLease && !this.#mayStartLeases;
+  }
+
+  /** Ends the leases for good, while the memberships still follow. The primaries of this node must have stopped committing. */
+  async releaseLeases(): Promise<void> {
+    this.#mayStartLeases = false;
     const releases = [...this.#leases.values()].map((lease) => lease.release());
     await Promise.all(releases).catch((error: unknown) => {
       const { code, message } = asQuorateError(error);

@@ -10,7 +10,13 @@ import { answerInTime, holdsInTime, type Runtime } from '../runtime/interface.ts
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
 import type { PrimaryLease } from './leases/primary-lease.ts';
-import { checkGroupConfig, computeQuorumSizes, countsForAcks, primaryAckSettings } from './promotion-rules.ts';
+import {
+  checkGroupConfig,
+  computeQuorumSizes,
+  countsForAcks,
+  mayLeadFromBucket,
+  primaryAckSettings,
+} from './promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase, PlannedSwitch } from './types.ts';
 
 export interface SwitchoverRequest extends PauseOptions {
@@ -160,8 +166,11 @@ export class PrimaryTerm {
         // With 'logged', the pause waits only until the last transaction is durable here, not until it is committed.
         const txId = await this.#pauseWrites('logged', options);
         await this.#waitForWriteQuorum(next, txId);
+        await this.#completeBucket(before, next);
         if (this.#countsForAcksIn(next)) {
-          await this.#configureAcks(await this.#storeConfig(state, next));
+          const stored = await this.#storeConfig(state, next);
+          lease.setReplaceableByAnyNode(mayLeadFromBucket(stored));
+          await this.#configureAcks(stored);
         } else {
           // The copy of this primary no longer counts, so it resigns: elections would assume one more holder of each write than it waits
           // for.
@@ -173,6 +182,17 @@ export class PrimaryTerm {
     }
     lease.changeDuration(leaseMs);
     return next;
+  }
+
+  /** Uploads the whole log before the group relies on the bucket, including the writes that still wait for a lost member (I1). */
+  async #completeBucket(before: GroupConfig, next: GroupConfig): Promise<void> {
+    const { local, lease } = this.#options;
+    if (mayLeadFromBucket(next) || (next.acks.hasBucket && !before.acks.hasBucket)) {
+      await local.uploadLog(changePolling.limitMs);
+    }
+    if (mayLeadFromBucket(next)) {
+      lease.setReplaceableByAnyNode(true);
+    }
   }
 
   #pauseWrites(until: PauseUntil, { sparesTransaction = false }: PauseOptions): Promise<number> {

@@ -75,9 +75,30 @@ export function lacksData(
   return ownPosition === undefined || (ownPosition.durable.txId === 0 && mayHaveWritten);
 }
 
+/**
+ * Whether any node may become primary with what the bucket has, also a learner with an empty disk. At the levels `bucket` and `async`, it
+ * has all that was promised. At the level `quorum`, it does while one member is left whose writes wait for it: the primary stores such a
+ * configuration only when the bucket has its whole log.
+ */
+export function mayLeadFromBucket({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): boolean {
+  const isAlone = members.filter(countsInQuorumSize).length === 1 && acks.whenShort === 'block';
+  return acks.hasBucket === true && (acks.level.kind !== 'quorum' || isAlone);
+}
+
+/** The group after a member has become primary from the bucket. The others may lack writes, so they are learners until they have caught up. */
+export function withOnlyVoter(config: GroupConfig, nodeId: string): GroupConfig {
+  const members = config.members.map((member) => ({ ...asVotingMember(member), learner: member.nodeId !== nodeId }));
+  return { ...config, members };
+}
+
 export function computeQuorumSizes({ members, acks }: Pick<GroupConfig, 'members' | 'acks'>): QuorumSizes {
   const dataMembers = members.filter(countsInQuorumSize).length;
   const holders = writeQuorumOf(acks, dataMembers);
+  if (acks.hasBucket) {
+    // The end of a lease in the bucket shows that there is no primary.
+    const answers = mayLeadFromBucket({ members, acks }) ? 1 : dataMembers - holders + 1;
+    return { dataMembers, holders, answers, votes: 1 };
+  }
   const votes = members.length > 2 ? Math.floor(members.length / 2) + 1 : 1;
   return { dataMembers, holders, answers: dataMembers - holders + 1, votes };
 }
@@ -96,10 +117,10 @@ export function quorumSizesToReplace(
   return hasAll && numbers.holders === 1 ? { ...numbers, answers: 1 } : numbers;
 }
 
-/** With `degrade`, a transaction may at times be on a single member only. */
-function writeQuorumOf({ level, whenShort }: GroupConfig['acks'], dataMembers: number): number {
+/** With `degrade`, a transaction may at times be on a single member only. A group with a bucket records that first, by a new configuration. */
+function writeQuorumOf({ level, whenShort, hasBucket }: GroupConfig['acks'], dataMembers: number): number {
   // `whenShort` says what writes do while too few members can acknowledge them: `block`, or `degrade` to fewer copies.
-  if (whenShort === 'degrade' || level.kind === 'async') {
+  if ((whenShort === 'degrade' && !hasBucket) || level.kind === 'async' || level.kind === 'bucket') {
     return 1;
   }
   return level.kind === 'quorum' ? Math.floor(dataMembers / 2) + 1 : level.acks + 1;
@@ -108,11 +129,13 @@ function writeQuorumOf({ level, whenShort }: GroupConfig['acks'], dataMembers: n
 /** Acknowledgement settings of a primary: its replicas are all other members that count. */
 export function primaryAckSettings({ members, acks, database }: GroupConfig, leaderId: string): AckSettings {
   const others = members.filter((member) => countsInQuorumSize(member) && member.nodeId !== leaderId);
-  // A single member is its own majority. An empty list of members would count every replica.
+  const whenShort = acks.hasBucket ? 'block' : acks.whenShort;
+  // A single member is its own majority, unless the bucket stands in for a second one. An empty list of members would count every replica.
   if (others.length === 0 && acks.level.kind === 'quorum') {
-    return { ...acks, level: { kind: 'async' }, members: [] };
+    const kind = mayLeadFromBucket({ members, acks }) ? 'bucket' : 'async';
+    return { ...acks, whenShort, level: { kind }, members: [] };
   }
-  return { ...acks, members: others.map(({ nodeId }) => replicaIdOf(nodeId, database)) };
+  return { ...acks, whenShort, members: others.map(({ nodeId }) => replicaIdOf(nodeId, database)) };
 }
 
 /** Returns the members as replicas of their database. */
@@ -122,6 +145,7 @@ export function memberReplicas({ members, database }: Pick<GroupConfig, 'members
 
 /** @throws QuorateError INVALID_ARGUMENT for a group that could never commit, or with duplicate names or ids */
 export function checkGroupConfig(config: GroupConfig): void {
+  checkBucketRules(config);
   const { dataMembers, holders } = computeQuorumSizes(config);
   if (holders > dataMembers) {
     throw new QuorateError(
@@ -138,6 +162,19 @@ export function checkGroupConfig(config: GroupConfig): void {
       }
       seen.add(member[key]);
     }
+  }
+}
+
+function checkBucketRules({ acks: { level, hasBucket }, failover }: GroupConfig): void {
+  if (!hasBucket && level.kind === 'bucket') {
+    throw new QuorateError('INVALID_ARGUMENT', 'level bucket needs a group whose primary is elected in a bucket', {
+      hint: 'See docs/bucket.md.',
+    });
+  }
+  if (hasBucket && ('acks' in level || failover.maxLag !== undefined)) {
+    throw new QuorateError('INVALID_ARGUMENT', 'a group in a bucket has no fixed number of replicas, and no max-lag', {
+      hint: 'Use the level async, bucket or quorum: see docs/bucket.md.',
+    });
   }
 }
 
@@ -203,6 +240,7 @@ export type RefusalRule =
   | 'race'
   | 'promises'
   | 'fetch'
+  | 'bucket'
   | 'failed';
 
 export type ElectionKind = 'automatic' | 'switchover' | 'failover' | 'forced';

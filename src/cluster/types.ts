@@ -234,6 +234,13 @@ export interface MemberDatabase {
   unusedMs(): number | undefined;
   /** Promises a term; resolves when the promise is durable. @throws QuorateError STALE_TERM */
   promise(term: number, candidate: string): Promise<MemberPosition>;
+  /**
+   * Makes its log contain the end of the log in the bucket; see `catchUpWithBackup`.
+   * @param options.isComplete whether this copy may lead even if the bucket has nothing that can be restored
+   */
+  catchUpWithBucket(databaseId: string, options: { readonly isComplete: boolean }): Promise<void>;
+  /** As the primary: uploads its whole log to the bucket. @throws QuorateError BACKUP_UNAVAILABLE */
+  uploadLog(limitMs: number): Promise<void>;
   /** Becomes the primary of a term. @throws QuorateError STALE_TERM … */
   lead(term: number, acks: AckSettings): Promise<void>;
   /** Sets the time until which it may commit, in milliseconds of the monotonic clock. */

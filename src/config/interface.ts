@@ -44,6 +44,7 @@ export {
 } from './parse-options.ts';
 export {
   backupOptions,
+  bucketOptions,
   clusterOptions,
   coordinatorOptions,
   defaultPort,

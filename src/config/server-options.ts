@@ -151,8 +151,8 @@ export const clusterOptions = defineOptions('Replication groups', {
 /** Where the primary is elected. */
 export const coordinatorOptions = defineOptions('Coordinator', {
   coordinator: option.choice(
-    { choices: ['none', 'local', 'etcd', 'managed'], default: 'none' },
-    'Where the primary is elected: off, a local folder, etcd, or an etcd that the nodes run themselves (see "quorate cluster create").',
+    { choices: ['none', 'local', 'etcd', 'managed', 'bucket'], default: 'none' },
+    'Where the primary is elected: off, a local folder, etcd, an etcd that the nodes run themselves (see "quorate cluster create"), or the first place of --backup-to, from which an empty folder is also restored.',
   ),
   coordinatorDir: option.path(
     { placeholder: 'DIR' },
@@ -186,6 +186,22 @@ export const coordinatorOptions = defineOptions('Coordinator', {
   etcdMembers: option.choice(
     { choices: ['3', '5'], default: '3' },
     'For --coordinator managed: how many nodes run etcd at most. Five survive the loss of two.',
+  ),
+});
+
+/** One or two machines whose coordinator is the bucket of their backups. */
+export const bucketOptions = defineOptions('Bucket as coordinator', {
+  bucketAcks: option.choice(
+    { choices: ['quorum', 'bucket', 'async'], default: 'quorum' },
+    'What writes wait for, set at the first start. quorum: both machines, or the bucket while one is alone. bucket: always the bucket. async: only the disk of the primary.',
+  ),
+  bucketLeaseMs: option.duration(
+    { default: 6 * second, min: second, max: 60 * second },
+    'How long a dead primary is waited for, set at the first start. Each node writes three objects in this time.',
+  ),
+  bucketRecover: option.boolean(
+    { default: false },
+    'For one start after a disaster: continue with what the bucket has although both machines are lost, or with this folder although the bucket is lost.',
   ),
 });
 
@@ -329,6 +345,7 @@ export const serverOptions = {
   ...securityOptions,
   ...tlsOptions,
   ...coordinatorOptions,
+  ...bucketOptions,
   ...tuningOptions,
 } as const;
 

@@ -448,12 +448,14 @@ const ackSchema = v.object({
     v.object({ kind: v.literal('async') }),
     v.object({ kind: v.literal('sync'), acks: positiveInteger }),
     v.object({ kind: v.literal('quorum') }),
+    v.object({ kind: v.literal('bucket') }),
     v.object({ kind: v.literal('applied'), acks: positiveInteger }),
   ]),
   members: v.array(v.string()),
   whenShort: v.picklist(['block', 'degrade']),
   degradeAfterMs: v.pipe(v.number(), v.minValue(0)),
   timeoutMs: v.pipe(v.number(), v.minValue(1)),
+  hasBucket: v.optional(v.boolean()),
 });
 
 const term = v.pipe(v.number(), v.integer(), v.minValue(0));

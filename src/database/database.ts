@@ -32,6 +32,7 @@ import type {
   RepairRequest,
   ReplicationSink,
   ReplicationSource,
+  UploadAcks,
   Writer,
 } from './types.ts';
 import { DifferenceReports } from './verify/difference-reports.ts';
@@ -88,6 +89,15 @@ export class Database implements AsyncDisposable {
   readonly #watchdog: WriterWatchdog;
   #failure: DatabaseFailure | undefined;
   readonly #ackRelay = new AckRelay((update) => this.#send('acksChanged', update));
+  readonly uploadAcks: UploadAcks = {
+    awaitedTxId: () => this.#ackRelay.awaitedUploadTxId,
+    confirm: (txId) => {
+      if (txId !== this.#positions.get('uploaded')) {
+        this.#positions.set('uploaded', txId);
+        this.#ackRelay.onUploaded();
+      }
+    },
+  };
   #firstTxId = 0;
 
   /** Creates an empty database. @throws QuorateError DATABASE_EXISTS, IO_ERROR, DISK_FULL */
@@ -253,6 +263,7 @@ export class Database implements AsyncDisposable {
         return;
       }
       case 'truncated':
+        this.#positions.set('uploaded', 0);
         this.#source.resetAfterTruncation();
         return this.#replicaHolds.clampToTruncatedLog(event[1]);
       case 'feed':
@@ -275,7 +286,8 @@ export class Database implements AsyncDisposable {
         this.gauges.consumers = event[1];
         return;
       case 'acks-wanted':
-        return this.#ackRelay.setAckTarget(event[1]);
+        this.#ackRelay.setAckTarget(event[1]);
+        return event[1].uploadTxId === undefined ? undefined : this.#source.notifySubscribers();
       case 'ack-status':
         return this.#ackRelay.setStatus(event[1]);
       // The positions of the log have advanced.
@@ -408,6 +420,7 @@ export class Database implements AsyncDisposable {
   /** Clears state that belongs to the previous role or content. */
   #resetRoleState(): void {
     this.#ackRelay.reset();
+    this.#positions.set('uploaded', 0);
     this.#failure = undefined;
     this.#sink.setFailure(undefined);
   }

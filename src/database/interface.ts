@@ -86,6 +86,7 @@ export type {
   StorageReport,
   TransactOptions,
   TransactResult,
+  UploadAcks,
   Upstream,
   Writer,
 } from './types.ts';

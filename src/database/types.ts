@@ -41,6 +41,8 @@ export interface AckSettings {
   readonly degradeAfterMs: number;
   /** Waiting time after which a client gets COMMIT_IN_DOUBT, in milliseconds. */
   readonly timeoutMs: number;
+  /** Whether every primary continues the log in a bucket. Writes can then wait for it, and the first record of each term does. */
+  readonly hasBucket?: boolean | undefined;
 }
 
 /** Whether a database gets the acknowledgements that it requires. */
@@ -315,6 +317,14 @@ export interface ReplicationSource {
   isLeaseExpired?(): boolean;
   /** Lets a replica connect to the writer's thread; see `DirectReplicas`. Absent if that is impossible. */
   offerDirect?(request: DirectRequest): Promise<DirectInvitation>;
+}
+
+/** Connects the writer of a primary with the uploader of a bucket that writes can wait for. */
+export interface UploadAcks {
+  /** The last transaction whose upload the writer waits for; 0 if none. Subscribers of the source are called when it grows. */
+  awaitedTxId(): TxId;
+  /** Reports that the log can be restored from the bucket up to a transaction. */
+  confirm(txId: TxId): void;
 }
 
 /** A named consumer of change streams, for which log is kept. */

@@ -58,6 +58,8 @@ export interface HostCalls {
   };
   /** Warnings for a database that is about to be created, if the backups have an earlier one with its name. */
   unrestored: { readonly request: { readonly name: string }; readonly answer: readonly string[] };
+  /** Waits until a database of the bucket is on this node, if that is its coordinator. */
+  awaitRestored: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates an empty primary unless the database exists. */
   ensure: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates a replica of `upstream`, or makes the existing replica follow it. */

@@ -3,6 +3,8 @@ import path from 'node:path';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import {
+  clusterOptions,
+  coordinatorOptions,
   defaultPort,
   folderConfigName,
   parseOptions,
@@ -13,6 +15,7 @@ import {
 import { createPostNotifier, forwardingLogger } from '../database/interface.ts';
 import { asQuorateError, assertInvariant, isQuorateError, QuorateError } from '../errors/interface.ts';
 import {
+  advertisedAddress,
   Node,
   NodeBackups,
   type NodeOptions,
@@ -113,6 +116,21 @@ function nodeOptions({ directory, name, adminPassword, limits, tls, backup }: Ho
   };
 }
 
+/** Undefined unless the coordinator is a bucket. */
+async function bucketCluster({ bucket, listen, tls }: HostOptions): Promise<NodeOptions['cluster']> {
+  if (bucket === undefined) {
+    return undefined;
+  }
+  const { values } = parseOptions({ ...clusterOptions, ...coordinatorOptions }, { files: runtime.files });
+  const cluster = {
+    ...values,
+    ...bucket,
+    coordinator: 'bucket' as const,
+    allowPlainText: tls?.allowPlainText === true,
+  };
+  return { ...cluster, advertiseAddress: await advertisedAddress(listen?.host ?? '', cluster) };
+}
+
 /** The options of a node that belongs to a cluster, which its folder has; undefined for any other. */
 function memberOptions({ directory, replacedOptions }: HostOptions): ServerOptions | undefined {
   const file = path.join(directory, folderConfigName);
@@ -153,10 +171,13 @@ async function startMember(options: ServerOptions, serveBeside: ServeBeside): Pr
 /** Starts a node of its own, which listens only if it is told to. */
 async function startNode(options: HostOptions, serveBeside: ServeBeside): Promise<ServedNode> {
   await using opening = new AsyncDisposableStack();
-  const node = opening.use(await Node.open(nodeOptions(options), runtime));
+  const node = opening.use(
+    await Node.open({ ...nodeOptions(options), cluster: await bucketCluster(options) }, runtime),
+  );
   opening.use(await serveBeside(node));
   const server = await listen(node, options);
   opening.defer(async () => {
+    await node.handOverEarly();
     node.stopStreams();
     await server?.close(options.limits.drainTimeoutMs);
   });

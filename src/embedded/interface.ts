@@ -40,6 +40,7 @@ export type { AsyncReadOptions, QuorateDatabase } from './deprecated-names.ts';
 export type { EmbeddedDatabase } from './embedded-database.ts';
 export type {
   BackupOptions,
+  BucketOptions,
   ClusterOptions,
   GivenLimits,
   Limits,

@@ -38,7 +38,7 @@ import { createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Statement } from '../sqlite/interface.ts';
 import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
-import { PendingPins, pinCopy } from './pinned-copy.ts';
+import { awaitRestored, PendingPins, pinCopy } from './pinned-copy.ts';
 import { forwardedWrites } from './processes/forwarded-writes.ts';
 import type { DatabaseStatus, UpstreamOptions } from './types.ts';
 
@@ -108,6 +108,7 @@ export class NodeHost {
       },
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
       unrestored: ({ name }) => unrestoredDatabaseWarnings(node.backups, name, node.options.directory),
+      awaitRestored: ({ name }) => awaitRestored(node, name).then(() => undefined),
       ensure: ({ name }) => this.#ensure(name),
       follow: ({ name, upstream }) => this.#follow(name, upstream),
       update: (request) => this.#update(request),
@@ -143,6 +144,7 @@ export class NodeHost {
   /** Returns the database; waits if it is still being opened or imported. */
   async #require(name: string): Promise<Database> {
     refuseSystemDatabase(name);
+    await awaitRestored(this.#node, name);
     const managed = this.#node.databases.get(name);
     if (managed.state === 'opening' || managed.state === 'importing') {
       await managed.open();
@@ -336,6 +338,7 @@ export class NodeHost {
 
   async #import(name: string, path: string): Promise<undefined> {
     const { databases } = this.#node;
+    await awaitRestored(this.#node, name);
     const fill = () => databases.import(name, standalonePrimary, path);
     if (databases.has(name)) {
       await fill();

@@ -1,7 +1,8 @@
 import path from 'node:path';
-import { checkOptions, flag, milliseconds, type OptionRules, object, text, texts } from '../api/interface.ts';
+import { checkOptions, flag, milliseconds, type OptionRules, object, oneOf, text, texts } from '../api/interface.ts';
 import {
   backupOptions,
+  bucketOptions,
   databaseLimitOptions,
   limitValues,
   nodeLimitOptions,
@@ -41,6 +42,13 @@ export interface QuorateOptions {
   /** Back up the node's databases continuously, and copy replicas from backups. Default: neither. */
   readonly backup?: BackupOptions | undefined;
   /**
+   * Elect the primary in the first place of `backup`: a new folder is restored from there, and two instances never write at the same time.
+   * See docs/bucket.md. Default: no coordinator.
+   */
+  readonly coordinator?: 'bucket' | undefined;
+  /** Settings for `coordinator: 'bucket'`. */
+  readonly bucket?: BucketOptions | undefined;
+  /**
    * The node belongs to a cluster with automatic failover: see docs/embed.md. A folder that `quorate cluster` has prepared needs no option,
    * but with this one, a machine that has lost its disk never starts as an empty node of its own.
    */
@@ -57,6 +65,20 @@ export interface ClusterOptions {
   readonly tokenFile?: string | undefined;
   /** Options of the new node, which its `quorate.json` keeps: those of docs/options.md, such as `{ 'advertise-address': '10.0.0.4' }`. */
   readonly options?: Readonly<Record<string, string | number | boolean>> | undefined;
+}
+
+/** How one or two instances share a bucket; docs/bucket.md explains them. */
+export interface BucketOptions {
+  /** What the writes of new databases wait for. Default `quorum`: both machines, or the bucket while one is alone. */
+  readonly acks?: 'quorum' | 'bucket' | 'async' | undefined;
+  /** Milliseconds for which a dead primary is waited for, set at the first start. Default 6000. */
+  readonly leaseMs?: number | undefined;
+  /** For one start after both machines or the bucket were lost. Default false. */
+  readonly recover?: boolean | undefined;
+  /** Address under which another instance reaches this one. Default: that of `listen`, or the first one of this machine. */
+  readonly advertiseAddress?: string | undefined;
+  /** Secret of at least 32 characters with which the instances recognize each other. Default: one that is kept in the bucket. */
+  readonly clusterSecret?: string | undefined;
 }
 
 /** Continuous backups; docs/backups.md explains them. */
@@ -109,6 +131,10 @@ export interface HostOptions extends Pick<QuorateOptions, 'name' | 'listen' | 'a
   readonly replacedOptions: readonly string[];
   readonly limits: Limits;
   readonly backup: OptionValues<typeof backupOptions> | undefined;
+  /** Set if the coordinator is a bucket. */
+  readonly bucket?:
+    | (OptionValues<typeof bucketOptions> & Pick<BucketOptions, 'advertiseAddress' | 'clusterSecret'>)
+    | undefined;
 }
 
 const nodeRules: OptionRules<QuorateOptions> = {
@@ -120,11 +146,20 @@ const nodeRules: OptionRules<QuorateOptions> = {
   listen: object,
   tls: object,
   backup: object,
+  coordinator: oneOf('bucket'),
+  bucket: object,
   cluster: object,
 };
 /** Options that no config file has. */
 const ofApplication: ReadonlySet<string> = new Set(['directory', 'logger', 'cluster']);
 const clusterRules: OptionRules<ClusterOptions> = { join: text, token: text, tokenFile: text, options: object };
+const bucketRules: OptionRules<BucketOptions> = {
+  acks: oneOf('quorum', 'bucket', 'async'),
+  leaseMs: milliseconds,
+  recover: flag,
+  advertiseAddress: text,
+  clusterSecret: text,
+};
 const listenRules: OptionRules<ListenOptions> = { host: text, port };
 const tlsRules: OptionRules<TlsOptions> = {
   cert: text,
@@ -154,6 +189,7 @@ function checkTypes(options: QuorateOptions): void {
   checkOptions(options.listen, listenRules);
   checkOptions(options.tls, tlsRules);
   checkOptions(options.backup, backupRules);
+  checkOptions(options.bucket, bucketRules);
   checkOptions(options.cluster, clusterRules);
 }
 
@@ -178,7 +214,27 @@ export function hostOptions(options: QuorateOptions): HostOptions {
     cluster,
     limits: limitValues(limitOptions, options.limits ?? {}),
     backup: backup && backupValues(backup),
+    bucket: bucketValues(options),
   };
+}
+
+/** @throws QuorateError INVALID_ARGUMENT */
+function bucketValues({ coordinator, bucket, backup }: QuorateOptions): HostOptions['bucket'] {
+  if (coordinator === undefined && bucket === undefined) {
+    return undefined;
+  }
+  if (coordinator === undefined || backup?.to === undefined) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      'a bucket as coordinator needs both coordinator and the place of the backups',
+      {
+        hint: "Pass coordinator: 'bucket' and backup: { to: 's3://BUCKET/PREFIX' }; see docs/bucket.md.",
+      },
+    );
+  }
+  const { acks = 'quorum', leaseMs, recover = false, advertiseAddress, clusterSecret } = bucket ?? {};
+  const { bucketLeaseMs } = limitValues(bucketOptions, { bucketLeaseMs: leaseMs });
+  return { bucketAcks: acks, bucketLeaseMs, bucketRecover: recover, advertiseAddress, clusterSecret };
 }
 
 function backupValues({ to, keyFile, testSchedule, seedFrom, ...times }: BackupOptions) {

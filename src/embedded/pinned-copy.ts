@@ -3,11 +3,16 @@
  * for one by adding itself to the pinned nodes of the database, from which the cluster never moves it away.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
-import { builtInDatabases, type Node } from '../node/interface.ts';
+import { applicationWaitMs, builtInDatabases, type Node } from '../node/interface.ts';
 import { holdsInTime, Schedule } from '../runtime/interface.ts';
 
 /** How long an application waits for its copy, and how often that is checked, in milliseconds. */
 const copyPolling = { limitMs: 60_000, tickMs: 20 } as const;
+
+/** Waits until a database of the bucket is on this node, if that is its coordinator. @throws QuorateError UNAVAILABLE with the reason */
+export async function awaitRestored({ groups }: Node, name: string): Promise<void> {
+  await groups?.bucket?.gate.wait(name, { limitMs: applicationWaitMs, outlastsCopy: true });
+}
 
 /**
  * Makes sure that this node has a database of the cluster, and keeps it. Returns false if it is not pinned: the cluster does not spread its
@@ -16,6 +21,7 @@ const copyPolling = { limitMs: 60_000, tickMs: 20 } as const;
  * COORDINATOR_UNAVAILABLE
  */
 export async function pinCopy(node: Node, name: string): Promise<boolean> {
+  await awaitRestored(node, name);
   const placement = node.groups?.placement;
   if (placement?.isEnabled !== true) {
     return false;

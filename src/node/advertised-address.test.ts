@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import os from 'node:os';
 import { test } from 'node:test';
-import { clusterOptions, coordinatorOptions, parseOptions } from '../config/interface.ts';
+import { bucketOptions, clusterOptions, coordinatorOptions, parseOptions } from '../config/interface.ts';
 import { nodeFileSystem } from '../runtime/interface.ts';
 import { advertisedAddress } from './advertised-address.ts';
 
@@ -12,7 +12,10 @@ const own = Object.values(os.networkInterfaces())
 
 function settings(endpoints: string, more: Record<string, string> = {}) {
   const env = { QUORATE_COORDINATOR: 'etcd', QUORATE_ETCD_ENDPOINTS: endpoints, ...more };
-  const { values } = parseOptions({ ...clusterOptions, ...coordinatorOptions }, { env, files: nodeFileSystem });
+  const { values } = parseOptions(
+    { ...clusterOptions, ...coordinatorOptions, ...bucketOptions },
+    { env, files: nodeFileSystem },
+  );
   return { ...values, allowPlainText: true };
 }
 

@@ -1,6 +1,7 @@
 /** Determines the address under which other nodes and clients reach this node, which can differ from the address that it listens on. */
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
+import { networkInterfaces } from 'node:os';
 import { etcdAddresses } from '../cluster/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { isLoopback } from '../tls/interface.ts';
@@ -9,7 +10,8 @@ import type { ClusterSettings } from './node-options.ts';
 
 /**
  * Address that other nodes and clients use to reach this node; undefined for the one that it listens on. If it listens on all
- * addresses, it is the one with which this machine reaches etcd, because the nodes share that network.
+ * addresses, it is the one with which this machine reaches etcd, because the nodes share that network. With a bucket, it is the first
+ * address of this machine, which in a container is the only one.
  * @param host address to listen on
  * @throws QuorateError INVALID_ARGUMENT if there is no such address
  */
@@ -18,6 +20,10 @@ export async function advertisedAddress(
   settings: ClusterSettings | undefined,
 ): Promise<string | undefined> {
   const listensOnAllAddresses = host === '0.0.0.0' || host === '::';
+  if (settings?.coordinator === 'bucket' && listensOnAllAddresses) {
+    const addresses = Object.values(networkInterfaces()).flat();
+    return settings.advertiseAddress ?? addresses.find((one) => one?.family === 'IPv4' && !one.internal)?.address;
+  }
   if (settings?.advertiseAddress !== undefined || settings?.coordinator !== 'etcd' || !listensOnAllAddresses) {
     return settings?.advertiseAddress;
   }

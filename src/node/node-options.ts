@@ -5,6 +5,7 @@
 import type { CoordinatorSettings } from '../cluster/interface.ts';
 import type {
   backupOptions,
+  bucketOptions,
   clusterOptions,
   DatabaseLimits,
   nodeLimitOptions,
@@ -34,7 +35,10 @@ export interface NodeReplicationOptions {
   readonly discoveryIntervalMs?: number | undefined;
 }
 
-export interface ClusterSettings extends OptionValues<typeof clusterOptions>, CoordinatorSettings {}
+export interface ClusterSettings
+  extends OptionValues<typeof clusterOptions>,
+    OptionValues<typeof bucketOptions>,
+    CoordinatorSettings {}
 
 export type NodeLimits = OptionValues<typeof nodeLimitOptions>;
 

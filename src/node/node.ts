@@ -1,5 +1,5 @@
 import { databaseNameFilter } from '../admin/interface.ts';
-import { type ManagedEtcd, memberReplicas } from '../cluster/interface.ts';
+import { type CoordinatorClient, type GroupConfig, type ManagedEtcd, memberReplicas } from '../cluster/interface.ts';
 import { DataThreads, ReaderPool, type Upstream } from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type {
@@ -32,6 +32,8 @@ import { BackupPeers } from './backup/backup-peers.ts';
 import { BackupTester } from './backup/backup-tester.ts';
 import { NodeBackups } from './backup/node-backups.ts';
 import { unrestoredNodeWarnings } from './backup/unrestored-backups.ts';
+import type { BucketGroups } from './bucket/bucket-groups.ts';
+import { checkFolder, enterBucket, openBucket } from './bucket/bucket-start.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { GroupView, PlacedView, StandaloneView } from './cluster-view.ts';
@@ -59,12 +61,20 @@ import { NodeDirectory, type NodeIdentity } from './node-directory.ts';
 import type { NodeOptions } from './node-options.ts';
 import type { NodeServices } from './node-services.ts';
 import type { Placement } from './placement/placement.ts';
-import { remoteGroups } from './placement/remote-databases.ts';
+import { remoteGroups, remoteStatus } from './placement/remote-databases.ts';
 import { PastStates } from './recovery/past-states.ts';
 import { version, versions } from './version.ts';
 
 /** Default interval of polling a followed server for new databases, in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
+
+/** What is opened before a node is built. */
+interface OpenedParts {
+  readonly directory: NodeDirectory;
+  readonly backups: NodeBackups;
+  readonly bucketCoordinator: CoordinatorClient | undefined;
+  readonly signal: AbortSignal | undefined;
+}
 
 /**
  * A node: the databases of one data folder and the services that they share. This class builds those parts, and starts and stops them in
@@ -120,6 +130,7 @@ export class Node implements AsyncDisposable {
   #httpAddress: NodeAddress | undefined;
   #groups: Groups | undefined;
   #etcd: ManagedEtcd | undefined;
+  readonly #bucketCoordinator: CoordinatorClient | undefined;
   /** Lets other nodes join the cluster; created on first use. */
   #admission: Admission | undefined;
   #isReady = false;
@@ -127,35 +138,24 @@ export class Node implements AsyncDisposable {
   #isDraining = false;
   #generatedPassword: string | undefined;
 
-  private constructor(
-    options: NodeOptions,
-    runtime: Runtime,
-    directory: NodeDirectory,
-    signal: AbortSignal | undefined,
-  ) {
+  private constructor(options: NodeOptions, runtime: Runtime, parts: OpenedParts) {
     const { limits } = options;
-    this.#signal = signal;
+    const { directory } = parts;
+    this.#bucketCoordinator = parts.bucketCoordinator;
+    this.#signal = parts.signal;
     this.options = options;
     this.runtime = runtime;
     this.#directory = directory;
     this.#shouldFollow = databaseNameFilter(options.replication.include, options.replication.exclude);
     this.startedAtMs = runtime.clock.monotonicMs();
     this.identity = directory.loadIdentity(options.name);
-    this.readers = new ReaderPool({
-      runtime,
-      maxProcesses: limits.readerProcesses,
-      maxProcessBytes: limits.readerMemoryBytes,
-      idleTimeoutMs: limits.readerIdleTimeoutMs,
-      queueLimit: limits.readerQueueLimit,
-      maxPinned: limits.maxReadTransactions,
-      maxPinnedByUser: limits.maxUserReadTransactions,
-    });
+    this.readers = this.#newReaderPool();
     this.activity = new Activity(runtime, options.databaseLimits);
     this.timeSeries = new NodeSeries(runtime, () => this.#sampleState());
     this.history = new NodeHistory(runtime, directory.historyPath);
     this.#problemRecorder = new ProblemRecorder(runtime, this.history, () => this.#findProblems());
     this.threads = new DataThreads(runtime, limits.dataThreads);
-    this.backups = new NodeBackups(runtime, options.backup, () => this.databases.find(systemDatabaseName));
+    this.backups = parts.backups;
     this.certificate = openCertificate(runtime, options.tls, certificateNames(options));
     this.#transport = new GrpcReplicationTransport({
       clock: runtime.clock,
@@ -203,17 +203,20 @@ export class Node implements AsyncDisposable {
   /**
    * Locks the data folder; `start` opens the databases.
    * @param signal cancels the startup
-   * @throws QuorateError DATABASE_LOCKED, TLS_FAILED, IO_ERROR
+   * @throws QuorateError DATABASE_LOCKED, TLS_FAILED, IO_ERROR; those of `openBucket`
    */
   static async open(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
-    const directory = NodeDirectory.open(options.directory, runtime);
-    try {
-      await renewCertificate(runtime, options.tls, certificateNames(options));
-      return new Node(options, runtime, directory, signal);
-    } catch (error) {
-      directory[Symbol.dispose]();
-      throw error;
-    }
+    await using opening = new AsyncDisposableStack();
+    const directory = opening.use(NodeDirectory.open(options.directory, runtime));
+    await renewCertificate(runtime, options.tls, certificateNames(options));
+    let node: Node | undefined;
+    const backups = new NodeBackups(runtime, options.backup, () => node?.databases.find(systemDatabaseName));
+    const bucket =
+      options.cluster?.coordinator === 'bucket' ? await openBucket(options, options.cluster, backups) : undefined;
+    const parts = { directory, backups, signal, bucketCoordinator: opening.use(bucket?.coordinator) };
+    node = new Node(bucket === undefined ? options : { ...options, cluster: bucket.cluster }, runtime, parts);
+    opening.move();
+    return node;
   }
 
   /** Samples the node for its time series of the last hour. */
@@ -227,6 +230,19 @@ export class Node implements AsyncDisposable {
     const { directory, databaseLimits } = this.options;
     const { minFreeBytes } = databaseLimits;
     return findNodeProblems(this.databases.list(), { directory, minFreeBytes, freeBytes: this.#directory.freeBytes() });
+  }
+
+  #newReaderPool(): ReaderPool {
+    const { limits } = this.options;
+    return new ReaderPool({
+      runtime: this.runtime,
+      maxProcesses: limits.readerProcesses,
+      maxProcessBytes: limits.readerMemoryBytes,
+      idleTimeoutMs: limits.readerIdleTimeoutMs,
+      queueLimit: limits.readerQueueLimit,
+      maxPinned: limits.maxReadTransactions,
+      maxPinnedByUser: limits.maxUserReadTransactions,
+    });
   }
 
   #newBackupPeers(): BackupPeers {
@@ -368,6 +384,35 @@ export class Node implements AsyncDisposable {
     const startup = { options, runtime, systemPath, settings, address };
     await checkReplicationFlags(startup);
     warnOfUnusedFlags(startup);
+    await (this.#bucketCoordinator === undefined
+      ? this.#startDatabases()
+      : this.#startFromBucket(this.#bucketCoordinator));
+    this.backupTester.start();
+    this.#isReady = true;
+  }
+
+  async #startFromBucket(coordinator: CoordinatorClient): Promise<void> {
+    this.#isJoining = true;
+    await this.databases.openAll();
+    const groupNames = await checkFolder(this, coordinator);
+    const builtIn = { options: this.options, runtime: this.runtime, databases: this.databases, isWanted: () => false };
+    for (const name of [systemDatabaseName, defaultDatabaseName].filter((one) => !groupNames.has(one))) {
+      await ensureBuiltInDatabase(builtIn, name, name);
+    }
+    // The users of a group in the bucket are not changed by the options of a node.
+    const generatedPassword = groupNames.has(systemDatabaseName)
+      ? undefined
+      : await this.security.start(this.options.adminPassword);
+    this.#groups = await this.#openGroups();
+    this.#groups?.start();
+    const isFirstNode = await enterBucket(this, this.requireGroups().bucket as BucketGroups, this.#signal);
+    this.#generatedPassword = isFirstNode ? generatedPassword : undefined;
+    this.#isJoining = false;
+  }
+
+  async #startDatabases(): Promise<void> {
+    const { options, runtime } = this;
+    const settings = this.databases.find(systemDatabaseName)?.settings;
     this.#isJoining = mustJoin(options, settings);
     if (!this.#isJoining && wasRemoved(options, settings)) {
       runtime.logger.warn(
@@ -395,8 +440,6 @@ export class Node implements AsyncDisposable {
     for (const warning of unrestoredBackupWarnings) {
       runtime.logger.warn({}, warning);
     }
-    this.backupTester.start();
-    this.#isReady = true;
   }
 
   #newWriterWatch(): WriterWatch {
@@ -458,6 +501,7 @@ export class Node implements AsyncDisposable {
       onRole: options.onRole,
       threads: this.threads,
       etcd: this.#etcd,
+      bucketCoordinator: this.#bucketCoordinator,
       managedDirectory: this.#etcd && options.directory,
       history: this.history,
       placement: {
@@ -556,19 +600,24 @@ export class Node implements AsyncDisposable {
   #statusOf(managed: ManagedDatabase): DatabaseStatus {
     const status = databaseStatus(managed, this.#address, this.options, this.runtime.clock.nowMs());
     const otherPrimary = this.#follower?.otherPrimaryOf(managed.name);
-    return { ...status, changeStreams: this.changeStreams.count(managed.name), otherPrimary };
+    const backups = status.backups.map((backup) => {
+      const requests = this.backups.targetStores.meterOf(backup.target)?.rates();
+      return requests === undefined ? backup : { ...backup, requests };
+    });
+    return { ...status, backups, changeStreams: this.changeStreams.count(managed.name), otherPrimary };
   }
 
   /** Status of the node and of one database, or of all if the name is empty. @throws QuorateError DATABASE_NOT_FOUND */
   status(database = ''): StatusResponse {
     const listed = database === '' ? this.databases.list() : [this.databases.get(database)];
+    const unrestored = (database === '' && this.#groups?.bucket?.missingGroups()) || [];
     return {
       ...this.identity,
       version,
       versions,
       httpUrl: this.httpUrl ?? '',
       uptimeMs: Math.round(this.runtime.clock.monotonicMs() - this.startedAtMs),
-      databases: listed.map((managed) => this.#statusOf(managed)),
+      databases: [...listed.map((managed) => this.#statusOf(managed)), ...unrestored.map(unrestoredStatus)],
       following: this.#follower?.status(),
       certificate: this.certificate && certificateStatus(this.certificate.status()),
     };
@@ -584,13 +633,25 @@ export class Node implements AsyncDisposable {
     const cluster = this.databases.isInGroup(systemDatabaseName) ? this.#groups?.placement?.cluster : undefined;
     // Until its map is loaded, a node of a cluster does not know which databases the others have.
     requireReady(cluster === undefined || cluster.groupOf(systemDatabaseName) !== undefined);
-    const remote = remoteGroups(this).map(({ config }) => remoteListEntry(config));
+    const unrestored = this.#groups?.bucket?.missingGroups() ?? [];
+    const remote = [...remoteGroups(this).map(({ config }) => config), ...unrestored].map(remoteListEntry);
     return databaseList(this.identity.nodeId, [...this.databases.list(), ...remote], knownDigest);
   }
 
   /** Makes the health check fail, so that load balancers stop sending traffic; everything else still works. */
   beginDrain(): void {
     this.#isDraining = true;
+  }
+
+  /**
+   * With a bucket and a connected second node, hands the primaries over while requests can still be forwarded there. A node that is alone
+   * answers its running requests first, and hands over when it closes.
+   */
+  async handOverEarly(): Promise<void> {
+    if (this.#groups?.bucket?.hasConnectedNode) {
+      this.backups.cancelDownloads();
+      await this.#groups.bucket.handOver();
+    }
   }
 
   /** Ends the streams of replicas and of changes, so that the endpoints can close. */
@@ -614,7 +675,8 @@ export class Node implements AsyncDisposable {
     this.openDatabases[Symbol.dispose]();
     this.#upstreamChanges[Symbol.dispose]();
     await this.#follower?.[Symbol.asyncDispose]();
-    await this.#groups?.[Symbol.asyncDispose]();
+    this.backups.cancelDownloads();
+    await (this.#groups ?? this.#bucketCoordinator)?.[Symbol.asyncDispose]();
     await this.#etcd?.[Symbol.asyncDispose]();
     await this.changeStreams[Symbol.asyncDispose]();
     await this.pastStates[Symbol.asyncDispose]();
@@ -634,6 +696,11 @@ export class Node implements AsyncDisposable {
     this.history[Symbol.dispose]();
     this.#directory[Symbol.dispose]();
   }
+}
+
+/** The status of a database that is still only in the bucket. */
+function unrestoredStatus(config: GroupConfig): DatabaseStatus {
+  return { ...remoteStatus({ config, primary: undefined }), state: 'opening', nodes: undefined };
 }
 
 /** What a certificate that this node makes for itself has to contain, besides the names of its own machine. */

@@ -59,6 +59,11 @@ export function withoutBackupLocations({ backups, replicator, ...status }: Datab
   return {
     ...status,
     replicator: replicator && { ...replicator, snapshot: snapshot && { ...snapshot, source: '' } },
-    backups: backups.map((backup) => ({ ...backup, target: '', lastError: undefined, lastTest: undefined })),
+    backups: backups.map(({ requests: _, ...backup }) => ({
+      ...backup,
+      target: '',
+      lastError: undefined,
+      lastTest: undefined,
+    })),
   };
 }

@@ -1,5 +1,6 @@
 import {
   backupOptions,
+  bucketOptions,
   clusterOptions,
   coordinatorOptions,
   databaseLimitOptions,
@@ -42,6 +43,7 @@ export function serverOptionsOf({ values, given, report }: Given): ServerOptions
     cluster: {
       ...pick(values, clusterOptions),
       ...pick(values, coordinatorOptions),
+      ...pick(values, bucketOptions),
       allowPlainText: values.allowPlainText,
     },
     backup: pick(values, backupOptions),

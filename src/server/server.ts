@@ -111,6 +111,7 @@ export class Server implements AsyncDisposable {
     const { runtime } = this.node;
     const databases = [...this.node.openDatabases];
     using hung = new HungWriters({ runtime, databases, drainTimeoutMs: drainTimeoutMs });
+    await this.node.handOverEarly();
     this.node.stopStreams();
     await Promise.all([this.#grpc.close(drainTimeoutMs), this.#http.close(drainTimeoutMs)]);
     this.#eventLoop[Symbol.dispose]();

@@ -53,6 +53,22 @@ export function backupLines({ backups }: DatabaseStatus): string[] {
 
 const statusHeading = ['database', 'state', 'not in the backup yet', 'restorable', 'test restore', 'place'];
 
+/** A line for each bucket with the requests of the node, which are what it costs. */
+function requestsText(databases: readonly DatabaseStatus[]): string {
+  const byTarget = new Map(
+    databases.flatMap(({ backups }) => backups).map(({ target, requests }) => [target, requests]),
+  );
+  const lines = [...byTarget].flatMap(([target, requests]) => {
+    if (requests === undefined) {
+      return [];
+    }
+    const [writes, reads] = [requests.writesPerDay, requests.readsPerDay].map((count) => count.toLocaleString('en-US'));
+    const minutes = Math.max(1, Math.round(requests.windowMs / 60_000));
+    return `requests per day to ${target}: ${writes} PUT or LIST, ${reads} GET (this node, at the rate of the last ${minutes} min)\n`;
+  });
+  return lines.join('');
+}
+
 /** A table of all backups, those with the oldest missing transaction first, then databases without any. */
 export function backupStatusText(databases: readonly DatabaseStatus[]): string {
   const rows = databases
@@ -72,6 +88,7 @@ export function backupStatusText(databases: readonly DatabaseStatus[]): string {
   const table = rows.length === 0 ? '' : renderTable(statusHeading, rows);
   return (
     table +
+    requestsText(databases) +
     backupErrorsText(databases) +
     line('no backup', names(true)) +
     line('not open, see `quorate backup list`', names(false))

@@ -1,6 +1,7 @@
 import path from 'node:path';
 import type { Command } from 'commander';
 import {
+  backupOptions,
   configEntries,
   coordinatorOptions,
   defineOptions,
@@ -30,7 +31,12 @@ const defaultHttpPort = nodeOptions.httpPort.default;
 /** Tokens that a new cluster gets: with two more nodes, it survives the loss of any one. */
 const firstTokens = 2;
 
-const formerCoordinatorOptions = { ...coordinatorOptions, allowPlainText: tlsOptions.allowPlainText } as const;
+const formerCoordinatorOptions = {
+  ...coordinatorOptions,
+  allowPlainText: tlsOptions.allowPlainText,
+  backupTo: backupOptions.backupTo,
+  backupKeyFile: backupOptions.backupKeyFile,
+} as const;
 
 const tokenOptions = defineOptions('Joining', {
   joinTokenTtlMs: option.duration(

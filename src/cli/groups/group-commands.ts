@@ -20,7 +20,7 @@ const memberOptions = defineOptions('Member', {
 
 const ruleOptions = defineOptions('Rules', {
   acks: option.choice(
-    { choices: ['async', 'sync', 'quorum', 'applied'] },
+    { choices: ['async', 'sync', 'quorum', 'applied', 'bucket'] },
     'What a write waits for (default: quorum, a majority of the members).',
   ),
   ackCount: option.integer(
@@ -29,7 +29,7 @@ const ruleOptions = defineOptions('Rules', {
   ),
   whenShort: option.choice(
     { choices: ['block', 'degrade'] },
-    'While too few members acknowledge: block makes writes wait; degrade switches to async after a while. A group that may degrade has no safe failover.',
+    'While too few members acknowledge: block makes writes wait; degrade switches to async after a while. A group that may degrade has no safe failover, unless it is in a bucket: there, a machine that is alone does not wait for the bucket.',
   ),
   automatic: option.boolean('Whether members elect a new primary automatically (default: true).'),
   failoverMaxLag: option.integer(

@@ -23,7 +23,8 @@ export function addMove(group: Command, context: CommandContext): void {
     const { fromConfig, toConfig, json } = context.parse(command, moveOptions).values;
     await using from = await coordinatorOf(context, fromConfig, 'from-config');
     await using to = await coordinatorOf(context, toConfig, 'to-config');
-    const databases = await moveGroups(from, to, context.runtime);
+    const { coordinator, bucketLeaseMs } = serverValuesOf(context, toConfig);
+    const databases = await moveGroups(from, to, context.runtime, coordinator === 'bucket' ? bucketLeaseMs : undefined);
     context.print(json, { databases }, () => {
       const next = 'Now restart all servers with the new config file. The old coordinator is closed for them.';
       return `moved ${databases.length} groups\n${next}\n`;
@@ -31,16 +32,20 @@ export function addMove(group: Command, context: CommandContext): void {
   });
 }
 
+function serverValuesOf({ runtime }: CommandContext, file: string | undefined): OptionValues<typeof serverOptions> {
+  const flags = new Map(file === undefined ? [] : [['config', file]]);
+  return parseOptions(serverOptions, { flags, files: runtime.files }).values;
+}
+
 /** @throws QuorateError INVALID_ARGUMENT if the file names no coordinator, and those of `openCoordinator` */
 async function coordinatorOf(
-  { runtime }: CommandContext,
+  context: CommandContext,
   file: string | undefined,
   flag: string,
 ): Promise<CoordinatorClient> {
-  const flags = new Map(file === undefined ? [] : [['config', file]]);
-  const { values } = parseOptions(serverOptions, { flags, files: runtime.files });
+  const values = serverValuesOf(context, file);
   const settings = values.coordinator === 'managed' ? { ...values, ...managedMember(values) } : values;
-  const coordinator = file === undefined ? undefined : await openCoordinator(settings, runtime);
+  const coordinator = file === undefined ? undefined : await openCoordinator(settings, context.runtime);
   if (coordinator === undefined) {
     throw new QuorateError('INVALID_ARGUMENT', `--${flag} must name a config file with a coordinator`);
   }

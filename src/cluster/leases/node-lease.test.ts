@@ -65,7 +65,7 @@ async function startNodeLease({ runtime, leaseMs, confirm, setLease }: Outage): 
   await nextTurn();
   const held = lease.hold(epoch, {
     isOpen: true,
-    otherMembers: () => [{ nodeId: 'bert', host: 'bert', port: 1 }],
+    confirmingMembers: () => [{ nodeId: 'bert', host: 'bert', port: 1 }],
     onLeaseEndChanged: () => setLease(held?.untilMs ?? -Infinity),
     onEpochEnded: () => {},
     useHeartbeat: () => {},

@@ -16,7 +16,7 @@ import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts
 import type { ClusterMap } from '../cluster-map.ts';
 import type { GroupPeers, LeaseEpoch, NodeContact } from '../types.ts';
 import type { LeaseName, LeaseState, NodeStore } from './node-store.ts';
-import { leaseEnd, renewalPauseMs, type TermLease } from './term-lease.ts';
+import { leaseEnd, meteredRenewalPauseMs, renewalPauseMs, type TermLease } from './term-lease.ts';
 
 export interface NodeLeaseOptions extends LeaseName {
   readonly store: NodeStore;
@@ -28,13 +28,15 @@ export interface NodeLeaseOptions extends LeaseName {
   readonly address: () => Pick<NodeContact, 'host' | 'port'>;
   /** Called when the coordinator has renewed a lease that was not valid. */
   readonly onValid: () => void;
+  /** Whether the coordinator charges for each renewal. Default: false. */
+  readonly isMetered?: boolean | undefined;
 }
 
 /** The primary of one group, as the lease of its node sees it. */
 export interface LeaseHolder {
   readonly isOpen: boolean;
-  /** The other members of its group. */
-  otherMembers(): readonly NodeContact[];
+  /** The members that must confirm it while the coordinator is unreachable; undefined if a node outside the group could replace it. */
+  confirmingMembers(): readonly NodeContact[] | undefined;
   /** Called when the end of its lease may have moved. */
   onLeaseEndChanged(): void;
   /** Called when the epoch has ended. Its lease has ended with it. */
@@ -136,10 +138,11 @@ export class NodeLease {
 
   /** Without the coordinator, a group continues only if all its members confirm the lease, because then none of them can be elected. */
   #leaseEndFor(holder: LeaseHolder): number {
-    if (this.#confirmationLimitMs <= this.#renewedUntilMs) {
+    const members = this.#confirmationLimitMs > this.#renewedUntilMs ? holder.confirmingMembers() : undefined;
+    if (members === undefined) {
       return this.#renewedUntilMs;
     }
-    const confirmed = holder.otherMembers().map(({ nodeId }) => this.#confirmedUntilMs.get(nodeId) ?? -Infinity);
+    const confirmed = members.map(({ nodeId }) => this.#confirmedUntilMs.get(nodeId) ?? -Infinity);
     return Math.max(this.#renewedUntilMs, Math.min(this.#confirmationLimitMs, ...confirmed));
   }
 
@@ -167,8 +170,11 @@ export class NodeLease {
     await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
     this.#isRenewing = false;
     const renewal = { elapsedMs: this.#nowMs - startMs, isFailsafe: this.#isFailsafe };
+    const { leaseMs, isMetered } = this.#options;
+    const hasFailed = this.#renewedUntilMs < leaseEnd(startMs, leaseMs);
+    const pauseMs = isMetered ? meteredRenewalPauseMs(leaseMs, { hasFailed }) : renewalPauseMs(leaseMs, renewal);
     // `within` keeps a timer that `onMapChanged` has already set.
-    this.#schedule.within(renewalPauseMs(this.#options.leaseMs, renewal), () => void this.#renewOrBeginEpoch());
+    this.#schedule.within(pauseMs, () => void this.#renewOrBeginEpoch());
   }
 
   async #beginEpoch(): Promise<void> {
@@ -227,7 +233,7 @@ export class NodeLease {
   }
 
   async #renew(epoch: number): Promise<void> {
-    const { runtime, leaseMs } = this.#options;
+    const { runtime, leaseMs, isMetered } = this.#options;
     const startMs = this.#nowMs;
     this.#beatCount += 1;
     const lastRevision = this.#beatRevision;
@@ -241,7 +247,7 @@ export class NodeLease {
       this.#beatRevision = epoch === this.#epoch ? Math.max(this.#beatRevision, revision) : this.#beatRevision;
     });
     try {
-      await answerInTime(runtime.timers, leaseMs / 2, 'the coordinator', beat);
+      await answerInTime(runtime.timers, leaseMs / (isMetered ? 3 : 2), 'the coordinator', beat);
       this.#renewalsOnTimeSinceMs = Math.min(this.#renewalsOnTimeSinceMs, this.#nowMs);
       this.#setFailsafe(undefined);
     } catch (error) {
@@ -282,7 +288,7 @@ export class NodeLease {
       return;
     }
     const others = new Map(
-      [...this.#holders].flatMap((holder) => holder.otherMembers()).map((node) => [node.nodeId, node]),
+      [...this.#holders].flatMap((holder) => holder.confirmingMembers() ?? []).map((node) => [node.nodeId, node]),
     );
     const confirmation = { nodeId, leaseMs, epoch, isHeld: this.#isValidForAllHolders };
     const untilMs = leaseEnd(this.#nowMs, leaseMs);

@@ -8,6 +8,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { GroupState } from '../group-state.ts';
 import type { GroupStore } from '../group-store.ts';
+import { countsInQuorumSize, mayLeadFromBucket } from '../promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase, PlannedSwitch } from '../types.ts';
 import { GroupHeartbeat } from './group-heartbeat.ts';
 import type { LeaseHolder, NodeLease } from './node-lease.ts';
@@ -46,6 +47,7 @@ export class PrimaryLease implements LeaseHolder {
   #acquiredRevision: number;
   #leaseMs: number;
   #isWithdrawn = false;
+  #isReplaceableByAnyNode = false;
   /** The last transaction of the log before this term, as far as known. */
   #startTxId: number | undefined;
   /** Resolves when the renewals of earlier leases have ended. */
@@ -116,7 +118,7 @@ export class PrimaryLease implements LeaseHolder {
 
   /** Starts heartbeats, unless they run. */
   useHeartbeat(): void {
-    const { store, peers, local, runtime, database, term, onLost } = this.#options;
+    const { store, local, runtime, database, term, onLost } = this.#options;
     if (this.#isWithdrawn || this.hasHeartbeat) {
       return;
     }
@@ -127,8 +129,7 @@ export class PrimaryLease implements LeaseHolder {
       untilMs: Math.min(this.#lease.untilMs, leaseEnd(runtime.clock.monotonicMs(), this.#leaseMs)),
       sendHeartbeat: (count) => this.#sendHeartbeat(count),
       flush: () => store.flushHeartbeats(),
-      requestConfirmations: (forMs) =>
-        Promise.all(this.otherMembers().map((member) => peers.confirmPrimary(member, database, term, forMs))),
+      requestConfirmations: (forMs) => this.#requestConfirmations(forMs),
       isStalled: () => this.isWriterStalled,
       onChanged: () => this.onLeaseEndChanged(),
       onExpired: () => {
@@ -233,9 +234,28 @@ export class PrimaryLease implements LeaseHolder {
     return this.#options.local.isOpen;
   }
 
-  otherMembers(): readonly GroupMember[] {
-    const { config, nodeId } = this.#options;
-    return config()?.members.filter((member) => member.nodeId !== nodeId) ?? [];
+  confirmingMembers(): readonly GroupMember[] | undefined {
+    const config = this.#options.config();
+    if (this.#isReplaceableByAnyNode || (config !== undefined && mayLeadFromBucket(config))) {
+      return undefined;
+    }
+    const others = config?.members.filter((member) => member.nodeId !== this.#options.nodeId) ?? [];
+    return config?.acks.hasBucket ? others.filter(countsInQuorumSize) : others;
+  }
+
+  /** Call this before storing a configuration in which `mayLeadFromBucket` holds: it may take effect although the answer is lost. */
+  setReplaceableByAnyNode(isReplaceable: boolean): void {
+    this.#isReplaceableByAnyNode = isReplaceable;
+    this.onLeaseEndChanged();
+  }
+
+  async #requestConfirmations(forMs: number): Promise<void> {
+    const { peers, database, term } = this.#options;
+    const members = this.confirmingMembers();
+    if (members === undefined) {
+      throw new QuorateError('COORDINATOR_UNAVAILABLE', 'only the bucket can renew the lease of this primary');
+    }
+    await Promise.all(members.map((member) => peers.confirmPrimary(member, database, term, forMs)));
   }
 
   /** Call this when the database was reopened. */

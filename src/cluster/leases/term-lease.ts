@@ -32,6 +32,11 @@ export function renewalPauseMs(leaseMs: number, last: { elapsedMs: number; isFai
   return last.isFailsafe ? Math.max(0, intervalMs - last.elapsedMs) : intervalMs;
 }
 
+/** The same where each renewal costs money. There are only three in a lease, so a failed one is repeated almost at once. */
+export function meteredRenewalPauseMs(leaseMs: number, { hasFailed }: { readonly hasFailed: boolean }): number {
+  return hasFailed ? leaseMs / 30 : leaseMs / 3;
+}
+
 /** A lease that nothing extends. */
 export function fixedLease(untilMs: number): TermLease {
   return { untilMs, isFailsafe: false, stop: () => Promise.resolve() };

@@ -149,6 +149,10 @@ export class DatabaseSource implements ReplicationSource {
   /** Wakes the subscribers after the log has moved. @param reported the positions in the writer's message; default: the shared ones */
   notifyPositionsMoved(reported?: LogEnd): void {
     this.#reportedByWriter = reported;
+    this.notifySubscribers();
+  }
+
+  notifySubscribers(): void {
     this.#listeners.notify();
   }
 

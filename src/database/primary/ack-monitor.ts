@@ -42,7 +42,7 @@ export class AckMonitor {
   constructor(options: AckMonitorOptions) {
     this.#options = options;
     this.#settings = options.settings ?? defaultAckSettings;
-    this.#rule = ackRuleOf(this.#settings.level, this.#settings.members);
+    this.#rule = this.rule(this.#settings.level);
     this.#gate = new ReplicaGate(options.clock);
   }
 
@@ -56,12 +56,12 @@ export class AckMonitor {
 
   /** The rule for a transaction's own level, or for that of the database if it has none. */
   rule(level: AckLevel | undefined): AckRule {
-    return level === undefined ? this.#rule : ackRuleOf(level, this.#settings.members);
+    return level === undefined ? this.#rule : ackRuleOf(level, this.#settings.members, this.#settings);
   }
 
   configure(settings: AckSettings | undefined): void {
     this.#settings = settings ?? defaultAckSettings;
-    this.#rule = ackRuleOf(this.#settings.level, this.#settings.members);
+    this.#rule = this.rule(this.#settings.level);
     this.#gate.reset();
     this.#setStatus('reached');
   }

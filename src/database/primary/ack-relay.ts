@@ -67,10 +67,25 @@ export class AckRelay {
       this.#status === 'degraded' ||
       hasRegressed(this.#state.durable, this.#reportedState.durable)
     ) {
-      this.#ackTarget = { durable: isDurable ? noAckGoal : durable, applied: isApplied ? noAckGoal : applied };
+      this.#ackTarget = {
+        ...this.#ackTarget,
+        durable: isDurable ? noAckGoal : durable,
+        applied: isApplied ? noAckGoal : applied,
+      };
       this.#reportedState = this.#state;
       this.#notifyWriter(this.#state);
     }
+  }
+
+  /** The last transaction whose upload the writer has waited for; 0 if none. */
+  get awaitedUploadTxId(): number {
+    return this.#ackTarget.uploadTxId ?? 0;
+  }
+
+  /** Call this when the bucket has more records. The writer reads how many from the shared positions. */
+  onUploaded(): void {
+    this.#reportedState = this.#state;
+    this.#notifyWriter(this.#state);
   }
 
   /** What clients are waiting for, if anything. */
@@ -86,11 +101,11 @@ export class AckRelay {
   }
 
   /**
-   * Whether transactions currently wait for replicas under these settings: the level is not `async`, and the database has not degraded to
-   * it.
+   * Whether transactions currently wait for replicas under these settings: the level needs some, and the database has not degraded to
+   * `async`.
    */
   requiresAcks(settings: AckSettings = defaultAckSettings): boolean {
-    return settings.level.kind !== 'async' && this.#status !== 'degraded';
+    return settings.level.kind !== 'async' && settings.level.kind !== 'bucket' && this.#status !== 'degraded';
   }
 
   setStatus(status: AckStatus): void {

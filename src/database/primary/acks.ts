@@ -1,4 +1,4 @@
-/** Translates acknowledgement levels (async, sync, quorum, applied) into numbers of replicas, and compares those with their positions. */
+/** Translates acknowledgement levels (async, sync, quorum, applied, bucket) into numbers of replicas, and compares those with their positions. */
 import { QuorateError } from '../../errors/interface.ts';
 import type { AckLevel, AckSettings } from '../types.ts';
 
@@ -9,12 +9,22 @@ import type { AckLevel, AckSettings } from '../types.ts';
 export interface AckRule {
   readonly durable: number;
   readonly applied: number;
+  /** Whether the bucket must have it before it commits. */
+  readonly needsUpload?: boolean;
 }
 
-/** The lower of the two requirements, separately for `durable` and `applied`. */
-export function weakerAckRule(one: AckRule, other: AckRule): AckRule {
-  return { durable: Math.min(one.durable, other.durable), applied: Math.min(one.applied, other.applied) };
+/**
+ * Lowers the requirements of a waiting transaction to those of the database, separately for `durable` and `applied`. If the bucket has
+ * taken the place of its replicas, it waits for that instead (I1).
+ */
+export function weakerAckRule(waiting: AckRule, database: AckRule): AckRule {
+  const durable = Math.min(waiting.durable, database.durable);
+  const applied = Math.min(waiting.applied, database.applied);
+  const needsUpload = waiting.needsUpload || (database.needsUpload && durable < waiting.durable);
+  return needsUpload ? { durable, applied, needsUpload } : { durable, applied };
 }
+
+const bucketRule: AckRule = { durable: 0, applied: 0, needsUpload: true };
 
 export const asyncRule: AckRule = { durable: 0, applied: 0 };
 
@@ -30,9 +40,16 @@ export const defaultAckSettings: AckSettings = {
 /**
  * The rule for a level.
  * @param members names of the replicas whose acknowledgements count; empty for all
- * @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named
+ * @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named, or a bucket that the database lacks
  */
-export function ackRuleOf(level: AckLevel, members: readonly string[]): AckRule {
+export function ackRuleOf(
+  level: AckLevel,
+  members: readonly string[],
+  { hasBucket = false }: Pick<AckSettings, 'hasBucket'> = {},
+): AckRule {
+  if (hasBucket && (level.kind === 'bucket' || (level.kind === 'quorum' && members.length === 0))) {
+    return bucketRule;
+  }
   const rule = requiredReplicas(level, members.length);
   if (members.length > 0 && rule.durable > members.length) {
     throw new QuorateError(
@@ -47,8 +64,8 @@ export function ackRuleOf(level: AckLevel, members: readonly string[]): AckRule 
 }
 
 /** @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named */
-export function checkAckSettings({ level, members }: AckSettings): void {
-  ackRuleOf(level, members);
+export function checkAckSettings(settings: AckSettings): void {
+  ackRuleOf(settings.level, settings.members, settings);
 }
 
 function requiredReplicas(level: AckLevel, replicaCount: number): AckRule {
@@ -59,6 +76,10 @@ function requiredReplicas(level: AckLevel, replicaCount: number): AckRule {
       return { durable: level.acks, applied: 0 };
     case 'applied':
       return { durable: level.acks, applied: level.acks };
+    case 'bucket':
+      throw new QuorateError('INVALID_ARGUMENT', 'level bucket needs a database whose primary is elected in a bucket', {
+        hint: 'Start the server with --backup-to and --coordinator bucket: see docs/bucket.md.',
+      });
     case 'quorum':
       if (replicaCount === 0) {
         throw new QuorateError('INVALID_ARGUMENT', 'level quorum needs the names of the replicas', {
@@ -80,6 +101,8 @@ export interface AckGoal {
 export interface AckTarget {
   readonly durable: AckGoal;
   readonly applied: AckGoal;
+  /** The bucket must have everything up to this transaction. */
+  readonly uploadTxId?: number;
 }
 
 export const noAckGoal: AckGoal = { count: 0, txId: 0 };

@@ -11,7 +11,7 @@
  * 2. Log: the new position is written into the open SQLite transaction, and all records are appended with one write and one fsync. If
  *    clients need acknowledgements, the records are sent before that fsync, so that the replicas sync at the same time.
  * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk,
- *    so that an acknowledged write survives a failover (I1). The lease is checked before logging, before the commit and before each answer,
+ *    or the bucket has them, so that an acknowledged write survives a failover (I1). The lease is checked before logging, before the commit and before each answer,
  *    which fences a former primary.
  * 4. Commit in SQLite, publish the position, and answer the clients. Those at the level `applied` wait longer, but block nobody.
  *
@@ -42,7 +42,7 @@ import type { PendingCall, WriterServices } from '../writer/writer-role.ts';
 import type { AckMonitor } from './ack-monitor.ts';
 import { type AckRule, type AckTarget, noAckGoal, weakerAckRule } from './acks.ts';
 import { loggedResultsOf, type PendingTransaction, runTransaction } from './pending-transaction.ts';
-import { inDoubt, leaseEnded, notAcknowledgedError, notAppliedError } from './write-errors.ts';
+import { inDoubt, leaseEnded, notAcknowledgedError, notAppliedError, notUploadedError } from './write-errors.ts';
 
 /** How often a failed database tries to reopen, in milliseconds. */
 const reopenIntervalMs = 1000;
@@ -63,6 +63,8 @@ interface CommitBatch {
   readonly txId: number;
   /** Number of replicas that must have the batch on disk before it commits. */
   readonly requiredAcks: number;
+  /** Whether the bucket must have the batch before it commits. */
+  readonly needsUpload: boolean;
   readonly sinceMs: number;
 }
 
@@ -305,7 +307,8 @@ export class PrimaryPipeline {
       return;
     }
     const sinceMs = this.#services.runtime.clock.monotonicMs();
-    this.#awaitingAcks = { executed, hasRecords, txId: this.#log.tip.txId, requiredAcks, sinceMs };
+    const needsUpload = hasRecords && executed.some(({ pending }) => pending.acks.needsUpload);
+    this.#awaitingAcks = { executed, hasRecords, txId: this.#log.tip.txId, requiredAcks, needsUpload, sinceMs };
     this.commitAcknowledged();
   }
 
@@ -368,7 +371,7 @@ export class PrimaryPipeline {
       if (batch.hasRecords && !this.#lease.isValid) {
         return this.#awaitRenewal(batch);
       }
-      if (!this.#acks.isDurable(batch.txId, batch.requiredAcks)) {
+      if (!this.#acks.isDurable(batch.txId, batch.requiredAcks) || this.waitsForUpload) {
         return this.#acks.beginWait();
       }
       this.#assertCommittable(batch);
@@ -404,8 +407,8 @@ export class PrimaryPipeline {
     this.#acks.beginWait();
   }
 
-  #recordAckWaitTime({ requiredAcks, sinceMs }: CommitBatch): void {
-    if (requiredAcks > 0) {
+  #recordAckWaitTime({ requiredAcks, needsUpload, sinceMs }: CommitBatch): void {
+    if (requiredAcks > 0 || needsUpload) {
       const { positions, runtime } = this.#services;
       positions.timings.observeMs('ackWait', sinceMs, runtime.clock.monotonicMs());
       this.#endTraceStep('acks');
@@ -489,9 +492,14 @@ export class PrimaryPipeline {
       return { ...transaction, pending: { ...pending, acks: weakerAckRule(pending.acks, rule) } };
     };
     if (this.#awaitingAcks !== undefined) {
-      const { executed, requiredAcks } = this.#awaitingAcks;
-      const lower = Math.min(requiredAcks, rule.durable);
-      this.#awaitingAcks = { ...this.#awaitingAcks, executed: executed.map(relaxed), requiredAcks: lower };
+      const batch = this.#awaitingAcks;
+      const lower = weakerAckRule({ durable: batch.requiredAcks, applied: 0, needsUpload: batch.needsUpload }, rule);
+      this.#awaitingAcks = {
+        ...batch,
+        executed: batch.executed.map(relaxed),
+        requiredAcks: lower.durable,
+        needsUpload: lower.needsUpload === true,
+      };
     }
     this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({
       transaction: relaxed(transaction),
@@ -503,10 +511,8 @@ export class PrimaryPipeline {
   failOverdueClients(limitMs: number): void {
     const endMs = this.#services.runtime.clock.monotonicMs() - limitMs;
     if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
-      failAll(
-        this.#awaitingAcks.executed,
-        notAcknowledgedError({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs),
-      );
+      const errorOf = this.waitsForUpload ? notUploadedError : notAcknowledgedError;
+      failAll(this.#awaitingAcks.executed, errorOf({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs));
       this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
     }
     const late = this.#awaitingApply.filter(({ sinceMs }) => sinceMs <= endMs);
@@ -517,8 +523,12 @@ export class PrimaryPipeline {
     }
   }
 
-  /** What replicas must have before writes can continue. */
+  /** What replicas and the bucket must have before writes can continue. */
   get ackTarget(): AckTarget {
+    return this.waitsForUpload ? { ...this.#replicaTarget, uploadTxId: this.#log.tip.txId } : this.#replicaTarget;
+  }
+
+  get #replicaTarget(): AckTarget {
     if (this.#tailAwaitsAcks) {
       return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noAckGoal };
     }
@@ -535,6 +545,16 @@ export class PrimaryPipeline {
 
   get waitsForReplicas(): boolean {
     return this.isBlocked || this.#awaitingApply.length > 0;
+  }
+
+  /** Whether nothing can run until the bucket has the end of the log. */
+  get waitsForUpload(): boolean {
+    const needsUpload = this.#tailAwaitsAcks ? this.#acks.settings.hasBucket : this.#awaitingAcks?.needsUpload;
+    return needsUpload === true && !this.#isUploaded;
+  }
+
+  get #isUploaded(): boolean {
+    return this.#services.positions.get('uploaded') >= this.#log.tip.txId;
   }
 
   /** Whether nothing can run until replicas acknowledge. */
@@ -592,9 +612,15 @@ export class PrimaryPipeline {
   /**
    * Records that SQLite lacks may be unacknowledged: the node stopped while they waited, or they are from an earlier term. Reads
    * must not see them before enough replicas have them, because a failover could still lose them (I1, I2).
+   *
+   * With a bucket, they also wait for their upload, at every level. It takes the number of the next upload of any former primary, which
+   * can therefore acknowledge nothing at the level `bucket` any more, whatever its clock says (I5).
    */
   get #isTailCommitted(): boolean {
-    return this.#lease.isValid && this.#acks.isDurable(this.#log.tip.txId, this.#acks.rule(undefined).durable);
+    const isFenced = !this.#acks.settings.hasBucket || this.#isUploaded;
+    return (
+      this.#lease.isValid && isFenced && this.#acks.isDurable(this.#log.tip.txId, this.#acks.rule(undefined).durable)
+    );
   }
 
   #awaitTailAcks({ appliedTxId, termStarts }: VisibleHistory): void {

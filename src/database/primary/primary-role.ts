@@ -175,9 +175,10 @@ export class PrimaryRole implements WriterRole {
     }
     this.#queue.expireParked();
     const latestMs = this.#services.runtime.clock.monotonicMs() - limitMs;
+    const reason = this.#pipeline.waitsForReplicas ? 'too-few-acks' : 'paused';
     this.#queue.failOlderThan(
       latestMs,
-      writeNotStartedError(limitMs, this.#pipeline.waitsForReplicas ? 'too-few-acks' : 'paused'),
+      writeNotStartedError(limitMs, this.#pipeline.waitsForUpload ? 'no-upload' : reason),
     );
     this.#services.wake();
   }

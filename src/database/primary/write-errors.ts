@@ -11,6 +11,14 @@ export function notAcknowledgedError({ txId, term }: Position, limitMs: number):
   });
 }
 
+/** The bucket does not have a transaction that is in the log. */
+export function notUploadedError({ txId, term }: Position, limitMs: number): QuorateError {
+  return new QuorateError('COMMIT_IN_DOUBT', `the bucket did not confirm transaction ${txId} within ${limitMs} ms`, {
+    hint: `It is in the log and commits when the bucket is back. Check later: quorate outcome DATABASE ${txId} --term ${term}`,
+    details: { txId, term, limitMs },
+  });
+}
+
 /** Too few replicas have applied a committed transaction. */
 export function notAppliedError({ txId, term }: Position, limitMs: number): QuorateError {
   return new QuorateError(
@@ -60,7 +68,14 @@ export function quorumUnreachable({
 }
 
 /** A write has waited too long, because too few replicas acknowledge or writes are paused. */
-export function writeNotStartedError(limitMs: number, reason: 'too-few-acks' | 'paused'): QuorateError {
+export function writeNotStartedError(limitMs: number, reason: 'too-few-acks' | 'no-upload' | 'paused'): QuorateError {
+  if (reason === 'no-upload') {
+    const message = `earlier writes wait for the bucket; the write was not started within ${limitMs} ms`;
+    return new QuorateError('QUORUM_UNAVAILABLE', message, {
+      hint: 'See why the uploads fail: quorate backup status',
+      details: { limitMs },
+    });
+  }
   const lacksAcks = reason === 'too-few-acks';
   const why = lacksAcks ? 'too few replicas acknowledge' : 'writes are paused while the primary changes';
   return new QuorateError('QUORUM_UNAVAILABLE', `${why}; the write was not started within ${limitMs} ms`, {

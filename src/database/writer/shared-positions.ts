@@ -186,6 +186,8 @@ const slot = {
   fileBytes: 28,
   /** 1 once other content takes the place of this database, as after a restore. It has other positions, so readers must attach again. */
   replaced: 29,
+  /** Last record of a primary that can be restored from its bucket, as far as the node has reported it. */
+  uploaded: 30,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot = 'streamedBytes' | 'receivedBytes' | 'keysTaken' | 'keysRepeated' | 'tracesNotFollowed' | 'tooLarge';

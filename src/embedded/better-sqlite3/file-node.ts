@@ -42,14 +42,13 @@ const { clock } = createNodeRuntime();
 export function openFile(given: string, options: FileOptions): Engine {
   const file = path.resolve(given);
   const folder = `${file}-quorate`;
-  if (
-    (options.readonly || options.fileMustExist) &&
-    !nodeFileSystem.existsSync(file) &&
-    !nodeFileSystem.existsSync(folder)
-  ) {
-    throw new QuorateError('IO_ERROR', 'unable to open database file', { details: { sqliteErrorNumber: 14 } });
+  const isMissing = !nodeFileSystem.existsSync(file) && !nodeFileSystem.existsSync(folder);
+  const mayBeInBucket = () => readNodeSettings(folder, `${folder}.json`, options.timeoutMs).host.bucket !== undefined;
+  if ((options.readonly || options.fileMustExist) && isMissing && !mayBeInBucket()) {
+    throw missingFileError();
   }
-  const node = nodes.get(folder) ?? startNode(file, folder, options.timeoutMs);
+  const mustExist = (options.readonly || options.fileMustExist) && !nodeFileSystem.existsSync(file);
+  const node = nodes.get(folder) ?? startNode(file, folder, { timeoutMs: options.timeoutMs, mustExist });
   nodes.set(folder, node);
   node.users += 1;
   const release = () => {
@@ -65,6 +64,10 @@ export function openFile(given: string, options: FileOptions): Engine {
     release();
     throw error;
   }
+}
+
+function missingFileError(): QuorateError {
+  return new QuorateError('IO_ERROR', 'unable to open database file', { details: { sqliteErrorNumber: 14 } });
 }
 
 function connect(node: FileNode, options: FileOptions, release: () => void): Engine {
@@ -95,7 +98,12 @@ function attach({ host, database, ownWriter }: FileNode): EngineAttachment {
   };
 }
 
-function startNode(file: string, folder: string, timeoutMs: number): FileNode {
+/** @param options.mustExist whether a database that the bucket lacks must not be created */
+function startNode(
+  file: string,
+  folder: string,
+  { timeoutMs, mustExist }: { readonly timeoutMs: number; readonly mustExist: boolean },
+): FileNode {
   const { host: hostOptions, upstream, warnings } = readNodeSettings(folder, `${folder}.json`, timeoutMs);
   warn(warnings);
   const host = patiently(clock, timeoutMs, () => BlockingHost.open(hostOptions, clock));
@@ -103,6 +111,12 @@ function startNode(file: string, folder: string, timeoutMs: number): FileNode {
     const database = databaseName(file);
     const adopted = new AdoptedFile(file, path.join(folder, 'adopted.json'), clock);
     const isKnown = () => host.request('status', {}).some(({ name }) => name === database);
+    if (hostOptions.bucket !== undefined) {
+      host.request('awaitRestored', { name: database });
+      if (mustExist && !isKnown()) {
+        throw missingFileError();
+      }
+    }
     if (!isKnown()) {
       const unrestored = upstream === undefined ? host.request('unrestored', { name: database }) : [];
       // Other processes may start at the same time.

@@ -1,6 +1,9 @@
 import process from 'node:process';
 import {
   backupOptions,
+  bucketOptions,
+  clusterOptions,
+  coordinatorOptions,
   databaseLimitOptions,
   delayOptions,
   nodeLimitOptions,
@@ -13,7 +16,13 @@ import {
 } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem } from '../../runtime/interface.ts';
-import { type BackupOptions, type HostOptions, hostOptions, type TlsOptions } from '../node-options.ts';
+import {
+  type BackupOptions,
+  type BucketOptions,
+  type HostOptions,
+  hostOptions,
+  type TlsOptions,
+} from '../node-options.ts';
 import type { UpstreamOptions } from '../types.ts';
 
 const limitOptions = { ...databaseLimitOptions, ...nodeLimitOptions, ...replicationLimitOptions };
@@ -28,6 +37,10 @@ const options = {
   ...replicationOptions,
   replicationForwardWrites: delayOptions.replicationForwardWrites,
   ...backupOptions,
+  coordinator: coordinatorOptions.coordinator,
+  ...bucketOptions,
+  advertiseAddress: clusterOptions.advertiseAddress,
+  clusterSecret: clusterOptions.clusterSecret,
   ...tlsOptions,
   ...limitOptions,
 };
@@ -70,6 +83,7 @@ export function readNodeSettings(directory: string, configFile: string, timeoutM
   const parsed = read(configFile);
   const { values, given } = parsed;
   requireHost(parsed, configFile);
+  requireUsableCoordinator(parsed, configFile);
   const limits = Object.fromEntries(
     Object.keys(limitOptions).flatMap((name) =>
       given.has(name as keyof typeof options) ? [[name, values[name as keyof Values]]] : [],
@@ -83,6 +97,7 @@ export function readNodeSettings(directory: string, configFile: string, timeoutM
     listen: given.has('port') || given.has('address') ? { host: values.address, port: values.port } : undefined,
     tls: tlsOf(values),
     backup: backupOf(values),
+    ...(values.coordinator === 'bucket' && { coordinator: 'bucket', bucket: bucketOf(values) }),
     limits: { ...patientLimits, groupWriteWaitMs, ...limits },
   });
   return { host, upstream: upstreamOf(values), warnings: [...parsed.warnings, ...unusedSettings(parsed)] };
@@ -114,6 +129,26 @@ function requireHost(parsed: Parsed, configFile: string): void {
   }
 }
 
+/** The variable may be meant for a server on the same machine, so only the config file is checked. @throws QuorateError INVALID_ARGUMENT */
+function requireUsableCoordinator(parsed: Parsed, configFile: string): void {
+  const { coordinator, replicationPrimaryHost } = parsed.values;
+  const isInFile = givenWith(parsed, 'coordinator').some(({ source }) => source === configFile);
+  if (isInFile && coordinator !== 'bucket' && coordinator !== 'none') {
+    throw new QuorateError('INVALID_ARGUMENT', `${configFile} can only have the coordinator bucket`, {
+      hint: 'For a cluster with etcd, see docs/better-sqlite3.md.',
+    });
+  }
+  if (coordinator === 'bucket' && replicationPrimaryHost !== undefined) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      'the coordinator bucket and replication-primary-host cannot be used together',
+      {
+        hint: 'With a bucket, the instances find each other.',
+      },
+    );
+  }
+}
+
 /** Warnings about settings that are ignored because of another one. */
 function unusedSettings(parsed: Parsed): string[] {
   const { replicationEnabled, replicationPrimaryHost, backupTo, seedFrom } = parsed.values;
@@ -128,6 +163,10 @@ function unusedSettings(parsed: Parsed): string[] {
   const [ofBackup] = givenWith(parsed, 'backup-');
   if (ofBackup !== undefined && backupTo === undefined && seedFrom === undefined) {
     warnings.push(`${ofBackup.source}: ${ofBackup.flag} has no effect. For a backup, set backup-to.`);
+  }
+  const [ofBucket] = givenWith(parsed, 'bucket-');
+  if (ofBucket !== undefined && parsed.values.coordinator !== 'bucket') {
+    warnings.push(`${ofBucket.source}: ${ofBucket.flag} has no effect. To use a bucket, set coordinator to bucket.`);
   }
   return warnings;
 }
@@ -151,6 +190,11 @@ function backupOf(values: Values): BackupOptions | undefined {
         snapshotIntervalMs: values.backupSnapshotIntervalMs,
         retentionMs: values.backupRetentionMs,
       };
+}
+
+function bucketOf(values: Values): BucketOptions {
+  const { bucketAcks: acks, bucketLeaseMs: leaseMs, bucketRecover: recover, advertiseAddress, clusterSecret } = values;
+  return { acks, leaseMs, recover, advertiseAddress, clusterSecret };
 }
 
 function upstreamOf(values: Values): UpstreamOptions | undefined {

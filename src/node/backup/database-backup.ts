@@ -3,16 +3,17 @@ import {
   type BackupAccess,
   type BackupStatus,
   type BackupTest,
-  BackupUploader,
-  StandbyBackup,
+  type BackupUploader,
 } from '../../backup/interface.ts';
-import { type Database, type DatabaseFailure, toDatabaseFailure } from '../../database/interface.ts';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import type { Database } from '../../database/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { AddedSnapshot } from '../../proto/interface.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
 import { BackupTasks } from './backup-tasks.ts';
 import { BaselineSnapshots } from './baseline-snapshots.ts';
+import { BucketBackup } from './bucket-backup.ts';
 import type { NodeBackups } from './node-backups.ts';
+import { TargetBackup } from './target-backup.ts';
 import { type TestOutcome, TestResults } from './test-results.ts';
 import { UploadDuty } from './upload-duty.ts';
 import type { UploadReporter } from './upload-reports.ts';
@@ -58,6 +59,7 @@ const maxFailingMs = 30_000;
 /**
  * Backs up one database of this node while it is open, to each of its targets (the URLs of backup locations). A primary is uploaded by its
  * node, a replica only if its own settings name a target. In a failover group, one member uploads, and the others stand by.
+ * If the coordinator is a bucket, that member is the primary.
  *
  * It also keeps the results of test restores, and adds baseline snapshots: complete snapshots with which later restores begin.
  */
@@ -71,6 +73,8 @@ export class DatabaseBackup {
   readonly uploadDuty: UploadDuty;
   /** The node's `UploadReporter` while `uploadDuty` is registered with them. */
   #reporter: UploadReporter | undefined;
+  /** The backup in the bucket that is the coordinator of the node. */
+  readonly bucket: BucketBackup;
 
   constructor(options: DatabaseBackupOptions) {
     this.#options = options;
@@ -85,6 +89,7 @@ export class DatabaseBackup {
       onChange: () => this.#openState && this.update(this.#openState.database),
     };
     this.uploadDuty = new UploadDuty(copy, options.node.runtime.clock);
+    this.bucket = new BucketBackup(options.node, this);
   }
 
   get name(): string {
@@ -96,29 +101,44 @@ export class DatabaseBackup {
     if (this.#openState?.database !== database) {
       this.#openState = this.#createOpenState(database);
     }
-    const { isInGroup } = this.#options.specification();
-    const targets = this.targets;
-    if (isInGroup) {
-      this.uploadDuty.open(database.settings.role);
-    } else {
-      this.uploadDuty.close();
-    }
-    this.#registerWithReporter(isInGroup && targets.length > 0 ? this.#options.uploadReporter?.() : undefined);
-    const uploads = !isInGroup || this.uploadDuty.isUploading;
+    const { node, isUpstreamAudited = () => false } = this.#options;
+    const { acks } = database.settings;
+    const { targets } = this;
+    const uploads = this.#updateUploadDuty(database);
+    const acknowledges = (target: string) => uploads && target === node.bucketTarget && acks?.hasBucket === true;
     for (const [target, backup] of this.#backupsByTarget) {
-      if (!targets.includes(target) || backup.isUploading !== uploads) {
+      if (!targets.includes(target) || backup.isUploading !== uploads || backup.acknowledges !== acknowledges(target)) {
         this.#stopBackup(target);
       }
     }
     for (const target of targets.filter((candidate) => !this.#backupsByTarget.has(candidate))) {
-      const { node, isUpstreamAudited = () => false } = this.#options;
-      const isLogAudited = () => database.settings.role === 'primary' || isUpstreamAudited();
-      this.#backupsByTarget.set(
+      const backup = new TargetBackup({
+        node,
+        database,
         target,
-        new TargetBackup({ node, database, target, uploads, isLogAudited, previousBackupsEnded: this.#stoppedBackups }),
-      );
+        uploads,
+        acknowledges: acknowledges(target),
+        knownContent: acknowledges(target) ? this.bucket.takeKnownContent(database) : undefined,
+        isLogAudited: () => database.settings.role === 'primary' || isUpstreamAudited(),
+        previousBackupsEnded: this.#stoppedBackups,
+      });
+      this.#backupsByTarget.set(target, backup);
     }
     this.#updateTasks(targets);
+  }
+
+  /** Returns whether this node uploads the database. */
+  #updateUploadDuty({ settings: { role } }: Database): boolean {
+    const { specification, node, uploadReporter } = this.#options;
+    const { isInGroup } = specification();
+    const hasDuty = isInGroup && node.bucketTarget === undefined;
+    if (hasDuty) {
+      this.uploadDuty.open(role);
+    } else {
+      this.uploadDuty.close();
+    }
+    this.#registerWithReporter(hasDuty && this.targets.length > 0 ? uploadReporter?.() : undefined);
+    return hasDuty ? this.uploadDuty.isUploading : !isInGroup || role === 'primary';
   }
 
   #registerWithReporter(reports: UploadReporter | undefined): void {
@@ -189,7 +209,10 @@ export class DatabaseBackup {
     const { specification, node, isCreationPending } = this.#options;
     // `isOriginal` holds for a primary and for any member of a failover group, but not for a plain replica.
     const { settings, isOriginal } = specification();
-    return isCreationPending() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
+    const chosen = isCreationPending() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
+    const needsBucket = isOriginal && (this.bucket.isSeeded || !isCreationPending());
+    const bucket = needsBucket ? node.bucketTarget : undefined;
+    return bucket === undefined || chosen.includes(bucket) ? chosen : [bucket, ...chosen];
   }
 
   #stopBackup(target: string, { flushes = false } = {}): void {
@@ -310,7 +333,7 @@ export class DatabaseBackup {
   get needsOpenDatabase(): boolean {
     const isBackedUp = ({ state, exposureTransactions }: BackupStatus) =>
       state === 'standby'
-        ? this.#reporter !== undefined && this.uploadDuty.isBackedUp
+        ? this.#options.node.bucketTarget !== undefined || (this.#reporter !== undefined && this.uploadDuty.isBackedUp)
         : state === 'current' && exposureTransactions === 0;
     const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
     return this.#openState?.baselines.needsOpenDatabase === true || this.status().some(needsWork);
@@ -329,91 +352,5 @@ export class DatabaseBackup {
     const tasks = this.#openState?.tasks;
     this.#openState = undefined;
     await Promise.all([this.#stoppedBackups, tasks?.[Symbol.asyncDispose]()]);
-  }
-}
-
-interface TargetBackupOptions {
-  readonly node: NodeBackups;
-  readonly database: Database;
-  /** URL of the backup. */
-  readonly target: string;
-  /** Whether this node uploads; otherwise it is ready to continue after another member of the group. */
-  readonly uploads: boolean;
-  /** Whether the log is known to have every change of the primary. */
-  readonly isLogAudited: () => boolean;
-  /** Resolves when the previous uploaders of the database have ended. This one starts only then. */
-  readonly previousBackupsEnded: Promise<unknown>;
-}
-
-/** How long a database that is being closed waits for its last uploads, in milliseconds. */
-const flushTimeoutMs = 5_000;
-
-/** Backs up an open database to one target. */
-class TargetBackup {
-  readonly #options: TargetBackupOptions;
-  readonly #startedAtMs: number;
-  /** Resolves when `uploader` is known. */
-  readonly opening: Promise<void>;
-  #backup: BackupUploader | StandbyBackup | undefined;
-  #failure: DatabaseFailure | undefined;
-
-  constructor(options: TargetBackupOptions) {
-    this.#options = options;
-    this.#startedAtMs = options.node.runtime.clock.nowMs();
-    this.opening = options.previousBackupsEnded.then(() => this.#start());
-  }
-
-  get isUploading(): boolean {
-    return this.#options.uploads;
-  }
-
-  /** Undefined while it is being opened, and if another member of the group uploads. */
-  get uploader(): BackupUploader | undefined {
-    return this.#backup instanceof BackupUploader ? this.#backup : undefined;
-  }
-
-  async #start(): Promise<void> {
-    const { node, database, target, uploads, isLogAudited } = this.#options;
-    try {
-      const options = { ...node.uploaderOptions(database, await node.targetStores.open(target)), isLogAudited };
-      this.#backup = uploads ? new BackupUploader(options) : new StandbyBackup(options);
-    } catch (thrown) {
-      const error = asQuorateError(thrown);
-      node.runtime.logger.error({ database: database.name, code: error.code }, `cannot back up: ${error.message}`);
-      this.#failure = toDatabaseFailure(error, node.runtime.clock.nowMs());
-    }
-  }
-
-  status(): BackupStatus {
-    if (this.#backup instanceof BackupUploader) {
-      return this.#backup.status();
-    }
-    const { node, database, target } = this.#options;
-    // The exposure of a backup is what it lacks: the number of those transactions, and the age of the oldest.
-    const exposureTransactions = this.isUploading ? database.positions().commit : 0;
-    return {
-      state: this.isUploading ? 'retrying' : 'standby',
-      target,
-      exposureTransactions,
-      lastError: this.#failure,
-      exposureMs: exposureTransactions === 0 ? 0 : node.runtime.clock.nowMs() - this.#startedAtMs,
-      uploadedAtMs: 0,
-      snapshotAtMs: 0,
-    };
-  }
-
-  /** Ends the backup. With `flushes`, an uploader first uploads what is missing, for a limited time. */
-  async end({ flushes }: { readonly flushes: boolean }): Promise<void> {
-    await this.opening;
-    if (flushes && this.#backup instanceof BackupUploader && this.#backup.status().state !== 'conflict') {
-      await this.#backup.flush(flushTimeoutMs).catch((error: unknown) => this.#warn(error));
-    }
-    await this.#backup?.[Symbol.asyncDispose]();
-  }
-
-  #warn(thrown: unknown): void {
-    const { node, database } = this.#options;
-    const { code, message: error } = asQuorateError(thrown);
-    node.runtime.logger.warn({ database: database.name, code, error }, 'closed before everything was in the backup');
   }
 }

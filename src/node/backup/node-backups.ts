@@ -4,12 +4,14 @@ import {
   Budget,
   type ObjectStore,
   openObjectStore,
+  RequestMeter,
   RetentionClock,
   readKeyFile,
   type SealOptions,
 } from '../../backup/interface.ts';
 import { backupOptions, limitValues } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { BackupOptions } from '../node-options.ts';
 
@@ -32,6 +34,9 @@ export class NodeBackups implements AsyncDisposable {
   readonly seedingSlots = new Budget(maxConcurrentSeedings);
   /** Baseline snapshots that nobody waits for are uploaded one at a time, because an upgrade makes one due for every database. */
   readonly baselineSlots = new Budget(1);
+  /** The target that is also the coordinator of the node, if any. Every database of a group is backed up there, by its primary. */
+  bucketTarget: string | undefined;
+  readonly #stopping = new AbortController();
   readonly #usersDatabase: () => Pick<Database, 'databaseId'> | undefined;
   readonly #settings: BackupSettings;
   readonly #retentionClock: RetentionClock;
@@ -68,7 +73,22 @@ export class NodeBackups implements AsyncDisposable {
    */
   async validateTargets(setting = 'default'): Promise<void> {
     const targets = parseBackupSetting(setting) ?? [this.defaultTargets, this.seedFrom ?? []].flat();
+    if (this.bucketTarget !== undefined && !targets.includes(this.bucketTarget)) {
+      throw new QuorateError('INVALID_ARGUMENT', 'every database must be backed up to the bucket of the coordinator', {
+        hint: 'Name it among the places, as in --backup-to of the server.',
+      });
+    }
     await Promise.all(targets.map((target) => this.targetStores.open(target)));
+  }
+
+  /** Aborted by `cancelDownloads`. */
+  get downloadSignal(): AbortSignal {
+    return this.#stopping.signal;
+  }
+
+  /** Ends the restores of databases from the bucket of the coordinator, because the node stops. */
+  cancelDownloads(): void {
+    this.#stopping.abort(new QuorateError('CANCELLED', 'the node is stopping'));
   }
 
   uploaderOptions(database: Database, store: ObjectStore): BackupUploaderOptions {
@@ -106,6 +126,7 @@ export function parseBackupSetting(text: string): readonly string[] | undefined 
 class BackupTargets implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #stores = new Map<string, Promise<ObjectStore>>();
+  readonly #meters = new Map<string, RequestMeter>();
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -116,10 +137,18 @@ class BackupTargets implements AsyncDisposable {
    * @throws QuorateError INVALID_ARGUMENT
    */
   open(target: string): Promise<ObjectStore> {
-    const store = this.#stores.get(target) ?? openObjectStore(target, this.#runtime);
+    const store = this.#stores.get(target) ?? openObjectStore(target, this.#runtime, this.meterOf(target));
     this.#stores.set(target, store);
     store.catch(() => this.#stores.delete(target));
     return store;
+  }
+
+  /** Counts the requests to a bucket; undefined for a folder. */
+  meterOf(target: string): RequestMeter | undefined {
+    if (target.startsWith('s3:') && !this.#meters.has(target)) {
+      this.#meters.set(target, new RequestMeter(this.#runtime.clock));
+    }
+    return this.#meters.get(target);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,5 +1,6 @@
 /** Notices that a node or a database begins anew although its data is in the backups, as after a move to another machine. */
 import type { ObjectStore } from '../../backup/interface.ts';
+import { coordinatorFolder } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { answerInTime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
@@ -17,7 +18,9 @@ export function unrestoredNodeWarnings(backups: NodeBackups, databases: Database
   return collectWarnings(backups, async (store, signal) => {
     const names = await store.folders('', signal);
     // Nodes that are about to join a cluster upload users of their own.
-    const missing = names.filter((name) => name !== systemDatabaseName && !databases.has(name));
+    const missing = names.filter(
+      (name) => ![systemDatabaseName, coordinatorFolder].includes(name) && !databases.has(name),
+    );
     if (missing.length === 0) {
       return undefined;
     }

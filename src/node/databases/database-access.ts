@@ -172,9 +172,19 @@ export class DatabaseAccess {
     return this.#endpoint.node.groups?.placement?.isEnabled === true;
   }
 
+  /** Whether the coordinator is a bucket, from which this node has yet to get the database. */
+  get #isUnrestored(): boolean {
+    return this.#endpoint.node.groups?.bucket?.gate.isOpen(this.name) === false;
+  }
+
   /** Checks the permission, and runs a request on the node that can answer it now. */
   #route<Result>(permission: SqlPermission, request: RoutedRequest<Result>): Promise<Result> {
     this.#authorize(permission);
+    if (this.#isUnrestored) {
+      const { groups, options } = this.#endpoint.node;
+      const restored = groups?.bucket?.gate.wait(this.name, { limitMs: options.limits.groupWriteWaitMs });
+      return Promise.resolve(restored).then(() => request.local(request.lockTimeoutMs));
+    }
     return this.#isPlaced
       ? this.#endpoint.node.sqlProxy.run(this.name, this.identity, request)
       : request.local(request.lockTimeoutMs);
@@ -403,7 +413,7 @@ export class DatabaseAccess {
     const mayBeElsewhere =
       this.#isPlaced &&
       (!node.databases.has(this.name) || node.requirePlacement().remoteMembers(this.name) !== undefined);
-    const managed = mayBeElsewhere ? undefined : this.#localCopy;
+    const managed = mayBeElsewhere || this.#isUnrestored ? undefined : this.#localCopy;
     managed?.requireOpenOrIdle();
     const tracked = node.activity.trackTransaction(this);
     const begin = async () => {

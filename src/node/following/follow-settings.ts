@@ -289,13 +289,14 @@ function levelOf(level: string, acks: number): AckLevel {
   switch (level) {
     case 'async':
     case 'quorum':
+    case 'bucket':
       return { kind: level };
     case 'sync':
     case 'applied':
       return { kind: level, acks };
     default:
       throw new QuorateError('INVALID_ARGUMENT', `invalid acknowledgement level: ${JSON.stringify(level)}`, {
-        hint: 'Use async, sync, quorum or applied.',
+        hint: 'Use async, sync, quorum, applied or bucket.',
       });
   }
 }
@@ -348,7 +349,7 @@ export function replicaQuorum(
   connected: ConnectedReplicas | undefined,
 ): ReplicaQuorum | undefined {
   const { role, acks = defaultAckSettings } = settings ?? {};
-  if (role !== 'primary' || acks.level.kind === 'async' || connected === undefined) {
+  if (role !== 'primary' || acks.level.kind === 'async' || acks.level.kind === 'bucket' || connected === undefined) {
     return undefined;
   }
   // `durable` is the number of replicas that must have a write on disk before it is answered.

@@ -243,7 +243,10 @@ function findOwnMember({ members }: Group, { nodeId }: NodeIdentity): GroupMembe
 }
 
 /** @throws QuorateError WRONG_DATABASE if this node has databases or users that the cluster does not have */
-async function requireNoLocalData({ databases, security }: JoiningNode): Promise<void> {
+export async function requireNoLocalData({
+  databases,
+  security,
+}: Pick<JoiningNode, 'databases' | 'security'>): Promise<void> {
   const found: string[] = [];
   const isEmpty = async (name: string) =>
     name === systemDatabaseName
@@ -257,7 +260,7 @@ async function requireNoLocalData({ databases, security }: JoiningNode): Promise
   }
   if (found.length > 0) {
     throw new QuorateError('WRONG_DATABASE', `this node has data of its own (${found.join(', ')}) and does not join`, {
-      hint: 'Start it without --join to export what you need, then join with an empty --dir. To make a cluster of this data, start this node before the others.',
+      hint: 'Start it without --join or --coordinator to export what you need, then join with an empty --dir. To make a cluster of this data, start this node before the others.',
     });
   }
 }

@@ -16,6 +16,9 @@ const leaseLimitsMs = { min: 500, default: 1_500, max: 60_000 };
 
 const maxPauseMs = 7 * 24 * 3_600_000;
 
+/** The port of a member that accepts no connections: an application with a bucket that has no option `listen`. */
+export const notListeningPort = 0;
+
 /** An empty change request. */
 export const emptyChangeRequest: ChangeGroupRequest = { database: '', remove: '', clearMaxLag: false, leaseMs: 0 };
 

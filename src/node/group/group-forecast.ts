@@ -11,10 +11,11 @@ import {
   countsForAcks,
   countsInQuorumSize,
   mayBeElected,
+  mayLeadFromBucket,
   type QuorumSizes,
 } from '../../cluster/interface.ts';
 import type { EtcdMember, Group, GroupMember, MemberHealth } from '../../proto/interface.ts';
-import { mergeGroupAcks } from './group-wire.ts';
+import { fromWireAcks } from './group-wire.ts';
 
 export type Verdict = 'yes' | 'no' | 'unknown';
 
@@ -136,6 +137,7 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
     forcedRemovals: forcedRemovals(currentScenario),
     mayBeFailsafe:
       leader !== '' &&
+      !isLedFromBucket(group) &&
       currentScenario.runningMembers.length === members.length &&
       coordinatorObstacle(currentScenario) !== '',
     lacksVoters: electionObstacle(currentScenario) !== '',
@@ -145,8 +147,13 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
   };
 }
 
+/** Whether any node could become primary with what the bucket has. */
+export function isLedFromBucket({ members, acks }: Pick<Group, 'members' | 'acks'>): boolean {
+  return mayLeadFromBucket({ members, acks: fromWireAcks(acks) });
+}
+
 function quorumSizesOf({ members, acks }: Pick<Group, 'members' | 'acks'>): QuorumSizes {
-  return computeQuorumSizes({ members, acks: mergeGroupAcks(acks) });
+  return computeQuorumSizes({ members, acks: fromWireAcks(acks) });
 }
 
 /**
@@ -213,6 +220,11 @@ function writeObstacle(scenario: Scenario): string {
   const holders = runningMembers.filter(
     (member) => canAcknowledge(member) && (isBestCase || !member.state?.disconnected),
   );
+  if (group.acks?.hasBucket) {
+    // With the bucket, the primary continues without the members that are missing. Without it, it needs all that have a vote.
+    const needsBucket = isLedFromBucket(group) || holders.length < numbers.dataMembers;
+    return needsBucket ? coordinatorObstacle(scenario) : '';
+  }
   if (holders.length < numbers.holders) {
     const missing = members.filter((member) => countsInQuorumSize(member) && !holders.includes(member));
     return `too few members can acknowledge; missing: ${missing.map(({ name }) => name).join(', ')}`;
@@ -236,7 +248,7 @@ function failoverObstacle(scenario: Scenario): string {
   const holders = runningMembers.filter(canAcknowledge).length;
   return (
     electionObstacle(scenario) ||
-    (holders < numbers.holders
+    (holders < numbers.holders && !group.acks?.hasBucket
       ? `a new primary needs ${numbers.holders} members for a write, and has ${holders}`
       : '') ||
     coordinatorObstacle(scenario)
@@ -245,7 +257,10 @@ function failoverObstacle(scenario: Scenario): string {
 
 /** Why the remaining members are too few to elect a primary; empty if they are enough. */
 function electionObstacle(scenario: Scenario): string {
-  const { numbers, runningMembers } = scenario;
+  const { group, numbers, runningMembers } = scenario;
+  if (isLedFromBucket(group) && runningMembers.some(({ nofailover, state }) => !nofailover && !state?.diskFull)) {
+    return '';
+  }
   if (!runningMembers.some((member) => mayBeElected(member) && canAcknowledge(member))) {
     return 'no other member that could become primary is reachable';
   }

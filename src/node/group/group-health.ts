@@ -6,7 +6,7 @@ import { computeQuorumSizes, countsForAcks } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inTime, type Runtime } from '../../runtime/interface.ts';
 import { type CoordinatorState, groupForecast, workingCoordinator } from './group-forecast.ts';
-import { mergeGroupAcks } from './group-wire.ts';
+import { fromWireAcks } from './group-wire.ts';
 
 export interface GroupHealthOptions {
   readonly runtime: Runtime;
@@ -87,7 +87,7 @@ export function findUnreachableQuorumMembers({
     health?.members.some((one) => one.nodeId === nodeId && !one.reachable) === true;
   const unreachable = fullMembers.filter((member) => countsForAcks(member) && isUnreachable(member));
   const quorumSizesOf = (some: readonly wire.GroupMember[]) =>
-    computeQuorumSizes({ members: some, acks: mergeGroupAcks(acks) });
+    computeQuorumSizes({ members: some, acks: fromWireAcks(acks) });
   const { holders, dataMembers } = quorumSizesOf(fullMembers);
   const removalLowersQuorum =
     unreachable.length < dataMembers &&

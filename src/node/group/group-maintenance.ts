@@ -25,6 +25,8 @@ export interface GroupMaintenanceOptions
   readonly reconfigure: MoveRunnerOptions['reconfigure'];
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
+  /** Whether a learner may get a vote once it has caught up. Default: always. */
+  readonly mayPromote?: (database: string, nodeId: string) => boolean;
   /** Called at each check of a group. */
   readonly onCheck: (config: GroupConfig) => void;
   /** Moves the primary role to another member. The reason appears in the history. */
@@ -111,14 +113,14 @@ export class GroupMaintenance {
 
   /** Turns learners that have caught up into full members. Those that a move has added get their votes by its steps. */
   #promoteLearners(name: string, config: GroupConfig): void {
-    const { runtime, reconfigure } = this.#options;
+    const { runtime, reconfigure, mayPromote = () => true } = this.#options;
     const learnersOf = ({ members, target }: GroupConfig) =>
       members.filter(({ nodeId, learner, witness }) => learner && !witness && !target?.joining.includes(nodeId));
     const learners = learnersOf(config);
     if (learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
       return;
     }
-    const hasCaughtUp = ({ nodeId }: GroupMember) => this.#hasCaughtUp(name, nodeId);
+    const hasCaughtUp = ({ nodeId }: GroupMember) => this.#hasCaughtUp(name, nodeId) && mayPromote(name, nodeId);
     const ready = learners.filter(hasCaughtUp);
     if (ready.length === 0 || (ready.length < learners.length && this.#shouldWaitForOtherLearners(name))) {
       return;

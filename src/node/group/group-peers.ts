@@ -41,6 +41,7 @@ import { type GrpcReplicationTransport, isConnected, provesNotExecuted } from '.
 import type { Clock } from '../../runtime/interface.ts';
 import { channelSecurity } from '../../tls/interface.ts';
 import { clusterUserName } from '../auth/user-directory.ts';
+import { notListeningPort } from './group-changes.ts';
 import { fromWirePosition, fromWireView } from './group-wire.ts';
 import { ViewBatches } from './view-batches.ts';
 
@@ -319,6 +320,9 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     start: StartCall<MembershipClient, Response>,
     signal?: AbortSignal,
   ): Promise<Response> {
+    if (member.port === notListeningPort) {
+      throw new QuorateError('UNAVAILABLE', `node ${member.nodeId} accepts no connections`);
+    }
     // The upstream only serves to log in to the node, so it names no database.
     const upstream = this.upstream(member, '');
     const token = await this.#transport.tokens.get(upstream);

@@ -34,6 +34,8 @@ export interface GroupReconcilerOptions {
   readonly takesPart: (database: string) => boolean;
   /** Whether the cluster spreads its databases. */
   readonly isPlaced: () => boolean;
+  /** Adds this node to a group as a learner. Set if it belongs in every group, because its coordinator is a bucket. */
+  readonly addAsLearner?: ((database: string) => Promise<void>) | undefined;
   /** Resolves when a new copy has become a full member, or after a time limit. */
   readonly awaitPromotion: (database: string) => Promise<void>;
   /** Makes this node take part in a group. */
@@ -184,7 +186,9 @@ export class GroupReconciler implements Disposable {
     }
     // Read the coordinator directly: the map may be stale, and some steps delete a database.
     const store = coordination.storeOf(name);
-    const state = await store.read();
+    // Joining and copying are one check. As two, every group would become urgent by the change, and requests could not go first.
+    await (expected === 'become a learner' ? this.#options.addAsLearner?.(name) : undefined);
+    const state = expected === 'become a learner' ? coordination.map.group(name) : await store.read();
     while (databases.creations.stateOf(name) === 'interrupted' && !this.#schedule.hasEnded) {
       await this.#executeStep(this.#nextStep(name, state), name, state);
     }
@@ -200,7 +204,7 @@ export class GroupReconciler implements Disposable {
   }
 
   #nextStep(name: string, { config, leader }: GroupState): MemberStep {
-    const { databases, identity, takesPart, isPlaced } = this.#options;
+    const { databases, identity, takesPart, isPlaced, addAsLearner } = this.#options;
     const local = databases.find(name);
     return nextMemberStep({
       nodeId: identity.nodeId,
@@ -216,6 +220,7 @@ export class GroupReconciler implements Disposable {
       creation: databases.creations.stateOf(name),
       takesPart: takesPart(name),
       isPlaced: isPlaced(),
+      joinsAll: addAsLearner !== undefined,
     });
   }
 
@@ -224,6 +229,7 @@ export class GroupReconciler implements Disposable {
     const { config, leader } = state;
     switch (step) {
       case 'wait':
+      case 'become a learner':
         return this.#retryLater(name);
       case 'take part':
         return startMembership(name);
@@ -280,8 +286,14 @@ export class GroupReconciler implements Disposable {
       return undefined;
     }
     const desired: GroupMember = { ...listed, ...self(), name: availableMemberName(config, listed, identity.nodeName) };
-    const mustReportName = desired.name !== identity.nodeName && !this.#reportedNameConflicts.has(config.database);
+    const mustReportName = this.#mustReportName(config.database, desired);
     return mustReportName || JSON.stringify(desired) !== JSON.stringify(listed) ? { listed, desired } : undefined;
+  }
+
+  /** In a bucket, the other member with this name is usually a predecessor that is about to be removed. */
+  #mustReportName(database: string, { name }: GroupMember): boolean {
+    const { identity, addAsLearner } = this.#options;
+    return name !== identity.nodeName && addAsLearner === undefined && !this.#reportedNameConflicts.has(database);
   }
 
   /** Publishes this node's address in the group, unless another node uses the same id. */
@@ -293,7 +305,7 @@ export class GroupReconciler implements Disposable {
       return;
     }
     const { database } = config;
-    if (desired.name !== identity.nodeName && !this.#reportedNameConflicts.has(database)) {
+    if (this.#mustReportName(database, desired)) {
       this.#reportedNameConflicts.add(database);
       const message = `another member is already named ${identity.nodeName}; in this group, this node keeps the name ${desired.name}`;
       runtime.logger.warn({ database }, message);

@@ -49,8 +49,14 @@ export function toWireGroup(
   };
 }
 
-function wireAcks({ level, whenShort, degradeAfterMs, timeoutMs }: GroupAcks): wire.GroupAcks {
-  return { level: level.kind, acks: 'acks' in level ? level.acks : 0, whenShort, degradeAfterMs, timeoutMs };
+function wireAcks({ level, whenShort, degradeAfterMs, timeoutMs, hasBucket }: GroupAcks): wire.GroupAcks {
+  const acks = 'acks' in level ? level.acks : 0;
+  return { level: level.kind, acks, whenShort, degradeAfterMs, timeoutMs, ...(hasBucket && { hasBucket }) };
+}
+
+/** The rules of a group that a node has described. */
+export function fromWireAcks(acks: wire.GroupAcks | undefined): GroupAcks {
+  return { ...mergeGroupAcks(acks), hasBucket: acks?.hasBucket };
 }
 
 /** Merges the requested settings into the current ones. @throws QuorateError INVALID_ARGUMENT */

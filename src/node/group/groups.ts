@@ -25,6 +25,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import { BucketGroups, type BucketSettings } from '../bucket/bucket-groups.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import type { NodeHistory } from '../history/node-history.ts';
@@ -72,6 +73,8 @@ export interface GroupsOptions {
   readonly managedDirectory?: string | undefined;
   /** Without it, this node takes no part in the placement of databases, like one of an earlier version. */
   readonly placement?: PlacementResources | undefined;
+  /** Set if the coordinator is a bucket. */
+  readonly bucket?: BucketSettings | undefined;
   /** Called when this node has become primary. */
   readonly onPrimary: (database: string) => void;
   /** Called when this node has deleted its copy of a database that was deleted on all members. */
@@ -119,6 +122,8 @@ export class Groups implements AsyncDisposable {
 
   /** Spreads databases over the nodes of a cluster. */
   readonly placement: Placement | undefined;
+  /** Set if the coordinator is a bucket. */
+  readonly bucket: BucketGroups | undefined;
   /** Gives the backup targets of a database to the nodes to which it moves. */
   readonly backupSettings: SharedBackupSettings;
   /** Throttles the writes to all databases of groups, so that overload does not delay the renewal of leases. */
@@ -131,22 +136,8 @@ export class Groups implements AsyncDisposable {
   constructor(options: GroupsOptions) {
     const { peers, identity, runtime } = options;
     this.#options = options;
-    this.#coordination = new NodeCoordination({
-      ...options,
-      nodeId: identity.nodeId,
-      describeNode: () => ({
-        name: identity.nodeName,
-        ...options.self(),
-        ...this.placement?.announcement,
-      }),
-      hasBusyWriter: () => options.threads.hasBusyWriter,
-      onGroupsChanged: (change) => {
-        this.placement?.onGroupsChanged(change.databases);
-        this.backupSettings.synchronize(change.databases);
-        this.#reconciler.onGroupsChanged(change);
-        this.#rememberConfigs(change.databases);
-      },
-    });
+    this.#coordination = this.#newCoordination();
+    this.bucket = options.bucket && this.#newBucketGroups(options.bucket);
     // These three handle a folder restored from an old copy, lost data of etcd, and writes that only a removed node has.
     const { managedDirectory: directory, coordinator } = options;
     if (directory !== undefined) {
@@ -175,6 +166,7 @@ export class Groups implements AsyncDisposable {
           term.reconfigure(state, (config) => change(config, term.number), { sparesTransaction: true }),
         ),
       isAlive: (nodeId) => this.isAlive(nodeId),
+      mayPromote: (database, nodeId) => this.bucket?.upkeep.mayPromote(database, nodeId) ?? true,
       onCheck: (config) => this.placement?.forgetFormerMembers(config),
       switchOver: (database, request) => this.commands.switchOver(database, { ...request, dryRun: false }),
     });
@@ -193,13 +185,49 @@ export class Groups implements AsyncDisposable {
     this.surveyor = new GroupSurveyor({ ...options, groups: this, health, nodeId: identity.nodeId });
   }
 
+  #newCoordination(): NodeCoordination {
+    const options = this.#options;
+    return new NodeCoordination({
+      ...options,
+      nodeId: options.identity.nodeId,
+      describeNode: () => ({
+        name: options.identity.nodeName,
+        ...options.self(),
+        ...this.placement?.announcement,
+      }),
+      isMetered: options.bucket !== undefined,
+      hasBusyWriter: () => options.threads.hasBusyWriter,
+      onNodeChanged: () => this.bucket?.absentNodes.checkSoon(),
+      onGroupsChanged: (change) => {
+        this.placement?.onGroupsChanged(change.databases);
+        this.backupSettings.synchronize(change.databases);
+        this.#reconciler.onGroupsChanged(change);
+        this.#rememberConfigs(change.databases);
+      },
+    });
+  }
+
+  #newBucketGroups(settings: BucketSettings): BucketGroups {
+    return new BucketGroups({
+      ...this.#options,
+      settings,
+      coordination: this.#coordination,
+      memberships: this.#memberships,
+      local: (database) => this.#localMemberOf(database),
+      prioritize: (database) => this.#reconciler.prioritize(database),
+      refusalOf: (database) => this.#refusals.get(database),
+    });
+  }
+
   #newReconciler(): GroupReconciler {
     const options = this.#options;
+    const { bucket } = this;
     return new GroupReconciler({
       ...options,
       coordination: this.#coordination,
       takesPart: (name) => [this.#memberships, this.#refusals, this.#groupsBeingLeft].some((names) => names.has(name)),
       isPlaced: () => this.placement?.isEnabled === true,
+      addAsLearner: bucket && ((name) => bucket.addAsLearner(name)),
       awaitPromotion: (name) => this.#awaitPromotion(name),
       startMembership: (name) => void this.#startMembership(name),
       exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
@@ -283,7 +311,10 @@ export class Groups implements AsyncDisposable {
       mayVote: () => this.#rollbackGuard?.mayVote ?? true,
       local: databases.isInGroup(name) ? this.#localMemberOf(name) : undefined,
       onDecision: (decision) => this.#events.onElectionDecided(membership.store, decision),
-      onLeading: (config) => this.#maintenance.run(name, config),
+      onLeading: (config) => {
+        this.bucket?.upkeep.run(name);
+        this.#maintenance.run(name, config);
+      },
       onLeader: (leader) => this.#onLeader(name, membership, leader),
       onRemoved: () => this.#onRemovedFromGroup(name, membership),
       onIdle: () => void this.#closeWithGroup(name, membership),
@@ -325,6 +356,7 @@ export class Groups implements AsyncDisposable {
 
   /** Call this when a database was closed, or could not be opened. */
   onDatabaseClosed(name: string): void {
+    this.bucket?.upkeep.forget(name);
     this.#maintenance.forget(name);
     this.find(name)?.scheduleReconcile();
   }
@@ -436,6 +468,10 @@ export class Groups implements AsyncDisposable {
 
   /** Another member has removed this node from the group or deleted the database, perhaps while this node was offline. */
   #onRemovedFromGroup(database: string, membership: Membership): void {
+    if (this.bucket !== undefined && membership.config?.deleted !== true) {
+      // In a bucket, only absent nodes are removed, and `GroupReconciler` adds this one again.
+      return;
+    }
     if (!this.#departures.has(membership)) {
       const deleted = membership.config?.deleted === true ? membership.config : undefined;
       const what = deleted ? 'the database was deleted' : 'this node was removed from the group and stops replicating';
@@ -535,7 +571,11 @@ export class Groups implements AsyncDisposable {
       });
     }
     const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
-    return await this.#createAndLead(newGroupConfig(request, own, database));
+    if (this.bucket === undefined) {
+      return await this.#createAndLead(newGroupConfig(request, own, database));
+    }
+    await requireNoGroup(this.#options, name);
+    return await this.#createAndLead(await this.bucket.prepareGroup(newGroupConfig(request, own, database)));
   }
 
   /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
@@ -552,6 +592,11 @@ export class Groups implements AsyncDisposable {
    */
   async createInheritedGroup(name: string, rule?: PlacementRule): Promise<void> {
     const { databases, identity, runtime } = this.#options;
+    if (this.bucket !== undefined) {
+      await databases.wake(name);
+      await (databases.get(name).specification.mayCreateGroup ? this.create(this.bucket.requestFor(name)) : undefined);
+      return;
+    }
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
     const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const database = await databases.wake(name);
@@ -611,6 +656,7 @@ export class Groups implements AsyncDisposable {
     ) {
       return toWireGroup(emptyGroupConfig(name), undefined);
     }
+    this.bucket?.refuseLeaving();
     const isSelf = leaving === identity.nodeId || leaving === identity.nodeName;
     if (!isSelf && (await this.placement?.locate(name)) !== undefined) {
       return await this.change({ database: name, remove: leaving });
@@ -810,6 +856,7 @@ export class Groups implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    await this.bucket?.[Symbol.asyncDispose]();
     this.#isDisposed = true;
     this.placement?.[Symbol.dispose]();
     this.#rollbackGuard?.[Symbol.dispose]();

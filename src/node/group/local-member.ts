@@ -16,7 +16,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { ReplicaQuorum } from '../../proto/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { replicaQuorum } from '../following/follow-settings.ts';
-import { hexDatabaseId } from './group-changes.ts';
+import { hexDatabaseId, notListeningPort } from './group-changes.ts';
 
 /** The part of a database of this node that its group uses. */
 export type GroupedDatabase = Pick<
@@ -38,6 +38,8 @@ export type GroupedDatabase = Pick<
   | 'rejoin'
   | 'unusedMs'
   | 'isDiskFull'
+  | 'backup'
+  | 'becomeReplica'
 >;
 
 export interface LocalMemberOptions {
@@ -148,6 +150,23 @@ export class LocalMember implements MemberDatabase {
     return { ...position, durable: { term: durable.term, txId: durable.txId } };
   }
 
+  async catchUpWithBucket(databaseId: string, options: { readonly isComplete: boolean }): Promise<void> {
+    const managed = this.#managed;
+    const current = managed.require();
+    if (current.databaseId !== undefined && hexDatabaseId(current) !== databaseId) {
+      if (options.isComplete) {
+        // A restore was interrupted before it had replaced the content, which therefore continues.
+        return;
+      }
+      await managed.becomeReplica((settings) => settings);
+    }
+    await managed.reconfigure((database) => managed.backup.bucket.catchUp(database, databaseId, options));
+  }
+
+  uploadLog(limitMs: number): Promise<void> {
+    return this.#managed.backup.bucket.flush(limitMs);
+  }
+
   async lead(term: number, acks: AckSettings): Promise<void> {
     const candidate = this.#options.nodeId;
     await this.#managed.reconfigure((database) =>
@@ -180,6 +199,9 @@ export class LocalMember implements MemberDatabase {
 
   async follow(member: GroupMember): Promise<void> {
     const upstream = this.#options.upstream(member);
+    if (member.port === notListeningPort) {
+      return await this.unfollow();
+    }
     if (isDeepStrictEqual(this.#managed.specification.upstream, upstream)) {
       return;
     }

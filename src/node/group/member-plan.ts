@@ -4,7 +4,7 @@
  * because nobody uses it.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
+import { countsForAcks, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
 import type { Position } from '../../database/interface.ts';
 import type { CreationState } from '../node-directory.ts';
 import { releaseOf } from '../placement/placement-rules.ts';
@@ -26,6 +26,8 @@ export interface MemberPlanInput {
   readonly takesPart: boolean;
   /** Whether the cluster spreads its databases. Default: false. */
   readonly isPlaced?: boolean | undefined;
+  /** Whether this node adds itself to every group, as those do whose coordinator is a bucket. Default: false. */
+  readonly joinsAll?: boolean | undefined;
 }
 
 export interface LocalCopy {
@@ -48,6 +50,8 @@ export type MemberStep =
   | 'open'
   /** A crash has interrupted the creation of the group, in which this node was the only member with data. */
   | 'belong to the group'
+  /** This node is new, or was removed while it was away. */
+  | 'become a learner'
   /** Others have added this node. */
   | 'copy from the primary'
   /** The database was deleted while this node was away. */
@@ -85,7 +89,10 @@ export function nextMemberStep(input: MemberPlanInput): MemberStep {
 }
 
 /** A released copy that is still in the group has a membership, which leaves it first. */
-function stepOutsideGroup({ nodeId, config, local }: MemberPlanInput): MemberStep {
+function stepOutsideGroup({ nodeId, config, local, creation, joinsAll }: MemberPlanInput): MemberStep {
+  if (joinsAll && config !== undefined && !config.deleted) {
+    return creation === 'running' ? 'wait' : 'become a learner';
+  }
   return releaseOf(config, nodeId) !== undefined && local?.isInGroup !== true ? 'remove the released copy' : 'nothing';
 }
 
@@ -102,7 +109,7 @@ function stepAfterInterruptedCreation(
 }
 
 function stepToEnterGroup(
-  { config, local, creation, isPlaced }: MemberPlanInput,
+  { config, local, creation, isPlaced, joinsAll }: MemberPlanInput,
   { witness, learner }: GroupMember,
 ): MemberStep {
   if (witness || config?.deleted) {
@@ -115,6 +122,10 @@ function stepToEnterGroup(
     return 'copy from the primary';
   }
   // A full member without the data has lost transactions that it acknowledged, so it must not take part as if it had them (I1).
+  if (local === undefined && joinsAll) {
+    // The only voter restores the database from the bucket in its election.
+    return config?.members.filter(countsForAcks).length === 1 ? 'copy from the primary' : 'give up the vote';
+  }
   if (local === undefined) {
     return isPlaced ? 'give up the vote' : 'nothing';
   }

@@ -2,7 +2,7 @@
  * Builds the failover machinery of a node from its options at startup: the connection to the coordinator (etcd or a shared folder, where
  * failover groups store who is primary), the clients for other nodes, and the role-change hooks.
  */
-import { type ManagedEtcd, openCoordinator } from '../../cluster/interface.ts';
+import { type CoordinatorClient, type ManagedEtcd, openCoordinator } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { GrpcReplicationTransport } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
@@ -11,6 +11,7 @@ import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import type { ClusterSettings } from '../node-options.ts';
+import { notListeningPort } from './group-changes.ts';
 import { GrpcGroupPeers } from './group-peers.ts';
 import { Groups, type GroupsOptions } from './groups.ts';
 import { type RoleEvent, RoleHooks } from './role-hooks.ts';
@@ -31,6 +32,8 @@ export interface OpenGroupsOptions {
   readonly onReleased: (database: string) => void;
   /** For the coordinator `managed`. */
   readonly etcd: ManagedEtcd | undefined;
+  /** For the coordinator `bucket`, which is opened before the node. */
+  readonly bucketCoordinator: CoordinatorClient | undefined;
   readonly managedDirectory: GroupsOptions['managedDirectory'];
   readonly history: GroupsOptions['history'];
   readonly placement: GroupsOptions['placement'];
@@ -39,10 +42,19 @@ export interface OpenGroupsOptions {
 /** Opens the groups of a node; undefined without a coordinator. @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE */
 export async function openGroups(
   settings: ClusterSettings | undefined,
-  { transport, address, httpAddress, isSecure, etcd, onRole: listener, ...options }: OpenGroupsOptions,
+  {
+    transport,
+    address,
+    httpAddress,
+    isSecure,
+    etcd,
+    bucketCoordinator,
+    onRole: listener,
+    ...options
+  }: OpenGroupsOptions,
 ): Promise<Groups | undefined> {
   const { identity, databases, runtime } = options;
-  const coordinator = settings && (await openCoordinator(settings, runtime, etcd));
+  const coordinator = bucketCoordinator ?? (settings && (await openCoordinator(settings, runtime, etcd)));
   if (settings === undefined || coordinator === undefined) {
     for (const { name } of databases.list().filter(({ specification }) => specification.isInGroup)) {
       const message = 'the database belongs to a group, but this server has no coordinator, so it does not replicate';
@@ -59,15 +71,17 @@ export async function openGroups(
   const self = () => {
     const grpc = address();
     const http = httpAddress();
-    if (grpc === undefined || http === undefined) {
+    if ((grpc === undefined || http === undefined) && bucketCoordinator === undefined) {
       throw new QuorateError('UNAVAILABLE', 'this node does not listen, so it cannot be a member of a group');
     }
-    const host = advertiseAddress ?? grpc.host;
-    return { host, port: grpc.port, httpUrl: httpUrlOf(http, { advertisedHost: advertiseAddress, isSecure }), zone };
+    const httpUrl = http === undefined ? '' : httpUrlOf(http, { advertisedHost: advertiseAddress, isSecure });
+    return { host: advertiseAddress ?? grpc?.host ?? '', port: grpc?.port ?? notListeningPort, httpUrl, zone };
   };
   const peers = new GrpcGroupPeers(transport, runtime.clock, clusterSecret);
   const { onRoleChange: command, roleChangeWebhook: webhook } = settings;
   const hooks = new RoleHooks({ command, webhook, listener, nodeName: identity.nodeName, runtime });
   // With `nodeLease`, the node renews one lease for many groups, instead of sending a heartbeat for each.
-  return new Groups({ ...options, coordinator, peers, self, hooks, nodeLease: settings.nodeLease });
+  const shared = { ...options, coordinator, peers, self, hooks, nodeLease: settings.nodeLease };
+  // In a bucket, every node has every database.
+  return new Groups(bucketCoordinator === undefined ? shared : { ...shared, bucket: settings, placement: undefined });
 }

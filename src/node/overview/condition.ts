@@ -6,6 +6,7 @@
  * rows of another database, and a consumer is a named reader of the change stream.
  */
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
+import { isLedFromBucket } from '../group/group-forecast.ts';
 import { findUnreachableQuorumMembers } from '../group/group-health.ts';
 import { failoverAdvice, type GroupWithForecast, unreachableNodesAdvice, writesAdvice } from './group-advice.ts';
 import {
@@ -162,7 +163,8 @@ function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorSta
 
 function groupRiskOf(group: GroupWithForecast): Problem | undefined {
   const problem = group.forecast.failoverProblem;
-  if (problem !== '') {
+  // One machine with a bucket is a complete setup: its successor is started when it has failed.
+  if (problem !== '' && !(isLedFromBucket(group) && group.members.length === 1)) {
     return { text: `NO FAILOVER: ${problem}`, hint: failoverAdvice(group) };
   }
   // These unreachable members raise `holders`, the number of members that must have a write before it is acknowledged.

@@ -5,10 +5,12 @@
  */
 import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
 import { backupWithFailedTest, differingBackup } from '../backup/late-backup.ts';
+import { isLedFromBucket } from '../group/group-forecast.ts';
 import { finding } from './findings.ts';
 import type { GroupWithForecast } from './group-advice.ts';
 import {
   askNodeHint,
+  groupsOf,
   hasUnknownGroup,
   isDerivedDatabase,
   isFollowing,
@@ -25,6 +27,12 @@ type Loss = number | 'all' | 'unknown';
 
 function lossOf(subject: OutlookDatabase, scope: OutlookScope): Loss {
   const { status, group } = subject;
+  if (isOnlyInBucket(subject, scope)) {
+    return 0;
+  }
+  if (group !== undefined && isLedFromBucket(group)) {
+    return bucketGroupLoss(group, status);
+  }
   if (group !== undefined) {
     return groupLoss(group, status);
   }
@@ -35,6 +43,31 @@ function lossOf(subject: OutlookDatabase, scope: OutlookScope): Loss {
     return 0;
   }
   return status.role === 'primary' ? primaryLoss(status) : replicaLoss(status);
+}
+
+/** Whether a database has yet to be restored from the bucket that is the coordinator, or copied from the other machine. */
+function isOnlyInBucket({ status }: OutlookDatabase, scope: OutlookScope): boolean {
+  return status?.inGroup === true && status.appliedTxId === 0 && scope.hasBucket === true;
+}
+
+/** A successor continues from the bucket. Even at the level `bucket`, single transactions may have asked not to wait for it. */
+function bucketGroupLoss({ acks }: GroupWithForecast, status: DatabaseStatus | undefined): Loss {
+  const ofPrimary = status?.role === 'primary' ? backupLoss(status) : undefined;
+  return ofPrimary ?? (acks?.level === 'async' && status?.state !== 'idle' ? 'unknown' : 0);
+}
+
+/** What would be lost with a bucket that is the coordinator; nothing without one. */
+export function bucketOutlook(scope: OutlookScope): Finding[] {
+  if (!scope.hasBucket) {
+    return [];
+  }
+  const unrestored = scope.databases.filter((subject) => isOnlyInBucket(subject, scope)).length;
+  if (unrestored > 0) {
+    const which = unrestored === 1 ? 'one database that is' : `${unrestored} databases that are`;
+    return [finding('note', `with the bucket, ${which} not on this machine yet could be lost`)];
+  }
+  const effect = groupsOf(scope).some(isLedFromBucket) ? 'writes would stop' : 'failover would stop';
+  return [finding('fine', `with the bucket, only earlier states would be lost, and ${effect}`)];
 }
 
 function groupLoss({ forecast, holders, health, leader }: GroupWithForecast, status: DatabaseStatus | undefined): Loss {
@@ -114,10 +147,16 @@ export function lossOutlook(scope: OutlookScope): Finding {
     return finding('note', 'it is unknown what would be lost');
   }
   const lost = losses.reduce<number>((sum, loss) => sum + Number(loss), 0);
-  const where = scope.hasCoordinator && databases.every(({ group }) => group === undefined) ? ' with this disk' : '';
+  return knownLossOutlook(lost, scope);
+}
+
+function knownLossOutlook(lost: number, { databases, otherNodes, hasCoordinator, hasBucket }: OutlookScope): Finding {
+  const isUngrouped = hasCoordinator && databases.every(({ group }) => group === undefined);
+  const machine = hasBucket ? ` with ${otherNodes.length === 0 ? 'this' : 'one'} machine` : '';
+  const where = machine || (isUngrouped ? ' with this disk' : '');
   return lost === 0
     ? finding('fine', `nothing would be lost${where}`)
-    : finding('note', `${lost === 1 ? 'one transaction' : `${lost} transactions`} would be lost`);
+    : finding('note', `${lost === 1 ? 'one transaction' : `${lost} transactions`} would be lost${machine}`);
 }
 
 /** Whether another node has, or may have, databases that this one does not know. */

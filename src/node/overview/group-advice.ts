@@ -81,7 +81,7 @@ function unreachableMembersAdvice(
 
 /** The next step towards a group that survives the loss of a member; empty if the remedy is not in the group. */
 export function failoverAdvice(group: GroupWithForecast): string {
-  const { database, automatic, members, acks, forecast, removal, holders, dataMembers, maxLag } = group;
+  const { database, automatic, members, forecast, removal } = group;
   if (forecast.unreachableMembers.length > 0) {
     return removal.isManaged
       ? unreachableNodesAdvice(forecast.unreachableMembers, removal)
@@ -99,8 +99,13 @@ export function failoverAdvice(group: GroupWithForecast): string {
     return `End the pause: quorate group resume ${database}`;
   }
   const learners = members.filter(({ learner }) => learner).map(({ name }) => name);
-  if (learners.length > 0) {
-    return `Wait for the copy on ${namesText(learners)}.`;
+  return learners.length > 0 ? `Wait for the copy on ${namesText(learners)}.` : redundancyAdvice(group);
+}
+
+function redundancyAdvice(group: GroupWithForecast): string {
+  const { database, acks, holders, dataMembers, maxLag } = group;
+  if (acks?.hasBucket) {
+    return dataMembers === 1 ? 'Start a second machine with the same bucket: see docs/bucket.md' : '';
   }
   if (dataMembers < minMembersForFailover) {
     return addMembersAdvice(group);

@@ -4,7 +4,7 @@
  * the coordinator stores who is primary.
  */
 import type { DatabaseStatus, Finding, NodeReport, PlacementSurvey } from '../../proto/interface.ts';
-import type { Verdict } from '../group/group-forecast.ts';
+import { isLedFromBucket, type Verdict } from '../group/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
 import { failoverAdvice, type GroupWithForecast, writesAdvice } from './group-advice.ts';
@@ -23,6 +23,8 @@ export interface OutlookScope {
   readonly selfName: string;
   /** With a coordinator, there can be nodes that share no group with this one, and of which it knows nothing. */
   readonly hasCoordinator: boolean;
+  /** Whether the coordinator is a bucket. Default: false. */
+  readonly hasBucket?: boolean;
   readonly databases: readonly OutlookDatabase[];
   /**
    * The other members of its groups, unless they are known to be unreachable. `unshared` lists their databases that are in no group with
@@ -131,7 +133,7 @@ function unknownGroupsHint(scope: OutlookScope): string | undefined {
   return scope.databases.some((subject) => hasUnknownGroup(subject, scope)) ? '' : undefined;
 }
 
-function groupsOf({ databases }: OutlookScope): GroupWithForecast[] {
+export function groupsOf({ databases }: OutlookScope): GroupWithForecast[] {
   return databases.flatMap(({ group }) => group ?? []);
 }
 
@@ -156,6 +158,9 @@ export function failureOutlook(scope: OutlookScope, failures: ReadonlyMap<string
   const groups = groupsOf(scope);
   if (groups.length === 0 && unknownHint === undefined && scope.otherNodes.length === 0) {
     return outlookWithoutGroups(scope);
+  }
+  if (scope.otherNodes.length === 0 && groups.length > 0 && groups.every(isLedFromBucket)) {
+    return finding('note', 'if this machine fails, a new one continues from the bucket');
   }
   const indispensableNodes = [...failures].filter(([, verdict]) => verdict === 'no').map(([node]) => node);
   if (indispensableNodes.length > 0) {

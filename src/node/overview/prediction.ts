@@ -10,7 +10,7 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import { type ForecastContext, groupForecast, type MemberState, type Verdict } from '../group/group-forecast.ts';
 import { type Condition, conditionOf, severities } from './condition.ts';
 import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
-import { backupOutlook, lossOutlook } from './data-outlook.ts';
+import { backupOutlook, bucketOutlook, lossOutlook } from './data-outlook.ts';
 import { finding, findingOf } from './findings.ts';
 import { type GroupWithForecast, type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { type NodeView, nodeViews } from './node-views.ts';
@@ -98,7 +98,12 @@ export function assessCluster(description: ClusterDescription): Prediction {
   const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...databaseProblems(rated)];
   // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const durabilityFindings = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
-  const outlook = [writesOutlook(scope), failureOutlook(scope, failures), ...durabilityFindings];
+  const outlook = [
+    writesOutlook(scope),
+    failureOutlook(scope, failures),
+    ...durabilityFindings,
+    ...bucketOutlook(scope),
+  ];
   return {
     outlook,
     problems,
@@ -220,7 +225,15 @@ function scopeOf(
     survey?.nodes.filter(({ reachable }) => reachable) ??
     reachableMembers.map(({ name }) => ({ name, unshared: undefined }));
   const hasCoordinator = survey !== undefined;
-  return { selfName: status.nodeName, hasCoordinator, databases, otherNodes: others, placement: survey?.placement };
+  const hasBucket = [...byDatabase.values()].some(({ acks }) => acks?.hasBucket);
+  return {
+    selfName: status.nodeName,
+    hasCoordinator,
+    hasBucket,
+    databases,
+    otherNodes: others,
+    placement: survey?.placement,
+  };
 }
 
 function nodeProblems(nodes: readonly NodeView[], survey: GroupSurvey | undefined, removal: RemovalRules): Finding[] {

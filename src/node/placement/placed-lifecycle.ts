@@ -100,7 +100,7 @@ async function requireTemplateInZones(node: Node, template: string, zones: reado
  */
 export async function checkNewDatabase(node: Node, name: string, rule: PlacementRule | undefined): Promise<void> {
   const { groups, databases, options } = node;
-  if (!groups?.placement?.isEnabled) {
+  if (groups === undefined || !(groups.placement?.isEnabled || groups.bucket !== undefined)) {
     return;
   }
   databases.checkNewName(name);

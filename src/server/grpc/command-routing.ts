@@ -173,6 +173,7 @@ async function runElsewhere(
   caller: Caller,
 ): Promise<object | undefined> {
   const { node } = context;
+  await awaitRestored(context, { operation, route }, request, caller);
   const placement = node.groups?.placement;
   const isPlaced =
     placement !== undefined && (placement.isEnabled || route.enablesPlacement?.(request, caller.identity) === true);
@@ -198,6 +199,19 @@ async function runElsewhere(
     return undefined;
   }
   throw noCopyAnswersError(database, reasons);
+}
+
+/** If the coordinator is a bucket, waits for a database that this node has yet to get from there. @throws QuorateError UNAVAILABLE */
+async function awaitRestored(
+  { node }: RpcContext,
+  { operation, route }: Pick<RoutedMethod, 'operation' | 'route'>,
+  request: object,
+  caller: Caller,
+): Promise<void> {
+  const gate = node.groups?.bucket?.gate;
+  if (gate !== undefined && !node.databases.has(route.database(request)) && isAllowed(operation, request, caller)) {
+    await gate.wait(route.database(request), { limitMs: node.options.limits.groupWriteWaitMs });
+  }
 }
 
 function isAllowed(operation: Operation<object, object>, request: object, { identity }: Caller): boolean {

@@ -171,13 +171,13 @@ export const termAfterRestart: Mutation = {
     all([
       leadInUsedTerm(),
       patch(GroupStore.prototype, 'acquire', (acquire) => {
-        return async function (this: GroupStore, seen, nodeId, termBase, withLease) {
+        return async function (this: GroupStore, seen, nodeId, config, withLease) {
           const { leader } = seen;
           if (withLease === undefined || leader?.lease === undefined || leader.nodeId !== nodeId) {
-            return await acquire.call(this, seen, nodeId, termBase, withLease);
+            return await acquire.call(this, seen, nodeId, config, withLease);
           }
           const revision = await this.attachLease(seen, { ...withLease, nodeId, term: leader.term });
-          return revision && leader.term - termBase;
+          return revision && leader.term - config.termBase;
         };
       }),
     ]),

@@ -534,7 +534,20 @@ export interface BackupStatus {
     | ErrorInfo
     | undefined;
   /** Known to the primary and to the node that uploads. Absent if the backup was never tested, or was repaired since. */
-  lastTest?: BackupTest | undefined;
+  lastTest?:
+    | BackupTest
+    | undefined;
+  /** Only for a bucket, and only for super-admins. They are those of the whole node, not of this database. */
+  requests?: BucketRequests | undefined;
+}
+
+/** How many requests a day a node sends to a bucket, at the rate of the last hour. */
+export interface BucketRequests {
+  /** PUT and LIST, which have the same price. */
+  writesPerDay: number;
+  readsPerDay: number;
+  /** The time over which they were counted, in milliseconds. */
+  windowMs: number;
 }
 
 /** A backup was restored and compared with the live database. */
@@ -4959,6 +4972,7 @@ function createBaseBackupStatus(): BackupStatus {
     snapshotAtMs: 0,
     lastError: undefined,
     lastTest: undefined,
+    requests: undefined,
   };
 }
 
@@ -4990,6 +5004,9 @@ export const BackupStatus: MessageFns<BackupStatus> = {
     }
     if (message.lastTest !== undefined) {
       BackupTest.encode(message.lastTest, writer.uint32(74).fork()).join();
+    }
+    if (message.requests !== undefined) {
+      BucketRequests.encode(message.requests, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -5079,6 +5096,14 @@ export const BackupStatus: MessageFns<BackupStatus> = {
             message.lastTest = BackupTest.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.requests = BucketRequests.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5126,6 +5151,95 @@ export const BackupStatus: MessageFns<BackupStatus> = {
         : isSet(object.last_test)
         ? BackupTest.fromJSON(object.last_test)
         : undefined,
+      requests: isSet(object.requests) ? BucketRequests.fromJSON(object.requests) : undefined,
+    };
+  },
+};
+
+function createBaseBucketRequests(): BucketRequests {
+  return { writesPerDay: 0, readsPerDay: 0, windowMs: 0 };
+}
+
+export const BucketRequests: MessageFns<BucketRequests> = {
+  encode(message: BucketRequests, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.writesPerDay !== 0) {
+      writer.uint32(8).uint64(message.writesPerDay);
+    }
+    if (message.readsPerDay !== 0) {
+      writer.uint32(16).uint64(message.readsPerDay);
+    }
+    if (message.windowMs !== 0) {
+      writer.uint32(24).uint64(message.windowMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BucketRequests {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBucketRequests();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.writesPerDay = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.readsPerDay = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.windowMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BucketRequests {
+    return {
+      writesPerDay: isSet(object.writesPerDay)
+        ? globalThis.Number(object.writesPerDay)
+        : isSet(object.writes_per_day)
+        ? globalThis.Number(object.writes_per_day)
+        : 0,
+      readsPerDay: isSet(object.readsPerDay)
+        ? globalThis.Number(object.readsPerDay)
+        : isSet(object.reads_per_day)
+        ? globalThis.Number(object.reads_per_day)
+        : 0,
+      windowMs: isSet(object.windowMs)
+        ? globalThis.Number(object.windowMs)
+        : isSet(object.window_ms)
+        ? globalThis.Number(object.window_ms)
+        : 0,
     };
   },
 };

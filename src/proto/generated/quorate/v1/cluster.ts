@@ -97,7 +97,7 @@ export interface GroupMember {
 }
 
 export interface GroupAcks {
-  /** "async", "sync", "quorum" or "applied". */
+  /** "async", "sync", "quorum", "applied" or "bucket". */
   level: string;
   /** Only for "sync" and "applied". */
   acks: number;
@@ -105,6 +105,8 @@ export interface GroupAcks {
   whenShort: string;
   degradeAfterMs: number;
   timeoutMs: number;
+  /** Whether the primary is elected in a bucket, and continues the log there. Ignored in requests. */
+  hasBucket?: boolean | undefined;
 }
 
 export interface Group {
@@ -1237,7 +1239,7 @@ export const GroupMember: MessageFns<GroupMember> = {
 };
 
 function createBaseGroupAcks(): GroupAcks {
-  return { level: "", acks: 0, whenShort: "", degradeAfterMs: 0, timeoutMs: 0 };
+  return { level: "", acks: 0, whenShort: "", degradeAfterMs: 0, timeoutMs: 0, hasBucket: undefined };
 }
 
 export const GroupAcks: MessageFns<GroupAcks> = {
@@ -1256,6 +1258,9 @@ export const GroupAcks: MessageFns<GroupAcks> = {
     }
     if (message.timeoutMs !== 0) {
       writer.uint32(40).uint64(message.timeoutMs);
+    }
+    if (message.hasBucket !== undefined) {
+      writer.uint32(48).bool(message.hasBucket);
     }
     return writer;
   },
@@ -1313,6 +1318,14 @@ export const GroupAcks: MessageFns<GroupAcks> = {
             message.timeoutMs = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hasBucket = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1344,6 +1357,11 @@ export const GroupAcks: MessageFns<GroupAcks> = {
         : isSet(object.timeout_ms)
         ? globalThis.Number(object.timeout_ms)
         : 0,
+      hasBucket: isSet(object.hasBucket)
+        ? globalThis.Boolean(object.hasBucket)
+        : isSet(object.has_bucket)
+        ? globalThis.Boolean(object.has_bucket)
+        : undefined,
     };
   },
 };

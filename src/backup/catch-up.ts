@@ -1,0 +1,85 @@
+/**
+ * Brings a replica up to the end of a backup that writes were acknowledged by. Unlike a restore, this keeps the id and the history of the
+ * database, so that the replica can become its primary and continue the same backup.
+ */
+import type { Database, RejoinReport } from '../database/interface.ts';
+import type { LogPosition } from '../log/interface.ts';
+import type { Clock } from '../runtime/interface.ts';
+import { currentHistory } from './backup-content.ts';
+import type { BackupReader } from './backup-reader.ts';
+import { contains, forkPoint, wholeLogOf } from './committed-log.ts';
+import { isBaseline } from './objects.ts';
+import { copySnapshot } from './restore.ts';
+import type { RestorePlan } from './types.ts';
+
+/** How long the replica may take to apply one piece of the log, in milliseconds. */
+const applyTimeoutMs = 10 * 60_000;
+
+interface CatchUpOptions {
+  /** A replica that follows nobody meanwhile. */
+  readonly database: Database;
+  readonly backup: BackupReader;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Makes the log of a replica contain the end of the backup. Later records stay. Records of another history are saved to a file and undone.
+ * @returns what was saved, if anything
+ * @throws QuorateError BACKUP_NOT_FOUND, BACKUP_CORRUPT, BACKUP_UNAVAILABLE, DISK_FULL, STALE_TERM, CANCELLED …
+ */
+export async function catchUpWithBackup(options: CatchUpOptions): Promise<RejoinReport | undefined> {
+  const { database, backup } = options;
+  const plan = await backup.plan({ kind: 'latest' });
+  const tip = await tipOf(database);
+  if (tip !== undefined && !database.inbox.isRequired && (await reaches(database, tip, plan.end))) {
+    return undefined;
+  }
+  let saved: RejoinReport | undefined;
+  if (tip === undefined || database.inbox.isRequired || (await prefersSnapshot(backup, tip, plan))) {
+    await installSnapshot(options, plan);
+  } else if (!(await backup.leadsTo(tip, plan.end))) {
+    const common = await forkPoint(wholeLogOf(database.source), backup.folder, currentHistory(backup.content.logs));
+    saved = await database.rejoin({ commonTxId: common?.txId, mayRewind: true });
+    await (saved.snapshot ? installSnapshot(options, plan) : undefined);
+  }
+  await appendRecords(options, plan.end);
+  return saved;
+}
+
+/** Undefined for a replica without content. */
+async function tipOf(database: Database): Promise<LogPosition | undefined> {
+  return database.positions().durable === 0 ? undefined : (await database.sink.logEnds()).durable;
+}
+
+/** Whether a log has a position. If it begins after that position, the terms decide, as between the members of a group. */
+async function reaches({ source }: Database, tip: LogPosition, end: LogPosition): Promise<boolean> {
+  return end.txId + 1 < source.firstTxId() ? tip.term >= end.term : await contains(wholeLogOf(source), end);
+}
+
+/** Whether the records after a position are gone, or may lack what a later snapshot has corrected. */
+async function prefersSnapshot(
+  backup: BackupReader,
+  tip: LogPosition,
+  { snapshot, end }: RestorePlan,
+): Promise<boolean> {
+  const isCorrected = backup.content.snapshots.some((one) => isBaseline(one) && one.position.txId > tip.txId);
+  return tip.txId < snapshot.position.txId && (isCorrected || !(await backup.leadsTo(tip, end)));
+}
+
+function installSnapshot({ database, ...copy }: CatchUpOptions, plan: RestorePlan): Promise<void> {
+  return copySnapshot({ ...copy, plan }, database.inbox, database.leadership.promisedTerm);
+}
+
+/** The history of the backup is never replaced, so its records count as committed. */
+async function appendRecords({ database, backup, signal }: CatchUpOptions, end: LogPosition): Promise<void> {
+  const { sink } = database;
+  const term = Math.max(sink.promisedTerm(), sink.positions().term, end.term);
+  for await (const { bytes, lastTxId } of backup.records((await sink.logEnds()).durable, end)) {
+    const previousTxId = sink.positions().commit;
+    await sink.append(bytes, lastTxId, term);
+    // Waiting for the piece before this one bounds the memory, and keeps the writer busy during the next download.
+    await database.waitFor(previousTxId, applyTimeoutMs, signal);
+  }
+  await database.waitFor(sink.positions().commit, applyTimeoutMs, signal);
+}

@@ -1,0 +1,176 @@
+/**
+ * The groups of a node whose coordinator is a bucket; DESIGN.md in this folder explains their rules. Such a node adds itself to every
+ * group, and is removed from all of them when its lease has ended.
+ */
+import {
+  type CoordinatorClient,
+  checkGroupConfig,
+  type GroupConfig,
+  type GroupMember,
+  type GroupPeers,
+  type Membership,
+  type NodeCoordination,
+} from '../../cluster/interface.ts';
+import type { bucketOptions, OptionValues } from '../../config/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { CreateGroupRequest } from '../../proto/interface.ts';
+import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { LocalMember } from '../group/local-member.ts';
+import type { NodeIdentity } from '../node-directory.ts';
+import { AbsentNodes } from './absent-nodes.ts';
+import { ContentGate } from './content-gate.ts';
+import { handOver } from './handover.ts';
+import { MemberUpkeep } from './member-upkeep.ts';
+
+export type BucketSettings = OptionValues<typeof bucketOptions>;
+
+/** What the parts of this folder use of the node and its groups. */
+export interface BucketContext {
+  readonly settings: BucketSettings;
+  readonly coordinator: CoordinatorClient;
+  readonly coordination: NodeCoordination;
+  readonly peers: GroupPeers;
+  readonly databases: DatabaseCatalog;
+  readonly identity: NodeIdentity;
+  readonly runtime: Runtime;
+  /** By database. */
+  readonly memberships: ReadonlyMap<string, Membership>;
+  readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
+  readonly local: (database: string) => LocalMember;
+  /** Lets this node join a group before those that nobody waits for. */
+  readonly prioritize: (database: string) => void;
+  /** Why this node cannot take part in a group, if so. */
+  readonly refusalOf: (database: string) => QuorateError | undefined;
+}
+
+/** Maximum number of running nodes. */
+const maxMembers = 20;
+
+/** How long a node waits for its first lease, and how often it checks, in milliseconds. */
+const leasePolling = { limitMs: 30_000, tickMs: 5 } as const;
+
+/** See the top of this file. */
+export class BucketGroups implements AsyncDisposable {
+  readonly #context: BucketContext;
+  readonly upkeep: MemberUpkeep;
+  readonly absentNodes: AbsentNodes;
+  readonly gate: ContentGate;
+  #handover: Promise<void> | undefined;
+
+  constructor(context: BucketContext) {
+    this.#context = context;
+    this.upkeep = new MemberUpkeep(context);
+    this.absentNodes = new AbsentNodes(context, this.upkeep);
+    this.gate = new ContentGate(context);
+  }
+
+  /** Waits until other nodes can see that this one runs. Before that, they would remove it from a group at once. @throws UNAVAILABLE */
+  async awaitLease(): Promise<void> {
+    const { coordination, runtime, settings, identity } = this.#context;
+    const { map, monitor } = coordination;
+    const isVisible = () => {
+      const leaseMs = map.group(systemDatabaseName).config?.failover.leaseMs ?? settings.bucketLeaseMs;
+      return map.isLoaded && coordination.holdsLease(leaseMs) && monitor.isAlive(identity.nodeId) === true;
+    };
+    await holdsInTime(runtime, leasePolling, () => this.#handover !== undefined || isVisible());
+    if (this.#handover !== undefined || !isVisible()) {
+      throw new QuorateError('UNAVAILABLE', 'this node has no lease in the bucket', {
+        hint: 'Check that the bucket answers, and that no other process runs with a copy of this data folder.',
+      });
+    }
+  }
+
+  /** This node as a learner, under a name that none of the others has. */
+  memberBeside(others: readonly GroupMember[]): GroupMember {
+    const { identity, self } = this.#context;
+    const { nodeId, nodeName } = identity;
+    const name = others.some((other) => other.name === nodeName) ? `${nodeName}-${nodeId.slice(0, 6)}` : nodeName;
+    return { nodeId, name, ...self(), priority: 0, nofailover: false, nosync: false, witness: false, learner: true };
+  }
+
+  /** Adds this node to a group, which needs no primary. @throws QuorateError UNAVAILABLE, COORDINATOR_UNAVAILABLE, OVERLOADED */
+  async addAsLearner(database: string): Promise<void> {
+    const { coordination, identity } = this.#context;
+    if (this.#handover !== undefined) {
+      return;
+    }
+    await this.awaitLease();
+    await coordination.storeOf(database).amendConfig((config) => {
+      if (config.members.some(({ nodeId }) => nodeId === identity.nodeId)) {
+        return undefined;
+      }
+      // Without this, a program that crashes again and again before it leads would fill the group.
+      const isLeftOver = (one: GroupMember) => one.learner && !one.hasForgotten && this.upkeep.isAbsent(one);
+      const others = config.members.filter((member) => !isLeftOver(member));
+      if (others.length >= maxMembers) {
+        throw new QuorateError('OVERLOADED', `${maxMembers} nodes use this bucket already`, {
+          hint: 'Stop some of them. For more machines, see docs/production.md.',
+        });
+      }
+      return { ...config, members: [...others, this.memberBeside(others)] };
+    });
+  }
+
+  /** The rules of a new group. Users and their permissions are never acknowledged by one disk alone. */
+  requestFor(database: string): CreateGroupRequest {
+    const { bucketAcks } = this.#context.settings;
+    const isSystem = database === systemDatabaseName;
+    const level = isSystem && bucketAcks === 'async' ? 'bucket' : bucketAcks;
+    const acks = { level, acks: 0, whenShort: '', degradeAfterMs: 0, timeoutMs: 0 };
+    return { database, acks, leaseMs: 0, newDatabases: isSystem || undefined };
+  }
+
+  /**
+   * Uploads a database that is about to get a group, and returns the configuration to store. All groups share one lease.
+   * @throws QuorateError INVALID_ARGUMENT, BACKUP_UNAVAILABLE, BACKUP_REFUSED …
+   */
+  async prepareGroup(requested: GroupConfig): Promise<GroupConfig> {
+    const { databases, coordination, settings } = this.#context;
+    const { leaseMs = settings.bucketLeaseMs } = coordination.map.group(systemDatabaseName).config?.failover ?? {};
+    const acks = { ...requested.acks, hasBucket: true };
+    const config = { ...requested, acks, failover: { ...requested.failover, leaseMs } };
+    checkGroupConfig(config);
+    const managed = databases.get(config.database);
+    await managed.use((database) => managed.backup.bucket.seed(database));
+    return config;
+  }
+
+  /** The groups whose databases this node does not have yet. */
+  missingGroups(): GroupConfig[] {
+    const { coordination, databases } = this.#context;
+    const names = coordination.map.databaseNames().filter((name) => !databases.has(name));
+    return names.flatMap((name) => coordination.map.group(name).config ?? []).filter(({ deleted }) => !deleted);
+  }
+
+  /** @throws QuorateError INVALID_ARGUMENT */
+  refuseLeaving(): void {
+    throw new QuorateError('INVALID_ARGUMENT', 'every node that runs with this bucket is a member of all its groups', {
+      hint: 'Stop the node; the others then remove it.',
+    });
+  }
+
+  /** Whether another node follows this one or is followed by it, so that requests can be forwarded there. */
+  get hasConnectedNode(): boolean {
+    const { memberships, databases, local } = this.#context;
+    const members = memberships.get(systemDatabaseName)?.config?.members ?? [];
+    return (
+      databases.find(systemDatabaseName)?.replicatorStatus?.state === 'streaming' ||
+      members.some(({ nodeId }) => local(systemDatabaseName).replicaDurableTxId(nodeId) > 0)
+    );
+  }
+
+  /** Uploads the rest and gives up all primary roles for good; see `handover.ts`. Never fails. */
+  handOver(): Promise<void> {
+    this.upkeep[Symbol.dispose]();
+    this.absentNodes[Symbol.dispose]();
+    this.#handover ??= handOver(this.#context);
+    return this.#handover;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.gate[Symbol.dispose]();
+    await this.handOver();
+  }
+}

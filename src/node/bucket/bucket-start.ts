@@ -1,0 +1,277 @@
+/**
+ * The start of a node whose coordinator is a bucket. It probes the store, makes sure that folder and bucket belong together, creates the
+ * groups that are missing, and waits for the users. Whatever fails, it never begins with empty databases beside existing ones.
+ */
+import {
+  type CoordinatorClient,
+  coordinatorFolder,
+  countsForAcks,
+  type GroupConfig,
+  GroupStore,
+  groupNames,
+  mayLeadFromBucket,
+  openBucketCoordinator,
+} from '../../cluster/interface.ts';
+import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { holdsInTime, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
+import { systemDatabaseName } from '../auth/permissions.ts';
+import type { NodeBackups } from '../backup/node-backups.ts';
+import { builtInDatabases, defaultDatabaseName } from '../databases/database-names.ts';
+import { requireNoLocalData } from '../group/cluster-joining.ts';
+import { forEachGroup } from '../group/each-group.ts';
+import { hexDatabaseId } from '../group/group-changes.ts';
+import { withoutGroup } from '../group/group-joining.ts';
+import type { Node } from '../node.ts';
+import type { ClusterSettings, NodeOptions } from '../node-options.ts';
+import type { BucketGroups } from './bucket-groups.ts';
+
+/** The key in the coordinator with the secret that nodes use if they are given none. */
+const secretKey = 'cluster-secret';
+
+/** The key that says whether the first node had `data` or was `empty`. It matters until the group of `systemdb` exists. */
+const foundingKey = 'founding';
+
+/** Milliseconds between two log lines of a server that waits for its users. */
+const waitReportMs = 10_000;
+
+/** Milliseconds after which an application gives up waiting, because it has no log in which to say why. */
+export const applicationWaitMs = 60_000;
+
+/** Number of groups that a recovery rewrites at the same time. */
+const maxConcurrentRecoveries = 100;
+
+/** The coordinator of a starting node, and its cluster settings with a secret. */
+export interface OpenedBucket {
+  readonly coordinator: CoordinatorClient;
+  readonly cluster: ClusterSettings;
+}
+
+/** @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE, BACKUP_REFUSED, BACKUP_KEY_REQUIRED … */
+export async function openBucket(
+  { backup, replication }: NodeOptions,
+  cluster: ClusterSettings,
+  backups: NodeBackups,
+): Promise<OpenedBucket> {
+  const { runtime, defaultTargets, targetStores } = backups;
+  if (replication.enabled || !cluster.nodeLease) {
+    const option = replication.enabled ? '--replication-enabled' : '--no-node-lease';
+    throw new QuorateError('INVALID_ARGUMENT', `--coordinator bucket and ${option} cannot be used together`);
+  }
+  const [target = ''] = defaultTargets;
+  const settings = { ...cluster, backupTo: backup?.backupTo, backupKeyFile: backup?.backupKeyFile };
+  const coordinator = await openBucketCoordinator(settings, runtime, targetStores.meterOf(target));
+  try {
+    const clusterSecret = cluster.clusterSecret ?? (await sharedSecret(coordinator, runtime));
+    backups.bucketTarget = target;
+    return { coordinator, cluster: { ...cluster, clusterSecret } };
+  } catch (error) {
+    await coordinator[Symbol.asyncDispose]();
+    throw error;
+  }
+}
+
+async function sharedSecret(coordinator: CoordinatorClient, { random }: Runtime): Promise<string> {
+  const stored = await coordinator.get(secretKey);
+  if (stored !== undefined) {
+    return stored.value;
+  }
+  const value = Buffer.from(random.bytes(32)).toString('hex');
+  const { done } = await coordinator.commit([{ key: secretKey, changedRevision: 0 }], [{ key: secretKey, value }]);
+  return done ? value : ((await coordinator.get(secretKey))?.value ?? value);
+}
+
+/**
+ * Checks the open databases against the bucket, before the node creates or uploads any. Returns the names of the groups there.
+ * @throws QuorateError WRONG_DATABASE, BACKUP_CONFLICT, COORDINATOR_UNAVAILABLE …
+ */
+export async function checkFolder(node: Node, coordinator: CoordinatorClient): Promise<ReadonlySet<string>> {
+  const [names, { config }] = await Promise.all([
+    groupNames(coordinator),
+    new GroupStore(coordinator, systemDatabaseName).read(),
+  ]);
+  await (config === undefined ? prepareFounding(node, coordinator) : checkMembership(node, config));
+  const known = new Set(names);
+  for (const { name, specification } of node.databases.list()) {
+    if (specification.isInGroup && !known.has(name) && name !== systemDatabaseName) {
+      await node.databases.unload(name);
+      const hint = `Its files stay in the folder databases/${name}.`;
+      node.runtime.logger.warn(
+        { database: name, hint },
+        'unloaded a database that was deleted while this node was away',
+      );
+    }
+  }
+  return known;
+}
+
+async function checkMembership(node: Node, { databaseId, members, moved }: GroupConfig): Promise<void> {
+  const { databases, identity, backups } = node;
+  const system = databases.find(systemDatabaseName);
+  if (moved !== undefined) {
+    throw new QuorateError(
+      'WRONG_DATABASE',
+      `the groups in ${backups.bucketTarget} have moved to another coordinator`,
+      {
+        hint: 'Start this node with that one.',
+      },
+    );
+  }
+  const isSame = system?.databaseId !== undefined && hexDatabaseId(system) === databaseId;
+  const isMember = members.some(({ nodeId }) => nodeId === identity.nodeId);
+  const isForeign = system?.specification.isInGroup ? !isSame && system.databaseId !== undefined : isSame && !isMember;
+  if (isForeign) {
+    throw new QuorateError(
+      'WRONG_DATABASE',
+      `this data folder does not belong to the databases in ${backups.bucketTarget}`,
+      {
+        hint: 'Check backup-to. To get the databases of this bucket, start with an empty folder.',
+      },
+    );
+  }
+  await (isSame || system === undefined ? undefined : requireNoLocalData(node));
+}
+
+/** Decides whether this node may create the groups in a bucket that has none for the users. */
+async function prepareFounding(node: Node, coordinator: CoordinatorClient): Promise<void> {
+  const { databases, backups, options } = node;
+  const founding = await coordinator.get(foundingKey);
+  if (databases.isInGroup(systemDatabaseName)) {
+    await leaveLostGroups(node);
+  }
+  const isEmpty = databases.list().length === 0;
+  if (isEmpty && founding?.value !== 'empty') {
+    const store = await backups.targetStores.open(backups.bucketTarget ?? '');
+    const folders = (await store.folders('')).filter((name) => name !== coordinatorFolder);
+    // A node that starts at the same time writes the key before its first upload.
+    if (folders.length > 0 && (await coordinator.get(foundingKey))?.value !== 'empty') {
+      throw new QuorateError(
+        'BACKUP_CONFLICT',
+        `${store.name} has backups, but no node has used it as its coordinator`,
+        {
+          hint: `Start first with the data folder that they belong to. If that is lost, restore it once: quorate restore --all --from URL --data-dir ${options.directory}`,
+        },
+      );
+    }
+  }
+  if (!isEmpty || founding === undefined) {
+    await coordinator.commit([], [{ key: foundingKey, value: isEmpty ? 'empty' : 'data' }]);
+  }
+}
+
+/** @throws QuorateError WRONG_DATABASE unless the operator has said that the coordinator of these groups is lost */
+async function leaveLostGroups({ databases, backups, options }: Node): Promise<void> {
+  if (options.cluster?.bucketRecover !== true) {
+    throw new QuorateError(
+      'WRONG_DATABASE',
+      `this node is a member of groups that ${backups.bucketTarget} does not have`,
+      {
+        hint: 'Check backup-to. To come from another coordinator: quorate group move. If the bucket was lost, start one node once with --bucket-recover.',
+      },
+    );
+  }
+  const members = databases.list().filter(({ specification }) => specification.isInGroup);
+  // `systemdb` is the last, so that a start after a crash comes here again.
+  for (const managed of members.toSorted(
+    (a, b) => Number(a.name === systemDatabaseName) - Number(b.name === systemDatabaseName),
+  )) {
+    await managed.update(withoutGroup);
+    await managed.update((current) => ({ ...current, role: 'primary' }));
+  }
+}
+
+/**
+ * Creates the missing groups, and waits until this node has the users. The other databases follow in the background.
+ * @returns whether this node has created the group of the users
+ * @throws QuorateError UNAVAILABLE, CANCELLED, and those of `Groups.create`
+ */
+export async function enterBucket(node: Node, bucket: BucketGroups, signal: AbortSignal | undefined): Promise<boolean> {
+  const { databases, runtime } = node;
+  const groups = node.requireGroups();
+  await bucket.awaitLease();
+  if (node.options.cluster?.bucketRecover) {
+    await continueWithoutLostVoters(node, bucket);
+  }
+  const created = new Set<string>();
+  const create = async (database: string) => {
+    const { config } = await groups.storeOf(database).read();
+    if ((config === undefined || config.deleted) && databases.find(database)?.specification.mayCreateGroup) {
+      await groups.create(bucket.requestFor(database)).then(() => created.add(database), ignoreLostRace);
+    }
+  };
+  const names = databases.list().flatMap(({ name, specification }) => (specification.mayCreateGroup ? [name] : []));
+  // The group of the users shows that all data has arrived, so it is the last. Empty nodes that start together race for it instead.
+  const isEmpty = names.every((name) => builtInDatabases.has(name)) && (await hasNoTables(node));
+  await (isEmpty && names.includes(systemDatabaseName) ? create(systemDatabaseName) : undefined);
+  await forEachGroup({ runtime, signal, activity: 'uploading the databases to the bucket' }, names, create);
+  await awaitUsers(node, bucket, signal);
+  return created.has(systemDatabaseName);
+}
+
+async function hasNoTables({ databases }: Node): Promise<boolean> {
+  const isLocal = databases.find(defaultDatabaseName)?.specification.mayCreateGroup === true;
+  return !isLocal || (await databases.isEmpty(defaultDatabaseName));
+}
+
+/** Another node has created the same group first, and `GroupReconciler` replaces the built-in database of this one. */
+function ignoreLostRace(error: unknown): void {
+  if (!isQuorateError(error) || !['GROUP_EXISTS', 'CANCELLED'].includes(error.code)) {
+    throw error;
+  }
+}
+
+async function awaitUsers(node: Node, { gate }: BucketGroups, signal: AbortSignal | undefined): Promise<void> {
+  const { runtime, security, httpUrl } = node;
+  const isApplication = httpUrl === undefined;
+  const cancel = () => gate[Symbol.dispose]();
+  signal?.addEventListener('abort', cancel, { once: true });
+  try {
+    while (!gate.isOpen(systemDatabaseName) && !signal?.aborted) {
+      const limitMs = isApplication ? applicationWaitMs : waitReportMs;
+      await gate.wait(systemDatabaseName, { limitMs, outlastsCopy: true }).catch((thrown: unknown) => {
+        const { code, message, hint } = asQuorateError(thrown);
+        if (isApplication || code !== 'UNAVAILABLE') {
+          throw thrown;
+        }
+        signal?.aborted || runtime.logger.warn({ hint }, `waiting: ${message}`);
+      });
+    }
+  } finally {
+    signal?.removeEventListener('abort', cancel);
+  }
+  if (signal?.aborted) {
+    throw new QuorateError('CANCELLED', 'the node was stopped while it waited for its databases');
+  }
+  // Tokens that this node issues must stay valid after it is gone.
+  await security.publishKeys();
+}
+
+/** Makes this node the only voter of each group that cannot be led from the bucket and whose voters have all lost their leases. */
+async function continueWithoutLostVoters(node: Node, bucket: BucketGroups): Promise<void> {
+  const { runtime, identity } = node;
+  const groups = node.requireGroups();
+  const votersOf = ({ members }: GroupConfig) => members.filter(countsForAcks);
+  const isLost = (config: GroupConfig) =>
+    !mayLeadFromBucket(config) && votersOf(config).every((member) => bucket.upkeep.isAbsent(member));
+  const { config: system } = await groups.storeOf(systemDatabaseName).read();
+  if (system === undefined) {
+    return;
+  }
+  // The leases of crashed nodes last until this node has watched them.
+  const polling = { limitMs: 2 * system.failover.leaseMs, tickMs: 100 };
+  await holdsInTime(runtime, polling, () =>
+    votersOf(system).every(({ nodeId }) => nodeId === identity.nodeId || bucket.upkeep.isAbsent({ nodeId })),
+  );
+  const names = await groupNames(groups.coordinator);
+  const changed = await mapConcurrently(names, maxConcurrentRecoveries, (name) =>
+    groups
+      .storeOf(name)
+      .amendConfig((config) =>
+        isLost(config) ? { ...config, members: [{ ...bucket.memberBeside([]), learner: false }] } : undefined,
+      ),
+  );
+  const databases = names.filter((_, index) => changed[index]);
+  runtime.logger.warn(
+    { databases: databases.slice(0, 20), count: databases.length, hint: 'Start without --bucket-recover from now on.' },
+    'continuing with what the bucket has; the last writes of these databases may be lost',
+  );
+}

@@ -1,0 +1,158 @@
+/**
+ * Makes requests wait until a database is there. A restore passes through old states, and a folder that was kept may be hours behind the
+ * bucket, so a node serves a database only after it has once led it or caught up with its primary.
+ */
+import { countsInQuorumSize, type GroupConfig, mayLeadFromBucket } from '../../cluster/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import { Schedule } from '../../runtime/interface.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
+import type { BucketContext } from './bucket-groups.ts';
+
+/** Milliseconds between two looks at a database that a request waits for. */
+const pollMs = 10;
+
+/** Maximum number of waiting requests; more fail at once. */
+const maxWaiting = 10_000;
+
+interface ContentWait {
+  /** Milliseconds until the wait fails. */
+  readonly limitMs: number;
+  /** Whether the time stands still while the database is being downloaded or copied. Default: false. */
+  readonly outlastsCopy?: boolean;
+}
+
+/** See the top of this file. */
+export class ContentGate implements Disposable {
+  readonly #context: BucketContext;
+  readonly #schedule: Schedule;
+  readonly #served = new WeakSet<ManagedDatabase>();
+  /** The databases with a copy at the start. If no primary can be found, they can still be read, like any replica. */
+  readonly #kept: WeakSet<ManagedDatabase>;
+  /** The last transaction that a replica has first heard of from its primary. */
+  readonly #wantedTxIds = new WeakMap<ManagedDatabase, number>();
+  #waitingCount = 0;
+
+  constructor(context: BucketContext) {
+    const hasContent = (managed: ManagedDatabase) =>
+      managed.databaseId !== undefined && managed.specification.isInGroup;
+    this.#context = context;
+    this.#schedule = new Schedule(context.runtime.timers);
+    this.#kept = new WeakSet(context.databases.list().filter(hasContent));
+  }
+
+  /** Whether a request for a database need not wait. */
+  isOpen(name: string): boolean {
+    const { databases, coordination } = this.#context;
+    const managed = databases.find(name);
+    if (managed !== undefined && this.#served.has(managed)) {
+      return true;
+    }
+    const { config } = coordination.map.group(name);
+    if (config === undefined || config.deleted || managed?.state === 'unloaded' || managed?.state === 'failed') {
+      // The request itself reports what is wrong.
+      return true;
+    }
+    if (managed !== undefined && this.#isCurrent(managed)) {
+      this.#served.add(managed);
+    }
+    return managed !== undefined && this.#served.has(managed);
+  }
+
+  #isCurrent(managed: ManagedDatabase): boolean {
+    const { openDatabase, replicatorStatus, specification } = managed;
+    if (!specification.isInGroup || openDatabase === undefined) {
+      return managed.keepsTerm;
+    }
+    const { applied } = openDatabase.positions();
+    if (replicatorStatus?.state === 'streaming' && applied > 0 && !this.#wantedTxIds.has(managed)) {
+      this.#wantedTxIds.set(managed, applied + replicatorStatus.lagTransactions);
+    }
+    return openDatabase.leadership.isLeaseValid() || applied >= (this.#wantedTxIds.get(managed) ?? Infinity);
+  }
+
+  /** Restores or copies a database ahead of the others, and waits for it. @throws QuorateError UNAVAILABLE with the reason; OVERLOADED */
+  async wait(name: string, options: ContentWait): Promise<void> {
+    if (this.#waitingCount >= maxWaiting) {
+      throw new QuorateError('OVERLOADED', `${maxWaiting} requests wait for databases that are being restored`);
+    }
+    this.#waitingCount += 1;
+    try {
+      await this.#wait(name, options);
+    } finally {
+      this.#waitingCount -= 1;
+    }
+  }
+
+  async #wait(name: string, { limitMs, outlastsCopy = false }: ContentWait): Promise<void> {
+    const { runtime, databases, memberships, prioritize, refusalOf } = this.#context;
+    for (let sinceMs = runtime.clock.monotonicMs(); !this.isOpen(name); ) {
+      const refusal = refusalOf(name);
+      if (refusal !== undefined) {
+        throw refusal;
+      }
+      prioritize(name);
+      const managed = databases.findAndWake(name);
+      memberships.get(name)?.requestPrimary();
+      sinceMs = outlastsCopy && isCopying(managed) ? runtime.clock.monotonicMs() : sinceMs;
+      if (runtime.clock.monotonicMs() - sinceMs >= limitMs || !(await this.#schedule.pause(pollMs))) {
+        return this.#giveUp(name, managed);
+      }
+    }
+  }
+
+  #giveUp(name: string, managed: ManagedDatabase | undefined): void {
+    if (managed === undefined || !this.#kept.has(managed) || isCopying(managed)) {
+      const { reason, hint } = this.#obstacleOf(name);
+      throw new QuorateError('UNAVAILABLE', `database ${name} is not on this node yet: ${reason}`, { hint });
+    }
+    this.#served.add(managed);
+  }
+
+  #obstacleOf(name: string): { readonly reason: string; readonly hint: string } {
+    const { databases, memberships, coordination } = this.#context;
+    const managed = databases.find(name);
+    const { leader, lastDecision } = memberships.get(name) ?? {};
+    const { config } = coordination.map.group(name);
+    if (isCopying(managed) || config === undefined || managed === undefined) {
+      return { reason: 'it is being restored', hint: 'Try again in a moment.' };
+    }
+    if (leader?.isSelf === false) {
+      const { name: primary, host, port } = leader.member;
+      const detail = managed.replicatorStatus?.lastError?.message ?? 'it accepts no connections';
+      return {
+        reason: `${primary} holds the lease, and cannot be followed at ${host}:${port}: ${detail}`,
+        hint: 'This node takes over when that one stops. To run both, they must reach each other: see docs/bucket.md.',
+      };
+    }
+    return (
+      lostVotersObstacle(config) ?? {
+        reason: lastDecision?.refusal?.message ?? 'it has no primary',
+        hint: 'Try again in a moment.',
+      }
+    );
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
+}
+
+function isCopying(managed: ManagedDatabase | undefined): boolean {
+  const state = managed?.replicatorStatus?.state;
+  return (
+    managed?.backup.bucket.isCatchingUp === true ||
+    state === 'copying' ||
+    state === 'installing' ||
+    state === 'streaming'
+  );
+}
+
+function lostVotersObstacle(config: GroupConfig): { readonly reason: string; readonly hint: string } | undefined {
+  const voters = config.members.filter(countsInQuorumSize).map(({ name }) => name);
+  return mayLeadFromBucket(config)
+    ? undefined
+    : {
+        reason: `the bucket may lack writes that only ${voters.join(' and ')} acknowledged`,
+        hint: 'Start one of them with its folder. Only if they are lost for good, start once with --bucket-recover.',
+      };
+}
