@@ -174,6 +174,24 @@ async function readContent(folder: BackupFolder): Promise<NewestContent> {
   return { generation, manifest, recent: await recentLogs(folder, manifest?.throughSeq ?? 0, damaged), damaged };
 }
 
+/** As `newestContent`, in two round trips, if only uploads were added since it returned `earlier`; otherwise undefined. */
+export async function extendedContent(
+  folder: BackupFolder,
+  earlier: NewestContent,
+): Promise<NewestContent | undefined> {
+  const lastSeq = earlier.recent.at(-1)?.lastSeq ?? earlier.manifest?.throughSeq ?? 0;
+  const damaged = [...earlier.damaged];
+  const [manifestKeys, added] = await Promise.allSettled([
+    Array.fromAsync(folder.keys('manifest/')),
+    recentLogs(folder, lastSeq, damaged),
+  ]);
+  const isSame =
+    manifestKeys.status === 'fulfilled' && numberOf(manifestKeys.value.at(-1) ?? '0') === earlier.generation;
+  return isSame && added.status === 'fulfilled' && damaged.length === 0
+    ? { ...earlier, recent: [...earlier.recent, ...added.value] }
+    : undefined;
+}
+
 /** Reads the newest manifest that is not damaged, and adds the others to `damaged`. @throws MissingObject */
 export async function newestManifest(
   folder: BackupFolder,

@@ -24,6 +24,7 @@ import {
 import {
   BackupFolder,
   type DamagedObject,
+  extendedContent,
   MissingObject,
   type NewestContent,
   newestContent,
@@ -38,6 +39,7 @@ import type {
   RestorableRange,
   RestorePlan,
   RestorePoint,
+  Sealer,
   SealOptions,
 } from './types.ts';
 
@@ -49,6 +51,10 @@ export interface ReaderOptions extends SealOptions {
   readonly databaseId?: string | undefined;
   /** Cancels all reads. */
   readonly signal?: AbortSignal | undefined;
+  /** See `BackupUploaderOptions`. */
+  readonly sealer?: Sealer | undefined;
+  /** With `databaseId`: what another reader has found a moment ago. Those objects are not read again. */
+  readonly earlier?: NewestContent | undefined;
 }
 
 /** A position, and the time of its transaction in milliseconds since 1970. */
@@ -82,12 +88,13 @@ export class BackupReader {
    * @throws QuorateError BACKUP_NOT_FOUND, BACKUP_KEY_REQUIRED, FORMAT_VERSION, and those of the methods
    */
   static async openAll(store: ObjectStore, database: string, options: ReaderOptions): Promise<BackupReader[]> {
-    const { databaseId, signal, ...seal } = options;
+    const { databaseId, signal, earlier, sealer, ...seal } = options;
     const ids = databaseId === undefined ? await store.folders(`${database}/`, signal) : [databaseId];
     const readers = ids.map((id) => {
-      return new BackupReader(new BackupFolder({ store, database, databaseId: Buffer.from(id, 'hex'), seal, signal }));
+      const folder = new BackupFolder({ store, database, databaseId: Buffer.from(id, 'hex'), seal, sealer, signal });
+      return new BackupReader(folder);
     });
-    await Promise.all(readers.map((reader) => reader.refresh()));
+    await Promise.all(readers.map((reader) => reader.refresh(earlier)));
     // A backup that was asked for by its id can still be waiting for its first snapshot.
     const found = readers.filter((reader) => databaseId !== undefined || reader.#stretches.length > 0);
     if (found.length === 0) {
@@ -130,8 +137,8 @@ export class BackupReader {
   }
 
   /** Finds what was uploaded, merged or removed since. */
-  async refresh(): Promise<void> {
-    this.newest = await newestContent(this.folder);
+  async refresh(earlier?: NewestContent): Promise<void> {
+    this.newest = (earlier && (await extendedContent(this.folder, earlier))) ?? (await newestContent(this.folder));
     const { manifest, recent, damaged } = this.newest;
     const logs = [...(manifest?.logs ?? []), ...recent].filter(({ runs }) => runs.length > 0);
     // The transactions of a damaged upload are a gap.

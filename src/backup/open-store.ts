@@ -2,8 +2,7 @@ import { fileURLToPath } from 'node:url';
 import { QuorateError } from '../errors/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { FolderStore } from './folder-store.ts';
-import type { RequestMeter } from './request-meter.ts';
-import { S3Store, type S3Target } from './s3-store.ts';
+import { S3Store, type S3StoreOptions, type S3Target } from './s3-store.ts';
 import type { ObjectStore } from './types.ts';
 
 const examples =
@@ -14,17 +13,20 @@ const s3Parameters: readonly string[] = ['endpoint', 'region'];
 /**
  * Opens the place of backups: `file:///folder` or `s3://bucket/prefix?endpoint=…&region=…`. Sends no request.
  * Credentials come from the same sources as for the AWS tools.
- * @param meter counts the requests to a bucket
  * @throws QuorateError INVALID_ARGUMENT
  */
-export async function openObjectStore(url: string, runtime: Runtime, meter?: RequestMeter): Promise<ObjectStore> {
+export async function openObjectStore(
+  url: string,
+  runtime: Runtime,
+  options: S3StoreOptions = {},
+): Promise<ObjectStore> {
   const address = parseAddress(url);
   // Contains no secrets after these checks, and can be used as an address again.
   const name = address.href;
   if (address.protocol === 'file:') {
     return new FolderStore(name, folderOf(address), runtime.timers);
   }
-  return await S3Store.open(name, bucketOf(address), meter);
+  return await S3Store.open(name, bucketOf(address), options);
 }
 
 /** Messages do not quote the URL: it could contain a secret. */

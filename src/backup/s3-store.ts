@@ -25,6 +25,13 @@ export interface S3Target {
   readonly region?: string | undefined;
 }
 
+export interface S3StoreOptions {
+  /** Counts the requests. */
+  readonly meter?: RequestMeter | undefined;
+  /** Whether `probeStore` checks that the store never overwrites, so that the first upload need not. Default: false. */
+  readonly isProbed?: boolean;
+}
+
 interface RequestOptions {
   readonly abortSignal?: AbortSignal;
 }
@@ -37,16 +44,21 @@ export class S3Store implements ObjectStore {
   readonly #prefix: string;
   readonly #requests = new Budget(maxRequests);
   /** Whether the store is known to refuse overwriting an object. */
-  #isCreateOnly = false;
+  #isCreateOnly: boolean;
 
-  private constructor(name: string, client: S3, { bucket, prefix }: S3Target) {
+  private constructor(name: string, client: S3, { bucket, prefix }: S3Target, isCreateOnly: boolean) {
+    this.#isCreateOnly = isCreateOnly;
     this.name = name;
     this.#client = client;
     this.#bucket = bucket;
     this.#prefix = prefix;
   }
 
-  static async open(name: string, target: S3Target, meter?: RequestMeter): Promise<S3Store> {
+  static async open(
+    name: string,
+    target: S3Target,
+    { meter, isProbed = false }: S3StoreOptions = {},
+  ): Promise<S3Store> {
     const { S3: Client } = await import('@aws-sdk/client-s3');
     const { endpoint } = target;
     const { config } = new Client();
@@ -81,7 +93,7 @@ export class S3Store implements ObjectStore {
         },
       { step: 'deserialize' },
     );
-    return new S3Store(name, client, target);
+    return new S3Store(name, client, target, isProbed);
   }
 
   async create(key: string, content: Uint8Array, signal?: AbortSignal): Promise<boolean> {

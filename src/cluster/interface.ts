@@ -46,7 +46,7 @@ export type { ManagedEtcdOptions } from './managed-etcd/member-options.ts';
 export type { ClusterNodeState } from './managed-etcd/member-seats.ts';
 export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
 export { NodeCoordination } from './node-coordination.ts';
-export type { SwitchoverReport, SwitchoverRequest } from './primary-term.ts';
+export type { PrimaryTerm, SwitchoverReport, SwitchoverRequest } from './primary-term.ts';
 export {
   asVotingMember,
   type Candidate,

@@ -719,7 +719,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#term = undefined;
     if (term !== undefined) {
       this.#setLeader(undefined);
-      runtime.logger[local?.isIdle || coordination.hasReleasedLeases ? 'debug' : 'warn'](
+      runtime.logger[local?.isIdle || coordination.isHandingOver ? 'debug' : 'warn'](
         { database, term: term.number },
         `stepping down as primary: ${reason}`,
       );

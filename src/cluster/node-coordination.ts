@@ -99,6 +99,8 @@ export class NodeCoordination implements AsyncDisposable {
   /** The memberships that get ticks. Thousands of idle ones cost nothing. */
   readonly #tickedMemberships = new Set<CoordinatedMembership>();
   #mayStartLeases: boolean;
+  /** Whether this node gives up its primary roles because it stops, which is no reason for a warning. */
+  isHandingOver = false;
   #announcementInFlight: Promise<void> | undefined;
   #slackMs = 0;
 
@@ -354,11 +356,6 @@ export class NodeCoordination implements AsyncDisposable {
       membership.halt();
     }
     await this.releaseLeases();
-  }
-
-  /** Whether this node is stopping, and has given up its leases. */
-  get hasReleasedLeases(): boolean {
-    return this.#options.nodeLease && !this.#mayStartLeases;
   }
 
   /** Ends the leases for good, while the memberships still follow. The primaries of this node must have stopped committing. */

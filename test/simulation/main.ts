@@ -1,12 +1,14 @@
 /**
  * `npm run simulate`: whole clusters under seeds; README.md beside this file tells how they work.
  *
- * `--groups` runs groups that elect their primary, `--placement` databases that move, and `--operations` a cluster that runs its own etcd.
+ * `--groups` runs groups that elect their primary, `--placement` databases that move, `--operations` a cluster that runs its own etcd,
+ * and `--bucket` machines whose coordinator is a bucket.
  * `--seeds N` runs so many, from `--from` on; `--seed N` runs one;
  * `--minutes N` runs as many as there is time for; `--writes N` sets how many writes each run without `--groups` has;
  * `--trace` prints everything that happens. Ends with exit code 1 when a seed fails, and says how to run it again.
  */
 import { parseArgs } from 'node:util';
+import { BucketSimulation, describeBucketFailure, summarizeBucket } from './bucket/bucket-simulation.ts';
 import { describeFailure } from './failure-report.ts';
 import { describeGroupFailure, summarizeGroup } from './groups/group-report.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
@@ -18,6 +20,7 @@ import { defaultWrites, Simulation, type SimulationResult } from './simulation.t
 const { values } = parseArgs({
   options: {
     groups: { type: 'boolean', default: false },
+    bucket: { type: 'boolean', default: false },
     placement: { type: 'boolean', default: false },
     operations: { type: 'boolean', default: false },
     seed: { type: 'string' },
@@ -61,6 +64,11 @@ async function run(seed: number): Promise<boolean> {
     const result = await simulateOperations({ seed, onTraceLine });
     console.log(summarizeOperations(result));
     return tell(result.defects, () => describeOperationsFailure(result));
+  }
+  if (values.bucket) {
+    const result = await BucketSimulation.run({ seed, onTraceLine });
+    console.log(summarizeBucket(result));
+    return tell(result.defects, () => describeBucketFailure(result));
   }
   if (values.placement) {
     const result = await PlacementSimulation.run({ seed, onTraceLine });

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { faithful, type Mutation } from './mutation.ts';
 import type { NodeWorld } from './node-world.ts';
-import { SimulatedTime } from './simulated-time.ts';
+import { SimulatedTime, world } from './simulated-time.ts';
 import { Trace } from './trace.ts';
 
 /** What any simulation is started with. */
@@ -23,6 +23,17 @@ export interface TestbedResult {
   readonly traceDigest: string;
   /** The end of what happened. */
   readonly traceTail: readonly string[];
+}
+
+/** Something that must end within a limit. */
+export interface Step {
+  readonly what: string;
+  /** In simulated milliseconds. */
+  readonly limitMs: number;
+  /** Looks at the world after each event. */
+  readonly watch: () => Promise<void>;
+  /** The lines that follow a failure. */
+  readonly describe: () => readonly string[];
 }
 
 /** SQLite's files; the loss of power is simulated, so that memory will do, and does not wait for a disk. */
@@ -75,6 +86,24 @@ export class Testbed {
   advance(durationMs: number, watch: () => Promise<void>, done: () => boolean): Promise<void> {
     const isEnough = () => this.#defects.length >= this.#maxDefects || done();
     return this.time.run(this.time.nowMs + durationMs, watch, isEnough);
+  }
+
+  /** Lets time pass until an action is done. Does nothing after a defect. */
+  async complete({ what, limitMs, watch, describe }: Step, action: () => Promise<void>): Promise<void> {
+    if (!this.isFlawless) {
+      return;
+    }
+    let problem: string | undefined = `not within ${limitMs} ms`;
+    let isOver = false;
+    const run = async () => {
+      problem = await action().then(() => undefined, String);
+      isOver = true;
+    };
+    this.time.after(0, world, () => void run());
+    await this.advance(limitMs, watch, () => isOver || !this.isFlawless);
+    if (problem !== undefined && this.isFlawless) {
+      this.defect([`${what}: ${problem}`, ...describe()].join('\n    '));
+    }
   }
 
   result(): TestbedResult {

@@ -31,6 +31,7 @@ export class BucketBackup {
   readonly #node: NodeBackups;
   readonly #uploads: Uploads;
   #known: KnownContent | undefined;
+  #readAhead: KnownContent | undefined;
   /** Whether `seed` was called, so that the database is uploaded although its creation is not complete. */
   isSeeded = false;
   /** Whether `catchUp` is running. The content is then older than what clients have seen. */
@@ -98,18 +99,13 @@ export class BucketBackup {
     databaseId: string,
     { isComplete }: { readonly isComplete: boolean },
   ): Promise<void> {
-    const { runtime, targetStores, seal, downloadSignal: signal } = this.#node;
+    const { runtime, downloadSignal: signal } = this.#node;
     const { name } = database;
     const hadContent = database.positions().durable > 0;
     const readAtMs = runtime.clock.monotonicMs();
-    this.#known = undefined;
     this.isCatchingUp = true;
     try {
-      const backup = await BackupReader.open(await targetStores.open(this.#target), name, {
-        ...seal,
-        databaseId,
-        signal,
-      });
+      const backup = await this.#open(name, databaseId);
       const saved = await catchUpWithBackup({ database, backup, clock: runtime.clock, signal });
       this.#known = { content: backup.newest, databaseId: backup.databaseId, readAtMs };
       if (saved !== undefined && saved.transactions > 0) {
@@ -125,10 +121,30 @@ export class BucketBackup {
     }
   }
 
+  /** Reads which objects the backup has, so that a `catchUp` soon afterwards reads only the later ones. */
+  async readAhead(name: string, databaseId: string): Promise<void> {
+    const readAtMs = this.#node.runtime.clock.monotonicMs();
+    const backup = await this.#open(name, databaseId);
+    this.#readAhead = { content: backup.newest, databaseId: backup.databaseId, readAtMs };
+  }
+
+  async #open(name: string, databaseId: string): Promise<BackupReader> {
+    const { targetStores, seal, sealer, downloadSignal: signal } = this.#node;
+    const earlier = this.#contentIfValid(this.#readAhead, Buffer.from(databaseId, 'hex'));
+    this.#readAhead = undefined;
+    this.#known = undefined;
+    const store = await targetStores.open(this.#target);
+    return await BackupReader.open(store, name, { ...seal, sealer, databaseId, signal, earlier });
+  }
+
   /** What the last `catchUp` has read, once, so that a new primary need not read it again. */
   takeKnownContent({ databaseId = new Uint8Array() }: Database): NewestContent | undefined {
     const known = this.#known;
     this.#known = undefined;
+    return this.#contentIfValid(known, databaseId);
+  }
+
+  #contentIfValid(known: KnownContent | undefined, databaseId: Uint8Array): NewestContent | undefined {
     const isRecent =
       known !== undefined && this.#node.runtime.clock.monotonicMs() - known.readAtMs < knownContentValidMs;
     return isRecent && Buffer.compare(known.databaseId, databaseId) === 0 ? known.content : undefined;

@@ -7,6 +7,7 @@ import {
   RequestMeter,
   RetentionClock,
   readKeyFile,
+  type Sealer,
   type SealOptions,
 } from '../../backup/interface.ts';
 import { backupOptions, limitValues } from '../../config/interface.ts';
@@ -29,6 +30,8 @@ export class NodeBackups implements AsyncDisposable {
   readonly defaultTargets: readonly string[];
   /** The key with which backups are encrypted. */
   readonly seal: SealOptions;
+  /** Default: compresses and encrypts on other threads. A simulation replaces it. */
+  sealer: Sealer | undefined;
   /** URL of the backups from which new replicas are copied. */
   readonly seedFrom: string | undefined;
   readonly seedingSlots = new Budget(maxConcurrentSeedings);
@@ -51,7 +54,7 @@ export class NodeBackups implements AsyncDisposable {
     this.runtime = runtime;
     this.#usersDatabase = usersDatabase;
     this.#retentionClock = new RetentionClock(runtime);
-    this.targetStores = new BackupTargets(runtime);
+    this.targetStores = new BackupTargets(runtime, (target) => target === this.bucketTarget);
     this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
     this.seedFrom = seedFrom;
@@ -92,7 +95,7 @@ export class NodeBackups implements AsyncDisposable {
   }
 
   uploaderOptions(database: Database, store: ObjectStore): BackupUploaderOptions {
-    const { runtime, seal } = this;
+    const { runtime, seal, sealer } = this;
     const serverId = () => this.serverId;
     return {
       database: database.name,
@@ -100,6 +103,7 @@ export class NodeBackups implements AsyncDisposable {
       snapshots: database.snapshots,
       store,
       seal,
+      sealer,
       runtime,
       serverId,
       settings: this.#settings,
@@ -127,9 +131,11 @@ class BackupTargets implements AsyncDisposable {
   readonly #runtime: Runtime;
   readonly #stores = new Map<string, Promise<ObjectStore>>();
   readonly #meters = new Map<string, RequestMeter>();
+  readonly #isProbed: (target: string) => boolean;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, isProbed: (target: string) => boolean) {
     this.#runtime = runtime;
+    this.#isProbed = isProbed;
   }
 
   /**
@@ -137,7 +143,8 @@ class BackupTargets implements AsyncDisposable {
    * @throws QuorateError INVALID_ARGUMENT
    */
   open(target: string): Promise<ObjectStore> {
-    const store = this.#stores.get(target) ?? openObjectStore(target, this.#runtime, this.meterOf(target));
+    const options = { meter: this.meterOf(target), isProbed: this.#isProbed(target) };
+    const store = this.#stores.get(target) ?? openObjectStore(target, this.#runtime, options);
     this.#stores.set(target, store);
     store.catch(() => this.#stores.delete(target));
     return store;

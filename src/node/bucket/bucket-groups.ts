@@ -7,7 +7,6 @@ import {
   checkGroupConfig,
   type GroupConfig,
   type GroupMember,
-  type GroupPeers,
   type Membership,
   type NodeCoordination,
 } from '../../cluster/interface.ts';
@@ -17,11 +16,12 @@ import type { CreateGroupRequest } from '../../proto/interface.ts';
 import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { GrpcGroupPeers } from '../group/group-peers.ts';
 import type { LocalMember } from '../group/local-member.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { AbsentNodes } from './absent-nodes.ts';
 import { ContentGate } from './content-gate.ts';
-import { handOver } from './handover.ts';
+import { handOver, prepareTakeOver } from './handover.ts';
 import { MemberUpkeep } from './member-upkeep.ts';
 
 export type BucketSettings = OptionValues<typeof bucketOptions>;
@@ -31,7 +31,7 @@ export interface BucketContext {
   readonly settings: BucketSettings;
   readonly coordinator: CoordinatorClient;
   readonly coordination: NodeCoordination;
-  readonly peers: GroupPeers;
+  readonly peers: Pick<GrpcGroupPeers, 'prepareTakeOver' | 'takeOver'>;
   readonly databases: DatabaseCatalog;
   readonly identity: NodeIdentity;
   readonly runtime: Runtime;
@@ -153,12 +153,15 @@ export class BucketGroups implements AsyncDisposable {
 
   /** Whether another node follows this one or is followed by it, so that requests can be forwarded there. */
   get hasConnectedNode(): boolean {
-    const { memberships, databases, local } = this.#context;
-    const members = memberships.get(systemDatabaseName)?.config?.members ?? [];
-    return (
-      databases.find(systemDatabaseName)?.replicatorStatus?.state === 'streaming' ||
-      members.some(({ nodeId }) => local(systemDatabaseName).replicaDurableTxId(nodeId) > 0)
-    );
+    // A node that has just started follows before this one has read that it is a member.
+    const system = this.#context.databases.find(systemDatabaseName);
+    const isFollowed = system?.attachedReplicas.some(({ isNode }) => isNode) === true;
+    return isFollowed || system?.replicatorStatus?.state === 'streaming';
+  }
+
+  /** Call this when another node is about to hand over. Never fails. */
+  prepareTakeOver(): Promise<void> {
+    return prepareTakeOver(this.#context);
   }
 
   /** Uploads the rest and gives up all primary roles for good; see `handover.ts`. Never fails. */

@@ -2,7 +2,13 @@
  * The stop of a node whose coordinator is a bucket. It pauses writes, uploads the rest, records that the bucket is complete, and ends its
  * lease, so that another node takes over at once, also one with an empty disk. The memberships go on, and forward the remaining writes.
  */
-import { countsForAcks, type GroupConfig, type Membership, mayLeadFromBucket } from '../../cluster/interface.ts';
+import {
+  countsForAcks,
+  type GroupConfig,
+  type GroupMember,
+  mayLeadFromBucket,
+  type PrimaryTerm,
+} from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { answerInTime, holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
@@ -17,25 +23,36 @@ const answerPolling = { limitMs: 200, tickMs: 2 } as const;
 
 /** Number of groups that are changed at the same time. Their commits share a few objects. */
 const maxConcurrentCommits = 500;
+const maxRecordingAttempts = 3;
 
 /** Milliseconds for which this node waits until another one has read the change. */
 const hintLimitMs = 300;
 
+/** Milliseconds for which this node goes on writing while the others prepare, and the number of databases that they prepare for. */
+const preparationLimitMs = 2_000;
+const maxPreparedDatabases = 20;
+
 /** See the top of this file. Failures are logged: the others then wait for the lease to expire, as after a crash. */
 export async function handOver(context: BucketContext): Promise<void> {
-  const { memberships, coordination } = context;
+  const { memberships, coordination, peers } = context;
+  if ([...memberships.values()].some(({ isLeading }) => isLeading)) {
+    await Promise.allSettled(
+      (await currentOthers(context)).map((node) => peers.prepareTakeOver(node, preparationLimitMs)),
+    );
+  }
   const led = [...memberships].filter(([, { term }]) => term !== undefined);
   const uploaded = await Promise.all(led.map(([name]) => uploadRest(context, name)));
   // An election that was running may have ended meanwhile.
   const terms = [...memberships.values()].flatMap(({ term }) => term ?? []);
   const withHeartbeat = terms.filter(({ lease }) => lease.hasHeartbeat);
-  const recording = led
-    .filter((_, index) => uploaded[index])
-    .map(([name, membership]) => completionOf(context, name, membership));
+  coordination.isHandingOver = true;
   for (const { lease } of terms) {
     lease.withdraw();
   }
-  await mapConcurrently(recording, maxConcurrentCommits, (record) => record());
+  // A change of the group that has ended meanwhile may have let further writes in.
+  const complete = led.filter(([name], index) => uploaded[index] && hasUploadedAll(context, name));
+  const recordings = complete.flatMap(([name, { term }]) => (term === undefined ? [] : [{ name, term }]));
+  await mapConcurrently(recordings, maxConcurrentCommits, ({ name, term }) => recordCompletion(context, name, term));
   await Promise.allSettled([coordination.releaseLeases(), ...withHeartbeat.map((term) => term.resign())]);
   for (const [, membership] of led.filter(([, { isIdle }]) => !isIdle)) {
     membership.scheduleReconcile();
@@ -64,35 +81,68 @@ async function uploadRest({ databases, local, runtime }: BucketContext, name: st
   }
 }
 
-/** Returns the action that takes the vote from this node, if that lets a node with an empty disk lead. */
-function completionOf(context: BucketContext, name: string, { term, store }: Membership): () => Promise<void> {
-  const { coordination, identity, runtime, databases } = context;
-  const state = coordination.map.group(name);
-  const next = state.config && asLearner(state.config, identity.nodeId);
-  // A database that was idle may have been opened for a write meanwhile.
-  const { exposureTransactions = 0 } = databases.find(name)?.backup.bucket.uploader?.status() ?? {};
-  const isUseful = state.config !== undefined && !mayLeadFromBucket(state.config) && exposureTransactions === 0;
-  return async () => {
-    if (isUseful && term !== undefined && next !== undefined && mayLeadFromBucket(next)) {
-      await store.configureAsPrimary(term.acquiredRevision, state, next).catch((error: unknown) => {
-        const { code, message } = asQuorateError(error);
-        runtime.logger.warn({ database: name, code, error: message }, 'could not record that the bucket is complete');
-      });
-    }
-  };
+function hasUploadedAll({ databases }: BucketContext, name: string): boolean {
+  const managed = databases.find(name);
+  const database = managed?.openDatabase;
+  const { savedTxId = 0 } = managed?.backup.bucket.uploader ?? {};
+  return database === undefined ? managed?.keepsTerm === true : savedTxId >= database.positions().tip;
 }
 
-function asLearner(config: GroupConfig, nodeId: string): GroupConfig {
-  const members = config.members.map((one) =>
-    one.nodeId === nodeId && countsForAcks(one) ? { ...one, learner: true } : one,
-  );
+/** Leaves one voter in a group, which says that the bucket has all writes. The others may be stopping, too, and lose their disks. */
+async function recordCompletion(context: BucketContext, name: string, term: PrimaryTerm): Promise<void> {
+  const { coordination, runtime } = context;
+  const store = coordination.storeOf(name);
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      const state = attempt === 1 ? coordination.map.group(name) : await store.read();
+      const { config } = state;
+      const next = config && !mayLeadFromBucket(config) ? withOneOtherVoter(context, config) : undefined;
+      const isUseful = next !== undefined && mayLeadFromBucket(next);
+      return await (isUseful ? store.configureAsPrimary(term.acquiredRevision, state, next) : undefined);
+    } catch (error) {
+      const { code, message } = asQuorateError(error);
+      // That is also the code if a member has joined or got its vote meanwhile.
+      if (code !== 'LEASE_LOST' || attempt === maxRecordingAttempts) {
+        return runtime.logger.warn(
+          { database: name, code, error: message },
+          'could not record that the bucket is complete',
+        );
+      }
+    }
+  }
+}
+
+function withOneOtherVoter({ identity }: BucketContext, config: GroupConfig): GroupConfig {
+  const kept = config.members.find((member) => member.nodeId !== identity.nodeId && countsForAcks(member));
+  const members = config.members.map((one) => (one !== kept && countsForAcks(one) ? { ...one, learner: true } : one));
   return { ...config, members };
 }
 
 /** A bucket has no watch. A node that is asked to take over reads the coordinator first, whatever it answers. */
-async function tellOthers({ coordination, identity, peers, runtime }: BucketContext): Promise<void> {
-  const members = coordination.map.group(systemDatabaseName).config?.members ?? [];
-  const others = members.filter(({ nodeId }) => nodeId !== identity.nodeId && coordination.monitor.isAlive(nodeId));
-  const calls = Promise.allSettled(others.map((member) => peers.takeOver(member, systemDatabaseName)));
+async function tellOthers(context: BucketContext): Promise<void> {
+  const { peers, runtime } = context;
+  const calls = Promise.allSettled(runningOthers(context).map((member) => peers.takeOver(member, systemDatabaseName)));
   await answerInTime(runtime.timers, hintLimitMs, 'the answer of a node', calls).catch(() => {});
+}
+
+function runningOthers({ coordination, identity }: BucketContext): GroupMember[] {
+  const members = coordination.map.group(systemDatabaseName).config?.members ?? [];
+  return members.filter(({ nodeId }) => nodeId !== identity.nodeId && coordination.monitor.isAlive(nodeId));
+}
+
+/** A node that was alone reads the coordinator rarely, and may not know yet of one that has just started. */
+async function currentOthers(context: BucketContext): Promise<GroupMember[]> {
+  const { coordination, runtime } = context;
+  const reading = coordination.storeOf(systemDatabaseName).read();
+  await answerInTime(runtime.timers, hintLimitMs, 'the bucket', reading).catch(() => {});
+  return runningOthers(context);
+}
+
+/** Reads what the elections for the open databases will need, so that they have to read only what is uploaded after now. */
+export async function prepareTakeOver({ memberships, databases }: BucketContext): Promise<void> {
+  const followed = [...memberships].filter(([, { leader, isIdle }]) => leader?.isSelf === false && !isIdle);
+  const readings = followed.slice(0, maxPreparedDatabases).map(([name, { config }]) => {
+    return config && databases.find(name)?.backup.bucket.readAhead(name, config.databaseId);
+  });
+  await Promise.allSettled(readings);
 }

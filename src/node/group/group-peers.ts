@@ -246,6 +246,15 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     );
   }
 
+  /** Tells a node that this one is about to hand over its primaries in a bucket. */
+  async prepareTakeOver(node: NodeContact, limitMs: number): Promise<void> {
+    await this.#call(
+      node,
+      limitMs,
+      (client, metadata, options) => (callback) => client.prepareTakeOver({}, metadata, options, callback),
+    );
+  }
+
   /** Sends a group change to the primary. */
   async changeGroup(member: GroupMember, request: ChangeGroupRequest): Promise<Group> {
     return await this.#call<Group>(

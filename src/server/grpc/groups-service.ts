@@ -122,6 +122,13 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
         return {};
       },
     },
+    prepareTakeOver: {
+      may,
+      async run() {
+        await node.requireGroups().bucket?.prepareTakeOver();
+        return {};
+      },
+    },
     takeOver: {
       may,
       audit: 'group.take-over',

@@ -16,8 +16,14 @@ export interface GroupCluster {
 }
 
 /** Builds the machines of a plan. None of them runs yet. */
-export function buildCluster(testbed: Testbed, seed: number, plan: GroupPlan, readers: OpenReaders): GroupCluster {
-  const { time, trace, directory } = testbed;
+export function buildCluster(
+  testbed: Testbed,
+  seed: number,
+  plan: GroupPlan,
+  readers: OpenReaders,
+  newNode = (name: string, groupWorld: GroupWorld) => new MemberNode(name, testbed.directory, groupWorld),
+): GroupCluster {
+  const { time, trace } = testbed;
   const calls = new Calls(time, new Chance(seed, 'calls'));
   const network = new SimulatedNetwork({
     time,
@@ -40,7 +46,7 @@ export function buildCluster(testbed: Testbed, seed: number, plan: GroupPlan, re
       return node;
     },
   };
-  const nodes = plan.nodes.map((name) => new MemberNode(name, directory, groupWorld));
+  const nodes = plan.nodes.map((name) => newNode(name, groupWorld));
   for (const node of nodes) {
     network.add(node);
   }

@@ -1,6 +1,5 @@
 import { Chance } from '../chance.ts';
 import { faithful } from '../mutation.ts';
-import { world } from '../simulated-time.ts';
 import { Testbed, type TestbedOptions, type TestbedResult } from '../testbed.ts';
 import { buildCluster } from './group-cluster.ts';
 import { GroupFaults } from './group-faults.ts';
@@ -190,35 +189,23 @@ export class GroupSimulation {
     return this.#complete(what, async () => void (await Promise.all(this.#groups.map(action))));
   }
 
-  /** Lets time pass until something is done, which must be within a limit. Does nothing after a defect. */
-  async #complete(what: string, action: () => Promise<void>): Promise<void> {
-    if (!this.#testbed.isFlawless) {
-      return;
-    }
-    let problem: string | undefined = `not within ${healingMs} ms`;
-    let isOver = false;
-    const run = async () => {
-      problem = await action().then(() => undefined, String);
-      isOver = true;
-    };
-    this.#testbed.time.after(0, world, () => void run());
-    await this.#advance(healingMs, () => isOver || !this.#testbed.isFlawless);
-    if (problem !== undefined && this.#testbed.isFlawless) {
-      const states = this.#groups.flatMap(({ copies }) => copies.map((copy) => `${copy.name}: ${copy.describe()}`));
-      this.#testbed.defect([`${what}: ${problem}`, ...states].join('\n    '));
-    }
+  #complete(what: string, action: () => Promise<void>): Promise<void> {
+    const describe = () =>
+      this.#groups.flatMap(({ copies }) => copies.map((copy) => `${copy.name}: ${copy.describe()}`));
+    return this.#testbed.complete({ what, limitMs: healingMs, watch: () => this.#watch(), describe }, action);
   }
 
   #advance(durationMs: number, done: () => boolean): Promise<void> {
-    const watch = async () => {
-      for (const group of this.#groups) {
-        const reading = group.watch();
-        if (reading !== undefined) {
-          await reading;
-        }
+    return this.#testbed.advance(durationMs, () => this.#watch(), done);
+  }
+
+  async #watch(): Promise<void> {
+    for (const group of this.#groups) {
+      const reading = group.watch();
+      if (reading !== undefined) {
+        await reading;
       }
-    };
-    return this.#testbed.advance(durationMs, watch, done);
+    }
   }
 
   #result(): GroupResult {

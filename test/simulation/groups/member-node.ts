@@ -65,6 +65,10 @@ export class MemberNode extends SimulatedHost<MemberProcess> implements Host {
     for (const copy of this.#copies.values()) {
       copy.interrupted();
     }
+    return this.createProcess(parts);
+  }
+
+  protected createProcess(parts: ProcessParts): MemberProcess {
     return new MemberProcess(parts, this.#world);
   }
 

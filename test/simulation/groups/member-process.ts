@@ -12,7 +12,7 @@ import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts
 import { SqlProxy } from '../../../src/node/databases/sql-proxy.ts';
 import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
 import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
-import { Groups } from '../../../src/node/group/groups.ts';
+import { Groups, type GroupsOptions } from '../../../src/node/group/groups.ts';
 import { RoleHooks } from '../../../src/node/group/role-hooks.ts';
 import { OpenDatabases, openLimits } from '../../../src/node/idle/open-databases.ts';
 import { UpstreamChangesPool } from '../../../src/node/idle/upstream-changes.ts';
@@ -42,11 +42,7 @@ import { SimulatedPeers, SimulatedUpstreams } from './simulated-peers.ts';
 /** Milliseconds that a write waits for a primary. */
 const groupWriteWaitMs = 2_000;
 
-export interface CoordinatorAccess {
-  readonly server: CoordinatorEndpoint;
-  /** See `GroupsOptions`. */
-  readonly managedDirectory?: string;
-}
+export type CoordinatorAccess = Pick<GroupsOptions, 'coordinator' | 'managedDirectory' | 'bucket'>;
 
 /**
  * What runs on the machine of a member. It is put together as `Node` is, from the real catalog of databases, the real groups and the
@@ -114,7 +110,7 @@ export class MemberProcess implements HostedProcess {
 
   /** Called when the databases are open, before the node takes part in its groups. */
   protected async reachCoordinator(_services: NodeServices, _databases: DatabaseCatalog): Promise<CoordinatorAccess> {
-    return { server: this.#world.coordinator };
+    return { coordinator: this.connect(this.#world.coordinator) };
   }
 
   /** The coordinator as this process reaches it. */
@@ -126,6 +122,10 @@ export class MemberProcess implements HostedProcess {
       new SimulatedCoordinator({ server, calls, time: nodes.time, node: this.#endpoint, onError }),
       runtime,
     );
+  }
+
+  protected newBackups(): NodeBackups {
+    return new NodeBackups(this.parts.runtime);
   }
 
   protected newOptions(): NodeOptions {
@@ -159,7 +159,7 @@ export class MemberProcess implements HostedProcess {
       snapshotCopySlots: new Slots(options.replicationLimits.maxSnapshotCopies),
       upstreams: partial<UpstreamClients>(new SimulatedUpstreams(this.#world, this.#endpoint)),
       writerWatch: { failureOf: () => undefined },
-      backups: new NodeBackups(runtime),
+      backups: this.newBackups(),
       backupPeers: partial({}),
       openDatabases: new OpenDatabases(runtime, openLimits(options.limits)),
       upstreamChanges: new UpstreamChangesPool({ runtime, transport, limits: options.replicationLimits }),
@@ -207,8 +207,7 @@ export class MemberProcess implements HostedProcess {
     const nodeLease = chance.happens(plan.nodeLeaseShare);
     nodes.trace.add(name, `runs ${nodeLease ? 'with' : 'without'} a node lease`);
     return new Groups({
-      coordinator: this.connect(access.server),
-      managedDirectory: access.managedDirectory,
+      ...access,
       peers: partial<GrpcGroupPeers>(new SimulatedPeers(this.#world, this.#endpoint)),
       databases,
       threads: this.writers,

@@ -104,6 +104,10 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     await this.#command(member, ({ membership }) => membership.takeOver.run({ database }, caller));
   }
 
+  async prepareTakeOver(node: NodeContact, limitMs: number): Promise<void> {
+    await this.#query(node, ({ membership }) => membership.prepareTakeOver.run({}, caller), limitMs);
+  }
+
   changeGroup(member: GroupMember, request: wire.ChangeGroupRequest): Promise<wire.Group> {
     return this.#command(member, ({ membership }) => membership.change.run(request, caller));
   }

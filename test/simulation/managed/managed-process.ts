@@ -124,7 +124,7 @@ export class ManagedProcess extends MemberProcess {
       program: this.#program,
     });
     const server = new EtcdEndpoint(this.#surroundings.etcd, () => this.etcd.addresses);
-    return { server, managedDirectory: options.directory };
+    return { coordinator: this.connect(server), managedDirectory: options.directory };
   }
 
   get #program(): EtcdProgram {

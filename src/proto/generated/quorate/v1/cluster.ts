@@ -342,6 +342,12 @@ export interface TakeOverRequest {
   database: string;
 }
 
+export interface PrepareTakeOverRequest {
+}
+
+export interface PrepareTakeOverResponse {
+}
+
 export interface DecisionResponse {
   /** JSON; docs/failover.md describes the fields. */
   decision: string;
@@ -3521,6 +3527,84 @@ export const TakeOverRequest: MessageFns<TakeOverRequest> = {
   },
 };
 
+function createBasePrepareTakeOverRequest(): PrepareTakeOverRequest {
+  return {};
+}
+
+export const PrepareTakeOverRequest: MessageFns<PrepareTakeOverRequest> = {
+  encode(_: PrepareTakeOverRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrepareTakeOverRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrepareTakeOverRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): PrepareTakeOverRequest {
+    return {};
+  },
+};
+
+function createBasePrepareTakeOverResponse(): PrepareTakeOverResponse {
+  return {};
+}
+
+export const PrepareTakeOverResponse: MessageFns<PrepareTakeOverResponse> = {
+  encode(_: PrepareTakeOverResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrepareTakeOverResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrepareTakeOverResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): PrepareTakeOverResponse {
+    return {};
+  },
+};
+
 function createBaseDecisionResponse(): DecisionResponse {
   return { decision: "" };
 }
@@ -5020,6 +5104,15 @@ export const MembershipDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Tells a node whose coordinator is a bucket that the caller is about to stop. It answers when it has read the ends of the backups. */
+    prepareTakeOver: {
+      name: "PrepareTakeOver",
+      requestType: PrepareTakeOverRequest as typeof PrepareTakeOverRequest,
+      requestStream: false,
+      responseType: PrepareTakeOverResponse as typeof PrepareTakeOverResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Changes a group; must be sent to its primary. */
     change: {
       name: "Change",
@@ -5122,6 +5215,18 @@ export const MembershipService = {
     responseSerialize: (value: DecisionResponse): Buffer => Buffer.from(DecisionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DecisionResponse => DecisionResponse.decode(value),
   },
+  /** Tells a node whose coordinator is a bucket that the caller is about to stop. It answers when it has read the ends of the backups. */
+  prepareTakeOver: {
+    path: "/quorate.v1.Membership/PrepareTakeOver" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PrepareTakeOverRequest): Buffer =>
+      Buffer.from(PrepareTakeOverRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PrepareTakeOverRequest => PrepareTakeOverRequest.decode(value),
+    responseSerialize: (value: PrepareTakeOverResponse): Buffer =>
+      Buffer.from(PrepareTakeOverResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PrepareTakeOverResponse => PrepareTakeOverResponse.decode(value),
+  },
   /** Changes a group; must be sent to its primary. */
   change: {
     path: "/quorate.v1.Membership/Change" as const,
@@ -5179,6 +5284,8 @@ export interface MembershipServer extends UntypedServiceImplementation {
   confirmLease: handleUnaryCall<ConfirmLeaseRequest, ConfirmResponse>;
   /** Asks a member to become primary now. */
   takeOver: handleUnaryCall<TakeOverRequest, DecisionResponse>;
+  /** Tells a node whose coordinator is a bucket that the caller is about to stop. It answers when it has read the ends of the backups. */
+  prepareTakeOver: handleUnaryCall<PrepareTakeOverRequest, PrepareTakeOverResponse>;
   /** Changes a group; must be sent to its primary. */
   change: handleUnaryCall<ChangeGroupRequest, Group>;
   /** Runs a method of another service for a user of the calling node who is the same here: both nodes share their `systemdb`. */
@@ -5282,6 +5389,22 @@ export interface MembershipClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DecisionResponse) => void,
+  ): ClientUnaryCall;
+  /** Tells a node whose coordinator is a bucket that the caller is about to stop. It answers when it has read the ends of the backups. */
+  prepareTakeOver(
+    request: PrepareTakeOverRequest,
+    callback: (error: ServiceError | null, response: PrepareTakeOverResponse) => void,
+  ): ClientUnaryCall;
+  prepareTakeOver(
+    request: PrepareTakeOverRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PrepareTakeOverResponse) => void,
+  ): ClientUnaryCall;
+  prepareTakeOver(
+    request: PrepareTakeOverRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PrepareTakeOverResponse) => void,
   ): ClientUnaryCall;
   /** Changes a group; must be sent to its primary. */
   change(request: ChangeGroupRequest, callback: (error: ServiceError | null, response: Group) => void): ClientUnaryCall;
