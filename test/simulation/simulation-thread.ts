@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { setFlagsFromString } from 'node:v8';
 import { Worker } from 'node:worker_threads';
+import type { BucketResult } from './bucket/bucket-simulation.ts';
 import type { GroupResult } from './groups/group-simulation.ts';
 import type { PredictionResult } from './groups/prediction-simulation.ts';
 import type { OperationsResult } from './managed/operations-simulation.ts';
@@ -16,6 +17,7 @@ interface Results {
   readonly group: GroupResult;
   readonly prediction: PredictionResult;
   readonly placement: PlacementResult;
+  readonly bucket: BucketResult;
   readonly operations: OperationsResult;
 }
 

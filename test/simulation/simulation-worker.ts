@@ -1,5 +1,7 @@
 /** What a SimulationThread runs. */
 import { parentPort } from 'node:worker_threads';
+import { bucketMutations } from './bucket/bucket-mutations.ts';
+import { BucketSimulation } from './bucket/bucket-simulation.ts';
 import { falsePredictions } from './groups/false-predictions.ts';
 import { forgetful, groupMutations } from './groups/group-mutations.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
@@ -17,6 +19,7 @@ const simulations = {
   group: { run: GroupSimulation.run, mutations: [...groupMutations, forgetful] },
   prediction: { run: PredictionSimulation.run, mutations: falsePredictions },
   placement: { run: PlacementSimulation.run, mutations: placementMutations },
+  bucket: { run: BucketSimulation.run, mutations: bucketMutations },
   operations: { run: simulateOperations, mutations: operationMutations },
 };
 

@@ -68,7 +68,10 @@ async function uploadRest({ databases, local, runtime }: BucketContext, name: st
     return managed?.keepsTerm === true;
   }
   try {
-    const txId = await local(name).pauseWrites(pauseLimitMs, 'logged');
+    // The pause fails if a change of the group has one already, or if a transaction stays open.
+    const txId = await local(name)
+      .pauseWrites(pauseLimitMs, 'logged')
+      .catch(() => database.positions().tip);
     await local(name).uploadLog(uploadLimitMs);
     await holdsInTime(runtime, answerPolling, () => database.positions().commit >= txId);
     // The writer answers its clients before it handles this call, and they are answered only while the lease lasts.
