@@ -7,8 +7,9 @@ import {
   retained,
   stretchesOf,
 } from './backup-content.ts';
-import { type BackupFolder, type NewestContent, newestContent } from './backup-folder.ts';
+import { type BackupFolder, newestContent } from './backup-folder.ts';
 import type { LogSection } from './committed-log.ts';
+import type { NewestContent } from './objects.ts';
 import {
   isBaseline,
   logKey,

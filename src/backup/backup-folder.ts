@@ -1,5 +1,6 @@
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import {
+  type DamagedObject,
   decodeManifest,
   decodeRuns,
   encodeManifest,
@@ -8,6 +9,7 @@ import {
   logKey,
   type Manifest,
   manifestKey,
+  type NewestContent,
   numberOf,
   type ObjectContent,
   type RecordedRun,
@@ -132,22 +134,6 @@ function storedLog(key: string, sizeBytes: number, recorded: readonly RecordedRu
 function seqsOf(key: string): readonly [number, number] {
   const [first = '', last = first] = key.slice(key.lastIndexOf('/') + 1).split('-');
   return [numberOf(first), numberOf(last)];
-}
-
-export interface DamagedObject {
-  readonly key: string;
-  readonly message: string;
-}
-
-export interface NewestContent {
-  /** Of the last manifest, even if it is damaged; 0 if there is none. */
-  readonly generation: number;
-  /** If the newest one is damaged, the one before it: what it lists is kept. */
-  readonly manifest: Manifest | undefined;
-  /** The uploads that the manifest does not contain; without runs if they are damaged. */
-  readonly recent: readonly StoredLog[];
-  /** Manifests and recent uploads. */
-  readonly damaged: readonly DamagedObject[];
 }
 
 /**

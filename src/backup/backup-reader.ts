@@ -21,16 +21,9 @@ import {
   stretchAt,
   unreadableEnd,
 } from './backup-content.ts';
-import {
-  BackupFolder,
-  type DamagedObject,
-  extendedContent,
-  MissingObject,
-  type NewestContent,
-  newestContent,
-  readAhead,
-} from './backup-folder.ts';
+import { BackupFolder, extendedContent, MissingObject, newestContent, readAhead } from './backup-folder.ts';
 import { explainBreak, notRestorable } from './broken-chain.ts';
+import type { DamagedObject, NewestContent } from './objects.ts';
 import { type LogRun, partKeys, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
 import { lastRecordUntil } from './time-search.ts';
 import type {

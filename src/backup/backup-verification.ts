@@ -2,8 +2,9 @@ import { createHash } from 'node:crypto';
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { verifyBatch } from '../log/interface.ts';
 import { isCurrent, isSamePosition } from './backup-content.ts';
-import { type DamagedObject, readAhead } from './backup-folder.ts';
+import { readAhead } from './backup-folder.ts';
 import type { BackupReader } from './backup-reader.ts';
+import type { DamagedObject } from './objects.ts';
 import { partKeys, type RecordedRun, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
 
 export interface VerifyProgress {

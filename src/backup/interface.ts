@@ -1,6 +1,5 @@
 /** Public interface of the `backup` layer: continuous backups of databases to folders and S3 buckets, and restores. */
 
-export type { NewestContent } from './backup-folder.ts';
 export { listBackups, openBackup, type StoredBackup } from './backup-list.ts';
 export { BackupReader, type ReaderOptions } from './backup-reader.ts';
 export { BackupUploader, StandbyBackup } from './backup-uploader.ts';
@@ -8,7 +7,7 @@ export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-v
 export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from './baseline.ts';
 export { withRestoreCommand } from './broken-chain.ts';
 export { catchUpWithBackup } from './catch-up.ts';
-export type { LogRun, Manifest, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
+export type { LogRun, Manifest, NewestContent, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { openObjectStore } from './open-store.ts';
 export { RequestMeter, type RequestRates } from './request-meter.ts';
 export { RequestTimeouts } from './request-timeouts.ts';

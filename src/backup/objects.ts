@@ -221,3 +221,20 @@ function parsed<Schema extends v.GenericSchema>(key: string, schema: Schema, hea
 function malformed(key: string): QuorateError {
   return new QuorateError('BACKUP_CORRUPT', `${key} has an invalid content`, { details: { object: key } });
 }
+
+export interface DamagedObject {
+  readonly key: string;
+  readonly message: string;
+}
+
+/** What a backup consists of. */
+export interface NewestContent {
+  /** Of the last manifest, even if it is damaged; 0 if there is none. */
+  readonly generation: number;
+  /** If the newest one is damaged, the one before it: what it lists is kept. */
+  readonly manifest: Manifest | undefined;
+  /** The uploads that the manifest does not contain; without runs if they are damaged. */
+  readonly recent: readonly StoredLog[];
+  /** Manifests and recent uploads. */
+  readonly damaged: readonly DamagedObject[];
+}

@@ -2,8 +2,7 @@ import type { DatabaseFailure, ReplicationSource, SnapshotSource, UploadAcks } f
 import type { LogPosition, TxId } from '../log/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import type { RecordSummary } from '../sqlite/interface.ts';
-import type { NewestContent } from './backup-folder.ts';
-import type { StoredSnapshot } from './objects.ts';
+import type { NewestContent, StoredSnapshot } from './objects.ts';
 import type { RetentionClock } from './retention-clock.ts';
 
 /** A place for objects: a folder or an S3 bucket. Keys are paths with `/`, relative to the prefix of the target. */

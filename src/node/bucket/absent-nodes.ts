@@ -6,7 +6,7 @@ import { beatsPrefix, epochsPrefix, nodesPrefix } from '../../cluster/interface.
 import { asQuorateError } from '../../errors/interface.ts';
 import { holdsInTime, mapConcurrently, Schedule } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import type { BucketContext } from './bucket-groups.ts';
+import type { BucketContext } from './bucket-context.ts';
 import type { MemberUpkeep } from './member-upkeep.ts';
 
 /** Number of idle databases that are open for this at the same time. */

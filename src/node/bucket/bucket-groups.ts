@@ -2,48 +2,16 @@
  * The groups of a node whose coordinator is a bucket; DESIGN.md in this folder explains their rules. Such a node adds itself to every
  * group, and is removed from all of them when its lease has ended.
  */
-import {
-  type CoordinatorClient,
-  checkGroupConfig,
-  type GroupConfig,
-  type GroupMember,
-  type Membership,
-  type NodeCoordination,
-} from '../../cluster/interface.ts';
-import type { bucketOptions, OptionValues } from '../../config/interface.ts';
+import { checkGroupConfig, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { CreateGroupRequest } from '../../proto/interface.ts';
-import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
+import { holdsInTime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import type { GrpcGroupPeers } from '../group/group-peers.ts';
-import type { LocalMember } from '../group/local-member.ts';
-import type { NodeIdentity } from '../node-directory.ts';
 import { AbsentNodes } from './absent-nodes.ts';
+import type { BucketContext } from './bucket-context.ts';
 import { ContentGate } from './content-gate.ts';
 import { handOver, prepareTakeOver } from './handover.ts';
 import { MemberUpkeep } from './member-upkeep.ts';
-
-export type BucketSettings = OptionValues<typeof bucketOptions>;
-
-/** What the parts of this folder use of the node and its groups. */
-export interface BucketContext {
-  readonly settings: BucketSettings;
-  readonly coordinator: CoordinatorClient;
-  readonly coordination: NodeCoordination;
-  readonly peers: Pick<GrpcGroupPeers, 'prepareTakeOver' | 'takeOver'>;
-  readonly databases: DatabaseCatalog;
-  readonly identity: NodeIdentity;
-  readonly runtime: Runtime;
-  /** By database. */
-  readonly memberships: ReadonlyMap<string, Membership>;
-  readonly self: () => Pick<GroupMember, 'host' | 'port' | 'httpUrl' | 'zone'>;
-  readonly local: (database: string) => LocalMember;
-  /** Lets this node join a group before those that nobody waits for. */
-  readonly prioritize: (database: string) => void;
-  /** Why this node cannot take part in a group, if so. */
-  readonly refusalOf: (database: string) => QuorateError | undefined;
-}
 
 /** Maximum number of running nodes. */
 const maxMembers = 20;

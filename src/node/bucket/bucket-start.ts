@@ -15,13 +15,16 @@ import {
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { holdsInTime, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import type { Security } from '../auth/security.ts';
 import type { NodeBackups } from '../backup/node-backups.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases, defaultDatabaseName } from '../databases/database-names.ts';
 import { requireNoLocalData } from '../group/cluster-joining.ts';
 import { forEachGroup } from '../group/each-group.ts';
 import { hexDatabaseId } from '../group/group-changes.ts';
 import { withoutGroup } from '../group/group-joining.ts';
-import type { Node } from '../node.ts';
+import type { Groups } from '../group/groups.ts';
+import type { NodeIdentity } from '../node-directory.ts';
 import type { ClusterSettings, NodeOptions } from '../node-options.ts';
 import type { BucketGroups } from './bucket-groups.ts';
 
@@ -39,6 +42,19 @@ export const applicationWaitMs = 60_000;
 
 /** Number of groups that a recovery rewrites at the same time. */
 const maxConcurrentRecoveries = 100;
+
+/** The parts of a node that its start needs. */
+interface StartingNode {
+  readonly options: NodeOptions;
+  readonly runtime: Runtime;
+  readonly identity: NodeIdentity;
+  readonly databases: DatabaseCatalog;
+  readonly backups: NodeBackups;
+  readonly security: Pick<Security, 'counts' | 'publishKeys'>;
+  /** Undefined in an application. */
+  readonly httpUrl: string | undefined;
+  requireGroups(): Groups;
+}
 
 /** The coordinator of a starting node, and its cluster settings with a secret. */
 export interface OpenedBucket {
@@ -84,7 +100,7 @@ async function sharedSecret(coordinator: CoordinatorClient, { random }: Runtime)
  * Checks the open databases against the bucket, before the node creates or uploads any. Returns the names of the groups there.
  * @throws QuorateError WRONG_DATABASE, BACKUP_CONFLICT, COORDINATOR_UNAVAILABLE …
  */
-export async function checkFolder(node: Node, coordinator: CoordinatorClient): Promise<ReadonlySet<string>> {
+export async function checkFolder(node: StartingNode, coordinator: CoordinatorClient): Promise<ReadonlySet<string>> {
   const [names, { config }] = await Promise.all([
     groupNames(coordinator),
     new GroupStore(coordinator, systemDatabaseName).read(),
@@ -104,7 +120,7 @@ export async function checkFolder(node: Node, coordinator: CoordinatorClient): P
   return known;
 }
 
-async function checkMembership(node: Node, { databaseId, members, moved }: GroupConfig): Promise<void> {
+async function checkMembership(node: StartingNode, { databaseId, members, moved }: GroupConfig): Promise<void> {
   const { databases, identity, backups } = node;
   const system = databases.find(systemDatabaseName);
   if (moved !== undefined) {
@@ -132,7 +148,7 @@ async function checkMembership(node: Node, { databaseId, members, moved }: Group
 }
 
 /** Decides whether this node may create the groups in a bucket that has none for the users. */
-async function prepareFounding(node: Node, coordinator: CoordinatorClient): Promise<void> {
+async function prepareFounding(node: StartingNode, coordinator: CoordinatorClient): Promise<void> {
   const { databases, backups, options } = node;
   const founding = await coordinator.get(foundingKey);
   if (databases.isInGroup(systemDatabaseName)) {
@@ -159,7 +175,7 @@ async function prepareFounding(node: Node, coordinator: CoordinatorClient): Prom
 }
 
 /** @throws QuorateError WRONG_DATABASE unless the operator has said that the coordinator of these groups is lost */
-async function leaveLostGroups({ databases, backups, options }: Node): Promise<void> {
+async function leaveLostGroups({ databases, backups, options }: StartingNode): Promise<void> {
   if (options.cluster?.bucketRecover !== true) {
     throw new QuorateError(
       'WRONG_DATABASE',
@@ -184,7 +200,11 @@ async function leaveLostGroups({ databases, backups, options }: Node): Promise<v
  * @returns whether this node has created the group of the users
  * @throws QuorateError UNAVAILABLE, CANCELLED, and those of `Groups.create`
  */
-export async function enterBucket(node: Node, bucket: BucketGroups, signal: AbortSignal | undefined): Promise<boolean> {
+export async function enterBucket(
+  node: StartingNode,
+  bucket: BucketGroups,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
   const { databases, runtime } = node;
   const groups = node.requireGroups();
   await bucket.awaitLease();
@@ -207,7 +227,7 @@ export async function enterBucket(node: Node, bucket: BucketGroups, signal: Abor
   return created.has(systemDatabaseName);
 }
 
-async function hasNoTables({ databases }: Node): Promise<boolean> {
+async function hasNoTables({ databases }: StartingNode): Promise<boolean> {
   const isLocal = databases.find(defaultDatabaseName)?.specification.mayCreateGroup === true;
   return !isLocal || (await databases.isEmpty(defaultDatabaseName));
 }
@@ -219,7 +239,7 @@ function ignoreLostRace(error: unknown): void {
   }
 }
 
-async function awaitUsers(node: Node, { gate }: BucketGroups, signal: AbortSignal | undefined): Promise<void> {
+async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: AbortSignal | undefined): Promise<void> {
   const { runtime, security, httpUrl } = node;
   const isApplication = httpUrl === undefined;
   const cancel = () => gate[Symbol.dispose]();
@@ -246,7 +266,7 @@ async function awaitUsers(node: Node, { gate }: BucketGroups, signal: AbortSigna
 }
 
 /** Makes this node the only voter of each group that cannot be led from the bucket and whose voters have all lost their leases. */
-async function continueWithoutLostVoters(node: Node, bucket: BucketGroups): Promise<void> {
+async function continueWithoutLostVoters(node: StartingNode, bucket: BucketGroups): Promise<void> {
   const { runtime, identity } = node;
   const groups = node.requireGroups();
   const votersOf = ({ members }: GroupConfig) => members.filter(countsForAcks);

@@ -6,7 +6,7 @@ import { countsInQuorumSize, type GroupConfig, mayLeadFromBucket } from '../../c
 import { QuorateError } from '../../errors/interface.ts';
 import { Schedule } from '../../runtime/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import type { BucketContext } from './bucket-groups.ts';
+import type { BucketContext } from './bucket-context.ts';
 
 /** Milliseconds between two looks at a database that a request waits for. */
 const pollMs = 10;

@@ -12,7 +12,7 @@ import {
 import { asQuorateError } from '../../errors/interface.ts';
 import { answerInTime, holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
-import type { BucketContext } from './bucket-groups.ts';
+import type { BucketContext } from './bucket-context.ts';
 
 /** Milliseconds for an open transaction to end, and then for the last uploads. */
 const pauseLimitMs = 2_000;

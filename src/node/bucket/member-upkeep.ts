@@ -5,7 +5,7 @@
 import { countsInQuorumSize, type GroupConfig, type GroupMember, type Membership } from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
-import type { BucketContext } from './bucket-groups.ts';
+import type { BucketContext } from './bucket-context.ts';
 
 /** The part of a lease for which a member may acknowledge nothing before it loses its vote. */
 const stallLeaseShare = 0.5;

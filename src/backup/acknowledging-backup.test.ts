@@ -1,0 +1,92 @@
+/** A backup that writes wait for, and that each new primary continues. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { RandomSource } from '../../test/random-source.ts';
+import { BackupFolder, extendedContent, newestContent } from './backup-folder.ts';
+import { BackupUploader } from './backup-uploader.ts';
+import { logKey } from './objects.ts';
+import { BackupNode, BackupWorld } from './testing/backup-node.ts';
+import { databaseId, plainSealer } from './testing/simulated-log.ts';
+
+const hourMs = 60 * 60 * 1000;
+
+/** Starts an uploader for which every record is awaited. Returns the last transaction that it has confirmed. */
+function startAcknowledging(node: BackupNode): () => number {
+  let confirmed = 0;
+  const confirm = (txId: number) => {
+    confirmed = Math.max(confirmed, txId);
+  };
+  node.uploader = new BackupUploader({ ...node.options(), acks: { awaitedTxId: () => node.log.end.txId, confirm } });
+  return () => confirmed;
+}
+
+function folderOf({ store }: BackupNode): BackupFolder {
+  return new BackupFolder({ store, database: 'shop', databaseId, seal: {}, sealer: plainSealer });
+}
+
+async function settle<T>(world: BackupWorld, result: Promise<T>): Promise<T> {
+  await world.advance(0);
+  return await result;
+}
+
+test('retention keeps the first upload of a term, so that a request of the former primary fails however late it arrives', async () => {
+  const world = new BackupWorld();
+  const former = new BackupNode(world);
+  const next = new BackupNode(world);
+  startAcknowledging(former);
+  for (let upload = 0; upload < 3; upload += 1) {
+    former.write();
+    await world.advance(1_000);
+  }
+  former.crash();
+  const lateSeq = [...world.bucket.keys()].filter((key) => key.includes('/log/')).length + 1;
+  next.log.follow(former.log);
+  next.log.lead(2, world.nowMs);
+  const confirmed = startAcknowledging(next);
+  for (let upload = 0; upload < 400; upload += 1) {
+    await world.advance(hourMs / 100);
+    next.write();
+  }
+  await world.advance(1_000);
+  const exists = (seq: number) => world.bucket.has(logKey(folderOf(next).path, seq));
+  assert.equal(confirmed(), next.log.end.txId);
+  assert.deepEqual([lateSeq - 1, lateSeq, lateSeq + 1].map(exists), [false, true, false]);
+});
+
+test('a primary never replaces records of the backup that it lacks, although its term is later', async () => {
+  const world = new BackupWorld();
+  const former = new BackupNode(world);
+  const next = new BackupNode(world);
+  startAcknowledging(former);
+  former.write();
+  await world.advance(1_000);
+  next.log.follow(former.log);
+  former.write();
+  await world.advance(1_000);
+  next.log.lead(2, world.nowMs);
+  const confirmed = startAcknowledging(next);
+  await world.advance(10_000);
+  assert.equal(confirmed(), 0);
+  assert.equal(next.uploader?.hasOtherHistory, true);
+});
+
+test('reading only what was added gives the same content as reading all', async () => {
+  const world = new BackupWorld();
+  const random = new RandomSource(1);
+  const node = new BackupNode(world);
+  const folder = folderOf(node);
+  startAcknowledging(node);
+  const outcomes = { extended: 0, refused: 0 };
+  for (let round = 0; round < 40; round += 1) {
+    const earlier = await settle(world, newestContent(folder));
+    for (let uploads = random.int(0, 30); uploads > 0; uploads -= 1) {
+      node.write(random.int(1, 3));
+      await world.advance(1_000);
+    }
+    const extended = await settle(world, extendedContent(folder, earlier));
+    const whole = await settle(world, newestContent(folder));
+    assert.deepEqual(extended ?? whole, whole);
+    outcomes[extended === undefined ? 'refused' : 'extended'] += 1;
+  }
+  assert.ok(outcomes.extended > 10 && outcomes.refused > 3, JSON.stringify(outcomes));
+});
