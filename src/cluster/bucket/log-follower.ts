@@ -175,12 +175,16 @@ export class LogFollower {
   }
 
   #onCheckpoint(seq: number): void {
-    const { log, schedule } = this.#options;
-    const prune = () =>
-      void log.deleteBefore(seq).catch((error: unknown) => this.#warn(error, 'cannot delete old commits'));
     this.#checkpointSeq = seq;
     if (seq > 0) {
-      schedule.within(deletionDelayMs, prune, 'prune');
+      this.#options.schedule.within(deletionDelayMs, () => this.#prune(seq), 'prune');
+    }
+  }
+
+  #prune(seq: number): void {
+    this.#options.log.deleteBefore(seq).catch((error: unknown) => this.#warn(error, 'cannot delete old commits'));
+    if (this.#checkpointSeq > seq) {
+      this.#onCheckpoint(this.#checkpointSeq);
     }
   }
 
