@@ -19,8 +19,8 @@ const intervalMs = 500;
 /** Tests that never wait. */
 const busyTests = /^(src|test\/simulation)\//;
 
-/** Starts last: `.ci/run` builds its server while other tests run. */
-const lastTest = /^test\/backup\/s3-store/;
+/** These start last: `.ci/run` builds their S3 server while other tests run. */
+const lastTests = /^test\/(backup\/s3-store|bucket\/)/;
 
 /** Returns a function that tells how many cores were idle on average since its last call. */
 function measureIdleCores(): () => number {
@@ -42,7 +42,7 @@ export async function runSideBySide<Outcome>(
   const waiting = longestFirst(names);
   const outcomes: Outcome[] = [];
   const runNext = async (preference: { isBusy: boolean }): Promise<void> => {
-    const rank = (name: string) => (lastTest.test(name) ? 2 : busyTests.test(name) === preference.isBusy ? 0 : 1);
+    const rank = (name: string) => (lastTests.test(name) ? 2 : busyTests.test(name) === preference.isBusy ? 0 : 1);
     const best = waiting.reduce((chosen, name) => (rank(name) < rank(chosen) ? name : chosen));
     waiting.splice(waiting.indexOf(best), 1);
     outcomes.push(await run(best));

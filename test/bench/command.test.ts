@@ -1,26 +1,15 @@
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { afterEach, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
-
-const root = fileURLToPath(new URL('../..', import.meta.url));
+import { figuresAtSmallestSize, root, runBench } from './run-bench.ts';
 
 // These tests are synchronous. Without a tick of the event loop, the runner hears of none until the last, and takes the file for hung.
 afterEach(() => nextTurn());
-
-function runBench(parameters: readonly string[], temporary: string) {
-  return spawnSync(process.execPath, ['--conditions=quorate-source', 'bench/main.ts', ...parameters], {
-    cwd: root,
-    encoding: 'utf8',
-    env: { ...process.env, TMPDIR: temporary },
-  });
-}
 
 test('a benchmark ends with its figure, writes what it ran on and leaves no file behind', (t) => {
   const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
@@ -94,8 +83,8 @@ test('the benchmark of placement grows a cluster, and fails no write in a move',
   }
 });
 
-/** The tests above run these. */
-const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster', 'placement'];
+/** The tests above run these, and `test/bucket` the last one. */
+const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster', 'placement', 'bucket'];
 
 /** The names in the help, so that a new benchmark is tested, too. */
 function benchmarkNames(): string[] {
@@ -106,14 +95,7 @@ function benchmarkNames(): string[] {
 
 for (const name of benchmarkNames().filter((one) => !testedAbove.includes(one))) {
   test(`the benchmark ${name} has figures at its smallest size`, (t) => {
-    const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
-    t.after(() => rmSync(temporary, { recursive: true }));
-    // PostgreSQL runs as another user.
-    chmodSync(temporary, 0o755);
-    const sizes = ['--rounds=1', '--seconds=0.04', '--megabytes=1', '--databases=16'];
-    const { stdout, stderr, status } = runBench([name, ...sizes], temporary);
-    assert.equal(status, 0, stderr);
-    rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
+    const stdout = figuresAtSmallestSize(t, name);
     assert.match(stdout, new RegExp(`^figure ${name}\\.\\S+ \\d`, 'm'));
     assert.doesNotMatch(stdout, /^figure \S+ NaN$/m);
   });
