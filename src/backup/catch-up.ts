@@ -5,7 +5,7 @@
 import type { Database, RejoinReport } from '../database/interface.ts';
 import type { LogPosition } from '../log/interface.ts';
 import type { Clock } from '../runtime/interface.ts';
-import { currentHistory } from './backup-content.ts';
+import { currentHistory, newestUsable } from './backup-content.ts';
 import type { BackupReader } from './backup-reader.ts';
 import { contains, forkPoint, wholeLogOf } from './committed-log.ts';
 import { isBaseline } from './objects.ts';
@@ -30,7 +30,7 @@ interface CatchUpOptions {
  */
 export async function catchUpWithBackup(options: CatchUpOptions): Promise<RejoinReport | undefined> {
   const { database, backup } = options;
-  const plan = await backup.plan({ kind: 'latest' });
+  const plan = await latestPlan(backup);
   const tip = await tipOf(database);
   if (tip !== undefined && !database.inbox.isRequired && (await reaches(database, tip, plan.end))) {
     return undefined;
@@ -45,6 +45,13 @@ export async function catchUpWithBackup(options: CatchUpOptions): Promise<Rejoin
   }
   await appendRecords(options, plan.end);
   return saved;
+}
+
+/** Uploads after a gap count only with their snapshot, so the backup has acknowledged none of them if that is missing. */
+async function latestPlan(backup: BackupReader): Promise<RestorePlan> {
+  const endsInGap = backup.damaged.length === 0 && newestUsable(backup.content) === undefined;
+  const txId = endsInGap ? backup.restorable().at(-1)?.lastTxId : undefined;
+  return await backup.plan(txId === undefined ? { kind: 'latest' } : { kind: 'transaction', txId });
 }
 
 /** Undefined for a replica without content. */

@@ -167,7 +167,8 @@ export class LogUploader {
     }
     const truncationCount = source.truncationCount();
     const logState = this.#logState();
-    const mayReplace = this.#options.acks === undefined;
+    // An end that cannot be restored has acknowledged nothing.
+    const mayReplace = this.#options.acks === undefined || newestUsable(chain) === undefined;
     const found = await continuationOf(source, this.#folder as BackupFolder, chain, { mayReplace });
     if (found.kind === 'behind' || found.kind === 'conflict') {
       this.#obstacle = { kind: found.kind, logState };

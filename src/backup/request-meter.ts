@@ -57,6 +57,8 @@ export class RequestMeter {
   }
 }
 
+/** The requests of the start say little about a day, so the first minute is left out as soon as a second one is complete. */
 function firstMinuteAt(elapsedMs: number): number {
-  return Math.max(0, Math.floor(elapsedMs / minuteMs) - windowMinutes);
+  const minute = Math.floor(elapsedMs / minuteMs);
+  return Math.max(minute < 2 ? 0 : 1, minute - windowMinutes);
 }

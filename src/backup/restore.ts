@@ -32,6 +32,8 @@ export interface RestoreOptions {
   readonly statements?: readonly Statement[] | undefined;
   /** Whether it stays a hub, a member or a publication, if it is one. Otherwise it becomes an ordinary database. Default: yes. */
   readonly keepsPart?: ((restored: Database) => Promise<boolean>) | undefined;
+  /** Runs when the content is complete, before it becomes visible. */
+  readonly onComplete?: ((restored: Database) => Promise<void>) | undefined;
   readonly onProgress?: ((progress: RestoreProgress) => void) | undefined;
 }
 
@@ -71,6 +73,7 @@ export async function restoreDatabase(options: RestoreOptions): Promise<RestoreR
     if ((await keepsPart?.(restored)) === false) {
       await restored.merging.endMultiPrimary();
     }
+    await options.onComplete?.(restored);
   }
   files.renameSync(workDirectory, context.directory);
   files.syncDirectorySync(path.dirname(context.directory));

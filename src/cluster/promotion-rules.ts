@@ -165,7 +165,12 @@ export function checkGroupConfig(config: GroupConfig): void {
   }
 }
 
-function checkBucketRules({ acks: { level, hasBucket }, failover }: GroupConfig): void {
+function checkBucketRules({ acks: { level, hasBucket }, failover, pausedUntilMs = 0 }: GroupConfig): void {
+  if (hasBucket && (!failover.automatic || pausedUntilMs > 0)) {
+    throw new QuorateError('INVALID_ARGUMENT', 'failover in a bucket cannot be turned off or paused', {
+      hint: 'Each start on a new disk is a failover, so the next machine could never serve the database.',
+    });
+  }
   if (!hasBucket && level.kind === 'bucket') {
     throw new QuorateError('INVALID_ARGUMENT', 'level bucket needs a group whose primary is elected in a bucket', {
       hint: 'See docs/bucket.md.',

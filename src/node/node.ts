@@ -34,6 +34,7 @@ import { NodeBackups } from './backup/node-backups.ts';
 import { unrestoredNodeWarnings } from './backup/unrestored-backups.ts';
 import type { BucketGroups } from './bucket/bucket-groups.ts';
 import { checkFolder, enterBucket, openBucket } from './bucket/bucket-start.ts';
+import { SharedAdminPassword } from './bucket/shared-admin-password.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
 import type { ClusterView } from './cluster-view.ts';
 import { GroupView, PlacedView, StandaloneView } from './cluster-view.ts';
@@ -137,6 +138,7 @@ export class Node implements AsyncDisposable {
   #isJoining = false;
   #isDraining = false;
   #generatedPassword: string | undefined;
+  #sharedAdminPassword: SharedAdminPassword | undefined;
 
   private constructor(options: NodeOptions, runtime: Runtime, parts: OpenedParts) {
     const { limits } = options;
@@ -399,7 +401,6 @@ export class Node implements AsyncDisposable {
     for (const name of [systemDatabaseName, defaultDatabaseName].filter((one) => !groupNames.has(one))) {
       await ensureBuiltInDatabase(builtIn, name, name);
     }
-    // The users of a group in the bucket are not changed by the options of a node.
     const generatedPassword = groupNames.has(systemDatabaseName)
       ? undefined
       : await this.security.start(this.options.adminPassword);
@@ -407,6 +408,10 @@ export class Node implements AsyncDisposable {
     this.#groups?.start();
     const isFirstNode = await enterBucket(this, this.requireGroups().bucket as BucketGroups, this.#signal);
     this.#generatedPassword = isFirstNode ? generatedPassword : undefined;
+    const { options, security, runtime } = this;
+    const shared = { password: options.adminPassword, coordinator, security, logger: runtime.logger };
+    this.#sharedAdminPassword = await SharedAdminPassword.read(shared);
+    await (this.#groups?.find(systemDatabaseName)?.isLeading ? this.#sharedAdminPassword.applyOnce() : undefined);
     this.#isJoining = false;
   }
 
@@ -516,6 +521,7 @@ export class Node implements AsyncDisposable {
   /** Other nodes accept this node's tokens only if they know its key, which only the primary of `systemdb` can publish. */
   #onBecamePrimary(database: string): void {
     if (database === systemDatabaseName) {
+      void this.#sharedAdminPassword?.applyOnce();
       this.security.publishKeys().catch((error: unknown) => {
         this.runtime.logger.warn({ error: asQuorateError(error).message }, 'could not publish the key of this node');
       });
@@ -641,6 +647,11 @@ export class Node implements AsyncDisposable {
   /** Makes the health check fail, so that load balancers stop sending traffic; everything else still works. */
   beginDrain(): void {
     this.#isDraining = true;
+  }
+
+  /** If the coordinator is a bucket, waits until this node has a database from there. @throws QuorateError UNAVAILABLE with the reason */
+  async awaitContent(database: string): Promise<void> {
+    await this.#groups?.bucket?.gate.wait(database, { limitMs: this.options.limits.groupWriteWaitMs });
   }
 
   /**

@@ -57,6 +57,12 @@ test('docs/bucket.md takes a program with its data to a container without a volu
   const read = `import Database from 'quorate/better-sqlite3';
     console.log(new Database('app.db', { readonly: true }).prepare('SELECT text FROM note').pluck().get())`;
   assert.equal(container.run(`node --input-type=module -e "${read}"`, inContainer), 'from before\n');
+
+  const variables = { ...env, QUORATE_COORDINATOR: 'bucket', QUORATE_BACKUP_TO: 's3://my-bucket/two' };
+  const twoFiles = "import Database from 'quorate/better-sqlite3'; new Database('a.db'); new Database('b.db')";
+  assert.throws(() => project.run(`node --input-type=module -e "${twoFiles}" 2>&1`, variables), {
+    stdout: /b\.db and .*a\.db cannot both use s3:/,
+  });
 });
 
 test('no request fails in rolling deployments of that program', { skip }, async (t) => {

@@ -7,6 +7,7 @@ import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import { quorate } from '../command-line.ts';
 import { attempt, command, createItems, database } from '../failover/group-fixture.ts';
+import type { ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { BucketFixture, destroy, insertItem, itemIds } from './bucket-fixture.ts';
 
@@ -41,6 +42,7 @@ test('a new machine continues the same databases and backups, with the users and
   );
   assert.match(status.stdout, /nothing would be lost with this machine/);
   assert.match(status.stdout, /a new one continues from the bucket/);
+  assert.match(status.stdout, /shop +primary .*bucket/);
   assert.equal(status.exitCode, 0);
   assert.match(await command(second, 'backup', 'status'), /requests per day to s3:.*: [\d,]+ PUT or LIST, [\d,]+ GET/);
   assert.doesNotMatch(first.log + second.log, /"level":50|could not|another member/);
@@ -117,4 +119,24 @@ test('after the loss of the bucket, a node continues with its folder when it is 
   const folder = path.join(fixture.root, 'restored');
   const { exitCode, stderr } = await quorate(['restore', '--all', '--from', fixture.url, '--data-dir', folder]);
   assert.equal(exitCode, 0, stderr);
+});
+
+test('a new password in the options counts once, also in a rolling deployment', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const start = (name: string, password: string) => fixture.start(name, `--admin-password=${password}`);
+  const accepts = async ({ ready }: ServerProcess, password: string) => {
+    using client = new NodeClient(ready.grpc);
+    return await client.login('admin', password).then(Boolean, () => false);
+  };
+  const first = await start('first', 'the first password');
+  const second = await start('second', 'the second password');
+  await destroy(first, 'SIGTERM');
+  await eventually(() => accepts(second, 'the second password'), Boolean);
+  assert.equal(await accepts(second, 'the first password'), false);
+
+  using client = new NodeClient(second.ready.grpc);
+  await client.login('admin', 'the second password');
+  await client.users.setPassword({ user: 'admin', password: 'one that the user has set', currentPassword: '' });
+  await destroy(second, 'SIGTERM');
+  assert.ok(await accepts(await start('third', 'the second password'), 'one that the user has set'));
 });

@@ -86,6 +86,6 @@ export class Lease {
 
 export function leaseLost(): QuorateError {
   return new QuorateError('LEASE_LOST', 'the lease of this primary has ended; the request was not started', {
-    hint: 'Another node may be primary now. Retry there, or retry here in a moment.',
+    hint: 'Another node may be primary now, or this one cannot reach its coordinator (etcd or the bucket). Retry in a moment.',
   });
 }

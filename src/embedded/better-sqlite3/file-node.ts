@@ -5,6 +5,7 @@ import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Clock, createNodeRuntime, nodeFileSystem } from '../../runtime/interface.ts';
 import { ConnectionSettings, checkpointFile, FileLock } from '../../sqlite/interface.ts';
 import { BlockingHost } from '../blocking-host.ts';
+import type { HostOptions } from '../node-options.ts';
 import { AdoptedFile } from './adopted-file.ts';
 import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
@@ -27,6 +28,8 @@ interface FileNode {
   readonly database: string;
   readonly adopted: AdoptedFile;
   readonly ownWriter: OwnWriter;
+  /** The place that is its coordinator, if that is a bucket. */
+  readonly bucketUrl: string | undefined;
   users: number;
 }
 
@@ -105,6 +108,7 @@ function startNode(
   { timeoutMs, mustExist }: { readonly timeoutMs: number; readonly mustExist: boolean },
 ): FileNode {
   const { host: hostOptions, upstream, warnings } = readNodeSettings(folder, `${folder}.json`, timeoutMs);
+  const bucketUrl = ownBucketUrl(file, hostOptions);
   warn(warnings);
   const host = patiently(clock, timeoutMs, () => BlockingHost.open(hostOptions, clock));
   try {
@@ -129,13 +133,13 @@ function startNode(
         adopted.note();
       }
     } else if (!adopted.isNoted) {
-      noteRestored(file, adopted);
+      noteRestored(file, adopted, hostOptions);
     }
     if (upstream !== undefined) {
       host.request('follow', { name: database, upstream });
       receiveContent(host, database);
     }
-    return { host, database, adopted, ownWriter: new OwnWriter(host, database, clock), users: 0 };
+    return { host, database, adopted, bucketUrl, ownWriter: new OwnWriter(host, database, clock), users: 0 };
   } catch (error) {
     host.close();
     throw error;
@@ -165,10 +169,30 @@ function adopt(host: BlockingHost, name: string, file: string, adopted: AdoptedF
   }
 }
 
+/**
+ * The bucket that is the coordinator of a file, if any.
+ * @throws QuorateError INVALID_ARGUMENT if another file uses it: each has a node of its own, which would wait for the lease of the other
+ */
+function ownBucketUrl(file: string, { bucket, backup }: HostOptions): string | undefined {
+  const bucketUrl = bucket && backup?.backupTo?.split(',')[0];
+  const [otherFolder] = [...nodes].find(([, node]) => bucketUrl !== undefined && node.bucketUrl === bucketUrl) ?? [];
+  if (otherFolder !== undefined) {
+    const other = otherFolder.replace(/-quorate$/, '');
+    throw new QuorateError('INVALID_ARGUMENT', `${file} and ${other} cannot both use ${bucketUrl}`, {
+      hint: `Give each file a prefix of its own: set backup-to in ${file}-quorate.json instead of QUORATE_BACKUP_TO.`,
+    });
+  }
+  return bucketUrl;
+}
+
 /** Completes a folder that `quorate restore` has made before the first start. */
-function noteRestored(file: string, adopted: AdoptedFile): void {
+function noteRestored(file: string, adopted: AdoptedFile, { bucket, backup }: HostOptions): void {
   if (hasContent(file)) {
-    warn([`the content of ${file} is not used, because ${file}-quorate has a restored database`]);
+    const remedy = `Delete the file if it is outdated. To use it instead, delete ${file}-quorate and set backup-to to an empty prefix.`;
+    const reason = bucket
+      ? `${backup?.backupTo} has this database. ${remedy}`
+      : `${file}-quorate has a restored database`;
+    warn([`the content of ${file} is not used, because ${reason}`]);
   }
   adopted.note();
 }

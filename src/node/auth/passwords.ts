@@ -91,17 +91,18 @@ export class AppliedAdminPassword {
   }
 
   async matches(password: string): Promise<boolean> {
-    return this.isRemembered && (await verifyPassword(password, this.#read()));
+    return this.isRemembered && (await verifyPassword(password, this.read()));
   }
 
   /** @param passwordHash empty for none @throws QuorateError IO_ERROR, DISK_FULL */
   remember(passwordHash: string): void {
-    if (!this.isRemembered || this.#read() !== passwordHash) {
+    if (!this.isRemembered || this.read() !== passwordHash) {
       this.#files.writeFileAtomicSync(this.#path, Buffer.from(passwordHash), 0o600);
     }
   }
 
-  #read(): string {
+  /** The remembered hash. @throws QuorateError IO_ERROR if there is none */
+  read(): string {
     return Buffer.from(this.#files.readFileSync(this.#path)).toString();
   }
 }

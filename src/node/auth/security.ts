@@ -155,6 +155,20 @@ export class Security implements Disposable {
     });
   }
 
+  /**
+   * Sets the password of the options if it differs from the one that any node was last started with, for nodes whose folders do not last.
+   * @param lastHash what this method has last returned on any node
+   */
+  async applySharedAdminPassword(adminPassword: string | undefined, lastHash: string | undefined): Promise<string> {
+    const { adminPasswordPath, runtime } = this.#options;
+    const applied = new AppliedAdminPassword(adminPasswordPath, runtime.files);
+    if (lastHash !== undefined) {
+      applied.remember(lastHash);
+    }
+    await this.users.ensureAdmin(adminPassword, applied);
+    return applied.read();
+  }
+
   /** Number of users and revoked tokens; 0 while the users are not loaded. */
   counts(): { readonly users: number; readonly revokedTokens: number } {
     try {

@@ -171,7 +171,7 @@ function readUsers(filePath: string): UserList {
   using connection = ReadConnection.open(filePath, { busyTimeoutMs });
   return connection.snapshot(() => {
     if (connection.get("SELECT 1 FROM sqlite_schema WHERE name = 'revoked_tokens'") === undefined) {
-      const hint = 'Its systemdb is a replica without data so far. Check its upstream and the log of this server.';
+      const hint = 'Its systemdb is a replica without data so far. The log of this server says what it waits for.';
       throw usersMissingError('this server has not loaded its users yet', hint);
     }
     const grants = Map.groupBy(connection.all('SELECT * FROM permissions'), ({ user }) => String(user));

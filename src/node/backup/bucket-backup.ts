@@ -1,4 +1,4 @@
-import { BackupReader, type BackupUploader, catchUpWithBackup, type NewestContent } from '../../backup/interface.ts';
+import { BackupReader, BackupUploader, catchUpWithBackup, type NewestContent } from '../../backup/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { asQuorateError, assertInvariant, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
@@ -54,12 +54,16 @@ export class BucketBackup {
 
   /** Uploads the whole log of this primary. @throws QuorateError BACKUP_UNAVAILABLE, CANCELLED */
   async flush(limitMs: number): Promise<void> {
+    await (await this.#requireUploader()).flush(limitMs);
+  }
+
+  async #requireUploader(): Promise<BackupUploader> {
     await this.#uploads.awaitUploadersStarted();
     const { uploader } = this;
     if (uploader === undefined) {
       throw new QuorateError('BACKUP_UNAVAILABLE', 'this node does not upload the database');
     }
-    await uploader.flush(limitMs);
+    return uploader;
   }
 
   /**
@@ -67,25 +71,14 @@ export class BucketBackup {
    * @throws QuorateError BACKUP_UNAVAILABLE, BACKUP_REFUSED, BACKUP_CONFLICT, CANCELLED
    */
   async seed(database: Database): Promise<void> {
-    const { runtime, downloadSignal } = this.#node;
+    const { runtime } = this.#node;
     if (database.positions().tip === 0) {
       // A database without a record has no backup.
       await database.verifications.writeMarker(Buffer.from(runtime.random.bytes(16)).toString('hex'));
     }
     this.isSeeded = true;
     this.#uploads.update(database);
-    for (;;) {
-      const startedAtMs = runtime.clock.nowMs();
-      try {
-        return await this.flush(seedPatienceMs);
-      } catch (error) {
-        // A large snapshot takes as long as it takes, unless something fails.
-        const { state, lastError } = this.uploader?.status() ?? {};
-        if (state !== 'uploading' || (lastError?.atMs ?? 0) >= startedAtMs || downloadSignal.aborted) {
-          throw lastError === undefined ? error : new QuorateError(lastError.code, lastError.message, lastError);
-        }
-      }
-    }
+    await uploadAll(this.#node, await this.#requireUploader());
   }
 
   /**
@@ -121,6 +114,11 @@ export class BucketBackup {
     }
   }
 
+  /** Call this before a copy is given up for the backup. @throws QuorateError BACKUP_NOT_FOUND, BACKUP_UNAVAILABLE … */
+  async requireRestorable(name: string, databaseId: string): Promise<void> {
+    await (await this.#open(name, databaseId)).plan({ kind: 'latest' });
+  }
+
   /** Reads which objects the backup has, so that a `catchUp` soon afterwards reads only the later ones. */
   async readAhead(name: string, databaseId: string): Promise<void> {
     const readAtMs = this.#node.runtime.clock.monotonicMs();
@@ -148,5 +146,33 @@ export class BucketBackup {
     const isRecent =
       known !== undefined && this.#node.runtime.clock.monotonicMs() - known.readAtMs < knownContentValidMs;
     return isRecent && Buffer.compare(known.databaseId, databaseId) === 0 ? known.content : undefined;
+  }
+}
+
+/**
+ * If the coordinator is a bucket, uploads content that is about to replace that of a group. So a group never names a backup that the bucket
+ * lacks. @throws QuorateError as `BucketBackup.seed` does
+ */
+export async function uploadReplacement(node: NodeBackups, restored: Database, signal?: AbortSignal): Promise<void> {
+  if (node.bucketTarget !== undefined) {
+    const store = await node.targetStores.open(node.bucketTarget);
+    await using uploader = new BackupUploader({ ...node.uploaderOptions(restored, store), isLogAudited: () => true });
+    await uploadAll(node, uploader, signal);
+  }
+}
+
+/** A large snapshot takes as long as it takes, unless something fails. */
+async function uploadAll(node: NodeBackups, uploader: BackupUploader, signal?: AbortSignal): Promise<void> {
+  for (;;) {
+    const startedAtMs = node.runtime.clock.nowMs();
+    try {
+      return await uploader.flush(seedPatienceMs);
+    } catch (error) {
+      const { state, lastError } = uploader.status();
+      const isCancelled = asQuorateError(error).code === 'CANCELLED' || node.downloadSignal.aborted || signal?.aborted;
+      if (state !== 'uploading' || (lastError?.atMs ?? 0) >= startedAtMs || isCancelled) {
+        throw lastError === undefined ? error : new QuorateError(lastError.code, lastError.message, lastError);
+      }
+    }
   }
 }

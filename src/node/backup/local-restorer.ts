@@ -35,6 +35,7 @@ import { invalidateAllTokensStatements } from '../auth/user-administration.ts';
 import { type NewContent, replaceInGroup } from '../group/group-replacement.ts';
 import type { Node } from '../node.ts';
 import { ambiguousBackupWarning, requireOneServer } from './backup-choice.ts';
+import { uploadReplacement } from './bucket-backup.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 interface LocalRestorerOptions {
@@ -89,6 +90,7 @@ export class LocalRestorer implements BackupRestorer {
         context: { ...context, signal },
         statements: name === systemDatabaseName ? invalidateAllTokensStatements : [],
         keepsPart: (restored) => this.#keepsPart(restored, { hasOriginalName: name === request.database }),
+        onComplete: replaces ? (restored) => uploadReplacement(node.backups, restored, signal) : undefined,
         onProgress: (value) => void receive({ message: { $case: 'progress', value } }),
       });
       content = { databaseId: Buffer.from(newDatabaseId).toString('hex'), term: newTerm };

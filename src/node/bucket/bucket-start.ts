@@ -34,8 +34,8 @@ const secretKey = 'cluster-secret';
 /** The key that says whether the first node had `data` or was `empty`. It matters until the group of `systemdb` exists. */
 const foundingKey = 'founding';
 
-/** Milliseconds between two log lines of a server that waits for its users. */
-const waitReportMs = 10_000;
+/** Milliseconds until a server that waits for its users says why, at first and then again. */
+const waitReportMs = { first: 2_000, further: 10_000 } as const;
 
 /** Milliseconds after which an application gives up waiting, because it has no log in which to say why. */
 export const applicationWaitMs = 60_000;
@@ -164,7 +164,7 @@ async function prepareFounding(node: StartingNode, coordinator: CoordinatorClien
         'BACKUP_CONFLICT',
         `${store.name} has backups, but no node has used it as its coordinator`,
         {
-          hint: `Start first with the data folder that they belong to. If that is lost, restore it once: quorate restore --all --from URL --data-dir ${options.directory}`,
+          hint: `Start first with the data folder that they belong to. If that is lost, restore it once: quorate restore --all --from '${store.name}' --data-dir ${options.directory}`,
         },
       );
     }
@@ -245,8 +245,9 @@ async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: Ab
   const cancel = () => gate[Symbol.dispose]();
   signal?.addEventListener('abort', cancel, { once: true });
   try {
-    while (!gate.isOpen(systemDatabaseName) && !signal?.aborted) {
-      const limitMs = isApplication ? applicationWaitMs : waitReportMs;
+    for (let reportMs: number = waitReportMs.first; !gate.isOpen(systemDatabaseName) && !signal?.aborted; ) {
+      const limitMs = isApplication ? applicationWaitMs : reportMs;
+      reportMs = waitReportMs.further;
       await gate.wait(systemDatabaseName, { limitMs, outlastsCopy: true }).catch((thrown: unknown) => {
         const { code, message, hint } = asQuorateError(thrown);
         if (isApplication || code !== 'UNAVAILABLE') {

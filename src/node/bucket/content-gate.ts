@@ -1,11 +1,12 @@
 /**
  * Makes requests wait until a database is there. A restore passes through old states, and a folder that was kept may be hours behind the
- * bucket, so a node serves a database only after it has once led it or caught up with its primary.
+ * bucket, so a node serves a database only after it has once led it, or has caught up with its primary.
  */
-import { countsInQuorumSize, type GroupConfig, mayLeadFromBucket } from '../../cluster/interface.ts';
+import { countsForAcks, countsInQuorumSize, type GroupConfig, mayLeadFromBucket } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { Schedule } from '../../runtime/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
+import { hexDatabaseId } from '../group/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 
 /** Milliseconds between two looks at a database that a request waits for. */
@@ -25,8 +26,9 @@ interface ContentWait {
 export class ContentGate implements Disposable {
   readonly #context: BucketContext;
   readonly #schedule: Schedule;
-  readonly #served = new WeakSet<ManagedDatabase>();
-  /** The databases with a copy at the start. If no primary can be found, they can still be read, like any replica. */
+  /** The id that each database had when it was found to be current. A restore that replaces it gives it another one. */
+  readonly #servedIds = new WeakMap<ManagedDatabase, string>();
+  /** The databases with a copy at the start. If no primary can be found, a voter still lets them be read, like any replica. */
   readonly #kept: WeakSet<ManagedDatabase>;
   /** The last transaction that a replica has first heard of from its primary. */
   readonly #wantedTxIds = new WeakMap<ManagedDatabase, number>();
@@ -44,23 +46,31 @@ export class ContentGate implements Disposable {
   isOpen(name: string): boolean {
     const { databases, coordination } = this.#context;
     const managed = databases.find(name);
-    if (managed !== undefined && this.#served.has(managed)) {
-      return true;
-    }
     const { config } = coordination.map.group(name);
     if (config === undefined || config.deleted || managed?.state === 'unloaded' || managed?.state === 'failed') {
       // The request itself reports what is wrong.
       return true;
     }
-    if (managed !== undefined && this.#isCurrent(managed)) {
-      this.#served.add(managed);
+    if (managed === undefined) {
+      return false;
     }
-    return managed !== undefined && this.#served.has(managed);
+    if (this.#servedIds.get(managed) !== config.databaseId && this.#isCurrent(managed, config)) {
+      this.#servedIds.set(managed, config.databaseId);
+      this.#wantedTxIds.delete(managed);
+    }
+    return this.#servedIds.get(managed) === config.databaseId;
   }
 
-  #isCurrent(managed: ManagedDatabase): boolean {
+  #isCurrent(managed: ManagedDatabase, config: GroupConfig): boolean {
     const { openDatabase, replicatorStatus, specification } = managed;
-    if (!specification.isInGroup || openDatabase === undefined) {
+    if (!specification.isInGroup || hexDatabaseId(managed) !== config.databaseId) {
+      return false;
+    }
+    // Only a member that has caught up gets a vote from another primary, whose database may be idle now.
+    if (this.#isVoter(config) && this.#context.memberships.get(managed.name)?.leader?.isSelf === false) {
+      return true;
+    }
+    if (openDatabase === undefined) {
       return managed.keepsTerm;
     }
     const { applied } = openDatabase.positions();
@@ -68,6 +78,10 @@ export class ContentGate implements Disposable {
       this.#wantedTxIds.set(managed, applied + replicatorStatus.lagTransactions);
     }
     return openDatabase.leadership.isLeaseValid() || applied >= (this.#wantedTxIds.get(managed) ?? Infinity);
+  }
+
+  #isVoter({ members }: GroupConfig): boolean {
+    return members.some((member) => member.nodeId === this.#context.identity.nodeId && countsForAcks(member));
   }
 
   /** Restores or copies a database ahead of the others, and waits for it. @throws QuorateError UNAVAILABLE with the reason; OVERLOADED */
@@ -101,11 +115,13 @@ export class ContentGate implements Disposable {
   }
 
   #giveUp(name: string, managed: ManagedDatabase | undefined): void {
-    if (managed === undefined || !this.#kept.has(managed) || isCopying(managed)) {
+    const { config } = this.#context.coordination.map.group(name);
+    const isKept = managed !== undefined && this.#kept.has(managed) && !isCopying(managed);
+    if (!isKept || config === undefined || !this.#isVoter(config) || hexDatabaseId(managed) !== config.databaseId) {
       const { reason, hint } = this.#obstacleOf(name);
       throw new QuorateError('UNAVAILABLE', `database ${name} is not on this node yet: ${reason}`, { hint });
     }
-    this.#served.add(managed);
+    this.#servedIds.set(managed, config.databaseId);
   }
 
   #obstacleOf(name: string): { readonly reason: string; readonly hint: string } {
@@ -127,7 +143,7 @@ export class ContentGate implements Disposable {
     return (
       lostVotersObstacle(config) ?? {
         reason: lastDecision?.refusal?.message ?? 'it has no primary',
-        hint: 'Try again in a moment.',
+        hint: 'Try again in a moment. If its backup is damaged, see "After a disaster" in docs/bucket.md.',
       }
     );
   }

@@ -5,6 +5,7 @@
 import { countsInQuorumSize, type GroupConfig, type GroupMember, type Membership } from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
+import { hexDatabaseId } from '../group/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 
 /** The part of a lease for which a member may acknowledge nothing before it loses its vote. */
@@ -65,7 +66,8 @@ export class MemberUpkeep implements Disposable {
     }
     if (!config.acks.hasBucket) {
       // The group has moved here from another coordinator.
-      (uploader?.savedTxId ?? 0) > 0 && this.#start(name, watch, () => this.#change(membership, withBucket));
+      const adopt = (current: GroupConfig) => withBucket(current, hexDatabaseId(managed));
+      (uploader?.savedTxId ?? 0) > 0 && this.#start(name, watch, () => this.#change(membership, adopt));
     } else if (uploader?.hasOtherHistory) {
       // A former primary has won an upload. The next election applies it.
       this.#start(name, watch, () => membership.asPrimary((current) => current.resign()));
@@ -154,8 +156,17 @@ export class MemberUpkeep implements Disposable {
   }
 }
 
-/** The nearest rules that a group in a bucket can have. */
-function withBucket({ acks, failover, ...config }: GroupConfig): GroupConfig {
+/**
+ * The nearest rules that a group in a bucket can have.
+ * @param databaseId that of the uploaded content. After an interrupted restore, the group names another one.
+ */
+function withBucket({ acks, failover, ...config }: GroupConfig, databaseId: string): GroupConfig {
   const level = acks.level.kind === 'async' ? acks.level : ({ kind: 'quorum' } as const);
-  return { ...config, acks: { ...acks, level, hasBucket: true }, failover: { ...failover, maxLag: undefined } };
+  return {
+    ...config,
+    databaseId,
+    acks: { ...acks, level, hasBucket: true },
+    failover: { ...failover, automatic: true, maxLag: undefined },
+    pausedUntilMs: undefined,
+  };
 }

@@ -32,6 +32,7 @@ export async function openChangeStream(
     return consumer === undefined ? undefined : identity.require(name, 'write');
   };
   checkPermissions();
+  await node.awaitContent(name);
   const managedDatabase = node.databases.get(name);
   const watch = (end: (error: QuorateError) => void) => {
     const unwatch = node.security.permissionWatch.add({ check: checkPermissions, end });

@@ -151,20 +151,21 @@ function primaryStatus(managed: ManagedDatabase, positions: DatabasePositions): 
     ackStatus: status,
     degradations,
     // A publication or collection has no rows of its own, so it loses nothing that its sources do not have.
-    loss: specification.hasOwnRows ? lossStatus(positions, copyHolders(managed), knownReplicas) : undefined,
+    loss: specification.hasOwnRows ? lossStatus(positions, copyHolders(managed, positions), knownReplicas) : undefined,
     quorum: replicaQuorum(settings, connected),
     upgrade: missing && { replicas: [...missing.replicas], refused: [...missing.refused] },
   };
 }
 
-/** The nodes that hold copies of a primary's transactions: its replicas and, for a connected multi-primary member, its hub. */
-function copyHolders({
-  attachedReplicas,
-  following: { multiPrimaryStatus: member },
-}: ManagedDatabase): readonly CopyHolder[] {
-  return member?.state === 'connected'
-    ? [...attachedReplicas, { replicaName: 'hub', durableTxId: member.mergedTxId }]
-    : attachedReplicas;
+/** Who holds copies of a primary's transactions: its replicas, the hub of a connected multi-primary member, and the bucket of its group. */
+function copyHolders(managed: ManagedDatabase, { commit }: DatabasePositions): readonly CopyHolder[] {
+  const { attachedReplicas, following, backup, openDatabase, idleSummary } = managed;
+  const member = following.multiPrimaryStatus;
+  const hub = member?.state === 'connected' ? [{ replicaName: 'hub', durableTxId: member.mergedTxId }] : [];
+  const hasBucket = (openDatabase ?? idleSummary)?.settings.acks?.hasBucket === true;
+  // A database is closed as idle only when its backup has everything.
+  const uploadedTxId = () => (openDatabase === undefined ? commit : (backup.bucket.uploader?.savedTxId ?? 0));
+  return [...attachedReplicas, ...hub, ...(hasBucket ? [{ replicaName: 'bucket', durableTxId: uploadedTxId() }] : [])];
 }
 
 function multiPrimaryStatus(

@@ -48,5 +48,9 @@ export async function replaceInGroup(
     await replaceContent();
     return config;
   });
-  await awaitMajority(runtime, before, () => groups.find(name)?.config);
+  await awaitMajority(runtime, before, () => {
+    const config = groups.find(name)?.config;
+    // The membership can still have the configuration from before.
+    return config?.databaseId === databaseId ? config : undefined;
+  });
 }

@@ -154,10 +154,8 @@ export class LocalMember implements MemberDatabase {
     const managed = this.#managed;
     const current = managed.require();
     if (current.databaseId !== undefined && hexDatabaseId(current) !== databaseId) {
-      if (options.isComplete) {
-        // A restore was interrupted before it had replaced the content, which therefore continues.
-        return;
-      }
+      // A restore has replaced the content of the group.
+      await managed.backup.bucket.requireRestorable(managed.name, databaseId);
       await managed.becomeReplica((settings) => settings);
     }
     await managed.reconfigure((database) => managed.backup.bucket.catchUp(database, databaseId, options));

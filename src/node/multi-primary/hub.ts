@@ -27,6 +27,7 @@ export async function mergePushed(
   records: Uint8Array,
   { isForwarded }: { readonly isForwarded: boolean },
 ): Promise<PushResponse> {
+  await node.awaitContent(start.database);
   // `wake` returns the database, and opens it first if it was closed for being idle.
   const database = await node.databases.wake(start.database);
   const hub = hubOfPublication(node, start.database);

@@ -54,6 +54,7 @@ export async function handleSubscribeRequest(
 ): Promise<SubscribeResponse> {
   const { databases, upstreams, runtime } = node;
   const { database: name, databaseId, member } = request;
+  await node.awaitContent(name);
   const publication = await databases.wake(name);
   const hub = hubOfPublication(node, name);
   if (hub === undefined) {

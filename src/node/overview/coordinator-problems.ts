@@ -47,7 +47,7 @@ export function findCoordinatorProblems(
     const hint =
       etcd.length > 0
         ? 'If this lasts, see the log of this server.'
-        : 'Check that it runs, and that this node can reach it.';
+        : 'Check that the coordinator (etcd or the bucket) runs, and that this node can reach it.';
     return [
       finding('broken', 'the coordinator does not answer: no node can become primary', hint),
       ...unhealthyFindings,

@@ -25,9 +25,9 @@ import type { Node } from '../node.ts';
 
 /** Creates and changes the publications of a node. */
 export class PublicationAdministration {
-  readonly #node: Pick<Node, 'databases'>;
+  readonly #node: Pick<Node, 'databases' | 'groups'>;
 
-  constructor(node: Pick<Node, 'databases'>) {
+  constructor(node: Pick<Node, 'databases' | 'groups'>) {
     this.#node = node;
   }
 
@@ -52,6 +52,8 @@ export class PublicationAdministration {
     await managed.use((source) =>
       databases.add(request.database, 'importing', (context) => createPublication(source, context)),
     );
+    // Without a group, the publication would be lost with a disk that does not last.
+    await (this.#node.groups?.bucket && this.#node.groups.createInheritedGroup(request.database));
   }
 
   /** Changes what a publication contains. @throws QuorateError WRONG_ROLE, INVALID_ARGUMENT … */
@@ -137,9 +139,9 @@ function publicationOf({ source, tables }: PublicationRequest): Publication {
 
 /** Adds and removes the sources of databases that collect several. */
 export class CollectionAdministration {
-  readonly #node: Pick<Node, 'databases'>;
+  readonly #node: Pick<Node, 'databases' | 'groups'>;
 
-  constructor(node: Pick<Node, 'databases'>) {
+  constructor(node: Pick<Node, 'databases' | 'groups'>) {
     this.#node = node;
   }
 

@@ -30,6 +30,8 @@ interface Route<Request> {
   database(request: Request): string;
   /** The nodes to try, in order; undefined to run the method here. Default: those with the database, unless this node has it. */
   choose?(node: Node, request: Request, identity: Identity): Promise<readonly GroupMember[] | undefined>;
+  /** Whether the result would be wrong on a copy that is still being restored from a bucket. */
+  readonly readsContent?: boolean;
   /** Whether this node runs the method itself if none of them has begun it. */
   readonly hasLocalFallback?: boolean;
   /** Whether the method is routed although the cluster has no settings for placement yet. */
@@ -40,12 +42,14 @@ interface DatabaseRequest {
   readonly database: string;
 }
 
+const toDatabase: Route<DatabaseRequest> = { database: ({ database }) => database };
+
 /** For methods that need all data of a database. */
-const toCompleteCopy: Route<DatabaseRequest> = { database: ({ database }) => database };
+const toCompleteCopy: Route<DatabaseRequest> = { ...toDatabase, readsContent: true };
 
 /** For methods that show or change one copy. A member answers them itself, also while it is still copying the database. */
 const toAnyCopy: Route<DatabaseRequest> = {
-  ...toCompleteCopy,
+  ...toDatabase,
   async choose({ groups, databases, identity }, { database }) {
     const members = groups?.placement?.cluster.groupOf(database)?.config.members;
     const hasCopy = databases.has(database) && members?.some(({ nodeId }) => nodeId === identity.nodeId);
@@ -56,7 +60,7 @@ const toAnyCopy: Route<DatabaseRequest> = {
 /** Routes only some requests of a method; the others are about this node. */
 function onlyIf<Request extends DatabaseRequest>(isRouted: (request: Request) => boolean): Route<Request> {
   return {
-    ...toCompleteCopy,
+    ...toDatabase,
     choose: async (node, request, identity) =>
       isRouted(request) ? await toAnyCopy.choose?.(node, request, identity) : undefined,
   };
@@ -65,11 +69,13 @@ function onlyIf<Request extends DatabaseRequest>(isRouted: (request: Request) =>
 /** A publication is on the nodes of its source. */
 const toSource: Route<DatabaseRequest & { readonly source: string }> = {
   database: ({ database, source }) => source || database,
+  readsContent: true,
 };
 
 /** The node that creates a database also leads it, so the cluster chooses one. */
 const toCreator: Route<CreateDatabaseRequest> = {
   database: ({ template = '' }) => template,
+  readsContent: true,
   enablesPlacement: ({ placement }, { isSysadmin }) => placement !== undefined && isSysadmin,
   hasLocalFallback: true,
   async choose(node, request, identity) {
@@ -93,7 +99,7 @@ const toCreator: Route<CreateDatabaseRequest> = {
 
 /** Any node can delete a database whose nodes are all away. */
 const toRunningCopy: Route<DatabaseRequest> = {
-  ...toCompleteCopy,
+  ...toDatabase,
   async choose({ groups }, { database }) {
     const members = await groups?.placement?.locate(database);
     return members?.every(({ nodeId }) => groups?.isAlive(nodeId) === false) ? undefined : members;
@@ -208,10 +214,9 @@ async function awaitRestored(
   request: object,
   caller: Caller,
 ): Promise<void> {
-  const gate = node.groups?.bucket?.gate;
-  if (gate !== undefined && !node.databases.has(route.database(request)) && isAllowed(operation, request, caller)) {
-    await gate.wait(route.database(request), { limitMs: node.options.limits.groupWriteWaitMs });
-  }
+  const database = route.database(request);
+  const mustWait = node.groups?.bucket !== undefined && (route.readsContent || !node.databases.has(database));
+  await (mustWait && isAllowed(operation, request, caller) ? node.awaitContent(database) : undefined);
 }
 
 function isAllowed(operation: Operation<object, object>, request: object, { identity }: Caller): boolean {

@@ -159,6 +159,7 @@ export function exportDatabase({ node }: RpcContext): Methods<AdminServer, 'logi
         // The other node sees all relayed exports as those of one user, so a user must not queue several there.
         return await (identity.isNode ? refuseRemoteDatabase(node, database) : turns.run(identity.user, relayExport));
       }
+      await node.awaitContent(database);
       const workPath = node.newWorkPath();
       try {
         // Each user makes one file at a time, so that the next one starts only if there is still room for it.
