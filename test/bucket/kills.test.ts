@@ -1,9 +1,10 @@
 /** `kill -9` with the folder deleted, again and again. More rounds: QUORATE_BUCKET_ROUNDS=100 npm test -- test/bucket/kills.test.ts */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, before, suite, test } from 'node:test';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import { createItems, database, SteadyWriter } from '../failover/group-fixture.ts';
 import { RandomSource } from '../random-source.ts';
+import type { ServerProcess } from '../server-process.ts';
 import { BucketFixture, destroy, itemIds } from './bucket-fixture.ts';
 import { unreliable } from './s3-proxy.ts';
 
@@ -11,15 +12,27 @@ const rounds = Number(process.env['QUORATE_BUCKET_ROUNDS'] ?? 3);
 const writersPerRound = 4;
 const idsPerWriter = 10_000;
 
-test('no write that the bucket has acknowledged is lost with its machine', { skip: s3ServerMissing }, async (t) => {
-  const fixture = await BucketFixture.open(t, unreliable);
+// Each round is a test with a time limit of its own.
+suite('no write that the bucket has acknowledged is lost with its machine', { skip: s3ServerMissing }, () => {
   const random = new RandomSource(rounds);
-  const start = () => fixture.start('container', '--bucket-acks=bucket', '--group-write-wait=2m');
+  const cleanups = new AsyncDisposableStack();
   const acknowledged: number[] = [];
-  let server = await start();
-  await createItems(server);
+  let fixture: BucketFixture;
+  let server: ServerProcess;
+  const start = () => fixture.start('container', '--bucket-acks=bucket', '--group-write-wait=2m');
+
+  before(async () => {
+    fixture = await BucketFixture.open(
+      { after: (cleanup) => cleanups.defer(async () => void (await cleanup())) },
+      unreliable,
+    );
+    server = await start();
+    await createItems(server);
+  });
+  after(() => cleanups.disposeAsync());
+
   for (let round = 1; round <= rounds; round += 1) {
-    await t.test(`round ${round}`, async () => {
+    test(`round ${round}`, async (t) => {
       const firstIds = Array.from(
         { length: writersPerRound },
         (_, index) => (round * writersPerRound + index) * idsPerWriter,
@@ -36,7 +49,7 @@ test('no write that the bucket has acknowledged is lost with its machine', { ski
         acknowledged.filter((id) => !present.has(id)),
         [],
       );
+      t.diagnostic(`${acknowledged.length} acknowledged writes so far`);
     });
   }
-  t.diagnostic(`${acknowledged.length} acknowledged writes`);
 });
