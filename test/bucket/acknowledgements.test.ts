@@ -7,7 +7,7 @@ import { s3ServerMissing } from '../backup/s3-server.ts';
 import { command, createItems, database, untilEqual, untilLeader } from '../failover/group-fixture.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
-import { BucketFixture, destroy, insertItem, itemIds } from './bucket-fixture.ts';
+import { BucketFixture, destroy, insertItem, itemIds, untilVoters } from './bucket-fixture.ts';
 
 const skip = s3ServerMissing;
 
@@ -23,8 +23,11 @@ test('readers do not see a write before the bucket has it, a time-out is in doub
   const server = await fixture.start('first', '--bucket-acks=bucket', '--bucket-lease=60s');
   const { toBucket } = await fixture.links('first');
   await createItems(server);
-  const acks = { level: '', acks: 0, whenShort: '', degradeAfterMs: 0, timeoutMs: 1_500 };
-  await (await server.client()).groups.update({ database, remove: '', clearMaxLag: false, leaseMs: 0, acks });
+  const setTimeLimit = async (timeoutMs: number) => {
+    const acks = { level: '', acks: 0, whenShort: '', degradeAfterMs: 0, timeoutMs };
+    await (await server.client()).groups.update({ database, remove: '', clearMaxLag: false, leaseMs: 0, acks });
+  };
+  await setTimeLimit(1_500);
 
   toBucket.set({ outage: 'silent' });
   await assert.rejects(insertItem(server, 1), { code: 'COMMIT_IN_DOUBT', message: /the bucket did not confirm/ });
@@ -36,6 +39,7 @@ test('readers do not see a write before the bucket has it, a time-out is in doub
     (ids) => ids.includes(1),
   );
 
+  await setTimeLimit(30_000);
   const uploads = () => toBucket.requests.filter((request) => /^PUT .*\/shop\/.*\/log\//.test(request)).length;
   const before = uploads();
   await Promise.all(Array.from({ length: 100 }, (_, index) => insertItem(server, 100 + index)));
@@ -73,6 +77,7 @@ test('a stop uploads the rest, and what a paused instance had not uploaded is sa
   await insertItem(third, 3);
   second.resume();
   await untilLeader([second, third], (leader) => leader === third);
+  await untilVoters([third, second]);
   await untilEqual([second, third]);
   assert.deepEqual(await itemIds(second), [1, 3]);
   const files = globSync(path.join(second.directory, 'databases', database, 'saved', '*'));

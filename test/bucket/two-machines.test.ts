@@ -5,6 +5,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import { quorate } from '../command-line.ts';
+import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import {
   command,
   createItems,
@@ -133,17 +134,19 @@ test('the operator can let a machine that is alone write without the bucket, and
   await assert.rejects(insertItem(returned, 2), { code: 'UNAVAILABLE' });
   const restarted = await fixture.start('one', patient);
   await insertItem(restarted, 3);
+  await untilVoters([restarted, returned]);
   await untilEqual([restarted, returned]);
   assert.deepEqual(await itemIds(returned), [1, 3]);
 });
 
-test('a cluster moves from a bucket to another coordinator and back', { skip }, async (t) => {
+test('a cluster moves from a bucket to etcd and back', { skip: skip || etcdMissing }, async (t) => {
+  const etcd = await EtcdCluster.start({ size: 1 });
+  t.after(() => etcd.stop());
   const secret = `--cluster-secret=${'s'.repeat(32)}`;
   const { fixture, one, two } = await startPair(t, secret);
-  const folder = path.join(fixture.root, 'coordinator');
   const configs = {
     bucket: { coordinator: 'bucket', 'backup-to': fixture.url, 'bucket-lease': `${leaseMs}ms` },
-    local: { coordinator: 'local', 'coordinator-dir': folder },
+    etcd: { coordinator: 'etcd', 'etcd-endpoints': etcd.endpoints },
   };
   const move = async (from: keyof typeof configs, to: keyof typeof configs) => {
     const [source = '', target = ''] = [from, to].map((name) => {
@@ -156,12 +159,12 @@ test('a cluster moves from a bucket to another coordinator and back', { skip }, 
   const restart = (...args: string[]) =>
     Promise.all([fixture.start('one', patient, secret, ...args), fixture.start('two', patient, secret, ...args)]);
   await insertItem(one, 1);
-  await move('bucket', 'local');
+  await move('bucket', 'etcd');
   await Promise.all([one.stop(), two.stop()]);
   await assert.rejects(fixture.start('one', secret), /have moved to another coordinator/);
-  const moved = await restart('--coordinator=local', `--coordinator-dir=${folder}`);
+  const moved = await restart('--coordinator=etcd', `--etcd-endpoints=${etcd.endpoints}`);
   await insertItem(await untilLeader(moved), 2);
-  await move('local', 'bucket');
+  await move('etcd', 'bucket');
   await Promise.all(moved.map((server) => server.stop()));
   const back = await restart();
   await insertItem(back[0], 3);

@@ -11,8 +11,8 @@
  * 2. Log: the new position is written into the open SQLite transaction, and all records are appended with one write and one fsync. If
  *    clients need acknowledgements, the records are sent before that fsync, so that the replicas sync at the same time.
  * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk,
- *    or the bucket has them, so that an acknowledged write survives a failover (I1). The lease is checked before logging, before the commit and before each answer,
- *    which fences a former primary.
+ *    or the bucket has them, so that an acknowledged write survives a failover (I1). The lease is checked before logging, before the
+ *    commit and before each answer, which fences a former primary.
  * 4. Commit in SQLite, publish the position, and answer the clients. Those at the level `applied` wait longer, but block nobody.
  *
  * After a crash, SQLite can therefore be behind the log but never ahead, and opening replays the missing records, so no acknowledged write
