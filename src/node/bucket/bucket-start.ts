@@ -12,7 +12,7 @@ import {
   mayLeadFromBucket,
   openBucketCoordinator,
 } from '../../cluster/interface.ts';
-import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { holdsInTime, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import type { Security } from '../auth/security.ts';
@@ -39,6 +39,18 @@ const waitReportMs = { first: 2_000, further: 10_000 } as const;
 
 /** Milliseconds after which an application gives up waiting, because it has no log in which to say why. */
 export const applicationWaitMs = 60_000;
+
+/** How long a node tries to publish its key while the primary changes, and the pause between two attempts, in milliseconds. */
+const keyRetries = { limitMs: 60_000, pauseMs: 200 } as const;
+
+const failoverCodes: ReadonlySet<ErrorCode> = new Set([
+  'COMMIT_IN_DOUBT',
+  'LEASE_LOST',
+  'QUORUM_UNAVAILABLE',
+  'READ_ONLY_REPLICA',
+  'UNAVAILABLE',
+  'WRONG_ROLE',
+]);
 
 /** Number of groups that a recovery rewrites at the same time. */
 const maxConcurrentRecoveries = 100;
@@ -240,7 +252,7 @@ function ignoreLostRace(error: unknown): void {
 }
 
 async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: AbortSignal | undefined): Promise<void> {
-  const { runtime, security, httpUrl } = node;
+  const { runtime, httpUrl } = node;
   const isApplication = httpUrl === undefined;
   const cancel = () => gate[Symbol.dispose]();
   signal?.addEventListener('abort', cancel, { once: true });
@@ -262,8 +274,22 @@ async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: Ab
   if (signal?.aborted) {
     throw new QuorateError('CANCELLED', 'the node was stopped while it waited for its databases');
   }
-  // Tokens that this node issues must stay valid after it is gone.
-  await security.publishKeys();
+  await publishKeys(node, signal);
+}
+
+/** Tokens that this node issues must stay valid after it is gone. On a busy machine, its first lease can end during this write. */
+async function publishKeys({ security, runtime }: StartingNode, signal: AbortSignal | undefined): Promise<void> {
+  const endMs = runtime.clock.monotonicMs() + keyRetries.limitMs;
+  for (;;) {
+    try {
+      return await security.publishKeys();
+    } catch (error) {
+      if (!failoverCodes.has(asQuorateError(error).code) || runtime.clock.monotonicMs() >= endMs) {
+        throw error;
+      }
+    }
+    await runtime.timers.sleep(keyRetries.pauseMs, signal);
+  }
 }
 
 /** Makes this node the only voter of each group that cannot be led from the bucket and whose voters have all lost their leases. */
