@@ -145,6 +145,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Membership/ConfirmLease': forRoot(noGroup),
   '/quorate.v1.Membership/Promise': forRoot(noGroup),
   '/quorate.v1.Membership/Confirm': forRoot(noGroup),
+  '/quorate.v1.Membership/PrepareTakeOver': forRoot(noGroup),
   '/quorate.v1.Membership/TakeOver': forRoot(noGroup),
   '/quorate.v1.Membership/Change': forRoot(noGroup),
   // The request is for another node.

@@ -237,6 +237,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Membership/ConfirmLease': [{ nodeId: '0123456789abcdef', leaseMs: 1_500n, epoch: 7n, isHeld: true }],
   'Membership/Promise': [{ database, term: 7n, candidate: '0123456789abcdef' }],
   'Membership/Confirm': [{ database, term: 7n, forMs: 1_000n }],
+  'Membership/PrepareTakeOver': [{}],
   'Membership/TakeOver': [{ database }],
   'Membership/Change': [{ database, member, remove: 'two', acks: groupAcks, clearMaxLag: true, leaseMs: 1_000n }],
   'Membership/ForgetDatabase': [{ database: 'made' }],
