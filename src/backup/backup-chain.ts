@@ -9,12 +9,12 @@ import {
 } from './backup-content.ts';
 import { type BackupFolder, newestContent } from './backup-folder.ts';
 import type { LogSection } from './committed-log.ts';
-import type { NewestContent } from './objects.ts';
 import {
   isBaseline,
   logKey,
   type Manifest,
   mergedKey,
+  type NewestContent,
   type RecordedRun,
   type StoredLog,
   type StoredSnapshot,

@@ -23,8 +23,15 @@ import {
 } from './backup-content.ts';
 import { BackupFolder, extendedContent, MissingObject, newestContent, readAhead } from './backup-folder.ts';
 import { explainBreak, notRestorable } from './broken-chain.ts';
-import type { DamagedObject, NewestContent } from './objects.ts';
-import { type LogRun, partKeys, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
+import {
+  type DamagedObject,
+  type LogRun,
+  type NewestContent,
+  partKeys,
+  type StoredLog,
+  type StoredSnapshot,
+  snapshotPartBytes,
+} from './objects.ts';
 import { lastRecordUntil } from './time-search.ts';
 import type {
   BackupTransaction,

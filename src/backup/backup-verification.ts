@@ -4,8 +4,14 @@ import { verifyBatch } from '../log/interface.ts';
 import { isCurrent, isSamePosition } from './backup-content.ts';
 import { readAhead } from './backup-folder.ts';
 import type { BackupReader } from './backup-reader.ts';
-import type { DamagedObject } from './objects.ts';
-import { partKeys, type RecordedRun, type StoredLog, type StoredSnapshot, snapshotPartBytes } from './objects.ts';
+import {
+  type DamagedObject,
+  partKeys,
+  type RecordedRun,
+  type StoredLog,
+  type StoredSnapshot,
+  snapshotPartBytes,
+} from './objects.ts';
 
 export interface VerifyProgress {
   /** Number of objects that were read, and of all that are known. */

@@ -8,6 +8,7 @@ export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from '.
 export { withRestoreCommand } from './broken-chain.ts';
 export { catchUpWithBackup } from './catch-up.ts';
 export type { LogRun, Manifest, NewestContent, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
+export { padded } from './objects.ts';
 export { openObjectStore } from './open-store.ts';
 export { RequestMeter, type RequestRates } from './request-meter.ts';
 export { RequestTimeouts } from './request-timeouts.ts';

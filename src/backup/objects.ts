@@ -171,7 +171,7 @@ export function numberOf(key: string): number {
 }
 
 /** Numbers have a fixed length, so that stores list them in order. */
-function padded(number: number, length = 12): string {
+export function padded(number: number, length = 12): string {
   return String(number).padStart(length, '0');
 }
 

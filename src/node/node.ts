@@ -603,11 +603,11 @@ export class Node implements AsyncDisposable {
     return this.#statusOf(this.databases.get(name));
   }
 
-  #statusOf(managed: ManagedDatabase): DatabaseStatus {
+  #statusOf(managed: ManagedDatabase, requestRates = this.backups.targetStores.requestRates()): DatabaseStatus {
     const status = databaseStatus(managed, this.#address, this.options, this.runtime.clock.nowMs());
     const otherPrimary = this.#follower?.otherPrimaryOf(managed.name);
     const backups = status.backups.map((backup) => {
-      const requests = this.backups.targetStores.meterOf(backup.target)?.rates();
+      const requests = requestRates.get(backup.target);
       return requests === undefined ? backup : { ...backup, requests };
     });
     return { ...status, backups, changeStreams: this.changeStreams.count(managed.name), otherPrimary };
@@ -617,13 +617,17 @@ export class Node implements AsyncDisposable {
   status(database = ''): StatusResponse {
     const listed = database === '' ? this.databases.list() : [this.databases.get(database)];
     const unrestored = (database === '' && this.#groups?.bucket?.missingGroups()) || [];
+    const requestRates = this.backups.targetStores.requestRates();
     return {
       ...this.identity,
       version,
       versions,
       httpUrl: this.httpUrl ?? '',
       uptimeMs: Math.round(this.runtime.clock.monotonicMs() - this.startedAtMs),
-      databases: [...listed.map((managed) => this.#statusOf(managed)), ...unrestored.map(unrestoredStatus)],
+      databases: [
+        ...listed.map((managed) => this.#statusOf(managed, requestRates)),
+        ...unrestored.map(unrestoredStatus),
+      ],
       following: this.#follower?.status(),
       certificate: this.certificate && certificateStatus(this.certificate.status()),
     };

@@ -14,6 +14,7 @@
 import * as v from 'valibot';
 import {
   type ObjectStore,
+  padded,
   probeStore,
   RequestTimeouts,
   type Sealer,
@@ -190,13 +191,10 @@ export class CommitLog {
 const objectsPrefix = `${coordinatorFolder}/log/`;
 const checkpointsPrefix = `${coordinatorFolder}/state/`;
 
-/** Numbers have a fixed length, so that stores list them in order. */
-const seqLength = 12;
-
 function objectKey(seq: number): string {
-  return objectsPrefix + String(seq).padStart(seqLength, '0');
+  return objectsPrefix + padded(seq);
 }
 
 function checkpointKey(seq: number): string {
-  return checkpointsPrefix + String(seq).padStart(seqLength, '0');
+  return checkpointsPrefix + padded(seq);
 }

@@ -5,6 +5,7 @@ import {
   type ObjectStore,
   openObjectStore,
   RequestMeter,
+  type RequestRates,
   RetentionClock,
   readKeyFile,
   type Sealer,
@@ -156,6 +157,11 @@ class BackupTargets implements AsyncDisposable {
       this.#meters.set(target, new RequestMeter(this.#runtime.clock));
     }
     return this.#meters.get(target);
+  }
+
+  /** The recent requests to each bucket, by URL. */
+  requestRates(): ReadonlyMap<string, RequestRates> {
+    return new Map([...this.#meters].map(([target, meter]) => [target, meter.rates()]));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

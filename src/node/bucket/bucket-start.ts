@@ -3,6 +3,7 @@
  * groups that are missing, and waits for the users. Whatever fails, it never begins with empty databases beside existing ones.
  */
 import {
+  bucketUrlOf,
   type CoordinatorClient,
   coordinatorFolder,
   countsForAcks,
@@ -80,13 +81,13 @@ export async function openBucket(
   cluster: ClusterSettings,
   backups: NodeBackups,
 ): Promise<OpenedBucket> {
-  const { runtime, defaultTargets, targetStores } = backups;
+  const { runtime, targetStores } = backups;
   if (replication.enabled || !cluster.nodeLease) {
     const option = replication.enabled ? '--replication-enabled' : '--no-node-lease';
     throw new QuorateError('INVALID_ARGUMENT', `--coordinator bucket and ${option} cannot be used together`);
   }
-  const [target = ''] = defaultTargets;
   const settings = { ...cluster, backupTo: backup?.backupTo, backupKeyFile: backup?.backupKeyFile };
+  const target = bucketUrlOf(settings);
   const coordinator = await openBucketCoordinator(settings, runtime, targetStores.meterOf(target));
   try {
     const clusterSecret = cluster.clusterSecret ?? (await sharedSecret(coordinator, runtime));

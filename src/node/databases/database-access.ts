@@ -181,9 +181,7 @@ export class DatabaseAccess {
   #route<Result>(permission: SqlPermission, request: RoutedRequest<Result>): Promise<Result> {
     this.#authorize(permission);
     if (this.#isUnrestored) {
-      const { groups, options } = this.#endpoint.node;
-      const restored = groups?.bucket?.gate.wait(this.name, { limitMs: options.limits.groupWriteWaitMs });
-      return Promise.resolve(restored).then(() => request.local(request.lockTimeoutMs));
+      return this.#endpoint.node.awaitContent(this.name).then(() => request.local(request.lockTimeoutMs));
     }
     return this.#isPlaced
       ? this.#endpoint.node.sqlProxy.run(this.name, this.identity, request)

@@ -139,9 +139,9 @@ function publicationOf({ source, tables }: PublicationRequest): Publication {
 
 /** Adds and removes the sources of databases that collect several. */
 export class CollectionAdministration {
-  readonly #node: Pick<Node, 'databases' | 'groups'>;
+  readonly #node: Pick<Node, 'databases'>;
 
-  constructor(node: Pick<Node, 'databases' | 'groups'>) {
+  constructor(node: Pick<Node, 'databases'>) {
     this.#node = node;
   }
 

@@ -1,5 +1,6 @@
 import { standalonePrimary } from '../../../src/node/node-options.ts';
 import { Chance } from '../chance.ts';
+import { describeFailedSeed } from '../failure-report.ts';
 import { buildCluster } from '../groups/group-cluster.ts';
 import type { DatabasePlan } from '../groups/group-plan.ts';
 import { type GroupWorld, until } from '../groups/group-world.ts';
@@ -159,15 +160,8 @@ export class BucketSimulation {
   }
 }
 
-/** What a person needs to see why a seed failed, with the command that runs it again. */
-export function describeBucketFailure({ seed, defects, traceTail }: BucketResult): string {
-  return [
-    `seed ${seed} of the bucket failed:`,
-    ...defects.map((defect) => `  ${defect}`),
-    'the end of its trace:',
-    ...traceTail.map((line) => `  ${line}`),
-    `run it again, with all of its trace: npm run simulate -- --bucket --seed ${seed} --trace`,
-  ].join('\n');
+export function describeBucketFailure(result: BucketResult): string {
+  return describeFailedSeed(`seed ${result.seed} of the bucket`, `--bucket --seed ${result.seed}`, result);
 }
 
 export function summarizeBucket({ seed, counts, defects, traceDigest }: BucketResult): string {

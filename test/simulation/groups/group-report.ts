@@ -1,14 +1,8 @@
+import { describeFailedSeed } from '../failure-report.ts';
 import type { GroupResult } from './group-simulation.ts';
 
-/** What a person needs to see why a seed failed, with the command that runs it again. */
-export function describeGroupFailure({ seed, defects, traceTail, counts }: GroupResult): string {
-  return [
-    `seed ${seed} of groups failed after ${counts.events} events:`,
-    ...defects.map((defect) => `  ${defect}`),
-    'the end of its trace:',
-    ...traceTail.map((line) => `  ${line}`),
-    `run it again, with all of its trace: npm run simulate -- --groups --seed ${seed} --trace`,
-  ].join('\n');
+export function describeGroupFailure(result: GroupResult): string {
+  return describeFailedSeed(`seed ${result.seed} of groups`, `--groups --seed ${result.seed}`, result);
 }
 
 export function summarizeGroup({ seed, counts, defects, traceDigest }: GroupResult): string {

@@ -238,6 +238,7 @@ export class MemberProcess implements HostedProcess {
       databases,
       groups,
       requireGroups: () => groups,
+      awaitContent: async (database) => await groups.bucket?.gate.wait(database, { limitMs: groupWriteWaitMs }),
       requirePlacement,
       sqlProxy: this.#sqlProxy,
       isReady: true,

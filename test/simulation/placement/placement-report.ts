@@ -1,14 +1,8 @@
+import { describeFailedSeed } from '../failure-report.ts';
 import type { PlacementResult } from './placement-simulation.ts';
 
-/** What a person needs to see why a seed failed, with the command that runs it again. */
-export function describePlacementFailure({ seed, defects, traceTail, counts }: PlacementResult): string {
-  return [
-    `seed ${seed} of placement failed after ${counts.events} events:`,
-    ...defects.map((defect) => `  ${defect}`),
-    'the end of its trace:',
-    ...traceTail.map((line) => `  ${line}`),
-    `run it again, with all of its trace: npm run simulate -- --placement --seed ${seed} --trace`,
-  ].join('\n');
+export function describePlacementFailure(result: PlacementResult): string {
+  return describeFailedSeed(`seed ${result.seed} of placement`, `--placement --seed ${result.seed}`, result);
 }
 
 /** One line about a seed. */
