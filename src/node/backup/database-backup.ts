@@ -106,9 +106,11 @@ export class DatabaseBackup {
     const { targets } = this;
     const uploads = this.#updateUploadDuty(database);
     const acknowledges = (target: string) => uploads && target === node.bucketTarget && acks?.hasBucket === true;
+    // A node with a bucket steps down before it closes its databases, and its disk may then be gone. So its other backups end here.
+    const isHandingOver = node.bucketTarget !== undefined && node.downloadSignal.aborted;
     for (const [target, backup] of this.#backupsByTarget) {
       if (!targets.includes(target) || backup.isUploading !== uploads || backup.acknowledges !== acknowledges(target)) {
-        this.#stopBackup(target);
+        this.#stopBackup(target, { flushes: isHandingOver && !backup.acknowledges });
       }
     }
     for (const target of targets.filter((candidate) => !this.#backupsByTarget.has(candidate))) {
