@@ -79,6 +79,9 @@ test('writes that wait for a lost member are released only when the bucket has t
   await untilVoters([one], 'systemdb');
   await until('the upload is held', () => toBucket.heldRequests.some((request) => request.includes('/shop/')));
   assert.equal(isAnswered, false);
+  const { members } = await untilGroup(one, () => true);
+  const voters = members.filter(({ learner }) => !learner);
+  assert.equal(voters.length, 2, 'with one voter, a new machine could lead from a bucket that lacks the first write');
   released.resolve();
   await waiting;
   await insertItem(one, 3);
