@@ -28,6 +28,9 @@ export interface PgbenchLoad {
 /** Threads of pgbench itself; with one, pgbench becomes the limit before PostgreSQL does. */
 const threads = 2;
 
+/** The longest run, in seconds, with which a run without any transaction is repeated. */
+const maxRepeatSeconds = 16;
+
 /** Single-row inserts through pgbench with prepared statements. Returns transactions per second. */
 export async function pgbenchRate(cluster: PostgresCluster, load: PgbenchLoad, seconds: number): Promise<number> {
   const { directory, clients, keys } = load;
@@ -40,6 +43,10 @@ export async function pgbenchRate(cluster: PostgresCluster, load: PgbenchLoad, s
     ...['--define=i=0', `--define=clients=${clients}`, `--time=${Math.ceil(seconds)}`, `--file=${file}`],
   ]);
   await cluster.waitForStandby();
+  // The time of pgbench includes connecting, which can use up a short run. Its rate does not.
+  if (/^number of transactions actually processed: 0$/m.test(output) && 2 * Math.ceil(seconds) <= maxRepeatSeconds) {
+    return await pgbenchRate(cluster, load, 2 * Math.ceil(seconds));
+  }
   const rate = /^tps = ([\d.]+)/m.exec(output)?.[1];
   if (rate === undefined) {
     throw new Error(`pgbench printed no rate:\n${output}`);
