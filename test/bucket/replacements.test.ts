@@ -85,11 +85,19 @@ test('a new machine continues before a gap whose snapshot has not arrived', { sk
   for (let id = 100; ((await first.database(database)).storage?.firstTxId ?? 0) <= commitTxId + 1; id += 1) {
     await first.execute(database, `INSERT INTO items VALUES (${id}, hex(randomblob(50000)))`);
   }
+  const writeMore = () => first.execute(database, "INSERT INTO items (name) VALUES ('late')");
+  // An upload that has read the deleted records is repeated until it fails, and would close the gap if it got through.
+  const deletedAtMs = Date.now();
+  await until('an upload has failed since the records were deleted', async () => {
+    await writeMore();
+    const { backups } = await first.database(database);
+    return Number(backups[0]?.lastError?.atMs) > deletedAtMs;
+  });
   const uploads = () => globSync(`${fixture.objectsFolder}/shop/*/log/*`).length;
   const before = uploads();
   refused = /^PUT .*\/shop\/.*snap/;
   await until('an upload follows the gap', async () => {
-    await first.execute(database, "INSERT INTO items (name) VALUES ('late')");
+    await writeMore();
     return uploads() > before;
   });
   await destroy(first);
