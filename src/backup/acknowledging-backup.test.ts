@@ -70,6 +70,21 @@ test('a primary never replaces records of the backup that it lacks, although its
   assert.equal(next.uploader?.hasOtherHistory, true);
 });
 
+test('a primary that steps down before it has read a record for an upload says so, and confirms nothing more', async () => {
+  const world = new BackupWorld();
+  const node = new BackupNode(world);
+  const confirmed = startAcknowledging(node);
+  node.write();
+  await world.advance(1_000);
+  const { txId } = node.log.end;
+  node.log.append(1, world.nowMs);
+  node.log.commit(txId);
+  node.log.role = 'replica';
+  await world.advance(1_000);
+  assert.equal(confirmed(), txId);
+  assert.match(node.uploader?.status().lastError?.message ?? '', /no longer the primary/);
+});
+
 test('reading only what was added gives the same content as reading all', async () => {
   const world = new BackupWorld();
   const random = new RandomSource(1);

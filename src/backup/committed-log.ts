@@ -1,3 +1,4 @@
+import { QuorateError } from '../errors/interface.ts';
 import {
   decodeRecord,
   decodeRecords,
@@ -35,7 +36,15 @@ export function wholeLogOf(source: BackupSource): BackupSource {
     },
     exportableTxId: () => (source.role === 'primary' ? source.exportableTxId() : source.positions().durable),
     positionOf: (txId) => source.positionOf(txId),
-    read: (fromTxId, maxBytes) => source.read(fromTxId, maxBytes),
+    read: async (fromTxId, maxBytes) => {
+      if (fromTxId > source.exportableTxId()) {
+        throw new QuorateError(
+          'CANCELLED',
+          `transaction ${fromTxId} is not committed, and this node is no longer the primary`,
+        );
+      }
+      return await source.read(fromTxId, maxBytes);
+    },
     subscribe: (listener, options) => source.subscribe(listener, options),
     truncationCount: () => source.truncationCount(),
     firstTxId: () => source.firstTxId(),

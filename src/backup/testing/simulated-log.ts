@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { deserialize, serialize } from 'node:v8';
 import type { DatabasePositions, Role, SnapshotLease, SnapshotSource } from '../../database/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { genesisHash, type LogPosition } from '../../log/interface.ts';
 import { encodeRecord } from '../../log/testing/sample-log.ts';
 import type { BackupSource, Sealer } from '../types.ts';
@@ -121,6 +121,7 @@ export class SimulatedLog implements BackupSource, SnapshotSource {
     if (fromTxId < this.#firstTxId) {
       throw new QuorateError('SNAPSHOT_REQUIRED', `transaction ${fromTxId} is no longer in the log`);
     }
+    assertInvariant(fromTxId <= this.exportableTxId(), 'the range has at least one record');
     const batch: Uint8Array[] = [];
     let sizeBytes = 0;
     for (const { bytes } of this.#records.slice(fromTxId - 1, this.exportableTxId())) {
