@@ -7,6 +7,9 @@ import type { LogPosition } from '../log/interface.ts';
 import type { BackupReader } from './backup-reader.ts';
 import type { RestorableRange, RestorePoint } from './types.ts';
 
+/** Number of transactions that a restored database is assumed to write at most before its backup has the first snapshot. */
+const maxTransactionsBeforeSnapshot = 100;
+
 /** A backup, with the span from its oldest to its newest state. */
 export interface BackupSpan extends RestorableRange {
   /** 32 hexadecimal digits. */
@@ -96,7 +99,8 @@ async function lineageOf(history: History, all: readonly History[]): Promise<Rea
 
 /**
  * Terms and numbers can fit several backups, but a database has one parent. The newest one that has enough transactions is assumed, so
- * that an older one counts as unrelated, and causes a warning, unless that parent continues it.
+ * that an older one counts as unrelated, and causes a warning, unless that parent continues it. If that would mean that the restore has
+ * dropped transactions, a newer backup is preferred whose missing transactions may have been written before the first snapshot.
  */
 async function parentOf(later: History, others: readonly History[]): Promise<History | undefined> {
   const earlier = others.filter(({ span }) => span.fromMs <= later.span.fromMs);
@@ -106,7 +110,15 @@ async function parentOf(later: History, others: readonly History[]): Promise<His
       possible.push(history);
     }
   }
-  return possible.find(({ span }) => later.first.txId <= span.lastTxId + 1) ?? possible[0];
+  const newestWithin = (transactions: number) =>
+    possible.find(({ span }) => later.first.txId <= span.lastTxId + transactions);
+  const longEnough = newestWithin(1);
+  if (longEnough === undefined) {
+    return possible[0];
+  }
+  const dropsTransactions = later.first.txId <= longEnough.span.lastTxId;
+  const sharesHash = later.first.term <= longEnough.reader.latestTerm;
+  return dropsTransactions && !sharesHash ? newestWithin(maxTransactionsBeforeSnapshot) : longEnough;
 }
 
 /**

@@ -79,6 +79,26 @@ test('a new database that went back in its own history is still not taken for th
   assert.match((await restore(machine('third'))).stderr, /(does not continue|unrelated databases).*--database-id/s);
 });
 
+test('writes before the first snapshot of such a database do not make it a descendant of the old one', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
+  const from = pathToFileURL(path.join(folder, 'late-backups')).href;
+  const restore = (file: string, ...flags: string[]) =>
+    quorate(['restore', 'app', '--from', from, '--data-dir', `${file}-quorate`, ...flags]);
+  const old = new Database(machine('long', { 'backup-to': from }));
+  old.exec(`CREATE TABLE product (name TEXT); ${"INSERT INTO product VALUES ('Old');".repeat(20)}`);
+  old.close();
+  const file = machine('short', { 'backup-to': from });
+  addProduct(file, 'Mistake');
+  const rollback = await restore(file, '--to-tx', '2', '--as', 'app', '--yes');
+  assert.equal(rollback.exitCode, 0, rollback.stderr);
+  writeFileSync(`${file}-quorate.json`, '{}');
+  addProduct(file, 'Before');
+  addProduct(file, 'The backup');
+  writeFileSync(`${file}-quorate.json`, JSON.stringify({ 'backup-to': from }));
+  addProduct(file, 'After');
+  assert.match((await restore(machine('next'))).stderr, /does not continue.*--database-id.*up to transaction 21/s);
+});
+
 /** Runs each line of its input as a statement, and prints the products. */
 const secondProcess = `
   import { createInterface } from 'node:readline';
