@@ -13,7 +13,7 @@ import { standalonePrimary } from '../node-options.ts';
 import { hexDatabaseId } from './group-changes.ts';
 import type { GrpcGroupPeers } from './group-peers.ts';
 
-/** How long creating a database waits for the other members of its group, and how often it checks, in milliseconds. */
+/** How long creating a database waits for a promotion or for the other members of its group, and how often it checks, in milliseconds. */
 const majorityPolling = { limitMs: 10_000, tickMs: 4 };
 
 /**
@@ -33,6 +33,32 @@ export async function clusterGroupConfig(
     });
   }
   return config();
+}
+
+/**
+ * Returns this node as a member of the group of `systemdb`, once it may lead a new database. A node that has just joined is a learner until
+ * it has caught up, so this waits for its promotion.
+ * @param member returns the current entry of this node in that group
+ * @throws QuorateError WRONG_ROLE
+ */
+export async function awaitVotingMember(runtime: Runtime, member: () => GroupMember | undefined): Promise<GroupMember> {
+  const isCatchingUp = () => {
+    const current = member();
+    return current?.learner === true && countsForAcks({ ...current, learner: false });
+  };
+  await holdsInTime(runtime, majorityPolling, () => !isCatchingUp());
+  if (isCatchingUp()) {
+    throw new QuorateError('WRONG_ROLE', 'this node is still catching up, so it cannot create databases yet', {
+      hint: `Try again later, or create it on another member of the group ${systemDatabaseName}. See the progress: quorate status`,
+    });
+  }
+  const own = member();
+  if (own === undefined || !countsForAcks(own)) {
+    throw new QuorateError('WRONG_ROLE', 'this node never becomes primary, so it cannot create databases', {
+      hint: `Create it on another member of the group ${systemDatabaseName}.`,
+    });
+  }
+  return own;
 }
 
 /**

@@ -10,7 +10,6 @@ import {
   type CloseRule,
   type CoordinatorClient,
   type CoordinatorUsage,
-  countsForAcks,
   type GroupConfig,
   type GroupMember,
   GroupStore,
@@ -41,7 +40,13 @@ import { createGroup, requireNoGroup } from './group-creation.ts';
 import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
-import { awaitMajority, checkSharedUsers, clusterGroupConfig, withoutGroup } from './group-joining.ts';
+import {
+  awaitMajority,
+  awaitVotingMember,
+  checkSharedUsers,
+  clusterGroupConfig,
+  withoutGroup,
+} from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { detectDuplicateNodeId, type GrpcGroupPeers } from './group-peers.ts';
 import { GroupReconciler } from './group-reconciler.ts';
@@ -599,20 +604,21 @@ export class Groups implements AsyncDisposable {
       return;
     }
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
-    const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    const ownIn = (config?: GroupConfig) => config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const database = await databases.wake(name);
-    if (systemGroup?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayCreateGroup) {
+    if (
+      systemGroup?.newDatabases !== true ||
+      ownIn(systemGroup) === undefined ||
+      !databases.get(name).specification.mayCreateGroup
+    ) {
       return;
     }
-    if (!countsForAcks(own)) {
-      throw new QuorateError('WRONG_ROLE', 'this node never becomes primary, so it cannot create databases', {
-        hint: `Create it on another member of the group ${systemDatabaseName}.`,
-      });
-    }
+    const own = await awaitVotingMember(runtime, () => ownIn(this.find(systemDatabaseName)?.config));
+    const current = this.find(systemDatabaseName)?.config ?? systemGroup;
     // The map has new settings before the membership does, and a rule is ignored without them.
-    const { clusterPlacement } = this.placement?.cluster.systemGroup ?? systemGroup;
-    const placed = this.placement?.placeNewDatabase({ ...systemGroup, clusterPlacement }, { name, rule });
-    const template = { ...systemGroup, ...placed };
+    const { clusterPlacement } = this.placement?.cluster.systemGroup ?? current;
+    const placed = this.placement?.placeNewDatabase({ ...current, clusterPlacement }, { name, rule });
+    const template = { ...current, ...placed };
     await this.#createAndLead(inheritedConfig(template, own, database, name));
     await awaitMajority(runtime, template, () => {
       const { config } = this.find(name) ?? {};
