@@ -186,9 +186,13 @@ test('two members and their hub accept writes, work alone, and converge after ev
 
   const conflicts = await command(two, 'conflicts', 'list', 'shop');
   assert.deepEqual(
-    conflicts.map(({ member, table, key, lost }: Record<string, unknown>) => ({ member, table, key, lost })),
-    [{ member: 'one', table: 'items', key: { id: 1 }, lost: { name: 'mug' } }],
+    conflicts.map(({ table, key, lost }: Record<string, unknown>) => ({ table, key, lost })),
+    [{ table: 'items', key: { id: 1 }, lost: { name: 'mug' } }],
   );
+  const [{ member, writers }] = conflicts;
+  assert.deepEqual([writers.kept.name, writers.lost.name], ['two', 'one']);
+  // The members reconnect in either order, and the conflict arises when the hub merges the second of them.
+  assert.equal(member, writers.lost.tx > writers.kept.tx ? 'one' : 'two');
   await command(two, 'conflicts', 'apply', 'shop', String(conflicts[0].id));
   await fails(/was already applied/, two, 'conflicts', 'apply', 'shop', String(conflicts[0].id));
   await converged(hub, [one, two], ['mug', 'a', 'b', 'c', 'd', 'e']);
