@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupMember } from '../../cluster/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { awaitVotingMember } from './group-joining.ts';
+import { awaitPromotion, requireVotingMember } from './group-joining.ts';
 
 const place = { host: 'anna', port: 1, httpUrl: '', zone: '' };
 const marks = { priority: 0, nofailover: false, nosync: false, witness: false, learner: false };
@@ -10,13 +10,15 @@ const voter: GroupMember = { nodeId: 'a', name: 'anna', ...place, ...marks };
 const learner = { ...voter, learner: true };
 
 /** Asks for the member, whose entry depends on the milliseconds that have passed. */
-function awaitMember(memberAt: (elapsedMs: number) => GroupMember) {
+async function awaitMember(memberAt: (elapsedMs: number) => GroupMember) {
   let nowMs = 0;
   const sleep = async (delayMs: number) => {
     nowMs += delayMs;
   };
   const runtime = { clock: { monotonicMs: () => nowMs }, timers: { sleep } } as unknown as Runtime;
-  return awaitVotingMember(runtime, () => memberAt(nowMs));
+  await awaitPromotion(runtime, () => memberAt(nowMs));
+  requireVotingMember(memberAt(nowMs));
+  return memberAt(nowMs);
 }
 
 test('a node that has just joined creates a database as soon as it is promoted', async () => {

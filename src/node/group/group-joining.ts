@@ -2,7 +2,7 @@
  * Steps that are shared by creating, joining and leaving a failover group: preparing the local replica, checking permissions, and waiting
  * for enough members.
  */
-import { countsForAcks, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
+import { asVotingMember, countsForAcks, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
 import type { Database, DatabaseSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
@@ -35,30 +35,28 @@ export async function clusterGroupConfig(
   return config();
 }
 
-/**
- * Returns this node as a member of the group of `systemdb`, once it may lead a new database. A node that has just joined is a learner until
- * it has caught up, so this waits for its promotion.
- * @param member returns the current entry of this node in that group
- * @throws QuorateError WRONG_ROLE
- */
-export async function awaitVotingMember(runtime: Runtime, member: () => GroupMember | undefined): Promise<GroupMember> {
-  const isCatchingUp = () => {
-    const current = member();
-    return current?.learner === true && countsForAcks({ ...current, learner: false });
-  };
-  await holdsInTime(runtime, majorityPolling, () => !isCatchingUp());
-  if (isCatchingUp()) {
+/** Whether a member is a learner that will count for acknowledgements when it has caught up. */
+function isCatchingUp(member: GroupMember | undefined): boolean {
+  return member?.learner === true && countsForAcks(asVotingMember(member));
+}
+
+/** Waits until a learner is promoted, or until the time limit. @param member returns its current entry in the group */
+export async function awaitPromotion(runtime: Runtime, member: () => GroupMember | undefined): Promise<void> {
+  await holdsInTime(runtime, majorityPolling, () => !isCatchingUp(member()));
+}
+
+/** Checks that this node may lead a new database. @param own its entry in the group of `systemdb` @throws QuorateError WRONG_ROLE */
+export function requireVotingMember(own: GroupMember): void {
+  if (isCatchingUp(own)) {
     throw new QuorateError('WRONG_ROLE', 'this node is still catching up, so it cannot create databases yet', {
       hint: `Try again later, or create it on another member of the group ${systemDatabaseName}. See the progress: quorate status`,
     });
   }
-  const own = member();
-  if (own === undefined || !countsForAcks(own)) {
+  if (!countsForAcks(own)) {
     throw new QuorateError('WRONG_ROLE', 'this node never becomes primary, so it cannot create databases', {
       hint: `Create it on another member of the group ${systemDatabaseName}.`,
     });
   }
-  return own;
 }
 
 /**

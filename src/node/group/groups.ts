@@ -42,9 +42,10 @@ import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
 import {
   awaitMajority,
-  awaitVotingMember,
+  awaitPromotion,
   checkSharedUsers,
   clusterGroupConfig,
+  requireVotingMember,
   withoutGroup,
 } from './group-joining.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
@@ -592,6 +593,19 @@ export class Groups implements AsyncDisposable {
   }
 
   /**
+   * Gives a node that has just joined time to get its vote, without which it cannot lead a new database. Call this before the database
+   * exists: it is deleted if it gets no group, with whatever was written to it meanwhile.
+   * @throws QuorateError UNAVAILABLE
+   */
+  async awaitOwnPromotion(): Promise<void> {
+    const { identity, runtime } = this.#options;
+    const config = () => this.find(systemDatabaseName)?.config;
+    if (this.bucket === undefined && (await clusterGroupConfig(this.#options, config))?.newDatabases) {
+      await awaitPromotion(runtime, () => config()?.members.find(({ nodeId }) => nodeId === identity.nodeId));
+    }
+  }
+
+  /**
    * Creates the group of a new database if the group of `systemdb` includes new databases. Resolves when a majority of its members counts
    * for acknowledgements, or after a time limit.
    * @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE …
@@ -604,21 +618,16 @@ export class Groups implements AsyncDisposable {
       return;
     }
     const systemGroup = await clusterGroupConfig(this.#options, () => this.find(systemDatabaseName)?.config);
-    const ownIn = (config?: GroupConfig) => config?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
     const database = await databases.wake(name);
-    if (
-      systemGroup?.newDatabases !== true ||
-      ownIn(systemGroup) === undefined ||
-      !databases.get(name).specification.mayCreateGroup
-    ) {
+    if (systemGroup?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayCreateGroup) {
       return;
     }
-    const own = await awaitVotingMember(runtime, () => ownIn(this.find(systemDatabaseName)?.config));
-    const current = this.find(systemDatabaseName)?.config ?? systemGroup;
+    requireVotingMember(own);
     // The map has new settings before the membership does, and a rule is ignored without them.
-    const { clusterPlacement } = this.placement?.cluster.systemGroup ?? current;
-    const placed = this.placement?.placeNewDatabase({ ...current, clusterPlacement }, { name, rule });
-    const template = { ...current, ...placed };
+    const { clusterPlacement } = this.placement?.cluster.systemGroup ?? systemGroup;
+    const placed = this.placement?.placeNewDatabase({ ...systemGroup, clusterPlacement }, { name, rule });
+    const template = { ...systemGroup, ...placed };
     await this.#createAndLead(inheritedConfig(template, own, database, name));
     await awaitMajority(runtime, template, () => {
       const { config } = this.find(name) ?? {};

@@ -23,6 +23,7 @@ export async function createInGroup(
 ): Promise<void> {
   const { node } = context;
   requireJoined(node);
+  await node.groups?.awaitOwnPromotion();
   await checkNewDatabase(node, name, rule);
   const createAll = async () => {
     await create();
