@@ -595,12 +595,11 @@ export class Groups implements AsyncDisposable {
   /**
    * Gives a node that has just joined time to get its vote, without which it cannot lead a new database. Call this before the database
    * exists: it is deleted if it gets no group, with whatever was written to it meanwhile.
-   * @throws QuorateError UNAVAILABLE
    */
   async awaitOwnPromotion(): Promise<void> {
     const { identity, runtime } = this.#options;
     const config = () => this.find(systemDatabaseName)?.config;
-    if (this.bucket === undefined && (await clusterGroupConfig(this.#options, config))?.newDatabases) {
+    if (this.bucket === undefined && config()?.newDatabases) {
       await awaitPromotion(runtime, () => config()?.members.find(({ nodeId }) => nodeId === identity.nodeId));
     }
   }
