@@ -51,6 +51,35 @@ test('an object exists although the server closes the connection instead of sayi
   assert.equal(await store.create('a', Buffer.from('other')), false);
 });
 
+for (const [status, code] of [
+  [409, 'ConditionalRequestConflict'],
+  [408, 'Timeout'],
+  [400, 'BadDigest'],
+  [503, 'SlowDown'],
+] as const) {
+  test(`a write is retried after ${status} ${code}, a limited number of times`, async (t) => {
+    let refusals = 2;
+    let isStored = false;
+    const store = await storeWith(t, (request, response) => {
+      request.resume().once('end', () => {
+        if (request.method === 'GET') {
+          response.writeHead(404).end('<Error><Code>NoSuchKey</Code></Error>');
+        } else if (refusals > 0) {
+          refusals -= 1;
+          response.writeHead(status).end(`<Error><Code>${code}</Code></Error>`);
+        } else {
+          response.writeHead(isStored ? 412 : 200).end();
+          isStored = true;
+        }
+      });
+    });
+    assert.equal(await store.create('a', new Uint8Array(1)), true);
+    refusals = 10;
+    await assert.rejects(store.create('b', new Uint8Array(1)), { code: 'BACKUP_UNAVAILABLE' });
+    assert.equal(refusals, 7);
+  });
+}
+
 test('an object is read again after an answer that ended too early', async (t) => {
   let requests = 0;
   const store = await storeWith(t, (_request, response) => {

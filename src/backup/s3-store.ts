@@ -93,6 +93,10 @@ export class S3Store implements ObjectStore {
         },
       { step: 'deserialize' },
     );
+    client.middlewareStack.add((next) => (request) => next(request).catch(rethrowAsRetryable), {
+      step: 'finalizeRequest',
+      priority: 'low',
+    });
     return new S3Store(name, client, target, isProbed);
   }
 
@@ -283,6 +287,18 @@ const temporaryNames: ReadonlySet<string> = new Set([
   'XAmzContentSHA256Mismatch',
 ]);
 
+function isTemporaryRefusal(error: unknown): boolean {
+  return temporaryStatuses.has(statusOf(error) ?? 0) || temporaryNames.has((error as SdkError).name);
+}
+
+/**
+ * Makes the client retry a temporary refusal, with its usual backoff. By itself it does not retry all of them, such as the 409 of a
+ * conditional write, so a single one would fail a command.
+ */
+function rethrowAsRetryable(error: Error): never {
+  throw isTemporaryRefusal(error) ? Object.assign(error, { $retryable: {} }) : error;
+}
+
 /** HTTP status of the answer; undefined if there was none. */
 function statusOf(error: unknown): number | undefined {
   return (error as SdkError).$metadata?.httpStatusCode;
@@ -309,9 +325,9 @@ function s3Error(store: string, error: unknown, signal: AbortSignal | undefined)
   if (status === undefined && name !== 'CredentialsProviderError') {
     return new QuorateError('BACKUP_UNAVAILABLE', `${store} cannot be reached: ${code ?? message}`);
   }
-  const isTemporary = status !== undefined && status !== 501 && (status >= 500 || temporaryStatuses.has(status));
+  const isServerError = status !== undefined && status >= 500 && status !== 501;
   return new QuorateError(
-    isTemporary || temporaryNames.has(name) ? 'BACKUP_UNAVAILABLE' : 'BACKUP_REFUSED',
+    isServerError || isTemporaryRefusal(error) ? 'BACKUP_UNAVAILABLE' : 'BACKUP_REFUSED',
     `${store} answers with ${name}`,
     { hint: hints[name] },
   );
