@@ -102,12 +102,17 @@ class NotingDatabase {
 }
 
 /** Anna, a member of a group whose primary is bert, and the time that both live in. */
-async function startAnna(database: NotingDatabase, leaseMs = 1_000, peers: Partial<GroupPeers> = {}) {
+async function startAnna(
+  database: NotingDatabase,
+  leaseMs = 1_000,
+  peers: Partial<GroupPeers> = {},
+  members = config.members,
+) {
   const time = new SimulatedTime();
   const coordinator = directCoordinator(new CoordinatorServer(time));
   const store = new GroupStore(coordinator, 'db');
   const failover = { automatic: true, leaseMs };
-  const acquiredRevision = (await store.create({ ...config, failover }, 'bert')) as number;
+  const acquiredRevision = (await store.create({ ...config, members, failover }, 'bert')) as number;
   const heartbeat = { nodeId: 'bert', term: acquiredRevision, tipTxId: 1, atMs: 0, count: 1, resigned: false };
   await store.sendHeartbeat(acquiredRevision, heartbeat);
   const node = { nodeId: 'anna', runtime: runtimeOn(time), peers: peers as GroupPeers };
@@ -281,4 +286,20 @@ test('a heartbeat counts from when it was seen, since it may be as young as the 
   watch.observe(state(2, 0));
   monotonicMs = 600;
   assert.equal(watch.silentMs, 100);
+});
+
+test('without a primary, a candidate stays open if a member of an earlier version could not wake it', async () => {
+  const closeRuleWith = async (cleo: GroupMember) => {
+    const database = new NotingDatabase(0);
+    database.role = 'replica';
+    const requestView = () => Promise.reject(new QuorateError('UNAVAILABLE', 'it is busy'));
+    const members = [member('anna'), member('bert'), cleo];
+    const { time, membership } = await startAnna(database, 1_000, { requestView }, members);
+    // Bert sends no further heartbeat. Like earlier versions, cleo has no entry among the nodes in the coordinator.
+    await time.run(time.nowMs + 5_000, () => {});
+    assert.equal(membership.leader, undefined);
+    return membership.closeRule;
+  };
+  assert.equal(await closeRuleWith(member('cleo')), 'leaderless');
+  assert.equal(await closeRuleWith({ ...member('cleo'), nofailover: true }), 'not now');
 });

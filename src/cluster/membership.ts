@@ -23,7 +23,7 @@ import { PrimaryLease } from './leases/primary-lease.ts';
 import { MemberJobs } from './member-jobs.ts';
 import type { CoordinatedMembership, NodeCoordination, Tick } from './node-coordination.ts';
 import { PrimaryTerm } from './primary-term.ts';
-import { type Decision, type ElectionKind, primaryAckSettings } from './promotion-rules.ts';
+import { type Decision, type ElectionKind, mayBeElected, primaryAckSettings } from './promotion-rules.ts';
 import type {
   GroupConfig,
   GroupMember,
@@ -290,7 +290,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       return 'not now';
     }
     if (config === undefined || this.leader === undefined) {
-      return 'leaderless';
+      return this.#mustStayForElection ? 'not now' : 'leaderless';
     }
     if (this.#term === undefined) {
       // A learner is promoted only while it is connected. A primary with a heartbeat decides when all members close.
@@ -303,6 +303,19 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // `needsIdlePosition`: writes need no replica, so only a resignation that names the last transaction lets another member take over
     // safely.
     return keepsTerm && !needsIdlePosition(config) ? 'alone' : 'with the group';
+  }
+
+  /**
+   * Whether no other member would ask this one for an election once its database is closed. A member that cannot become primary wakes
+   * those that can, but not if it has a version from before node leases. Its writes would then wait for a primary forever. A member
+   * with `--node-lease=false` looks the same here.
+   */
+  get #mustStayForElection(): boolean {
+    const { map } = this.#options.coordination;
+    const { state, ownMember } = this.#group;
+    const wakesNobody = (member: GroupMember) => !mayBeElected(member) && map.node(member.nodeId)?.nodeLease !== true;
+    const isCandidate = ownMember !== undefined && mayBeElected(ownMember);
+    return isCandidate && state?.leader?.idleAt === undefined && state?.config?.members.some(wakesNobody) === true;
   }
 
   /** Returns this member's view for candidates: its position, and the primary that it hears. */
