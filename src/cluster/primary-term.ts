@@ -54,6 +54,8 @@ const idlePolling = { limitMs: 1_000, tickMs: 5 };
 const changePolling = { limitMs: 5_000, tickMs: 2 };
 /** Milliseconds after which a change that spares an open transaction gives up, so that the writes behind it do not time out. */
 const sparingPauseMs = 1_000;
+/** Milliseconds for the target of a switchover to report its position. Writes continue meanwhile, so a busy target may take its time. */
+const targetAnswerTimeoutMs = 3_000;
 /** Maximum time in milliseconds until the target of a switchover is connected. */
 const connectTimeoutMs = 2_000;
 /** Milliseconds for which the other members leave the role to the target. */
@@ -270,7 +272,7 @@ export class PrimaryTerm {
       const { code, message, hint } = asQuorateError(cause);
       throw new QuorateError(code, `${target.name} is not reachable: ${message}`, { hint, cause });
     });
-    const view = await answerInTime(runtime.timers, 1_000, `the answer of ${target.name}`, answer);
+    const view = await answerInTime(runtime.timers, targetAnswerTimeoutMs, `the answer of ${target.name}`, answer);
     // After the group was idle, its members need a moment to connect again.
     const waits = { ...changePolling, limitMs: connectTimeoutMs };
     const isConnected = await holdsInTime(runtime, waits, () => local.replicaDurableTxId(target.nodeId) > 0);

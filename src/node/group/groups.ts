@@ -435,9 +435,20 @@ export class Groups implements AsyncDisposable {
     return membership;
   }
 
+  /**
+   * For a user's command that only the primary can run: opens an idle database, and waits up to `limitMs` milliseconds for a primary, also
+   * if an election has begun earlier. Returns at once if this node is no member.
+   */
+  async awaitElection(name: string, limitMs: number): Promise<void> {
+    if (this.find(name) !== undefined) {
+      await this.requestPrimary(name);
+      await this.awaitPrimary(name, Math.max(limitMs, groupWaitTimeoutMs));
+    }
+  }
+
   /** Waits until the group of an open database has a primary, for a limited time. Returns at once if it has no group. */
-  async awaitPrimary(name: string): Promise<void> {
-    await this.#waitUntil(name, (membership) => {
+  async awaitPrimary(name: string, limitMs = groupWaitTimeoutMs): Promise<void> {
+    await this.#waitUntil(name, limitMs, (membership) => {
       const { leader, term } = membership;
       // A primary whose node has begun a new epoch must attach its term first.
       const isDetached = term !== undefined && !term.lease.hasHeartbeat && !membership.hasNodeLease;
@@ -450,16 +461,16 @@ export class Groups implements AsyncDisposable {
 
   async #awaitPromotion(name: string): Promise<void> {
     const { nodeId } = this.#options.identity;
-    await this.#waitUntil(name, ({ config, leader }) => {
+    await this.#waitUntil(name, groupWaitTimeoutMs, ({ config, leader }) => {
       // A learner is still copying the database, and gets its vote by a promotion.
       const isLearner = config?.members.some((member) => member.nodeId === nodeId && member.learner) ?? true;
       return !isLearner && leader !== undefined;
     });
   }
 
-  async #waitUntil(name: string, condition: (membership: Membership) => boolean): Promise<void> {
+  async #waitUntil(name: string, limitMs: number, condition: (membership: Membership) => boolean): Promise<void> {
     const { clock } = this.#options.runtime;
-    const untilMs = clock.monotonicMs() + groupWaitTimeoutMs;
+    const untilMs = clock.monotonicMs() + limitMs;
     for (let membership = this.find(name); membership !== undefined; membership = this.find(name)) {
       if (condition(membership) || clock.monotonicMs() >= untilMs) {
         return;

@@ -6,6 +6,13 @@ import { type Methods, onDatabase, type RpcContext, sysadminOnly } from './rpc.t
 /** The Groups service: group management for users. */
 export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
   const may = onDatabase('admin');
+  // A command that needs the primary waits for an election as long as a write does.
+  const awaitElection = async (database: string, signal: AbortSignal) => {
+    await node.requireGroups().awaitElection(database, node.options.limits.groupWriteWaitMs);
+    if (signal.aborted) {
+      throw new QuorateError('CANCELLED', 'the command was cancelled while it waited for a primary');
+    }
+  };
   return {
     create: { may, audit: 'group.create', run: (request) => node.requireGroups().create(request) },
     join: {
@@ -18,7 +25,18 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
       audit: 'group.leave',
       run: ({ database, member }) => node.requireGroups().leave(database, member),
     },
-    update: { may, audit: 'group.update', run: (request) => node.requireGroups().change(withoutMember(request)) },
+    update: {
+      may,
+      audit: 'group.update',
+      async run(request, { signal }) {
+        const change = withoutMember(request);
+        // Failover can be paused and resumed without a primary.
+        if (change.pauseMs === undefined) {
+          await awaitElection(change.database, signal);
+        }
+        return await node.requireGroups().change(change);
+      },
+    },
     list: {
       may: (identity, { database, everywhere }) =>
         identity.require(database === '' || everywhere ? everyDatabase : database, 'read'),
@@ -35,7 +53,10 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
     switchover: {
       may,
       audit: 'group.switchover',
-      run: ({ database, to, dryRun }) => node.requireGroups().commands.switchOver(database, { to, dryRun }),
+      async run({ database, to, dryRun }, { signal }) {
+        await awaitElection(database, signal);
+        return await node.requireGroups().commands.switchOver(database, { to, dryRun });
+      },
     },
     failover: {
       may,
