@@ -33,7 +33,8 @@ test('replaying the changes gives exactly the tables, from any position on', () 
         }
       }
     }),
-    { numRuns: 4, endOnFailure: true },
+    // In this history, rows without a primary key differ only in a column that is dropped later.
+    { examples: [[999_986]], numRuns: 5, endOnFailure: true },
   );
 });
 

@@ -149,25 +149,28 @@ export class CheckingConsumer implements Disposable {
     if (previous === undefined || previous.schemaHash !== schemaHash) {
       return;
     }
-    const replayed = new Map([...previous.content].map(([name, rows]) => [name, [...rows]]));
+    const comparable = withoutAmbiguousColumns(events);
+    const replayed = new Map(
+      [...previous.content].map(([name, rows]) => [name, rows.map((row) => comparable(name, row))]),
+    );
     for (const { table, before, after } of events) {
       for (const [column, { name }] of table.shape.valueColumns.entries()) {
         const isKnown = [before, after].every((row) => row === undefined || row.values[column] !== undefined);
         assert.ok(isKnown || this.#isDropped(table.shape.name, name), `transaction ${txId}: ${name} is missing`);
       }
       const rows = replayed.get(table.shape.name) ?? [];
-      const old = before && rowJson(table, before);
+      const old = before && comparable(table.shape.name, rowJson(table, before));
       const at = old === undefined ? rows.length : rows.findIndex((row) => row === old || matchesKnownValues(old, row));
       assert.ok(at >= 0, `transaction ${txId}: ${table.shape.name} has no row ${old}, but ${rows.join(' ')}`);
       const [found = '{}'] = rows.splice(at, 1);
       if (after !== undefined) {
-        rows.push(
-          after.values.includes(undefined) ? mergeRowJson(found, rowJson(table, after)) : rowJson(table, after),
-        );
+        const row = comparable(table.shape.name, rowJson(table, after));
+        rows.push(after.values.includes(undefined) ? mergeRowJson(found, row) : row);
       }
     }
     for (const [name, rows] of replayed) {
-      assert.deepEqual(rows.sort(), content.get(name), `transaction ${txId}: ${name}`);
+      const expected = content.get(name)?.map((row) => comparable(name, row));
+      assert.deepEqual(rows.sort(), expected?.sort(), `transaction ${txId}: ${name}`);
     }
   }
 
@@ -180,6 +183,28 @@ export class CheckingConsumer implements Disposable {
   [Symbol.dispose](): void {
     this.#reader[Symbol.dispose]();
   }
+}
+
+/**
+ * In a table without a primary key, a change that lacks a dropped column fits all rows that differ only in that column. Returns a function
+ * that removes such columns from a row.
+ */
+function withoutAmbiguousColumns(events: readonly RowEvent[]): (table: string, row: string) => string {
+  const ambiguous = new Set<string>();
+  for (const { table, before } of events.filter((event) => event.table.shape.primaryKey.length === 0)) {
+    for (const [column, { name }] of table.shape.valueColumns.entries()) {
+      if (before !== undefined && before.values[column] === undefined) {
+        ambiguous.add(`${table.shape.name}.${name}`);
+      }
+    }
+  }
+  return (table, row) => {
+    if (ambiguous.size === 0) {
+      return row;
+    }
+    const values = Object.entries(parseExactJson(row)).filter(([name]) => !ambiguous.has(`${table}.${name}`));
+    return JSON.stringify(Object.fromEntries(values));
+  };
 }
 
 /** Whether a row has the known values of another one, which lacks columns that were dropped since. */

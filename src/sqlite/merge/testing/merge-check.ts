@@ -19,6 +19,7 @@ import {
 } from '../../operations/row-changes.ts';
 import { decodeValues, isSameStoredValue, readableValues } from '../../operations/row-image.ts';
 import type { TableShape } from '../../schema/table-shape.ts';
+import { notesIn } from '../merge-notes.ts';
 import { type ChangeTime, isLater } from '../merge-positions.ts';
 import { readRules } from '../row-resolver.ts';
 import type { MergeNode } from './merge-node.ts';
@@ -214,14 +215,18 @@ function wasDeleted({ log }: MergeNode, id: string, seenTxId: number): boolean {
   });
 }
 
-/** When a value was last written, by the clock of its writer. */
+/** When a value was last written, by the clock of its writer. A member that writes the value which the hub has already counts, too. */
 function lastWrite({ log, merged }: MergeNode, id: string, column: number): ChangeTime | undefined {
-  const record = log.findLast(({ operations }) =>
+  const changesValue = (operations: Uint8Array) =>
     Array.from(rowChanges(operations), ({ table, change }) => {
       const isWritten = change.kind !== rowItems.update || change.changedColumns.includes(column);
       return isWritten && keysOfChange(change).some((key) => rowId(table.name, key) === id);
-    }).includes(true),
-  );
+    }).includes(true);
+  const repeatsValue = (operations: Uint8Array) =>
+    [...notesIn(operations)].some(
+      ({ row, content }) => row === id && content.kind === 'same' && content.columns.includes(column),
+    );
+  const record = log.findLast(({ operations }) => changesValue(operations) || repeatsValue(operations));
   return record && (merged.get(record)?.time ?? record);
 }
 
