@@ -40,3 +40,29 @@ test('on other systems, a folder that cannot be synced is an error', async (t) =
   assert.throws(() => nodeFileSystem.writeFileAtomicSync(folder.file('file'), content), { code: 'IO_ERROR' });
   await assert.rejects(new FileArchive(folder.path).create('new/object', content), { code: 'EPERM' });
 });
+
+test('a sync reaches the operating system, and its failure reaches the caller', async (t) => {
+  using folder = ScratchFolder.create();
+  const file = folder.file('file');
+  nodeFileSystem.writeFileAtomicSync(file, content);
+  using handle = nodeFileSystem.openSync(file, 'read');
+  const failure = Object.assign(new Error('input/output error'), { code: 'EIO' });
+  const blocking = t.mock.method(fs, 'fdatasyncSync', () => {
+    throw failure;
+  });
+  const waiting = t.mock.method(fs, 'fdatasync', (_descriptor: number, done: (error: Error) => void) => done(failure));
+  assert.throws(() => handle.syncSync(), { code: 'IO_ERROR' });
+  await assert.rejects(handle.sync(), { code: 'IO_ERROR' });
+  const descriptors = [...blocking.mock.calls, ...waiting.mock.calls].map((call) => call.arguments[0]);
+  assert.deepEqual(descriptors, [handle.descriptor, handle.descriptor]);
+});
+
+test('a file that is replaced atomically is flushed before it gets its name', (t) => {
+  using folder = ScratchFolder.create();
+  const file = folder.file('file');
+  const write = t.mock.method(fs, 'writeFileSync');
+  nodeFileSystem.writeFileAtomicSync(file, content);
+  const [target, , options] = write.mock.calls[0]?.arguments ?? assert.fail('nothing was written');
+  assert.notEqual(target, file);
+  assert.equal((options as { flush?: boolean }).flush, true);
+});

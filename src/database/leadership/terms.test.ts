@@ -4,10 +4,13 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { primarySettings, replicaSettings, TestFolder } from '../../../test/test-database.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import type { TransactionLog } from '../../log/interface.ts';
 import { createSeededRandom, SimulatedFileSystem } from '../../runtime/interface.ts';
 import { contentPath } from '../database-files.ts';
 import type { Database, DatabaseContext, FeedRunner } from '../interface.ts';
 import { openOnThisThread } from '../testing/on-this-thread.ts';
+import { SharedPositions } from '../writer/shared-positions.ts';
+import { promiseTerm } from './terms.ts';
 
 const member = { ...primarySettings, group: { id: 'g1' } };
 const insert = [{ sql: "INSERT INTO t (v) VALUES ('a')" }];
@@ -104,4 +107,13 @@ test('whoever feeds a replica on its writer learns of a promise before it is ans
   database.feeds.open({}, { report: () => {}, onEnd: (error) => events.push(`ended ${error?.code}`) });
   await database.leadership.promise(4, 'b').then(() => events.push('answered'));
   assert.deepEqual(events, ['fed', 'told 4', 'ended STALE_TERM', 'answered']);
+});
+
+test('the writer refuses a promise if records of a later term have arrived since the node checked it', () => {
+  const log = { durablePosition: { txId: 7, term: 5, hash: new Uint8Array(32) } } as TransactionLog;
+  const positions = new SharedPositions();
+  assert.throws(() => promiseTerm(positions, log, 4), isStale);
+  assert.equal(positions.get('promised'), 0);
+  promiseTerm(positions, log, 6);
+  assert.equal(positions.get('promised'), 6);
 });
