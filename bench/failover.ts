@@ -9,6 +9,9 @@ import { PatroniCluster, type PatroniTimes, patroniTimes } from './peers/patroni
 /** Rounds of the peers, whose failovers take half a minute each. */
 const maxPeerRounds = 5;
 
+/** The faults that need no network of their own. */
+const processFaults: readonly Fault[] = ['kill', 'stop'];
+
 interface Coordinated {
   readonly name: string;
   readonly start: () => Promise<BenchGroup>;
@@ -18,25 +21,36 @@ interface Coordinated {
 async function run(options: BenchmarkOptions): Promise<void> {
   const { report } = options;
   const pauses: number[] = [];
-  const faults: readonly Fault[] = ['kill', 'stop'];
-  await measureGroup({ name: 'local', start: () => BenchGroup.start(), faults }, options, pauses);
+  await measureGroup({ name: 'local', start: () => BenchGroup.start(), faults: processFaults }, options, pauses);
   if (etcdMissing) {
     report.missing('etcd, so the figures of failover.etcd, failover.managed and failover.vs_patroni are not measured');
   } else {
-    await using running = new AsyncDisposableStack();
-    const etcd = running.adopt(await EtcdCluster.start(), (cluster) => cluster.stop());
-    const flags = ['--coordinator=etcd', `--etcd-endpoints=${etcd.endpoints}`];
-    const start = () => BenchGroup.start(flags);
-    const measured = await measureGroup({ name: 'etcd', start, faults }, options, pauses);
-    await measureGroup({ name: 'managed', start: () => BenchGroup.startManaged(), faults }, options, pauses);
-    const ours = median((measured.get('kill') ?? []).map(({ firstWriteMs }) => firstWriteMs));
-    for (const [name, times] of Object.entries(patroniTimes)) {
-      await comparePatroni({ name, times, etcd, ours }, options);
-    }
-    await running.disposeAsync();
+    await report.attempt('etcd', () => measureWithEtcd(options, pauses));
+    await measureGroup(
+      { name: 'managed', start: () => BenchGroup.startManaged(), faults: processFaults },
+      options,
+      pauses,
+    );
     await measureNetwork(options, pauses);
   }
-  report.figure('switchover.pause_ms', median(pauses));
+  if (pauses.length > 0) {
+    report.figure('switchover.pause_ms', median(pauses));
+  }
+}
+
+/** Quorate and Patroni use the same cluster of etcd, one after the other. */
+async function measureWithEtcd(options: BenchmarkOptions, pauses: number[]): Promise<void> {
+  await using running = new AsyncDisposableStack();
+  const etcd = running.adopt(await EtcdCluster.start(), (cluster) => cluster.stop());
+  const start = () => BenchGroup.start(['--coordinator=etcd', `--etcd-endpoints=${etcd.endpoints}`]);
+  const kills = (await measureGroup({ name: 'etcd', start, faults: processFaults }, options, pauses)).get('kill') ?? [];
+  if (kills.length === 0) {
+    return;
+  }
+  const ours = median(kills.map(({ firstWriteMs }) => firstWriteMs));
+  for (const [name, times] of Object.entries(patroniTimes)) {
+    await options.report.attempt(name, () => comparePatroni({ name, times, etcd, ours }, options));
+  }
 }
 
 /** A primary is cut off with the member of etcd on its node, which needs a network for each node. */
@@ -49,25 +63,27 @@ async function measureNetwork(options: BenchmarkOptions, pauses: number[]): Prom
   await measureGroup({ name: 'etcd', start: () => BenchGroup.startInNetwork(), faults: ['cut'] }, options, pauses);
 }
 
-/** Only one group runs at a time, so all processor time that is used meanwhile belongs to it. */
+/** Only one group runs at a time, so all processor time that is used meanwhile belongs to it. After a failure, the completed rounds count. */
 async function measureGroup(
   { name, start, faults }: Coordinated,
   { rounds, report }: BenchmarkOptions,
   pauses: number[],
 ): Promise<ReadonlyMap<Fault, readonly Failover[]>> {
-  await using group = await start();
   const measured = new Map(faults.map((fault): [Fault, Failover[]] => [fault, []]));
-  for (let round = 1; round <= rounds; round += 1) {
-    for (const [fault, failovers] of measured) {
-      const failover = await group.failover(fault);
-      report.print(`${name}, round ${round}, ${fault}: ${describe(failover)}`);
-      failovers.push(failover);
+  await report.attempt(`${name}, ${faults.join(' and ')}`, async () => {
+    await using group = await start();
+    for (let round = 1; round <= rounds; round += 1) {
+      for (const [fault, failovers] of measured) {
+        const failover = await group.failover(fault);
+        report.print(`${name}, round ${round}, ${fault}: ${describe(failover)}`);
+        failovers.push(failover);
+      }
+      const pauseMs = await group.switchover();
+      report.print(`${name}, round ${round}, switchover: writes pause for ${formatNumber(pauseMs)} ms`);
+      pauses.push(pauseMs);
     }
-    const pauseMs = await group.switchover();
-    report.print(`${name}, round ${round}, switchover: writes pause for ${formatNumber(pauseMs)} ms`);
-    pauses.push(pauseMs);
-  }
-  for (const [fault, failovers] of measured) {
+  });
+  for (const [fault, failovers] of [...measured].filter(([, completed]) => completed.length > 0)) {
     const prefix = `failover.${name}.${fault === 'kill' ? '' : `${fault}_`}`;
     const durations = failovers.map(({ firstWriteMs }) => firstWriteMs);
     report.figure(`${prefix}p50_ms`, median(durations));

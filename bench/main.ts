@@ -5,7 +5,7 @@ import path from 'node:path';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { useProgram } from '../scripts/program.ts';
-import type { Benchmark } from './measuring/benchmark.ts';
+import { type Benchmark, runAndReport } from './measuring/benchmark.ts';
 import { Report } from './measuring/report.ts';
 
 const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Benchmark }>>> = {
@@ -108,7 +108,8 @@ async function main(): Promise<void> {
   report.detail('megabytes', megabytes);
   report.detail('databases', databases);
   report.detail('keys', keys);
-  await benchmark.run({
+  const isProfiled = values.profile;
+  await runAndReport(benchmark, {
     rounds,
     seconds,
     megabytes,
@@ -117,10 +118,9 @@ async function main(): Promise<void> {
     phases,
     keys,
     directory,
-    isProfiled: values.profile,
+    isProfiled,
     report,
   });
-  report.finish();
 }
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {

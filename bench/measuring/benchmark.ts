@@ -30,3 +30,17 @@ export interface Benchmark {
   readonly databases?: number;
   run(options: BenchmarkOptions): Promise<void>;
 }
+
+/** Runs a benchmark and prints its figures, also those that it has measured before a failure. After a failure, the process exits with 1. */
+export async function runAndReport(benchmark: Benchmark, options: BenchmarkOptions): Promise<void> {
+  const { report } = options;
+  // A load generator or a peer can also fail outside of the promise that `run` returns.
+  const uncaught = new Promise<never>((_, reject) => process.once('uncaughtException', reject));
+  await report.attempt('the benchmark has stopped', () => Promise.race([benchmark.run(options), uncaught]));
+  process.removeAllListeners('uncaughtException');
+  report.finish();
+  if (report.hasFailed) {
+    // A failed part may have left servers behind, which would keep this process alive. Its exit ends them.
+    process.exit(1);
+  }
+}

@@ -13,6 +13,7 @@ export class Report {
   readonly #directory: string;
   readonly #figures: [string, number][] = [];
   readonly #missing: string[] = [];
+  readonly #failures: string[] = [];
   readonly #details: Record<string, unknown> = {};
   #postgres: string | null = null;
 
@@ -43,6 +44,21 @@ export class Report {
     this.#missing.push(what);
   }
 
+  /** Whether a part of the benchmark has failed. */
+  get hasFailed(): boolean {
+    return this.#failures.length > 0;
+  }
+
+  /** Runs a part of the benchmark that the later ones do not depend on. If it fails, the report says so, and still has the figures. */
+  async attempt(part: string, run: () => Promise<void>): Promise<void> {
+    try {
+      await run();
+    } catch (error) {
+      console.error(error);
+      this.#failures.push(`${part}: ${error instanceof Error ? error.message : String(error)}`);
+    }
+  }
+
   usesPostgres(version: string): void {
     this.#postgres = version;
   }
@@ -61,6 +77,9 @@ export class Report {
     for (const what of this.#missing) {
       this.print(`missing: ${what}`);
     }
+    for (const failure of this.#failures) {
+      this.print(`failed: ${failure}`);
+    }
     for (const [name, value] of this.#figures) {
       this.print(`figure ${name} ${value}`);
     }
@@ -74,6 +93,7 @@ export class Report {
       versions: describeVersions(this.#postgres),
       figures: Object.fromEntries(this.#figures),
       missing: this.#missing,
+      failures: this.#failures,
       details: this.#details,
     };
   }

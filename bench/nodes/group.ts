@@ -49,6 +49,15 @@ class Closing {
   }
 }
 
+/** Waits until a server can read the decisions of past elections from the coordinator. */
+async function untilDecisions(server: ServerProcess): Promise<readonly string[]> {
+  const { groups } = await server.client();
+  return await eventually(
+    () => groups.explain(database).catch(() => []),
+    ({ length }) => length > 0,
+  );
+}
+
 /** Three servers with one group at `quorum` and default settings. */
 export class BenchGroup implements AsyncDisposable {
   readonly #fixture: GroupFixture;
@@ -89,10 +98,16 @@ export class BenchGroup implements AsyncDisposable {
   }
 
   static async #start(fixture: GroupFixture, closing: Closing, network?: NetworkNamespaces): Promise<BenchGroup> {
-    const servers = await fixture.group(names);
-    await servers[0]?.execute(database, 'CREATE TABLE probes (id INTEGER PRIMARY KEY)');
-    const members = servers.map((server, index) => ({ name: names[index] as string, server }));
-    return new BenchGroup(fixture, members, closing, network);
+    try {
+      // A lease of 0 is the default of the server, instead of the long one of tests.
+      const servers = await fixture.group(names, { leaseMs: 0 });
+      await servers[0]?.execute(database, 'CREATE TABLE probes (id INTEGER PRIMARY KEY)');
+      const members = servers.map((server, index) => ({ name: names[index] as string, server }));
+      return new BenchGroup(fixture, members, closing, network);
+    } catch (error) {
+      await closing.run();
+      throw error;
+    }
   }
 
   /** Takes the primary away, measures until another takes writes, brings it back, and checks that nothing is lost. */
@@ -111,10 +126,7 @@ export class BenchGroup implements AsyncDisposable {
     await this.#whole();
     await writer.stop();
     await this.#assertKept(writer);
-    const { groups } = await other.server.client();
-    // A network that has just healed may cost etcd another election.
-    const explain = () => groups.explain(database).catch(() => []);
-    const [decision = '{}'] = await eventually(explain, ({ length }) => length > 0);
+    const [decision = '{}'] = await untilDecisions(other.server);
     const { timings } = JSON.parse(decision) as Failover;
     return { firstWriteMs, cpuMicroseconds, pauseMs: writer.longestPauseMs, timings };
   }
@@ -191,6 +203,8 @@ export class BenchGroup implements AsyncDisposable {
   async #bringBack(member: Member, fault: Fault): Promise<void> {
     if (fault === 'cut') {
       this.#network?.heal();
+      // The returning member of etcd causes an election there, during which a switchover fails. That is over when it answers reads.
+      await untilDecisions(member.server);
     } else if (fault === 'kill') {
       await member.server.stop('SIGKILL');
       const { grpc, http } = member.server.ready;
