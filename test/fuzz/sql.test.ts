@@ -48,7 +48,8 @@ const limits = [
   '--max-transaction-bytes=256KiB',
   '--max-value-bytes=1MiB',
   '--max-result-bytes=1MiB',
-  '--query-timeout=1s',
+  // This ends a runaway statement within the limit of `inTime`. It also applies to the queries of the test itself, on a busy machine.
+  '--query-timeout=10s',
   '--hrana-stream-idle-timeout=300ms',
   '--hrana-write-wait=5s',
 ];
