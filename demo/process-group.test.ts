@@ -7,7 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
-import { untilState } from '../test/until.ts';
+import { until } from '../test/until.ts';
 import { findFreePorts } from './free-port.ts';
 import { ProcessGroup } from './process-group.ts';
 import type { ProcessEnd, ServerProcess } from './server-process.ts';
@@ -90,7 +90,7 @@ test('no member outlives an owner that is killed', async () => {
   const pid = Number(line);
   child.kill('SIGKILL');
   await once(child, 'exit');
-  await untilState('the member has ended', () => isGone(pid));
+  await until('the member has ended', () => isGone(pid));
 });
 
 /** Whether a process has ended. It may still be a zombie. */

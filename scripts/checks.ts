@@ -1,4 +1,4 @@
-/** Runs checks other than the tests, by name: `node scripts/checks.ts [--fix] NAME…`. */
+/** Runs checks other than the tests, by name: `node scripts/checks.ts [--fix] NAME…`. Without a name, runs all of them. */
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import path from 'node:path';
@@ -15,8 +15,8 @@ interface Check {
   readonly clean?: string;
 }
 
-/** In the order in which CI runs them. */
-export const checks: Readonly<Record<string, Check>> = {
+/** In the order in which they run. */
+const checks: Readonly<Record<string, Check>> = {
   lint: { commands: [['biome', 'lint', '--error-on-warnings']] },
   format: {
     commands: [['biome', 'check', '--linter-enabled=false']],
@@ -46,7 +46,7 @@ function runCommand(command: readonly string[]): boolean {
 }
 
 /** Runs a check, or its fix. @returns whether it passed */
-export function runCheck(name: string, fix = false): boolean {
+function runCheck(name: string, fix = false): boolean {
   const check = checks[name];
   if (check === undefined) {
     throw new Error(`Unknown check: ${name}. Use one of: ${Object.keys(checks).join(', ')}.`);
@@ -57,10 +57,22 @@ export function runCheck(name: string, fix = false): boolean {
   return fix && check.fix !== undefined ? runCommand(check.fix) : check.commands.every(runCommand);
 }
 
-if (import.meta.main) {
-  runCommand(['scripts/run.mjs', 'install']);
-  const fix = process.argv.includes('--fix');
-  const names = process.argv.slice(2).filter((argument) => argument !== '--fix');
-  const failed = names.filter((name) => !runCheck(name, fix));
-  process.exitCode = failed.length === 0 ? 0 : 1;
+/** Runs every check, also after one has failed. Ends with `N passed, N failed`. @returns the names of those that failed */
+function runAllChecks(): string[] {
+  const names = Object.keys(checks);
+  const failed = names.filter((name) => {
+    const startMs = performance.now();
+    const hasPassed = runCheck(name);
+    const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
+    console.log(`${hasPassed ? 'ok' : 'failed'}: ${name} (${seconds} s)`);
+    return !hasPassed;
+  });
+  console.log(`${names.length - failed.length} passed, ${failed.length} failed`);
+  return failed;
 }
+
+runCommand(['scripts/run.mjs', 'install']);
+const fix = process.argv.includes('--fix');
+const names = process.argv.slice(2).filter((argument) => argument !== '--fix');
+const failed = names.length === 0 ? runAllChecks() : names.filter((name) => !runCheck(name, fix));
+process.exitCode = failed.length === 0 ? 0 : 1;

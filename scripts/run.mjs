@@ -27,6 +27,7 @@ const tasks = {
   'random-operations': { file: 'test/operations/main.ts' },
   'random-paths': { file: 'test/paths/main.ts' },
   bench: { file: 'bench/main.ts' },
+  check: { file: 'scripts/checks.ts' },
   lint: { file: 'scripts/checks.ts', argumentList: ['lint', 'layers'] },
   format: { file: 'scripts/checks.ts', argumentList: ['--fix', 'format'] },
   typecheck: { file: 'scripts/checks.ts', argumentList: ['typecheck'] },
@@ -37,7 +38,6 @@ const tasks = {
   screenshots: { file: 'scripts/screenshots.ts' },
   example: { file: 'scripts/example.ts' },
   site: { file: 'site/node_modules/vitepress/bin/vitepress.js', packages: 'site' },
-  ci: { file: 'scripts/ci.ts' },
 };
 
 function runTask(node, { file, argumentList = [] }, extra) {

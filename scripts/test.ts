@@ -1,93 +1,106 @@
-/** Runs the tests; CONTRIBUTING.md describes the flags. Ends with `N passed, N failed`. */
-import { parseArgs } from 'node:util';
-import { useProgram } from './program.ts';
+/** Selects test files and runs them with `node --test`; CONTRIBUTING.md describes the flags. Ends with `N passed, N failed`. */
+import { spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { once } from 'node:events';
+import os from 'node:os';
+import { createBuildsFolder } from '../test/built-once.ts';
+import { fillCompileCache, useProgram } from './program.ts';
 import { findAffected, findChangedFiles } from './testing/changed.ts';
-import { recordDurations } from './testing/durations.ts';
-import { repeatTransientFailures } from './testing/repeats.ts';
-import { runSideBySide } from './testing/schedule.ts';
-import { findQuickTestFiles, findTestFiles, root } from './testing/selection.ts';
-import { type FileOutcome, runFile, type TestCounts } from './testing/test-file.ts';
-import { describeTimeProfile } from './testing/time-profile.ts';
+import { profileVariable } from './testing/reporter.ts';
+import { findSuite, findTestFiles, root } from './testing/suites.ts';
+import { readTestArguments, type TestArguments, usage } from './testing/test-arguments.ts';
+import { testFileVariable, testTimeoutMs } from './testing/test-process.ts';
 
-/** The heading under which the reporter lists the failures of a file. */
-const failureHeading = '✖ failing tests:';
+/**
+ * A run is stopped when it has printed nothing for this long, in milliseconds. A silent test file ends itself earlier, unless it blocks
+ * its event loop.
+ */
+const silenceLimitMs = testTimeoutMs + 60_000;
 
-export interface RunOptions {
-  /** Whether tests that have failed by a time-out or by unavailability run once more, and count as failed only if they fail again. */
-  readonly repeat: boolean;
-  /** Whether the durations of the files that pass are recorded. */
-  readonly recordDurations: boolean;
-  /** Whether the run prints where its time went. */
-  readonly profile: boolean;
-}
+/** Fresh seeds stay below this, so that seeds derived from them fit into 32 bits. */
+const seedLimit = 1_000_000_000;
 
-/** Runs each test file in its own process. Prints the results of each file when it ends, and all failures at the end. */
-export async function runTests(names: readonly string[], options: RunOptions): Promise<TestCounts> {
-  await useProgram();
-  const startMs = performance.now();
-  const first = await runSideBySide(names, async (name) => {
-    const outcome = await runFile(name);
-    process.stdout.write(outcome.text);
-    return outcome;
-  });
-  if (options.profile) {
-    console.log(describeTimeProfile(first, performance.now() - startMs).join('\n'));
-  }
-  if (options.recordDurations) {
-    recordDurations(first.filter(({ failed }) => failed === 0));
-  }
-  const { outcomes, unstable } = options.repeat
-    ? await repeatTransientFailures(first)
-    : { outcomes: first, unstable: [] };
-  printFailures(outcomes, unstable);
-  const sum = (key: keyof TestCounts) => outcomes.reduce((total, outcome) => total + outcome[key], 0);
-  return { passed: sum('passed'), failed: sum('failed') };
-}
+const nodeFlags = [
+  '--conditions=quorate-source',
+  // A large young generation saves 8 % of the processor time of simulations: collecting garbage copies less.
+  '--min-semi-space-size=16',
+  `--import=${new URL('testing/test-process.ts', import.meta.url).href}`,
+  '--test',
+  // With more files than cores, servers wait for the processor and miss their deadlines.
+  `--test-concurrency=${os.availableParallelism()}`,
+  `--test-timeout=${testTimeoutMs}`,
+  `--test-reporter=${new URL('testing/reporter.ts', import.meta.url).href}`,
+];
 
-function printFailures(outcomes: readonly FileOutcome[], unstable: readonly FileOutcome[]): void {
-  for (const { text } of [...unstable, ...outcomes.filter(({ failed }) => failed > 0)]) {
-    process.stdout.write(text.slice(Math.max(0, text.indexOf(failureHeading))));
-  }
-  for (const { name, tests } of unstable) {
-    const failedTests = tests.filter(({ hasPassed }) => !hasPassed).map((test) => test.name);
-    console.log(`unstable, passed only when run again alone: ${[name, ...failedTests].join(' › ')}`);
+function readArgumentsOrExit(): TestArguments {
+  try {
+    return readTestArguments();
+  } catch (error) {
+    // The message of `parseArgs` continues with advice that does not apply to npm scripts.
+    const [message] = (error as Error).message.split(' To specify a positional');
+    console.error(`${message}\n\n${usage}`);
+    return process.exit(2);
   }
 }
 
-function selectFiles(paths: readonly string[], flags: { all: boolean; changed: boolean; since?: string }): string[] {
-  const isForChanges = flags.changed || flags.since !== undefined;
-  if (paths.length === 0 && !flags.all && !isForChanges) {
-    return findQuickTestFiles();
-  }
-  const names = paths.length > 0 ? findTestFiles(paths) : findTestFiles();
+function selectFiles({ paths, suite, isForChanges, since }: TestArguments): string[] {
+  const names = paths.length > 0 ? findTestFiles(paths) : findSuite(suite ?? (isForChanges ? 'full' : 'quick'));
   if (!isForChanges) {
     return names;
   }
-  const changed = findChangedFiles(root, flags.since);
+  const changed = findChangedFiles(root, since);
   const affected = findAffected(root, names, changed);
   console.log(`${changed.length} changed files can affect ${affected.length} of ${names.length} test files`);
-  if (affected.length === 0) {
-    process.exit(0);
-  }
   return affected;
 }
 
-if (import.meta.main) {
-  const flag = { type: 'boolean', default: false } as const;
-  const { values, positionals } = parseArgs({
-    options: { all: flag, changed: flag, since: { type: 'string' }, 'record-durations': flag, profile: flag },
-    allowPositionals: true,
+/** Gives the random tests new seeds (test/seeds.ts), unless the caller has chosen them. */
+function useFreshSeeds(): void {
+  process.env['QUORATE_SEED'] ||= String(randomInt(2, seedLimit));
+}
+
+/** Runs each file once, in a process of its own. Returns the exit code. */
+async function runFiles(names: readonly string[], { shard, isProfiled }: TestArguments): Promise<number> {
+  const shardFlags = shard === undefined ? [] : [`--test-shard=${shard.index}/${shard.total}`];
+  const runner = spawn(process.execPath, [...nodeFlags, ...shardFlags, ...names], {
+    cwd: root,
+    stdio: ['ignore', 'pipe', 'inherit'],
+    env: {
+      ...process.env,
+      [testFileVariable]: '1',
+      [profileVariable]: isProfiled ? '1' : '',
+      QUORATE_TEST_BUILDS: createBuildsFolder(),
+    },
   });
-  const names = selectFiles(positionals, values);
-  const counts = await runTests(names, {
-    repeat: values.all,
-    recordDurations: values['record-durations'],
-    profile: values.profile,
-  });
-  if (counts.passed + counts.failed === 0) {
-    console.error('No tests found.');
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+    process.on(signal, () => runner.kill());
   }
-  console.log(`${counts.passed} passed, ${counts.failed} failed`);
-  // Exits explicitly, because processes left by an aborted test may still hold a pipe to this one.
-  process.exit(counts.failed === 0 && counts.passed > 0 ? 0 : 1);
+  const watchdog = setTimeout(() => {
+    console.log(`✖ The last file above has reported nothing for ${silenceLimitMs / 1000} s. Stopping the run.`);
+    runner.kill();
+  }, silenceLimitMs);
+  runner.stdout.on('data', () => watchdog.refresh()).pipe(process.stdout);
+  const [code] = await once(runner, 'close');
+  clearTimeout(watchdog);
+  return code ?? 1;
+}
+
+const options = readArgumentsOrExit();
+const names = selectFiles(options);
+if (names.length >= (options.shard?.index ?? 1)) {
+  if (options.suite === 'full') {
+    useFreshSeeds();
+  }
+  if (process.env['QUORATE_SEED']) {
+    console.log(`Seeds begin at QUORATE_SEED=${process.env['QUORATE_SEED']}`);
+  }
+  await useProgram();
+  if (options.paths.length === 0) {
+    await fillCompileCache();
+  }
+  process.exitCode = await runFiles(names, options);
+} else {
+  console.log(`${names.length === 0 ? 'No test file is selected' : 'This shard has none of the selected files'}.`);
+  console.log('0 passed, 0 failed');
+  process.exitCode = options.isForChanges || names.length > 0 ? 0 : 1;
 }

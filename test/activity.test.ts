@@ -6,7 +6,7 @@ import { connect } from '../src/client/interface.ts';
 import { exitCodeOf } from '../src/errors/interface.ts';
 import { quorate } from './command-line.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from './server-process.ts';
-import { eventually, untilState } from './until.ts';
+import { eventually } from './until.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the tests read any field of an answer
 type Json = any;
@@ -74,7 +74,6 @@ describe('activity', () => {
     const seen = await eventually(
       () => admin.activity('list', { database: 'shop' }),
       ({ statements }) => statements.length > 0,
-      untilState,
     );
     const [statement] = seen.statements;
     const [transaction] = seen.transactions;
@@ -115,7 +114,6 @@ describe('activity', () => {
     const { transactions } = await eventually(
       () => bob.activity('list'),
       (seen) => seen.transactions.length === 2,
-      untilState,
     );
     const [first, second] = transactions;
     assert.deepEqual([second.state, second.waitsFor], ['waiting', first.id]);
@@ -131,7 +129,6 @@ describe('activity', () => {
       const seen = await eventually(
         () => ada.activity('list'),
         (list) => list.statements.some(({ stoppable, sql }: Json) => stoppable && sql.startsWith('WITH')),
-        untilState,
       );
       const { id } = seen.statements[0];
       assert.equal((await bob.activity('stop', { statement: id })).error.code, 'PERMISSION_DENIED');
@@ -146,13 +143,11 @@ describe('activity', () => {
     await eventually(
       () => admin.activity('list'),
       ({ statements }) => statements.length === 1,
-      untilState,
     );
     const waiting = bob.run(undefined, 'DELETE FROM item WHERE id = 2');
     const { statements } = await eventually(
       () => admin.activity('list'),
       (seen) => seen.statements.length === 2 && seen.statements[1].waitsFor > 0,
-      untilState,
     );
     const [first, second] = statements;
     assert.deepEqual([first.waitsFor, second.waitsFor], [0, first.id]);

@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { TransientError } from './failures.ts';
 
 /** How long a process waits while another one builds, in milliseconds. */
 const buildTimeoutMs = 5 * 60_000;
@@ -29,7 +28,7 @@ export function builtOnce(name: string, build: (folder: string) => void): string
       fill(folder, build);
       writeFileSync(done, '');
     } else if (Date.now() > end) {
-      throw new TransientError(`another test has not built ${name} within ${buildTimeoutMs} ms`);
+      throw new Error(`another test has not built ${name} within ${buildTimeoutMs} ms`);
     } else {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
     }

@@ -1,4 +1,4 @@
-/** Real processes that are killed and stopped at random moments. `CRASH_SEED=N` repeats the moments of a run. */
+/** Real processes that are killed and stopped at random moments. `QUORATE_SEED=N` repeats the moments of a run. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,8 +9,9 @@ import { findFreePorts } from '../demo/free-port.ts';
 import { NodeClient } from '../src/grpc-client/interface.ts';
 import { createSeededRandom, type Random } from '../src/runtime/interface.ts';
 import { program } from './program.ts';
+import { firstSeed } from './seeds.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess } from './server-process.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 import { loadSchema, WriteLoad } from './write-load.ts';
 
 const database = 'defaultdb';
@@ -18,8 +19,6 @@ const database = 'defaultdb';
 /** Kills of a primary that answers clients, and of one that is still starting. */
 const killsUnderLoad = 42;
 const killsWhileStarting = 12;
-
-const seed = Number(process.env['CRASH_SEED'] ?? 1);
 
 function between(random: Random, low: number, high: number): number {
   return low + random.next() * (high - low);
@@ -54,8 +53,8 @@ async function killWhileStarting(directory: string, args: readonly string[], aft
 }
 
 test(`a primary under load that is killed ${killsUnderLoad + killsWhileStarting} times keeps every acknowledged write, and its replicas end equal`, async (t) => {
-  t.diagnostic(`CRASH_SEED=${seed}`);
-  const random = createSeededRandom(seed);
+  t.diagnostic(`QUORATE_SEED=${firstSeed}`);
+  const random = createSeededRandom(firstSeed);
   const fixture = new ServerFixture(t);
   const port = ['--port', ...(await findFreePorts('127.0.0.1', [0])).map(String)];
   let primary = await fixture.start('primary', ...port);
@@ -74,7 +73,7 @@ test(`a primary under load that is killed ${killsUnderLoad + killsWhileStarting}
     // The random delay varies the point of the commit path at which the primary is killed.
     await sleep(between(random, 0, 350));
     // On a slow machine, clients may still have nothing to lose.
-    await untilState('writes are acknowledged', () => load.acknowledged.size > kill * 5);
+    await until('writes are acknowledged', () => load.acknowledged.size > kill * 5);
     const victim = kill % 7 === 3 ? kill % 2 : undefined;
     await Promise.all([primary.stop('SIGKILL'), victim === undefined ? undefined : replicas[victim]?.stop('SIGKILL')]);
     await running;
@@ -102,7 +101,7 @@ test(`a primary under load that is killed ${killsUnderLoad + killsWhileStarting}
 });
 
 test('a replica that is killed again and again while it catches up goes on from its own log', async (t) => {
-  const random = createSeededRandom(seed);
+  const random = createSeededRandom(firstSeed);
   const fixture = new ServerFixture(t);
   const primary = await fixture.start('primary');
   for (const sql of loadSchema) {

@@ -7,7 +7,7 @@ import { findFreePorts } from '../demo/free-port.ts';
 import { TestAuthority } from './certificates.ts';
 import { Relay, relayHost } from './relay.ts';
 import { adminPassword, ServerFixture, type ServerProcess, type StartOptions, streams } from './server-process.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 import { releaseMissing, releases, unpackRelease } from './upgrade/released-version.ts';
 import { loadSchema, WriteLoad } from './write-load.ts';
 
@@ -69,7 +69,7 @@ class Pair {
   /** Writes until `isEnough`, with this many clients at once. */
   async write(clients: number, isEnough: () => boolean | Promise<boolean>): Promise<void> {
     const running = this.load.run(await this.primary.client(), clients);
-    await untilState('enough was written', isEnough);
+    await until('enough was written', isEnough);
     this.load.stop();
     await running;
     assert.deepEqual([...this.load.failures], []);
@@ -111,7 +111,7 @@ test('no acknowledged write is lost, and none fails, while the connection to the
       await sleep(20 * (rounds % 5));
       relay[rounds % 2 === 0 ? 'cut' : 'stall']();
       const goesOn = pair.more(20);
-      await untilState('writes go on without it', goesOn);
+      await until('writes go on without it', goesOn);
       rounds += 1;
     }
     return rounds === 4;

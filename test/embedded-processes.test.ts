@@ -8,7 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Quorate } from 'quorate';
-import { until, untilState } from './until.ts';
+import { until } from './until.ts';
 
 const conditions = process.execArgv.filter((arg) => arg.startsWith('--conditions'));
 
@@ -198,7 +198,7 @@ test('a killed process leaves no open transaction behind that others would wait 
       await new Promise((resolve) => setTimeout(resolve, ${longMs}));
     });`;
   const other = run(t, program);
-  await untilState('the transaction is open', () => other.lines.includes('open'));
+  await until('the transaction is open', () => other.lines.includes('open'));
   const write = db.run(insert, [2, 1]);
   other.child.kill('SIGKILL');
   await write;

@@ -2,7 +2,7 @@
  * The main promise on random data: whatever SQL a primary runs, its replicas show the same, and so does a replica that is
  * made from nothing but the log. Random schemas and statements, many of which fail on purpose, over real gRPC.
  *
- * `QUORATE_SEED=N npm test -- test/equality.property.test.ts` runs one seed, `QUORATE_SEEDS=N` so many others.
+ * `QUORATE_SEED=N npm test -- test/equality.property.test.ts` begins with another seed, and `QUORATE_SEEDS=N` sets their number.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -13,6 +13,7 @@ import type { EmbeddedDatabase, Quorate } from 'quorate';
 import { findFreePorts } from '../demo/free-port.ts';
 import { library } from './program.ts';
 import { RandomSql, type RandomStatement } from './random-sql.ts';
+import { seedRange } from './seeds.ts';
 
 const quorate: typeof import('quorate') = await import(library);
 
@@ -35,15 +36,6 @@ let primary: Quorate;
 let near: Quorate;
 /** Follows `near`: a replica of a replica. */
 let far: Quorate;
-
-function seeds(): number[] {
-  const { QUORATE_SEED: one, QUORATE_SEEDS: many } = process.env;
-  if (one !== undefined) {
-    return [Number(one)];
-  }
-  const first = Math.floor(Math.random() * 1_000_000);
-  return many === undefined ? [1, 2, 3, 4] : Array.from({ length: Number(many) }, (_, index) => first + index);
-}
 
 /** Where nodes listen, so that one that is opened again is found by those who follow it. */
 const ports = new Map<string, number>();
@@ -148,7 +140,7 @@ async function assertEqual(
   }
 }
 
-for (const seed of seeds()) {
+for (const seed of seedRange(Number(process.env['QUORATE_SEEDS'] ?? 4))) {
   test(`replicas and a replica made from the log alone hold what the primary holds (seed ${seed})`, async (context) => {
     const name = `seed-${seed}`;
     const random = new RandomSql(seed, { rollbacks: true });

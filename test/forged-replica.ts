@@ -4,7 +4,7 @@ import { type ErrorCode, isQuorateError } from '../src/errors/interface.ts';
 import type { NodeClient } from '../src/grpc-client/interface.ts';
 import { ExportStart, type ExportTxResponse } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 
 export type ForgedIdentity = Pick<ExportStart, 'database' | 'replicaId' | 'replicaName'>;
 
@@ -34,7 +34,7 @@ export class ForgedReplica {
 
   /** Code of the error with which it is refused; undefined when it is taken for what it says. */
   async outcome(): Promise<ErrorCode | undefined> {
-    await untilState('the forged replica is answered', () => this.#isTaken || this.#refusal !== undefined);
+    await until('the forged replica is answered', () => this.#isTaken || this.#refusal !== undefined);
     return this.#refusal;
   }
 

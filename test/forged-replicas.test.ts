@@ -8,7 +8,7 @@ import { credentials, Metadata } from '@grpc/grpc-js';
 import { NodeClient, unary } from '../src/grpc-client/interface.ts';
 import { ExportSnapshotRequest, type MemberPosition, MembershipClient } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
-import { database, GroupFixture, patient } from './failover/group-fixture.ts';
+import { database, GroupFixture } from './failover/group-fixture.ts';
 import { codeOf, ForgedReplica } from './forged-replica.ts';
 import { loginToken } from './hrana-server.ts';
 import { ServerFixture, type ServerProcess, streams } from './server-process.ts';
@@ -37,7 +37,7 @@ async function snapshotRefusal(client: NodeClient, on: string, replicaId: string
 
 test('nobody but the members of a group confirms its writes, directs them elsewhere, or joins with their rights', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
   const eve = await userOf(t, one, 'eve', `replication:${database}`);
   const owner = await userOf(t, one, 'owner', `admin:${database}`);
   const admin = await one.client();

@@ -8,7 +8,7 @@ import { NodeClient, RemoteTransaction } from '../src/grpc-client/interface.ts';
 import { AdminService, QueryService } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from './server-process.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 
 const maxConnections = 4;
 const maxCalls = 5;
@@ -19,7 +19,7 @@ async function metric(server: ServerProcess, name: string): Promise<number> {
 }
 
 async function untilMetric(server: ServerProcess, name: string, wanted: number): Promise<void> {
-  await untilState(`${name} is ${wanted}`, async () => (await metric(server, name)) === wanted);
+  await until(`${name} is ${wanted}`, async () => (await metric(server, name)) === wanted);
 }
 
 const begin = (client: NodeClient, database = 'defaultdb') => RemoteTransaction.begin({ client }, database);

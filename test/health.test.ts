@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { NodeClient } from '../src/grpc-client/interface.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess } from './server-process.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 
 /** Statuses of paths, as `{ '/primary': 200 }`. */
 async function statuses(server: ServerProcess, ...paths: string[]): Promise<Record<string, number>> {
@@ -17,7 +17,7 @@ async function untilStatus(server: ServerProcess, path: string, wanted: number):
     found = (await fetch(server.httpUrl + path)).status;
     return found === wanted;
   };
-  await untilState(() => `${path} answers ${wanted} and not ${found}`, isWanted);
+  await until(() => `${path} answers ${wanted} and not ${found}`, isWanted);
 }
 
 const all = ['/primary', '/read-only', '/replica', '/replica?lag=1MB', '/replica?lag=30s', '/sync'];

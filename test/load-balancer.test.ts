@@ -1,4 +1,5 @@
 /** HAProxy with the configuration of deploy/haproxy in front of real servers. */
+import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
 import { json } from 'node:stream/consumers';
@@ -6,7 +7,6 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '@libsql/client';
 import { balancerMissing, startBalancer } from './balancer.ts';
-import { assertInTime } from './failures.ts';
 import { follow, ServerFixture } from './server-process.ts';
 import { patienceMs } from './until.ts';
 
@@ -37,7 +37,7 @@ async function untilBehind(port: number, token: string, wanted: readonly (string
     for (const nodeId of found) {
       seen.add(nodeId);
     }
-    assertInTime(Date.now() < end, `connections lead to ${[...found]} and not to ${wanted}; seen were ${[...seen]}`);
+    assert.ok(Date.now() < end, `connections lead to ${[...found]} and not to ${wanted}; seen were ${[...seen]}`);
   }
 }
 

@@ -4,6 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
+import { RandomSource } from './random-source.ts';
+import { firstSeed } from './seeds.ts';
 import { follow, ServerFixture, type ServerProcess } from './server-process.ts';
 import { eventually, until } from './until.ts';
 
@@ -60,10 +62,10 @@ test('idle databases answer, replicate and acknowledge as if they were open, als
   const answer = await client.execute(name, [{ sql: 'INSERT INTO t (a) VALUES (1)' }], { acks });
   assert.equal(answer.acks, 1);
 
-  const random = (limit: number) => Math.floor(Math.random() * limit);
+  const random = new RandomSource(firstSeed);
   const rounds = async (count: number) => {
     for (let value = 1; value <= count; value += 1) {
-      const one = names[random(names.length)] as string;
+      const one = random.pick(names);
       await write(one, value);
       const count = 'SELECT count(*) FROM t';
       assert.deepEqual(await replica.query(one, count, last.get(one)), await primary.query(one, count));

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { findFreePorts } from '../demo/free-port.ts';
 import { type AppInstance, startApp } from './app-instance.ts';
 import { here, PackageProject, pack, run } from './package-project.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 
 const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-next-'));
 const project = new PackageProject(path.join(temporary, 'project'), here.nodeFolder);
@@ -58,7 +58,7 @@ test('next dev keeps the database open when its module is loaded again', async (
   const module = path.join(project.directory, 'app', 'products', 'route.ts');
   appendFileSync(module, 'export const PUT = GET;\n');
   appendFileSync(path.join(project.directory, 'app', 'database.ts'), 'export const version = 2;\n');
-  await untilState('the new code runs', async () => (await fetch(`${instance.url}/products`, { method: 'PUT' })).ok);
+  await until('the new code runs', async () => (await fetch(`${instance.url}/products`, { method: 'PUT' })).ok);
   assert.deepEqual(await names(instance, 'Cup'), ['Cup', 'Teapot']);
   // It ends a process of its own, too.
   instance.child.kill('SIGTERM');

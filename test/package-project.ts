@@ -4,7 +4,6 @@ import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { builtOnce } from './built-once.ts';
-import { FailureContext, hasTimedOut, TransientError } from './failures.ts';
 
 /** What bin/pinned-node.mjs exports; it is JavaScript, since it runs before there is anything else. */
 interface PinnedNode {
@@ -49,8 +48,7 @@ export function run({ directory, nodeFolder }: Place, program: string, ...args: 
   });
   if (result.status !== 0) {
     const outcome = result.error?.message ?? `ended with ${result.status ?? result.signal}`;
-    const Failure = hasTimedOut(result) ? TransientError : Error;
-    throw new Failure(`${path.basename(program)} ${args.join(' ')}: ${outcome}\n${result.stdout}${result.stderr}`);
+    throw new Error(`${path.basename(program)} ${args.join(' ')}: ${outcome}\n${result.stdout}${result.stderr}`);
   }
   return result.stdout;
 }
@@ -61,10 +59,10 @@ function install(place: Place, ...args: string[]): void {
   try {
     run(place, 'npm', 'install', ...quiet, ...args);
   } catch (cause) {
-    throw new FailureContext(
+    throw new Error(
       `npm could not install ${args.join(' ')}. This test needs the registry of npm, or its cache: check the network and ` +
         `"npm config get registry".\n${(cause as Error).message}`,
-      cause,
+      { cause },
     );
   }
 }

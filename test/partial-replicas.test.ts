@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import { createItems, formGroup, GroupFixture, untilGroup } from './failover/group-fixture.ts';
+import { createItems, formGroup, GroupFixture, shortLease, untilGroup } from './failover/group-fixture.ts';
 import { command, update } from './replica-commands.ts';
 import { adminPassword, ServerFixture, type ServerProcess, streams } from './server-process.ts';
 import { eventually } from './until.ts';
@@ -91,7 +91,7 @@ test('a member that lacks the source of a publication is never elected', async (
   const fixture = new GroupFixture(t);
   const [office, berlin] = await Promise.all([fixture.start('office'), fixture.start('berlin')]);
   await publish(office);
-  await formGroup([office, berlin], 'shop-part');
+  await formGroup([office, berlin], 'shop-part', [], shortLease.leaseMs);
   const { groups } = await berlin.client();
   await untilGroup(berlin, ({ leader }) => leader === office.ready.nodeId, 'shop-part');
   const switchover = groups.switchover({ database: 'shop-part', to: 'berlin', dryRun: false });

@@ -14,10 +14,8 @@ import {
   createItems as createShop,
   database,
   GroupFixture,
-  patient,
   SteadyWriter,
   untilEqual,
-  untilGroup,
 } from './failover/group-fixture.ts';
 import { createItems, edit, followFrom, savedLines } from './replica-commands.ts';
 import {
@@ -151,7 +149,7 @@ test('a trusted replica that has stopped gives its rows to the primary and keeps
 
 test('members that stop at a record keep their rows until a repair, which works while they block writes', async (t) => {
   const fixture = new GroupFixture(t);
-  const [first, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  const [first, two, three] = await fixture.group(['one', 'two', 'three']);
   await command(first, 'group', 'pause', database);
   await first.stop('SIGKILL');
   {
@@ -160,9 +158,9 @@ test('members that stop at a record keep their rows until a repair, which works 
   }
   const one = await fixture.start('one');
   await command(one, 'group', 'resume', database);
-  await untilGroup(one, ({ leader }) => leader !== '');
-  if ((await one.database(database)).role !== 'primary') {
-    await one.until(database, streams);
+  // The group names its primary before that member has changed its role.
+  const { role } = await one.until(database, (status) => status.role === 'primary' || streams(status));
+  if (role !== 'primary') {
     await command(one, 'switchover', database, '--to=one');
   }
   await Promise.all([two, three].map((server) => server.until(database, streams)));
@@ -276,7 +274,7 @@ test('a former primary from which its replica differed saves its content when it
 
 test('a repair that a switchover interrupts stays reported until it is run again', async (t) => {
   const fixture = new GroupFixture(t, undefined, () => ({ args: ['--scrub-interval=200ms'] }));
-  const [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
   await one.execute(database, "INSERT INTO items VALUES (1, 'a')");
   const { verification } = await one.client();
   await verification.repairCopies(database, 'begin');

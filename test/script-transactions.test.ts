@@ -9,7 +9,7 @@ import { RemoteTransaction } from '../src/grpc-client/interface.ts';
 import { type LoggedInCommands, loggedIn } from './command-line.ts';
 import { program } from './program.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from './server-process.ts';
-import { eventually, untilState } from './until.ts';
+import { eventually, until } from './until.ts';
 
 /** More statements than a transaction runs on the server before it goes on in a file. */
 const many = 1500;
@@ -101,7 +101,6 @@ describe('a transaction of a script', () => {
     await eventually(
       async () => readdirSync(temporary).length,
       (count) => count > 0,
-      untilState,
     );
     return child;
   }
@@ -114,7 +113,6 @@ describe('a transaction of a script', () => {
     await eventually(
       async () => readdirSync(path.join(server.directory, 'work')).length,
       (count) => count > 0,
-      untilState,
     );
     await holder.rollback();
     assert.equal(await text(child.stderr as NodeJS.ReadableStream), '');
@@ -142,10 +140,7 @@ describe('a transaction of a script', () => {
     });
     const load = run(['shell', name], on(doomed));
     // Before that, the client runs the whole script.
-    await untilState(
-      'the server imports the transaction',
-      async () => (await doomed.database(name)).state === 'importing',
-    );
+    await until('the server imports the transaction', async () => (await doomed.database(name)).state === 'importing');
     await doomed.stop('SIGKILL');
     const { exitCode, stderr } = await load;
     assert.equal(exitCode, exitCodeOf('COMMIT_IN_DOUBT'), stderr);

@@ -5,14 +5,13 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findFreePorts } from '../demo/free-port.ts';
-import { exitCodeOf, isQuorateError } from '../src/errors/interface.ts';
+import { isQuorateError } from '../src/errors/interface.ts';
 import { NodeClient } from '../src/grpc-client/interface.ts';
 import type { DatabaseStatus } from '../src/proto/interface.ts';
 import type { ConnectionSecurity } from '../src/tls/interface.ts';
-import { reportDamage, TransientError } from './failures.ts';
 import { isStopped } from './process-state.ts';
 import { nodeFlags, program } from './program.ts';
-import { eventually, patienceMs, timeoutPrefix, untilState } from './until.ts';
+import { eventually, patienceMs, until } from './until.ts';
 
 export const adminPassword = 'correct horse battery staple';
 
@@ -90,7 +89,6 @@ export class ServerProcess {
     child.once('exit', () => running.delete(child));
     const log: string[] = [];
     child.stderr?.setEncoding('utf8').on('data', (text: string) => log.push(text));
-    createInterface({ input: child.stderr as NodeJS.ReadableStream }).on('line', reportDamage);
     const ready = await new Promise<ReadyEvent>((resolve, reject) => {
       createInterface({ input: child.stdout as NodeJS.ReadableStream }).on('line', (line) => {
         const event = JSON.parse(line) as ReadyEvent & { event: string };
@@ -99,8 +97,7 @@ export class ServerProcess {
         }
       });
       child.once('close', (code) => {
-        const Failure = code === exitCodeOf('ADDRESS_IN_USE') ? TransientError : Error;
-        reject(new Failure(`the server ended with ${code}: ${log.join('')}`));
+        reject(new Error(`the server ended with ${code}: ${log.join('')}`));
       });
     });
     return new ServerProcess(options, child, ready, log);
@@ -188,23 +185,16 @@ export class ServerProcess {
     return databases[0] as DatabaseStatus;
   }
 
-  /** Waits until a database is as the condition wants it. CI repeats the test only if a replica was still out of reach of its upstream. */
+  /** Waits until a database is as the condition wants it. */
   async until(name: string, condition: (status: DatabaseStatus) => boolean): Promise<DatabaseStatus> {
-    let last: DatabaseStatus | undefined;
-    const look = async () => {
-      last = await this.database(name);
-      return last;
-    };
-    return await eventually(look, condition).catch((error: Error) => {
-      throw error.message.startsWith(timeoutPrefix) && isCutOff(last) ? new TransientError(error.message) : error;
-    });
+    return await eventually(() => this.database(name), condition);
   }
 
   /** Suspends all threads of the server, until `resume`. */
   async suspend(): Promise<void> {
     process.kill(this.processId, 'SIGSTOP');
     // Other threads still run until the one that got the signal does.
-    await untilState('the server is suspended', () => isStopped(this.processId));
+    await until('the server is suspended', () => isStopped(this.processId));
   }
 
   resume(): void {
@@ -228,11 +218,6 @@ export class ServerProcess {
     }
     return this.#child.exitCode ?? (this.#child.signalCode as string);
   }
-}
-
-function isCutOff(status: DatabaseStatus | undefined): boolean {
-  const { state = '', lastError } = status?.replicator ?? {};
-  return ['connecting', 'backing-off'].includes(state) && (lastError?.code ?? 'UNAVAILABLE') === 'UNAVAILABLE';
 }
 
 /** Free ports and the password, where a test does not say otherwise; the users of a replica come from its upstream. */

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createSeededRandom } from '../src/runtime/interface.ts';
+import { firstSeed } from './seeds.ts';
 import { follow, ServerFixture, type ServerProcess, streams } from './server-process.ts';
 import { eventually } from './until.ts';
 
@@ -38,9 +39,7 @@ test('replicas that share connections and heartbeats get the same as others, als
   await untilStreaming(dedicated);
   assert.ok((await connections(primary)) > names.length);
 
-  const seed = Date.now() % 1_000_000;
-  t.diagnostic(`seed ${seed}`);
-  const random = createSeededRandom(seed);
+  const random = createSeededRandom(firstSeed);
   const pick = <T>(list: readonly T[]) => list[Math.floor(random.next() * list.length)] as T;
   for (const signal of ['SIGKILL', 'SIGTERM', undefined] as const) {
     const writes = Array.from({ length: 60 }, async (_, value) => {

@@ -10,11 +10,10 @@ import { promisify } from 'node:util';
 import { type DatabaseStatus, ExportSnapshotRequest } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
 import { parseExposition } from './exposition.ts';
-import { assertInTime } from './failures.ts';
 import { linkTo } from './faults/tcp-proxy.ts';
 import { program } from './program.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows, streams } from './server-process.ts';
-import { patienceMs, until, untilState } from './until.ts';
+import { patienceMs, until } from './until.ts';
 
 /** A log that is cut soon. */
 const smallLog = [
@@ -291,7 +290,7 @@ test('quorate status --watch shows the progress of a snapshot and ends when the 
   watching.child.stdout?.on('data', (text: string) => {
     shown += text;
   });
-  await untilState('the progress is shown', () => /defaultdb: copying a snapshot {2}\[[#.]{30}\] \d+ % /.test(shown));
+  await until('the progress is shown', () => /defaultdb: copying a snapshot {2}\[[#.]{30}\] \d+ % /.test(shown));
   link.heal();
   assert.match((await watching).stdout, /\(streaming\)/);
 });
@@ -333,7 +332,7 @@ test('below the floor of free space writes are refused, reads go on, and room me
     if (written > 0) {
       break;
     }
-    assertInTime(Date.now() < end, 'writes are still refused');
+    assert.ok(Date.now() < end, 'writes are still refused');
   }
 });
 

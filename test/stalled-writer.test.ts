@@ -5,7 +5,7 @@ import { parseExposition } from './exposition.ts';
 import { execute, RawHttp } from './hrana/raw-client.ts';
 import { createDatabase, HranaServer, loginToken } from './hrana-server.ts';
 import { ServerFixture, type ServerProcess } from './server-process.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 
 /** Counts up to a number, or without end. */
 function counting(limit?: number): string {
@@ -36,7 +36,7 @@ async function ask(server: ServerProcess, path: string): Promise<{ status: numbe
 }
 
 async function untilStatus(server: ServerProcess, path: string, wanted: number): Promise<void> {
-  await untilState(`${path} answers ${wanted}`, async () => (await ask(server, path)).status === wanted);
+  await until(`${path} answers ${wanted}`, async () => (await ask(server, path)).status === wanted);
 }
 
 async function metric(server: ServerProcess, name: string, database: string): Promise<number | undefined> {
@@ -95,7 +95,7 @@ test('a writer that comes back is well again, and /liveness minds it only where 
   const [server, http] = await startWithTwo(new ServerFixture(t));
   const before = await stalls(server);
   await holdWriter(http, counting(30_000_000));
-  await untilState('the writer has stalled', async () => (await stalls(server)) > before);
+  await until('the writer has stalled', async () => (await stalls(server)) > before);
   assert.deepEqual(await ask(server, '/liveness'), { status: 200 });
   await untilStatus(server, '/primary', 200);
   await untilStatus(server, '/readiness', 200);

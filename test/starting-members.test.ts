@@ -72,7 +72,7 @@ const flagsOf = ({ port, httpPort }: Pick<Target, 'port' | 'httpPort'>) => [
 
 test('a server that joins a cluster refuses no write for good before it has the databases', async (t) => {
   const fixture = new GroupFixture(t, undefined, patientWrites);
-  const first = await fixture.start('first', '--join');
+  const first = await fixture.startCluster('first');
   await createItems(first);
   const sql = "INSERT INTO items (name) VALUES ('early')";
   const target = { ...(await freePorts()), token: await loginToken(first), sql };

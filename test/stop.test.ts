@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { findFreePorts } from '../demo/free-port.ts';
 import { program } from './program.ts';
 import { ServerFixture, sqliteFile } from './server-process.ts';
-import { untilState } from './until.ts';
+import { until } from './until.ts';
 
 const rows = 100_000;
 const fill = `WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < ${rows}) INSERT INTO items (name) SELECT 'item ' || i FROM n`;
@@ -42,7 +42,7 @@ test('a server that is told to stop while it recovers its databases gives that u
       ({ status }) => status,
       () => undefined,
     );
-  await untilState('the server listens', async () => (await ready()) !== undefined);
+  await until('the server listens', async () => (await ready()) !== undefined);
   child.kill('SIGTERM');
   assert.equal((await ended)[0], 0);
   assert.equal(printed, '', 'it was never ready');

@@ -2,7 +2,6 @@
 import { randomBytes } from 'node:crypto';
 import { asQuorateError, type ErrorCode } from '../src/errors/interface.ts';
 import type { NodeClient } from '../src/grpc-client/interface.ts';
-import { FailureContext } from './failures.ts';
 
 /** What a client may be told by a server that is being killed; anything else is a defect. */
 const expected: ReadonlySet<ErrorCode> = new Set([
@@ -61,7 +60,7 @@ export class WriteLoad {
         const { code, message } = asQuorateError(error);
         this.failures.set(code, (this.failures.get(code) ?? 0) + 1);
         if (!expected.has(code)) {
-          throw new FailureContext(`a client was told ${code}: ${message}`, error);
+          throw new Error(`a client was told ${code}: ${message}`, { cause: error });
         }
         return;
       }

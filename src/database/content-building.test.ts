@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
+import { seedRange } from '../../test/seeds.ts';
 import { primarySettings } from '../../test/test-database.ts';
 import { defaultDatabaseLimits } from '../config/interface.ts';
 import { TransactionLog } from '../log/interface.ts';
@@ -45,7 +46,7 @@ test('a power loss at any moment of the installation leaves the whole old conten
     install(files);
     return files.operations - before;
   })();
-  for (let seed = 1; seed <= 4; seed += 1) {
+  for (const seed of seedRange(4)) {
     for (let moment = 0; moment <= total; moment += 1) {
       const files = prepared(seed);
       const begin = files.operations;

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seedRange } from '../../test/seeds.ts';
 import { createSeededRandom, SimulatedFileSystem } from '../runtime/interface.ts';
 import { rewriteAndSyncWal } from './writer/recovery.ts';
 
 const wal = '/data/content.sqlite-wal';
 
 test('what SQLite has committed survives a power loss, although an earlier fsync of the WAL has failed', () => {
-  for (let seed = 1; seed <= 30; seed++) {
+  for (const seed of seedRange(30)) {
     const files = new SimulatedFileSystem(createSeededRandom(seed));
     files.makeDirectorySync('/data');
     files.syncDirectorySync('/');

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import path from 'node:path';
 import { test } from 'node:test';
-import { untilState, within } from '../../test/until.ts';
+import { until, within } from '../../test/until.ts';
 import { Quorate } from './interface.ts';
 import { temporaryFolder, temporaryNode } from './testing/temporary-node.ts';
 
@@ -144,7 +144,7 @@ test('what the node has to say reaches the logger of the application', async () 
     code: 'WAIT_TIMEOUT',
     message: /Its upstream 127\.0\.0\.1:1\/far: .*ECONNREFUSED/,
   });
-  await untilState(
+  await until(
     () => `the application is told that the replica has no upstream: ${messages}`,
     () => messages.some((message) => message.includes('backing-off')),
   );
@@ -166,6 +166,6 @@ test('a node that was closed leaves no thread and no process behind', {
   const before = threads();
   await useOne();
   // Linux lists a thread for a moment after its end.
-  await untilState('its threads have ended', () => threads() <= before);
+  await until('its threads have ended', () => threads() <= before);
   assert.equal(children().trim(), '');
 });

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seedRange } from '../../test/seeds.ts';
 import { TransactionLog } from './interface.ts';
 import { appendFrame, appendUnsynced, databaseId, directory, hashesOf, simulatedFiles } from './testing/sample-log.ts';
 
 test('what is read again after a failed fsync survives a power loss from then on', () => {
-  for (let seed = 1; seed <= 30; seed += 1) {
+  for (const seed of seedRange(30)) {
     const files = simulatedFiles(seed);
     const log = TransactionLog.create(files, directory, databaseId);
     appendFrame(log, [10]);

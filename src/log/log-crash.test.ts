@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { seedRange } from '../../test/seeds.ts';
 import { isQuorateError } from '../errors/interface.ts';
 import { createSeededRandom, type Random, type SimulatedFault, SimulatedFileSystem } from '../runtime/interface.ts';
 import { decodeRecords, genesisHash, LogReader, TransactionLog, verifyBatch } from './interface.ts';
@@ -179,7 +180,7 @@ async function checkReader(checked: CheckedLog): Promise<void> {
   assert.deepEqual({ ...position, hash: Buffer.from(position.hash) }, { ...tip, hash: Buffer.from(tip.hash) });
 }
 
-const seeds = [11, 12, 13, 14];
+const seeds = seedRange(4, 11);
 const stepCount = 28;
 
 describe('a log on a disk that fails', () => {

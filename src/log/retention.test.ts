@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { seedRange } from '../../test/seeds.ts';
 import { LogReader, TransactionLog } from './interface.ts';
 import { appendFrame, databaseId, directory, simulatedFiles } from './testing/sample-log.ts';
 
@@ -46,7 +47,7 @@ describe('a log whose oldest segments are dropped', () => {
   });
 
   it('is whole after a power loss in the middle of the removal', () => {
-    for (let seed = 1; seed <= 60; seed += 1) {
+    for (const seed of seedRange(60)) {
       const { files, log } = longLog(seed);
       const begin = files.operations;
       files.planFaults(({ index }) => (index === begin + (seed % 8) ? 'power-loss' : undefined));

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, describe, it } from 'node:test';
+import { seedRange } from '../../test/seeds.ts';
 import { type FileSystem, nodeFileSystem } from '../runtime/interface.ts';
 import { genesisHash, TransactionLog } from './interface.ts';
 import {
@@ -262,7 +263,7 @@ describe('a frame that could not be written', () => {
   });
 
   it('does not appear after a power loss, although the disk may have got all of its bytes', () => {
-    for (let seed = 1; seed <= 60; seed += 1) {
+    for (const seed of seedRange(60)) {
       const { files, log } = sampleLog(simulatedFiles(seed));
       let writes = 0;
       files.planFaults(({ kind }) => (kind === 'write' && ++writes === 1 ? 'io-error' : undefined));

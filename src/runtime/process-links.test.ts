@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { untilState } from '../../test/until.ts';
+import { until } from '../../test/until.ts';
 import { acceptProcesses, connectProcess, innerLinks, isNetworkFolder, type ProcessLink } from './process-links.ts';
 
 function temporaryFolder(t: TestContext): string {
@@ -29,7 +29,7 @@ async function exchange(one: ProcessLink, other: ProcessLink): Promise<void> {
     one.send(message);
   }
   one.close();
-  await untilState('both ends are closed', () => ends === 2);
+  await until('both ends are closed', () => ends === 2);
   one.send('too late');
   assert.deepEqual(received, sent);
 }

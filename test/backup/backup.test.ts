@@ -19,7 +19,6 @@ import {
   database,
   formGroup,
   GroupFixture,
-  patient,
   untilGroup,
 } from '../failover/group-fixture.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows, sqliteFile } from '../server-process.ts';
@@ -278,7 +277,7 @@ test('one member of a group uploads, another one continues without a gap when it
   const servers = await Promise.all(['one', 'two', 'three'].map((name) => fixture.start(name, ...flags)));
   const [one] = servers as [ServerProcess];
   await createItems(one);
-  await formGroup(servers, database, [], patient.leaseMs);
+  await formGroup(servers);
   const txId = await insert(one, 1, 2);
   const uploader = await untilUploader(servers, txId, (server) => server !== one);
   await uploader.stop('SIGKILL');
@@ -356,7 +355,7 @@ test('a database of a group is restored in its place while a member is away, whi
 test('each member of a cluster tells whether everything is in the backup', async (t) => {
   const fixture = new GroupFixture(t);
   const { url, flags } = backupPlace(fixture.root);
-  const one = await fixture.start('one', '--join', ...flags);
+  const one = await fixture.startCluster('one', flags);
   const two = await fixture.start('two', '--join', ...flags);
   await createItems(one);
   await untilGroup(one, ({ members }) => members.length === 2 && members.every(({ learner }) => !learner));

@@ -6,15 +6,7 @@ import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import type { BackupStatus, DatabaseStatus } from '../../src/proto/interface.ts';
 import { quorate } from '../command-line.ts';
-import {
-  attempt,
-  command,
-  createItems,
-  database,
-  formGroup,
-  GroupFixture,
-  patient,
-} from '../failover/group-fixture.ts';
+import { attempt, command, createItems, database, formGroup, GroupFixture } from '../failover/group-fixture.ts';
 import { ServerFixture, type ServerProcess, sqliteFile } from '../server-process.ts';
 import { until } from '../until.ts';
 
@@ -47,7 +39,7 @@ test('a test restore that a replica starts compares with the primary, and every 
   const flags = backupFlags(fixture.root);
   const [one, two] = await Promise.all([fixture.start('one', ...flags), fixture.start('two', ...flags)]);
   await createItems(one);
-  await formGroup([one, two], database, [], patient.leaseMs);
+  await formGroup([one, two]);
   await one.execute(database, "INSERT INTO items VALUES (1, 'logged')");
   await two.until(database, ({ backups }) => backups[0]?.state === 'current');
   await one.until(database, ({ backups }) => backups[0]?.state === 'standby');

@@ -5,7 +5,7 @@ import { type NodeClient, RemoteTransaction } from '../../src/grpc-client/interf
 import { copyRowsBack } from '../../src/node/interface.ts';
 import type { CompareRowsRequest } from '../../src/proto/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
-import { attempt, command, database, GroupFixture, patient } from '../failover/group-fixture.ts';
+import { attempt, command, database, GroupFixture } from '../failover/group-fixture.ts';
 import { follow, ServerFixture, type ServerProcess, shows } from '../server-process.ts';
 
 const schema = [
@@ -201,7 +201,7 @@ test('a row that changes during the restore is not overwritten, and the error sa
 });
 
 test('on a replica of a group, rows are compared there and written to the primary', async (t) => {
-  const [one, two] = await new GroupFixture(t).group(['one', 'two'], patient);
+  const [one, two] = await new GroupFixture(t).group(['one', 'two']);
   await one.execute(database, "INSERT INTO items VALUES (1, 'cup'), (2, 'pot')");
   await two.until(database, shows(2));
   await command(two, 'database', 'create', 'before', '--from-template', database);

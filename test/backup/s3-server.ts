@@ -6,7 +6,7 @@ import path from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { findProgram } from '../../bench/peers/programs.ts';
 import { findFreePorts } from '../../demo/free-port.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 
 const program = findProgram('versitygw');
 
@@ -72,7 +72,7 @@ export class S3Server {
     const end = () => child.kill('SIGKILL');
     process.once('exit', end);
     child.once('exit', () => process.off('exit', end));
-    await untilState('the S3 server answers', () =>
+    await until('the S3 server answers', () =>
       this.client.listBuckets().then(
         () => true,
         () => false,

@@ -7,6 +7,7 @@ import path from 'node:path';
 import { after, test } from 'node:test';
 import Replicated from 'quorate/better-sqlite3';
 import { RandomSource } from '../random-source.ts';
+import { firstSeed } from '../seeds.ts';
 
 const Original: typeof Replicated = createRequire(import.meta.url)('original-better-sqlite3');
 type Database = InstanceType<typeof Replicated>;
@@ -105,7 +106,7 @@ for (const file of [path.join(folder, 'app.db'), ':memory:']) {
     const original = new Original(':memory:').exec(schema);
     const replicated = new Replicated(file).exec(schema);
     t.after(() => [original.close(), replicated.close()]);
-    const random = new RandomSource(Number(process.env['QUORATE_SEED'] ?? 1));
+    const random = new RandomSource(firstSeed);
     for (let i = 0; i < 400; i++) {
       const write = randomWrite(random);
       assert.deepEqual([write, outcomeOf(replicated, write)], [write, outcomeOf(original, write)]);

@@ -89,6 +89,11 @@ export class BucketFixture {
     return await this.#servers.start(name, ...(await this.#argsOf(name)), ...args);
   }
 
+  /** The same with another program, such as a released version. */
+  async startWith(name: string, command: readonly string[]): Promise<ServerProcess> {
+    return await this.#servers.startWith(name, { command, args: await this.#argsOf(name) });
+  }
+
   /** Starts a server that does not get ready, and stops it when its log has a line. Returns the log. */
   async startUntil(name: string, line: RegExp): Promise<string> {
     const [executable = '', ...parameters] = serverCommand;

@@ -10,7 +10,7 @@ import { test } from 'node:test';
 import { loggedIn } from '../command-line.ts';
 import { nodeFlags, program } from '../program.ts';
 import { adminPassword, ServerFixture } from '../server-process.ts';
-import { until, untilState } from '../until.ts';
+import { until } from '../until.ts';
 
 test('of two processes that deliver as the same consumer, one waits until the other has ended', async (t) => {
   const fixture = new ServerFixture(t);
@@ -37,7 +37,7 @@ test('of two processes that deliver as the same consumer, one waits until the ot
     child.stderr.setEncoding('utf8').on('data', (more: string) => {
       sender.output += more;
     });
-    await untilState('it is streaming', () => sender.output.includes('streaming'));
+    await until('it is streaming', () => sender.output.includes('streaming'));
     return sender;
   };
   const insert = async (id: number) => {
@@ -48,7 +48,7 @@ test('of two processes that deliver as the same consumer, one waits until the ot
   await insert(1);
   const second = await start();
   await insert(2);
-  await untilState('the first one waits', () => first.output.includes('another process delivers as consumer mail'));
+  await until('the first one waits', () => first.output.includes('another process delivers as consumer mail'));
   await insert(3);
   second.child.kill('SIGKILL');
   await insert(4);

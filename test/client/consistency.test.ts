@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { update } from '../replica-commands.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
-import { until, untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { createLog, HandmadeGroup } from './group.ts';
 
 const count = 'SELECT count(*) AS n FROM log';
@@ -19,7 +19,7 @@ async function delay(replica: ServerProcess): Promise<void> {
 /** A client to which a replica is nearer than the primary, until it has failed. */
 async function preferReplica(group: HandmadeGroup, consistency: 'any' | 'session' = 'any') {
   const db = await group.connect({ readPreference: 'round-robin', consistency }, [group.primary, ...group.replicas]);
-  await untilState('all nodes are asked', () => db.status().nodes.every(({ nodeId }) => nodeId !== undefined));
+  await until('all nodes are asked', () => db.status().nodes.every(({ nodeId }) => nodeId !== undefined));
   return db;
 }
 

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from 'quorate/client';
-import { database, GroupFixture } from '../failover/group-fixture.ts';
+import { database, GroupFixture, shortLease } from '../failover/group-fixture.ts';
 import { adminPassword } from '../server-process.ts';
-import { patienceMs, untilState, within } from '../until.ts';
+import { patienceMs, until, within } from '../until.ts';
 import { createLog, HandmadeGroup } from './group.ts';
 
 const hour = 3_600_000;
@@ -19,7 +19,7 @@ const limits = {
 };
 
 test('writes, reads, transactions and change streams leave a silent primary when another is elected', async (t) => {
-  const servers = await new GroupFixture(t).group(['one', 'two', 'three']);
+  const servers = await new GroupFixture(t).group(['one', 'two', 'three'], shortLease);
   const [one] = servers;
   const follow = async (idempotent: boolean) => {
     const login = { nodes: servers.map(({ httpUrl }) => httpUrl), database, user: 'admin', password: adminPassword };
@@ -32,7 +32,7 @@ test('writes, reads, transactions and change streams leave a silent primary when
   const unkeyed = await follow(false);
   const insert = 'INSERT INTO items (name) VALUES (?)';
   await unkeyed.run(insert, ['before']);
-  await untilState('all nodes are known', () =>
+  await until('all nodes are known', () =>
     [db, unconnected, unkeyed].every((client) => client.status().nodes.every(({ nodeId }) => nodeId !== undefined)),
   );
   const changes = db.changes({ heartbeats: true })[Symbol.asyncIterator]();
@@ -82,7 +82,7 @@ test('a slow write stays on a healthy primary, and leaves one that still answers
   await locked.promise;
   const write = db.run("INSERT INTO log (entry) VALUES ('waiting')");
   const latencies = new Set<unknown>();
-  await untilState('the replica was asked several times', () => {
+  await until('the replica was asked several times', () => {
     latencies.add(db.status().nodes.find(({ url }) => url === replica.httpUrl)?.latencyMs);
     return latencies.size > 5;
   });

@@ -2,17 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect, isQuorateError } from 'quorate/client';
-import { assertInTime } from '../failures.ts';
 import { adminPassword, ServerFixture } from '../server-process.ts';
-import { until, untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { createLog, HandmadeGroup } from './group.ts';
 
 test('from one address a client finds all nodes, and who is primary', async (t) => {
   const group = await HandmadeGroup.start(t, [], []);
   for (const first of [group.primary, ...group.replicas]) {
     const db = await group.connect({}, [first]);
-    await untilState('all nodes are found', () => db.topology.members.every(({ httpUrl }) => httpUrl !== null));
-    await untilState('all nodes are asked', () => db.status().nodes.every(({ nodeId }) => nodeId !== undefined));
+    await until('all nodes are found', () => db.topology.members.every(({ httpUrl }) => httpUrl !== null));
+    await until('all nodes are asked', () => db.status().nodes.every(({ nodeId }) => nodeId !== undefined));
     assert.equal(db.topology.primary, group.primary.ready.nodeId);
     assert.deepEqual(
       db.topology.members.map(({ nodeId, httpUrl, role }) => [nodeId, httpUrl, role]).sort(),
@@ -44,7 +43,7 @@ test('writes go on when the primary is killed, none is lost and none is there tw
   };
   await db.batch(['DROP TABLE log', 'CREATE TABLE log (id INTEGER PRIMARY KEY, entry TEXT)']);
   const writers = Array.from({ length: 64 }, (_, name) => writer(name));
-  await untilState('writes are answered', () => answered >= 200);
+  await until('writes are answered', () => answered >= 200);
   await group.primary.stop('SIGKILL');
   // Both hold what was acknowledged, since both had to acknowledge it; the one that has more becomes primary.
   const [first, second] = await Promise.all(group.replicas.map((replica) => replica.database('defaultdb')));
@@ -53,7 +52,7 @@ test('writes go on when the primary is killed, none is lost and none is there tw
   assert.ok(promoted !== undefined);
   await group.promote(promoted);
   const before = answered;
-  await untilState('writes are answered again', () => answered > before + 200);
+  await until('writes are answered again', () => answered > before + 200);
   wanted = 0;
   await Promise.all(writers);
   const rows = await db.all<{ entry: string }>('SELECT entry FROM log', [], { consistency: 'linearizable' });
@@ -82,7 +81,7 @@ test('a write whose answer was lost is asked for, and told once', async (t) => {
   // An earlier attempt may have ended before the primary began with it.
   await group.primary.until('defaultdb', ({ ackStatus }) => ackStatus === 'waiting');
   const { doubts } = impatient.status();
-  await untilState('its answer is missing', () => impatient.status().doubts > doubts);
+  await until('its answer is missing', () => impatient.status().doubts > doubts);
   replica.resume();
   const { repeated, position } = await write;
   assert.equal(repeated, true);
@@ -112,7 +111,7 @@ test('a transaction whose commit was not answered is asked for', async (t) => {
       isOver = true;
     });
   await group.primary.until('defaultdb', ({ ackStatus }) => ackStatus === 'waiting');
-  await untilState('the client asks for it', () => isOver || db.status().operations > 0);
+  await until('the client asks for it', () => isOver || db.status().operations > 0);
   replica.resume();
   // On a busy machine, the claim of its key is not answered in time either.
   const outcome = await ended;
@@ -136,7 +135,7 @@ test('a write that nobody can answer for in time is in doubt, and one without a 
   const unkeyed = await group.connect({ limits, idempotent: false });
   const startMs = Date.now();
   await assert.rejects(unkeyed.run(insert, [], { timeoutMs: 60_000 }), { code: 'COMMIT_IN_DOUBT' });
-  assertInTime(Date.now() - startMs < 30_000, 'it was not sent again');
+  assert.ok(Date.now() - startMs < 30_000, 'it was not sent again');
 });
 
 test('operations wait for a free stream, and not longer than their time', async (t) => {
@@ -239,7 +238,7 @@ test('a primary that was killed comes back as one of a lower term, and nobody wr
   await db.run(createLog);
   await group.caughtUp(replica);
   await group.promote(replica);
-  await untilState('the new primary is known', () => db.topology.primary === replica.ready.nodeId);
+  await until('the new primary is known', () => db.topology.primary === replica.ready.nodeId);
   await db.run("INSERT INTO log (entry) VALUES ('new')");
   assert.deepEqual(await group.primary.query('defaultdb', 'SELECT entry FROM log'), []);
   assert.deepEqual(await replica.query('defaultdb', 'SELECT entry FROM log'), [['new']]);

@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import http from 'node:http';
 import { type TestContext, test } from 'node:test';
 import { type ConnectOptions, connect, isQuorateError, type MemberView } from 'quorate/client';
-import { createItems, database, formGroup, GroupFixture, patient, untilLeader } from '../failover/group-fixture.ts';
+import { createItems, database, formGroup, GroupFixture, shortLease, untilLeader } from '../failover/group-fixture.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 
 const password = { user: 'admin', password: adminPassword };
 
@@ -30,7 +30,7 @@ function writersOf(db: Awaited<ReturnType<typeof follow>>, count: number) {
   return {
     more: async (n: number) => {
       const before = acknowledged.length;
-      await untilState('writes are answered', () => acknowledged.length >= before + n);
+      await until('writes are answered', () => acknowledged.length >= before + n);
     },
     stop: async () => {
       goesOn = false;
@@ -66,7 +66,7 @@ async function assertOnce(db: Awaited<ReturnType<typeof follow>>, acknowledged: 
 
 test('writes and change streams go on through a switchover and a killed primary, without loss', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
   const db = await follow(t, three);
   const writers = writersOf(db, 32);
   await writers.more(100);
@@ -79,11 +79,11 @@ test('writes and change streams go on through a switchover and a killed primary,
     await tx.run("INSERT INTO items (name) VALUES ('whole')");
   });
   await assert.rejects(open, (error) => isQuorateError(error) && error.retryable);
-  await untilState('the new primary is known', () => db.topology.primary === two.ready.nodeId);
+  await until('the new primary is known', () => db.topology.primary === two.ready.nodeId);
   const fromSecond = streamedNames(t, three, 'end');
   await writers.more(100);
   const unchanged = { remove: '', clearMaxLag: false, acks: undefined, maxLag: undefined };
-  await (await three.client()).groups.update({ database, ...unchanged, leaseMs: 1_500 });
+  await (await three.client()).groups.update({ database, ...unchanged, ...shortLease });
   await two.stop('SIGKILL');
   await writers.more(100);
   const acknowledged = await writers.stop();
@@ -93,7 +93,7 @@ test('writes and change streams go on through a switchover and a killed primary,
     const missing = acknowledged.filter((name) => !names.has(name));
     assert.deepEqual(missing, [], 'a change stream has skipped a write');
   }
-  await untilState('the leader is known', async () => {
+  await until('the leader is known', async () => {
     const leader = await untilLeader([one, three]);
     return db.topology.primary === leader.ready.nodeId;
   });
@@ -101,11 +101,11 @@ test('writes and change streams go on through a switchover and a killed primary,
 
 test('a primary that stood still answers no linearizable read with what was overtaken', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   const db = await follow(t, one);
   await db.run("INSERT INTO items (name) VALUES ('before')");
   const { token } = await (await one.client()).login('admin', adminPassword);
-  await untilState('all members are known', () => db.topology.members.every(({ httpUrl }) => httpUrl !== null));
+  await until('all members are known', () => db.topology.members.every(({ httpUrl }) => httpUrl !== null));
   await one.suspend();
   await untilLeader([two, three], (server) => server !== one);
   await db.run("INSERT INTO items (name) VALUES ('after')", [], { timeoutMs: 60_000 });
@@ -134,10 +134,10 @@ test('reads go to the own zone, and elsewhere when nobody is left there', async 
   );
   const [one, two, three] = servers as [ServerProcess, ServerProcess, ServerProcess];
   await createItems(one);
-  await formGroup(servers, database, [], patient.leaseMs);
+  await formGroup(servers);
   const db = await follow(t, two, { zone: 'b', consistency: 'any' });
   const isReady = ({ state }: MemberView) => state === 'open' || state === 'streaming';
-  await untilState('all members are ready', () => {
+  await until('all members are ready', () => {
     const known = db.status().nodes.filter(({ nodeId }) => nodeId !== undefined);
     return known.length === 3 && db.topology.members.every(isReady);
   });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'quorate/client';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 
 const order = 'INSERT INTO orders VALUES (7, 1)';
 
@@ -36,7 +36,7 @@ test('a write whose first attempt is lost and whose second is refused takes effe
   await server.suspend();
   const first = db.run(order, [], { key: 'order-7' });
   first.catch(() => {});
-  await untilState('the first attempt has no answer', () => db.status().doubts > doubts);
+  await until('the first attempt has no answer', () => db.status().doubts > doubts);
   const again = await restart();
   await assert.rejects(first, { code: 'COMMIT_IN_DOUBT', message: /FOREIGN KEY/ });
   await assert.rejects(db.run(order, [], { key: 'order-7' }), { code: 'CONSTRAINT_VIOLATION' });
@@ -59,7 +59,7 @@ test('a transaction whose commit is lost takes effect when the program repeats i
     );
   const first = transaction(() => server.suspend());
   first.catch(() => {});
-  await untilState('the commit has no answer', () => db.status().nodes.some(({ isExcluded }) => isExcluded));
+  await until('the commit has no answer', () => db.status().nodes.some(({ isExcluded }) => isExcluded));
   const again = await restart();
   await assert.rejects(first, { code: 'UNAVAILABLE', message: /rolled back/ });
   await transaction(async () => {});

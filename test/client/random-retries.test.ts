@@ -6,12 +6,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect, type FollowingClient } from 'quorate/client';
 import { errorCodes, isQuorateError } from '../../src/errors/interface.ts';
-import { database, GroupFixture, patient } from '../failover/group-fixture.ts';
+import { database, GroupFixture } from '../failover/group-fixture.ts';
 import { checkAcknowledged, type NamedWrite } from '../histories/durability.ts';
 import { assertNoViolations } from '../histories/recorder.ts';
 import { RandomSource } from '../random-source.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 
 /** Writes by their keys, with what the program was told last about each. */
 class KeyedWrites {
@@ -96,7 +96,7 @@ test('a program that repeats its writes through crashes, full disks and refusals
       await close();
       await server.suspend();
       sent = keys.map(send);
-      await untilState('answers are missing', () => db.status().doubts > doubts);
+      await until('answers are missing', () => db.status().doubts > doubts);
     } else {
       // Some are committed and lose only their answers.
       sent = keys.map(send);
@@ -114,7 +114,7 @@ test('a program that repeats its writes through crashes, full disks and refusals
 test('a write whose acknowledgements are missing is not reported as refused by its group', async (t) => {
   const random = new RandomSource(7);
   const fixture = new GroupFixture(t, undefined, () => ({ args: ['--group-write-wait=5s'] }));
-  const [primary, ...replicas] = await fixture.group(['one', 'two', 'three'], patient);
+  const [primary, ...replicas] = await fixture.group(['one', 'two', 'three']);
   const client = await primary.client();
   const acks = { level: 'quorum', acks: 0, whenShort: '', degradeAfterMs: 0, timeoutMs: 1_000 };
   await client.groups.update({ database, remove: '', clearMaxLag: false, leaseMs: 0, acks });
@@ -128,7 +128,7 @@ test('a write whose acknowledgements are missing is not reported as refused by i
     for (const replica of replicas) {
       replica.resume();
     }
-    await untilState('the group writes again', () =>
+    await until('the group writes again', () =>
       primary.execute(database, 'DELETE FROM items').then(Boolean, () => false),
     );
     writes.check(await stored(primary, database));

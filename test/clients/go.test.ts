@@ -14,7 +14,7 @@ const program = path.join(directory, 'check');
 
 /** Builds the program once; a reason when this machine cannot, because it has no Go or no modules. */
 function build(): string | undefined {
-  // Without optimizations it is built sooner, and shares the compiled standard library with the S3 server of `.ci/run`.
+  // Without optimizations it is built sooner, and shares the compiled standard library with the S3 server of `.ci/install`.
   const args = ['build', '-gcflags=all=-N -l', '-o', program];
   const { status, stderr, error } = spawnSync('go', args, { cwd: source, encoding: 'utf8' });
   if (error !== undefined) {

@@ -4,7 +4,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
-import { rethrowDamage } from '../failures.ts';
+import { rethrowDamage } from '../damage.ts';
 import { eventually } from '../until.ts';
 import { type MachineName, Machines } from './machines.ts';
 

@@ -9,7 +9,7 @@ import type { QuorateError } from '../../src/errors/interface.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { NetworkNamespaces } from '../faults/namespaces.ts';
 import { serverCommand } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { type MachineName, Machines } from './machines.ts';
 
 const skip = etcdMissing || (NetworkNamespaces.unavailable() ?? false);
@@ -92,7 +92,7 @@ test('pods make one cluster, move to other addresses, and join again when their 
   renameSync(token, path.join(secret, 'old'));
   rmSync(waiting);
   const replaced = start(0, 'one');
-  await Promise.race([untilState('the first pod waits for a token', () => existsSync(waiting)), replaced]);
+  await Promise.race([until('the first pod waits for a token', () => existsSync(waiting)), replaced]);
   renameSync(path.join(secret, 'old'), token);
   await replaced;
   await machines.untilComplete('three', 3);

@@ -9,7 +9,7 @@ import { findFreePorts } from '../../demo/free-port.ts';
 import { SmallDisk } from '../exhaustion/small-disk.ts';
 import type { NetworkNamespaces } from '../faults/namespaces.ts';
 import { serverCommand, type TestScope } from '../server-process.ts';
-import { eventually, patienceMs, untilState } from '../until.ts';
+import { eventually, patienceMs } from '../until.ts';
 
 const application = fileURLToPath(new URL('application.ts', import.meta.url));
 const applicationFlags = process.execArgv.filter((flag) => flag.startsWith('--conditions'));
@@ -49,6 +49,8 @@ export class Machines {
   readonly #machines: ReadonlyMap<MachineName, Machine>;
   /** Variables of all commands. */
   readonly env: NodeJS.ProcessEnv;
+  /** The program with which servers start. */
+  serverCommand = serverCommand;
   /** Gets the warnings and errors of all servers. */
   onLogLine: ((name: MachineName, line: string) => void) | undefined;
   readonly #httpPort: string;
@@ -172,7 +174,7 @@ export class Machines {
   }
 
   #start(name: MachineName, command: string[], event: string, env: NodeJS.ProcessEnv = {}): Promise<Started> {
-    return this.launch(name, [...serverCommand, ...command, '--dir', this.folder(name), '--json'], event, env);
+    return this.launch(name, [...this.serverCommand, ...command, '--dir', this.folder(name), '--json'], event, env);
   }
 
   /** Runs a server by any command. Resolves with a line of it; rejects with its last one, an error, when it ends before. */
@@ -250,7 +252,6 @@ export class Machines {
       ({ etcd = [], nodes: found }) =>
         etcd.filter(({ healthy, role }) => healthy && role !== 'learner').length === nodes &&
         found.filter(({ reachable }) => reachable).length === nodes,
-      untilState,
     );
   }
 

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Prediction } from '../../src/node/interface.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
+import { seedRange } from '../seeds.ts';
 import { Chance } from '../simulation/chance.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { type MachineName, Machines, machineNames } from './machines.ts';
 
 const skip = etcdMissing || process.platform !== 'linux';
-const firstSeed = Number(process.env['QUORATE_SEED'] ?? 1);
 const seeds = Number(process.env['QUORATE_CLUSTER_SEEDS'] ?? 2);
 
 /** Writes without a primary fail soon, but later than an election ends. */
@@ -41,14 +41,13 @@ class Shop {
     await eventually(
       () => this.#succeeds('one', 'CREATE TABLE IF NOT EXISTS orders (id INTEGER PRIMARY KEY)'),
       Boolean,
-      untilState,
     );
     await this.untilStatus('one', ({ outlook }) => outlook[2]?.text === 'nothing would be lost');
     await (size === 3 ? machines.untilComplete('one', size) : undefined);
   }
 
   untilStatus(name: MachineName, isEnough: (status: Status) => boolean): Promise<Status> {
-    return eventually(async () => JSON.parse(await this.#machines.run(name, 'status')) as Status, isEnough, untilState);
+    return eventually(async () => JSON.parse(await this.#machines.run(name, 'status')) as Status, isEnough);
   }
 
   #succeeds(name: MachineName, sql: string): Promise<boolean> {
@@ -67,7 +66,7 @@ class Shop {
 
   /** Waits until a machine takes a write and has all earlier ones. */
   async untilWritten(name: MachineName): Promise<void> {
-    await untilState(`${name} takes a write`, () => this.write(name));
+    await until(`${name} takes a write`, () => this.write(name));
     const count = () => this.#machines.query(name, 'SELECT count(*) FROM orders');
     await eventually(count, (rows) => Number(rows) === this.#acknowledged);
   }
@@ -83,7 +82,7 @@ class Shop {
   }
 }
 
-for (let seed = firstSeed; seed < firstSeed + seeds; seed += 1) {
+for (const seed of seedRange(seeds)) {
   const state = states[(seed - 1) % states.length];
   test(`what status predicts happens, and what it advises helps: seed ${seed}, ${state}`, { skip }, async (t) => {
     const chance = new Chance(seed, 'predictions');

@@ -4,7 +4,7 @@ import { cpSync, readFileSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually } from '../until.ts';
 import { type MachineName, Machines } from './machines.ts';
 
 const skip = process.platform === 'linux' ? etcdMissing : 'several machines on one need the addresses of Linux';
@@ -24,7 +24,6 @@ async function untilVoters(machines: Machines, name: MachineName, members: numbe
   await eventually(
     () => groupsOn(machines, name),
     (groups) => groups.length === 3 && groups.every((group) => votersOf(group) === members),
-    untilState,
   );
 }
 
@@ -64,7 +63,6 @@ test('a machine from an old disk image has no vote until it has the writes that 
         () => false,
       ),
     Boolean,
-    untilState,
   );
   await machines.stop('two', 'SIGKILL');
   await machines.stop('one', 'SIGKILL');

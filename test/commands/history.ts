@@ -5,7 +5,6 @@ import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { FailureContext } from '../failures.ts';
 import { RandomSource } from '../random-source.ts';
 import { ServerFixture } from '../server-process.ts';
 import { until } from '../until.ts';
@@ -56,7 +55,7 @@ export async function runHistory(t: TestContext, options: HistoryOptions): Promi
     await history.deleteAll();
     t.diagnostic(`seed ${options.seed}\n${history.lines.join('\n')}`);
   } catch (cause) {
-    throw new FailureContext(`failed with QUORATE_SEED=${options.seed} after:\n${history.lines.join('\n')}`, cause);
+    throw new Error(`failed with QUORATE_SEED=${options.seed} after:\n${history.lines.join('\n')}`, { cause });
   }
 }
 

@@ -8,8 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Coordinator, CoordinatorSettings } from '../../src/cluster/interface.ts';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import { TestAuthority } from '../certificates.ts';
-import { assertInTime } from '../failures.ts';
-import { until, untilState, within } from '../until.ts';
+import { until, within } from '../until.ts';
 import { freshPrefix, opened, testContract } from './contract.ts';
 import { EtcdCluster, etcdMissing } from './etcd-cluster.ts';
 import { Mirrored } from './mirrored.ts';
@@ -22,7 +21,7 @@ function settingsOf(cluster: EtcdCluster, more: Partial<CoordinatorSettings> = {
 /** Does something until the coordinator answers. */
 async function patiently<Result>(call: () => Promise<Result>): Promise<Result> {
   let result: { value: Result } | undefined;
-  await untilState('an answer of the coordinator', async () => {
+  await until('an answer of the coordinator', async () => {
     try {
       result = { value: await call() };
       return true;
@@ -100,7 +99,7 @@ describe('etcd', { skip: etcdMissing }, () => {
     }
     await renewal.stop();
     assert.equal(seen.completeUpdates, 1);
-    assertInTime(renewal.longestGapMs < 10_000, `${renewal.longestGapMs} ms between two renewals`);
+    assert.ok(renewal.longestGapMs < 10_000, `${renewal.longestGapMs} ms between two renewals`);
   });
 
   test('without a majority every call fails in its time and names the members; afterwards all goes on', async (t) => {

@@ -8,7 +8,7 @@ import { after, type TestContext, test } from 'node:test';
 import type { CoordinatorSettings } from '../../src/cluster/interface.ts';
 import { LocalCoordinator } from '../../src/cluster/local-coordinator.ts';
 import { createNodeRuntime, type Machine, machine } from '../../src/runtime/interface.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { opened, testContract } from './contract.ts';
 import { Mirrored } from './mirrored.ts';
 import { CoordinatorProcess } from './process-handle.ts';
@@ -149,7 +149,7 @@ test('others wait for a process in the middle of a change without blocking, and 
   holder.exec('BEGIN IMMEDIATE');
   const changing = coordinator.commit([], [{ key: 'a', value: 'after' }]);
   let ticks = 0;
-  await untilState('timers fire meanwhile', () => {
+  await until('timers fire meanwhile', () => {
     ticks += 1;
     return ticks > 5;
   });
@@ -167,7 +167,7 @@ test('when a process is stopped in the middle of a change, the others go on, and
   await put('first');
   assert.equal(await stopped.ask({ kind: 'stop-in-next-change' }), undefined);
   const stopping = put('in the middle');
-  await untilState('the process stands still', () => stopped.isStopped);
+  await until('the process stands still', () => stopped.isStopped);
 
   const { revision } = await coordinator.list('');
   const meanwhile = await coordinator.commit(

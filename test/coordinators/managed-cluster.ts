@@ -18,7 +18,7 @@ import {
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { TestAuthority } from '../certificates.ts';
 import type { TestScope } from '../server-process.ts';
-import { eventually, until, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { coordinatorSettings } from './settings.ts';
 
 const runtime = createNodeRuntime();
@@ -142,7 +142,6 @@ export class ManagedCluster {
       () => from.members(),
       (members) =>
         members.every(({ healthy }) => healthy) && `${members.map(({ role }) => role).sort()}` === `${roles}`,
-      untilState,
     );
   }
 }

@@ -8,7 +8,7 @@ import { TestAuthority } from '../certificates.ts';
 import { Machines } from '../cluster/machines.ts';
 import { NetworkNamespaces } from '../faults/namespaces.ts';
 import { TestFolder } from '../test-database.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
 import { ManagedCluster } from './managed-cluster.ts';
 
@@ -59,7 +59,7 @@ describe('addresses of a managed etcd', { skip: etcdMissing }, () => {
     await cluster.change('one', { signal: cancellation.signal });
     await Promise.all([
       assert.rejects(cluster.start('one'), { code: 'CANCELLED' }),
-      untilState('etcd runs', () => existsSync(started)).finally(() => cancellation.abort()),
+      until('etcd runs', () => existsSync(started)).finally(() => cancellation.abort()),
     ]);
     await cluster.change('one', { signal: AbortSignal.abort() });
     await assert.rejects(cluster.start('one'), { code: 'CANCELLED' });

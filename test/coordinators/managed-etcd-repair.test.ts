@@ -6,7 +6,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { installedEtcdVersion, type ManagedEtcd } from '../../src/cluster/interface.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
 import { coordinatorOf, ManagedCluster, put } from './managed-cluster.ts';
 
@@ -53,7 +53,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     const cluster = new ManagedCluster(t);
     const version = await installedEtcdVersion();
     await put(await coordinatorOf(t, await cluster.start('one', { found: true })), 'before');
-    await untilState('the stored version', async () => (await storedVersion(cluster, 'one')) === version);
+    await until('the stored version', async () => (await storedVersion(cluster, 'one')) === version);
     await cluster.stop('one');
     const restore = claimVersion(t, after(version, 2));
     await assert.rejects(cluster.recover('one'), { code: 'FORMAT_VERSION' });
@@ -84,7 +84,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     const version = await installedEtcdVersion();
     const one = await cluster.start('one', { found: true });
     await cluster.join('two', one);
-    await untilState('the version is stored', async () => (await storedVersion(cluster, 'two')) === version);
+    await until('the version is stored', async () => (await storedVersion(cluster, 'two')) === version);
     await cluster.stop('two');
     await cluster.stop('one');
 
@@ -108,7 +108,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
         await cluster.untilRoles(await cluster.start(name), ['leader', 'voter', 'voter']);
       }
       const version = await installedEtcdVersion();
-      await untilState('all have the version', async () => (await storedVersion(cluster, 'one')) === version);
+      await until('all have the version', async () => (await storedVersion(cluster, 'one')) === version);
     }
     const coordinator = await coordinatorOf(t, cluster.running.get('one') as ManagedEtcd);
     assert.deepEqual(await coordinator.keys(''), ['before']);
@@ -125,7 +125,6 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await eventually(
       () => memberOf(one, 'two'),
       (member) => member?.healthy === true && member.address.includes('127.0.0.2'),
-      untilState,
     );
     await cluster.join('three', one);
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
@@ -151,10 +150,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
 
     await cluster.change(name, { belongsToCluster: () => true });
     await cluster.start(name);
-    await untilState(
-      'the node has a new member',
-      async () => ![id, undefined].includes((await memberOf(one, name))?.id),
-    );
+    await until('the node has a new member', async () => ![id, undefined].includes((await memberOf(one, name))?.id));
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
@@ -168,10 +164,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     writeFileSync(snapshots, 'a file in the place of a folder');
     await cluster.change('three', { belongsToCluster: () => true });
     await cluster.start('three');
-    await untilState(
-      'the node has a new member',
-      async () => ![id, undefined].includes((await memberOf(one, 'three'))?.id),
-    );
+    await until('the node has a new member', async () => ![id, undefined].includes((await memberOf(one, 'three'))?.id));
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
@@ -188,7 +181,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await put(await coordinatorOf(t, four), 'after');
 
     const one = await cluster.start('one');
-    await untilState('it only uses the new cluster', () => `${one.endpoints()}` === `${four.endpoints()}`);
+    await until('it only uses the new cluster', () => `${one.endpoints()}` === `${four.endpoints()}`);
     assert.deepEqual(await (await coordinatorOf(t, one)).keys(''), ['after']);
     assert.equal(one.processId, undefined);
     assert.notEqual(four.processId, undefined);
@@ -216,7 +209,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await put(await coordinatorOf(t, killed), 'the last write');
     // Its store now has a write of which its log does not say that it was committed.
     const store = path.join((await cluster.options('one')).directory, 'data', 'member', 'snap', 'db');
-    await untilState('the write is in the store', () => readFileSync(store).includes('the last write'));
+    await until('the write is in the store', () => readFileSync(store).includes('the last write'));
     process.kill(killed.processId as number, 'SIGKILL');
     for (const name of ['one', 'two', 'three']) {
       await cluster.stop(name);
@@ -267,7 +260,7 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
 
     // It has no majority, so nobody tells it that it was removed.
     const two = await cluster.start('two');
-    await untilState('it only uses the new cluster', () => two.processId === undefined && two.endpoints().length === 1);
+    await until('it only uses the new cluster', () => two.processId === undefined && two.endpoints().length === 1);
     assert.deepEqual(await (await coordinatorOf(t, two)).keys(''), ['after']);
   });
 });

@@ -8,7 +8,7 @@ import { type GroupConfig, GroupStore, type ManagedEtcd, openCoordinator } from 
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { quorate } from '../command-line.ts';
 import { SmallDisk } from '../exhaustion/small-disk.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { etcdMissing } from './etcd-cluster.ts';
 import { coordinatorOf, ManagedCluster, put } from './managed-cluster.ts';
 import { coordinatorSettings } from './settings.ts';
@@ -55,7 +55,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     assert.equal(four.processId, undefined);
     await cluster.stop('three');
     await one.removeMember('three');
-    await untilState('the fourth node runs a member', () => four.processId !== undefined);
+    await until('the fourth node runs a member', () => four.processId !== undefined);
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
@@ -88,10 +88,10 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     process.kill(before, 'SIGSTOP');
     await cluster.stop('three');
     await cluster.change('three', { host: '127.0.0.2' });
-    await untilState('another process runs', () => two.processId !== undefined && two.processId !== before);
+    await until('another process runs', () => two.processId !== undefined && two.processId !== before);
     await cluster.start('three');
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
-    await untilState('the new address is known', () => one.endpoints().some((url) => url.includes('127.0.0.2')));
+    await until('the new address is known', () => one.endpoints().some((url) => url.includes('127.0.0.2')));
   });
 
   test('etcd ends with its node, also if that was killed, and leaves nothing in the way of the next start', async (t) => {
@@ -123,12 +123,12 @@ describe('managed etcd', { skip: etcdMissing }, () => {
         () => true,
         () => false,
       );
-    await untilState('a write', writes);
+    await until('a write', writes);
     disk.fill();
-    await untilState('a write fails', async () => !(await writes()));
+    await until('a write fails', async () => !(await writes()));
     const before = written;
     disk.free();
-    await untilState('a write', writes);
+    await until('a write', writes);
     assert.equal((await coordinator.keys('')).length, before + 1);
   });
 
@@ -172,7 +172,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     const cluster = new ManagedCluster(t);
     await cluster.change('one', small);
     const one = await cluster.start('one', { found: true });
-    await untilState('it takes writes again', await fill(t, one));
+    await until('it takes writes again', await fill(t, one));
     await cluster.untilRoles(one, ['leader']);
   });
 
@@ -184,7 +184,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     await cluster.join('two', one);
     await cluster.untilRoles(one, ['leader', 'learner']);
     const write = await fill(t, one);
-    await untilState('it takes writes again', write);
+    await until('it takes writes again', write);
     await cluster.untilRoles(one, ['leader', 'learner']);
     assert.ok(await write());
   });
@@ -217,10 +217,7 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     // Together they would be a majority of the former members.
     const returned = await Promise.all([cluster.start('two'), cluster.start('three')]);
     for (const member of returned) {
-      await untilState(
-        'it only uses the others',
-        () => member.processId === undefined && member.endpoints().length === 1,
-      );
+      await until('it only uses the others', () => member.processId === undefined && member.endpoints().length === 1);
       assert.deepEqual(member.endpoints(), again.endpoints());
       assert.deepEqual(await (await coordinatorOf(t, member)).keys(''), ['after', 'before']);
     }

@@ -5,7 +5,7 @@ import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { CoordinatorSettings } from '../../src/cluster/interface.ts';
 import { isStopped } from '../process-state.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import type { ProcessAnswer, ProcessRequest } from './coordinator-process.ts';
 
 const program = fileURLToPath(new URL('./coordinator-process.ts', import.meta.url));
@@ -27,7 +27,7 @@ export class CoordinatorProcess {
   /** Asks for something and waits for the answer: what it returned, or the code of its error. */
   async ask(request: ProcessRequest): Promise<unknown> {
     this.#child.stdin?.write(`${JSON.stringify(request)}\n`);
-    await untilState(`an answer to ${request.kind}`, () => this.#answers.length > 0);
+    await until(`an answer to ${request.kind}`, () => this.#answers.length > 0);
     const answer = this.#answers.shift();
     return answer?.kind === 'failed' ? answer.code : answer?.kind === 'done' ? answer.value : undefined;
   }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
 import type { SummaryResponse } from '../../src/proto/interface.ts';
 import { loggedIn } from '../command-line.ts';
-import { database, GroupFixture, untilLeader } from '../failover/group-fixture.ts';
+import { database, GroupFixture, shortLease, untilLeader } from '../failover/group-fixture.ts';
 import { adminPassword, ServerFixture } from '../server-process.ts';
 import { assertAccessible, skip, TestBrowser } from './browser.ts';
 
@@ -62,7 +62,7 @@ describe('the dashboard', { skip }, () => {
 
   test('shows live that the primary was killed, and which node replaces it', async (t) => {
     const fixture = new GroupFixture(t);
-    const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+    const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
     const { page, faults } = await browser.logIn(t, two);
     const copyOn = (node: number) => page.getByRole('row', { name: database }).getByRole('cell').nth(node);
     await page.getByRole('heading', { name: /^Writes work; one node may fail; nothing would be lost;/ }).waitFor();

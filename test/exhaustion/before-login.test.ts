@@ -12,7 +12,7 @@ import { AdminService, QueryService } from '../../src/proto/interface.ts';
 import { TestAuthority } from '../certificates.ts';
 import { loginToken } from '../hrana-server.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { peakMemoryBytes } from './process-memory.ts';
 
 const mebibyte = 1024 * 1024;
@@ -248,7 +248,7 @@ test('a connection without a valid token ends soon, whatever it goes on sending'
         });
       }
     }
-    await untilState(
+    await until(
       () => `all ${count} connections of each kind have ended, not only ${closed.join(', ')}`,
       () => closed.every((ended) => ended === count),
     );
@@ -264,7 +264,7 @@ test('the connections of one address leave room for those of others', async () =
       .resume();
   const sockets = Array.from({ length: 1_200 }, connect);
   try {
-    await untilState('some were closed', () => sockets.filter(({ closed }) => closed).length >= 200);
+    await until('some were closed', () => sockets.filter(({ closed }) => closed).length >= 200);
     await serveAnother(server);
   } finally {
     for (const socket of sockets) {

@@ -10,7 +10,7 @@ import { streamFileForImport } from '../../src/sqlite/interface.ts';
 import { quorate } from '../command-line.ts';
 import { loginToken } from '../hrana-server.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows } from '../server-process.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { SmallDisk } from './small-disk.ts';
 
 const skip = SmallDisk.unavailable() ?? false;
@@ -62,7 +62,7 @@ async function assertRecovers(server: ServerProcess, rows: number): Promise<void
   await server.until('defaultdb', ({ lastError }) => lastError === undefined);
   assert.equal(await health(server, '/primary'), 200);
   const isWritten = () => server.execute('defaultdb', insert).then(Boolean, () => false);
-  await untilState('a write', isWritten);
+  await until('a write', isWritten);
   assert.equal(await count(server), rows + 1);
 }
 
@@ -99,7 +99,7 @@ test('a disk that fills up while a server writes loses no acknowledged row, and 
   disk.fill();
   let acknowledged = 0;
   const write = () => server.execute('defaultdb', insert);
-  await untilState('a write that finds no room', async () => {
+  await until('a write that finds no room', async () => {
     try {
       await write();
       acknowledged += 1;
@@ -185,7 +185,7 @@ test('a transaction that does not fit fails, and leaves the room that it had use
   await (await server.client()).createDatabase({ database: 'other', role: '' });
   disk.fill(8 * 1024 * 1024);
   await assert.rejects(server.execute('defaultdb', insertMany), { code: 'DISK_FULL' });
-  await untilState('another database writes', () => server.execute('other', createItems).then(Boolean, () => false));
+  await until('another database writes', () => server.execute('other', createItems).then(Boolean, () => false));
   await server.execute('defaultdb', insert);
   await server.stop('SIGKILL');
   assert.equal(await count(await start('first')), 2);
@@ -225,7 +225,7 @@ test('members and hubs on full disks lose nothing, say what is full, and go on w
 
   // A writer looks at the free space twice a second. A disk that fills completely in between leaves a logged write in doubt.
   disk.fill(2 * 1024 * 1024);
-  await untilState('the member notices the lack of space', () =>
+  await until('the member notices the lack of space', () =>
     before.execute('shop', 'UPDATE item SET text = randomblob(8) WHERE id = 1').then(
       () => false,
       (error) => error.code === 'DISK_FULL',
@@ -240,7 +240,7 @@ test('members and hubs on full disks lose nothing, say what is full, and go on w
   assert.equal(await count(member, 'shop'), many + 1);
   disk.free();
   await shown(member, many + 2);
-  await untilState('a write', () => member.execute('shop', insert).then(Boolean, () => false));
+  await until('a write', () => member.execute('shop', insert).then(Boolean, () => false));
   await shown(hub, many + 3);
 });
 
@@ -256,7 +256,7 @@ test('a log that fills the disk makes room by itself, also when a replica is awa
   await replica.stop();
   const update = () => server.execute('defaultdb', 'UPDATE item SET text = randomblob(500000)');
   for (let written = 0; written < 2 * sizeMiB; written += 1) {
-    await untilState('a write', () => update().then(Boolean, () => false));
+    await until('a write', () => update().then(Boolean, () => false));
   }
 });
 
@@ -315,7 +315,7 @@ test('exports and imports on a full disk say so and leave no file behind, and th
   }
   assert.deepEqual(smaller.paths, []);
 
-  await untilState('a write', () => server.execute('defaultdb', 'DELETE FROM item').then(Boolean, () => false));
+  await until('a write', () => server.execute('defaultdb', 'DELETE FROM item').then(Boolean, () => false));
   assert.equal((await imported(1000)).state, 'open');
   assert.ok((await exported()) > 0);
 });

@@ -10,7 +10,7 @@ import { processorSeconds } from '../../bench/nodes/process-memory.ts';
 import { NodeClient, RemoteTransaction } from '../../src/grpc-client/interface.ts';
 import { QueryService } from '../../src/proto/interface.ts';
 import { ServerFixture, type ServerProcess, sqliteFile } from '../server-process.ts';
-import { patienceMs, untilState, within } from '../until.ts';
+import { patienceMs, until, within } from '../until.ts';
 import { peakMemoryBytes, treeMemoryBytes } from './process-memory.ts';
 
 const mebibyte = 1024 * 1024;
@@ -70,7 +70,7 @@ describe('a user who only reads', () => {
       }),
     );
     const outcomes = Promise.allSettled(flood);
-    await untilState(
+    await until(
       'the endless queries have all their processes',
       async () => (await metric(server, 'reader_running')) >= 2,
     );

@@ -16,7 +16,7 @@ import {
 import { execute, RawHttp, RawSocket } from '../hrana/raw-client.ts';
 import { HranaServer, loginToken } from '../hrana-server.ts';
 import { ServerFixture } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { peakMemoryBytes } from './process-memory.ts';
 
 const mebibyte = 1024 * 1024;
@@ -102,8 +102,8 @@ test('answers that a user does not read are limited, and others are still answer
     for (let client = 0; client < 40; client += 1) {
       askAndStop(t, hrana, '/defaultdb/v3/pipeline', pipeline);
     }
-    await untilState('the user has too much', async () => (await metric(hrana, 'user_unread_bytes')) >= 64 * mebibyte);
-    await untilState('no request runs', async () => (await metric(hrana, 'hrana_http_requests')) === 0);
+    await until('the user has too much', async () => (await metric(hrana, 'user_unread_bytes')) >= 64 * mebibyte);
+    await until('no request runs', async () => (await metric(hrana, 'hrana_http_requests')) === 0);
     const { results } = await ada.execute('defaultdb', [{ sql: 'SELECT count(*) FROM t' }]);
     assert.deepEqual(results[0]?.rows, [[BigInt(rowsOfTheTable)]]);
   });
@@ -144,12 +144,12 @@ test('a client that reads nothing is disconnected, by whatever way it is sent, a
   const [answer, exported] = await Promise.all([readSlowly(hrana), exportSlowly(hrana)]);
   assert.ok(answer > rowsOfTheTable * mebibyte);
   assert.ok(exported > rowsOfTheTable * mebibyte);
-  await untilState(
+  await until(
     'all are disconnected',
     async () => (await metric(hrana, 'unread_disconnects_total')) === deaf.length + 1,
   );
-  await untilState('nothing is left', async () => (await metric(hrana, 'unread_bytes')) === 0);
-  await untilState('no call is left', async () => (await metric(hrana, 'grpc_calls')) === 0);
+  await until('nothing is left', async () => (await metric(hrana, 'unread_bytes')) === 0);
+  await until('no call is left', async () => (await metric(hrana, 'grpc_calls')) === 0);
   assert.equal((await new RawHttp(hrana).execute('SELECT 1')).rows.length, 1);
   await server.query('defaultdb', 'SELECT 1');
 });

@@ -7,7 +7,7 @@ import { parseExposition } from '../exposition.ts';
 import { createDatabase, HranaServer, loginToken } from '../hrana-server.ts';
 import { program } from '../program.ts';
 import { follow, ServerFixture, type ServerProcess, streams } from '../server-process.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { peakMemoryBytes } from './process-memory.ts';
 
 const mebibyte = 1024 * 1024;
@@ -181,10 +181,10 @@ test('a user with many writes delays those of others by few, and leaves room for
   const flood = Array.from({ length: 40 }, async () => {
     answers.push(await outcomeOf(insert(greedy).then((txId) => positions.push(txId))));
   });
-  await untilState('the queue is full', () => answers.length >= 20);
+  await until('the queue is full', () => answers.length >= 20);
   const waiting = await queued(server);
   const write = insert(modest);
-  await untilState('the write waits, too', async () => (await queued(server)) > waiting);
+  await until('the write waits, too', async () => (await queued(server)) > waiting);
   await holder.rollback();
   const own = await write;
   await Promise.all(flood);

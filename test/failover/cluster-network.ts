@@ -12,8 +12,8 @@ const port = 3322;
 /** Servers with a group, wherever they run. */
 export interface GroupServers {
   start(name: string): Promise<ServerProcess>;
-  /** Starts them; resolves when all are members. */
-  group(names: readonly string[]): Promise<readonly ServerProcess[]>;
+  /** Starts them; resolves when all are members. A managed cluster ignores `rules`, and has the default lease. */
+  group(names: readonly string[], rules: { leaseMs: number }): Promise<readonly ServerProcess[]>;
 }
 
 /**

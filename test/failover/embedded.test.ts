@@ -6,12 +6,20 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { Quorate } from 'quorate';
 import { adminPassword } from '../server-process.ts';
-import { untilState } from '../until.ts';
-import { assertKept, database, GroupFixture, patientWrites, SteadyWriter, untilLeader } from './group-fixture.ts';
+import { until } from '../until.ts';
+import {
+  assertKept,
+  database,
+  GroupFixture,
+  patientWrites,
+  SteadyWriter,
+  shortLease,
+  untilLeader,
+} from './group-fixture.ts';
 
 test('writes of an embedded replica continue on the next primary, each once', async (t) => {
   const fixture = new GroupFixture(t, undefined, patientWrites);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   const limits = { groupWriteWaitMs: 120_000 };
   await using quorate = await Quorate.open({ directory: path.join(fixture.root, 'application'), limits });
   const upstream = {
@@ -36,7 +44,7 @@ test('writes of an embedded replica continue on the next primary, each once', as
 
 test('a program with better-sqlite3 goes on when the server that it follows is killed', async (t) => {
   const fixture = new GroupFixture(t, undefined, patientWrites);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   const file = path.join(fixture.root, `${database}.db`);
   const settings = {
     'replication-primary-host': '127.0.0.1',
@@ -65,7 +73,7 @@ test('a program with better-sqlite3 goes on when the server that it follows is k
   const acknowledged = () => printed.split('\n').slice(0, -1).map(Number);
   const more = async (count: number) => {
     const wanted = acknowledged().length + count;
-    await untilState('the program writes', () => acknowledged().length >= wanted);
+    await until('the program writes', () => acknowledged().length >= wanted);
   };
   await more(20);
   await one.stop('SIGKILL');

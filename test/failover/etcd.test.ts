@@ -3,8 +3,16 @@ import { after, before, describe, test } from 'node:test';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
-import { assertKept, database, GroupFixture, SteadyWriter, untilEqual, untilLeader } from './group-fixture.ts';
+import { until } from '../until.ts';
+import {
+  assertKept,
+  database,
+  GroupFixture,
+  SteadyWriter,
+  shortLease,
+  untilEqual,
+  untilLeader,
+} from './group-fixture.ts';
 
 describe('groups that agree in etcd', { skip: etcdMissing }, () => {
   let etcd: EtcdCluster;
@@ -23,7 +31,7 @@ describe('groups that agree in etcd', { skip: etcdMissing }, () => {
 
   test('a primary that is killed is replaced, nothing acknowledged is lost, and it rejoins', async (t) => {
     const fixture = new GroupFixture(t, coordinator());
-    const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+    const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
     const writers = [two, three].map((server, index) => new SteadyWriter(t, server, index * 1_000_000));
     await Promise.all(writers.map((writer) => writer.more(20)));
     await one.stop('SIGKILL');
@@ -61,7 +69,7 @@ describe('groups that agree in etcd', { skip: etcdMissing }, () => {
 });
 
 async function untilLogged(server: ServerProcess, text: string): Promise<void> {
-  await untilState(
+  await until(
     () => `${text} is logged\n${server.log}`,
     () => server.log.includes(text),
   );
@@ -79,5 +87,5 @@ async function untilRefused(server: ServerProcess, wanted: string): Promise<void
     }
     return seen.at(-1) === wanted;
   };
-  await untilState(() => `writes are refused with ${wanted}: ${seen}`, refused);
+  await until(() => `writes are refused with ${wanted}: ${seen}`, refused);
 }

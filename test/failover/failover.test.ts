@@ -5,16 +5,18 @@ import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { loggedIn } from '../command-line.ts';
 import { CoordinatorProcess } from '../coordinators/process-handle.ts';
 import { coordinatorSettings } from '../coordinators/settings.ts';
-import { assertInTime } from '../failures.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, patienceMs, until } from '../until.ts';
 import {
   assertKept,
+  createItems,
   database,
+  formGroup,
   GroupFixture,
-  patient,
+  longLeaseMs,
   patientWrites,
   SteadyWriter,
+  shortLease,
   untilEqual,
   untilGroup,
   untilLeader,
@@ -22,7 +24,7 @@ import {
 
 test('members follow their primary, take writes for it, and show what was written', async (t) => {
   const fixture = new GroupFixture(t);
-  const servers = await fixture.group(['one', 'two', 'three'], patient);
+  const servers = await fixture.group(['one', 'two', 'three']);
   for (const [index, server] of servers.entries()) {
     await server.execute(database, `INSERT INTO items VALUES (${index}, 'by ${index}')`);
     assert.deepEqual(await server.query(database, `SELECT name FROM items WHERE id = ${index}`), [[`by ${index}`]]);
@@ -34,7 +36,7 @@ test('members follow their primary, take writes for it, and show what was writte
 
 test('a switchover under load makes writes wait for a moment, and none of them fail', async (t) => {
   const fixture = new GroupFixture(t, undefined, patientWrites);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
   const writers = [one, two, three].map((server, index) => new SteadyWriter(t, server, index * 1_000_000));
   await Promise.all(writers.map((writer) => writer.more(20)));
   const client = await three.client();
@@ -53,9 +55,40 @@ test('a switchover under load makes writes wait for a moment, and none of them f
   await assertKept(one, ...writers);
 });
 
+test('a switchover succeeds although its target stands still for more than a second, as on a busy machine', async (t) => {
+  const [one, two] = await new GroupFixture(t).group(['one', 'two']);
+  const { groups } = await one.client();
+  await two.suspend();
+  const resumption = setTimeout(() => two.resume(), 1_300);
+  t.after(() => clearTimeout(resumption));
+  assert.equal((await groups.switchover({ database, to: 'two', dryRun: false })).to, 'two');
+  assert.equal(await untilLeader([two, one], (server) => server === two), two);
+});
+
+test('a switchover and a change of the group wait for an election as long as a write does', async (t) => {
+  const fixture = new GroupFixture(t, undefined, patientWrites);
+  const [one, two, three] = await Promise.all([fixture.start('one'), fixture.start('two'), fixture.start('three')]);
+  await createItems(one);
+  await formGroup([one, two, three], database, [{}, { nofailover: true }], shortLease.leaseMs);
+  const { groups } = await three.client();
+  const unchanged = { database, remove: '', clearMaxLag: false, leaseMs: 0 };
+  await groups.update({ ...unchanged, leaseMs: 3_000, pauseMs: patienceMs });
+  await one.stop('SIGKILL');
+  await untilGroup(three, ({ leader }) => leader === '');
+
+  // The election begins when the pause ends, which is later than the five seconds that other requests wait for an idle group.
+  await groups.update({ ...unchanged, pauseMs: 6_000 });
+  const [checked, changed] = await Promise.all([
+    groups.switchover({ database, to: 'three', dryRun: true }),
+    groups.update({ ...unchanged, leaseMs: longLeaseMs }),
+  ]);
+  assert.deepEqual([checked.from, checked.to], ['two', 'three']);
+  assert.equal(changed.leaseMs, longLeaseMs);
+});
+
 test('a primary that is killed is replaced by itself, nothing acknowledged is lost, and it rejoins', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   const writers = [two, three].map((server, index) => new SteadyWriter(t, server, index * 1_000_000));
   await Promise.all(writers.map((writer) => writer.more(20)));
   await one.stop('SIGKILL');
@@ -72,7 +105,7 @@ test('a primary that is killed is replaced by itself, nothing acknowledged is lo
 
 test('a primary that was stopped and wakes up after another was elected takes no write and rejoins by itself', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   const writer = new SteadyWriter(t, two, 0);
   await writer.more(20);
   process.kill(one.processId, 'SIGSTOP');
@@ -83,7 +116,7 @@ test('a primary that was stopped and wakes up after another was elected takes no
   await late.more(5);
   await Promise.all([writer, late].map((one) => one.stop()));
   // What had been sent on to the primary is given up before its connection is found to be dead.
-  assertInTime(writer.longestPauseMs < 20_000, `writes at another member stood still for ${writer.longestPauseMs} ms`);
+  assert.ok(writer.longestPauseMs < 20_000, `writes at another member stood still for ${writer.longestPauseMs} ms`);
   assert.equal((await untilLeader([one, two, three])).ready.nodeId, leader.ready.nodeId);
   await untilEqual([one, two, three]);
   await assertKept(one, writer, late);
@@ -91,12 +124,12 @@ test('a primary that was stopped and wakes up after another was elected takes no
 
 test('a primary is replaced also when a process was stopped that holds the lock of the coordinator', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   const coordinatorDir = path.join(fixture.root, 'coordinator');
   const holder = new CoordinatorProcess(t, coordinatorSettings({ coordinator: 'local', coordinatorDir }));
   await holder.ask({ kind: 'stop-in-next-change' });
   const change = holder.ask({ kind: 'put', key: 'anything', value: '' });
-  await untilState('the lock is held', () => holder.isStopped);
+  await until('the lock is held', () => holder.isStopped);
   process.kill(one.processId, 'SIGSTOP');
   const writer = new SteadyWriter(t, two, 0);
   await writer.more(20);
@@ -110,7 +143,7 @@ test('a primary is replaced also when a process was stopped that holds the lock 
 
 test('with two of three members dead a write, group list and status say so at once, and writes work again by themselves', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
   const { run } = await loggedIn(fixture.root, one.port, adminPassword);
   const shown = async (...args: string[]) => {
     const { exitCode, stdout, stderr } = await run(args);
@@ -150,7 +183,7 @@ test('with two of three members dead a write, group list and status say so at on
 
 test('without enough members nobody is elected, and the rule and its numbers are told', async (t) => {
   const fixture = new GroupFixture(t);
-  const [one, two, three] = await fixture.group(['one', 'two', 'three']);
+  const [one, two, three] = await fixture.group(['one', 'two', 'three'], shortLease);
   await one.execute(database, "INSERT INTO items VALUES (1, 'kept')");
   await Promise.all([one.stop('SIGKILL'), two.stop('SIGKILL')]);
   await untilGroup(three, ({ leader }) => leader === '');
@@ -174,7 +207,7 @@ test('a group of systemdb makes the users of one node those of all, also after a
   const one = await fixture.start('one');
   const two = await fixture.start('two');
   const systemdb = 'systemdb';
-  await (await one.client()).groups.create({ database: systemdb, ...patient });
+  await (await one.client()).groups.create({ database: systemdb, leaseMs: longLeaseMs });
   const [known] = await (await two.client()).groups.list('', true);
   assert.equal(known?.database, systemdb);
   await (await two.client()).groups.join({ database: systemdb, self: undefined });

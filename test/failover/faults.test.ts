@@ -5,13 +5,14 @@ import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { NetworkNamespaces } from '../faults/namespaces.ts';
 import { assertNoViolations, type HistoryRecorder, withHistory } from '../histories/recorder.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { type GroupServers, startClusterNetwork } from './cluster-network.ts';
 import {
   createItems,
   database,
   formGroup,
   GroupFixture,
+  shortLease,
   untilEqual,
   untilGroup,
   untilLeader,
@@ -56,7 +57,7 @@ class Trial {
 
   /** @param more further databases, each with a group of the same members */
   static async start(fixture: GroupServers, recorder: HistoryRecorder, more: readonly string[] = []): Promise<Trial> {
-    const servers = await fixture.group(names);
+    const servers = await fixture.group(names, shortLease);
     const [first] = servers as [ServerProcess];
     const { groups } = await first.client();
     const getsGroups = (await groups.list()).some(({ newDatabases }) => newDatabases);
@@ -64,7 +65,7 @@ class Trial {
       await createItems(first, name);
       await (getsGroups
         ? untilGroup(first, ({ members }) => members.every(({ learner }) => !learner), name)
-        : formGroup(servers, name));
+        : formGroup(servers, name, [], shortLease.leaseMs));
     }
     const databases = [database, ...more];
     await prepareHistory(first, databases);
@@ -133,7 +134,7 @@ class Trial {
 
   async judge(): Promise<void> {
     const answered = () => this.#recorder.events.filter(({ type }) => type === 'ok').length;
-    await untilState('there is enough to judge', () => answered() > 200);
+    await until('there is enough to judge', () => answered() > 200);
     await this.workload.stop();
     for (const name of this.#databases) {
       await untilEqual([...this.#servers.values()], name);

@@ -16,9 +16,15 @@ import {
   type StartOptions,
   type TestScope,
 } from '../server-process.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 
 export const database = 'shop';
+
+/** The lease that the groups of tests have by default, in milliseconds. A busy machine does not make it expire. */
+export const longLeaseMs = 20_000;
+
+/** For a test that waits until the lease of a lost primary expires: the default lease of Quorate. */
+export const shortLease = { leaseMs: 1_500 };
 
 /** What a server needs to run somewhere else. */
 export type Place = Pick<StartOptions, 'args' | 'command' | 'reach' | 'security'>;
@@ -49,6 +55,16 @@ export class GroupFixture {
     const { args = [], ...place } = this.#place(name);
     const own = [`--cluster-secret=${this.#secret}`, `--node-name=${name}`];
     return this.#servers.startWith(name, { ...place, args: [...this.#coordinator, ...own, ...args, ...more] });
+  }
+
+  /** Starts the first node of a cluster with `--join`. Databases that are created later inherit the lease. */
+  async startCluster(name: string, flags: readonly string[] = [], leaseMs = longLeaseMs): Promise<ServerProcess> {
+    const server = await this.start(name, '--join', ...flags);
+    const { groups } = await server.client();
+    for (const builtIn of ['systemdb', 'defaultdb']) {
+      await groups.update({ database: builtIn, remove: '', clearMaxLag: false, leaseMs });
+    }
+    return server;
   }
 
   /** Changes a group as a member of it does; others may not change members. */
@@ -86,9 +102,6 @@ export class GroupFixture {
   }
 }
 
-/** For a group whose primary shall not be replaced because the machine is busy. */
-export const patient = { leaseMs: 20_000 };
-
 /** For servers whose writes wait for a primary as long as a busy machine needs to elect one. */
 export const patientWrites = (): Place => ({ args: ['--group-write-wait=2m'] });
 
@@ -110,7 +123,7 @@ export async function formGroup(
   servers: readonly ServerProcess[],
   name = database,
   marks: readonly Marks[] = [],
-  leaseMs = 0,
+  leaseMs = longLeaseMs,
 ): Promise<void> {
   const [first, ...others] = servers as [ServerProcess, ...ServerProcess[]];
   await (await first.client()).groups.create({ database: name, leaseMs });
@@ -146,7 +159,6 @@ export async function untilGroup(
   const [group] = await eventually(
     () => client.groups.list(name).catch(unknownYet),
     ([one]) => one !== undefined && condition(one),
-    untilState,
   );
   return group as Group;
 }
@@ -210,7 +222,7 @@ export class SteadyWriter {
   /** Waits until so many more writes were acknowledged. */
   async more(count: number): Promise<void> {
     const wanted = this.acknowledged.length + count;
-    await untilState(
+    await until(
       () => `writes are acknowledged: ${JSON.stringify([...this.failures])}`,
       () => this.acknowledged.length >= wanted,
     );

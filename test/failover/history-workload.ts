@@ -7,7 +7,7 @@ import { type Call, type Key, operationsOf, type Step, type Value, type Violatio
 import type { Answer, HistoryRecorder, RecordingClient } from '../histories/recorder.ts';
 import { RandomSource } from '../random-source.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 
 /** Keys in each database. Those of different databases differ, so that one history covers all of them. */
 const keys = 3;
@@ -127,7 +127,7 @@ export class HistoryWorkload {
   async more(count: number, names: readonly string[]): Promise<void> {
     const counters = names.flatMap((name) => this.#used.map(({ database }) => `${name}/${database}`));
     const wanted = counters.map((counter) => [counter, this.#count(counter) + count / this.#used.length] as const);
-    await untilState(
+    await until(
       () => `clients get answers: ${JSON.stringify([...this.#answered])}`,
       () => wanted.every(([counter, least]) => this.#count(counter) >= least),
     );

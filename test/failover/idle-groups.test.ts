@@ -142,7 +142,7 @@ test('a member that kept a different database of the same name still has it afte
   const fixture = new GroupFixture(t, undefined, patientWrites);
   const servers: ServerProcess[] = [];
   for (const name of members) {
-    servers.push(await fixture.start(name, '--join'));
+    servers.push(await (servers.length === 0 ? fixture.startCluster(name) : fixture.start(name, '--join')));
   }
   const [one, , three] = servers as [ServerProcess, ServerProcess, ServerProcess];
   const client = await one.client();

@@ -12,8 +12,16 @@ import { TestAuthority, type TestCertificate } from '../certificates.ts';
 import { RawSocket } from '../hrana/raw-client.ts';
 import { loginToken } from '../hrana-server.ts';
 import { follow, type ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
-import { createItems, database, formGroup, GroupFixture, untilEqual, untilLeader } from './group-fixture.ts';
+import { until } from '../until.ts';
+import {
+  createItems,
+  database,
+  formGroup,
+  GroupFixture,
+  shortLease,
+  untilEqual,
+  untilLeader,
+} from './group-fixture.ts';
 
 /** Three members of a group, which share their users through another. */
 async function startServers(
@@ -26,9 +34,9 @@ async function startServers(
   const usersOfOne = [...follow(one), '--replication-include=systemdb'];
   const two = await fixture.start('two', ...usersOfOne);
   const three = await fixture.start('three', ...usersOfOne);
-  await formGroup([one, two, three], 'systemdb');
+  await formGroup([one, two, three], 'systemdb', [], shortLease.leaseMs);
   await createItems(one);
-  await formGroup([one, two, three]);
+  await formGroup([one, two, three], database, [], shortLease.leaseMs);
   return [one, two, three];
 }
 
@@ -60,7 +68,7 @@ class LibsqlWriter {
 
   async more(count: number): Promise<void> {
     const wanted = this.acknowledged.length + count;
-    await untilState(
+    await until(
       () => `writes are acknowledged: ${this.lastError}`,
       () => this.acknowledged.length >= wanted,
     );

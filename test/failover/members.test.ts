@@ -24,6 +24,7 @@ import {
   GroupFixture,
   type Marks,
   patientWrites,
+  shortLease,
   untilEqual,
   untilGroup,
 } from './group-fixture.ts';
@@ -89,7 +90,7 @@ describe('members of every kind', () => {
     await Promise.all(
       Object.entries(groups).map(async ([name, marks]) => {
         await createItems(one, name);
-        await formGroup([one, two, three], name, marks, name === 'preferred' ? preferredLeaseMs : 0);
+        await formGroup([one, two, three], name, marks, name === 'preferred' ? preferredLeaseMs : shortLease.leaseMs);
       }),
     );
     using client = new NodeClient({ host: '127.0.0.1', port: two.port });

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { findFreePorts } from '../../demo/free-port.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
-import { rethrowDamage } from '../failures.ts';
+import { rethrowDamage } from '../damage.ts';
 import { adminPassword, ServerFixture, type ServerProcess, type TestScope } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 import { GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
@@ -194,7 +194,7 @@ test('a database whose creation or restore is refused leaves no backup', async (
   const fixture = new GroupFixture(t);
   const url = pathToFileURL(path.join(fixture.root, 'backups')).href;
   const toBackup = [`--backup-to=${url}`, '--backup-interval=20ms'];
-  const one = await fixture.start('one', '--join', ...toBackup);
+  const one = await fixture.startCluster('one', toBackup);
   const two = await fixture.start('two', '--join', ...toBackup);
   await untilGroup(one, ({ members }) => members.length === 2 && members.every((m) => !m.learner), 'systemdb');
   const client = await one.client();

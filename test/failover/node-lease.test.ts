@@ -3,17 +3,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { command, GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
 
 const names = ['first', 'second', 'third', 'fourth'] as const;
 
-async function startCluster(fixture: GroupFixture, flags: readonly string[], leaseMs = 0) {
-  const one = await fixture.start('one', '--join', ...flags);
+async function startCluster(fixture: GroupFixture, flags: readonly string[], leaseMs: number) {
+  const one = await fixture.startCluster('one', flags, leaseMs);
   const client = await one.client();
-  for (const database of ['systemdb', 'defaultdb']) {
-    await client.groups.update({ database, remove: '', clearMaxLag: false, leaseMs });
-  }
   const [two, three] = await Promise.all(['two', 'three'].map((name) => fixture.start(name, '--join', ...flags)));
   for (const database of names) {
     await client.createDatabase({ database, role: '' });
@@ -49,7 +46,7 @@ test('an idle primary keeps its term without etcd, but not over a restart', { sk
   const servers = await startCluster(fixture, few, 10_000);
   const [one, two, three] = servers;
   const untilIdle = (database: string, some: readonly ServerProcess[]) =>
-    untilState(`${database} is idle`, async () => {
+    until(`${database} is idle`, async () => {
       const states = await Promise.all(some.map(async (server) => (await server.database(database)).state));
       return states.every((state) => state === 'idle');
     });
@@ -86,7 +83,7 @@ test('open groups cause no calls to the coordinator, and a stalled writer gives 
   for (const server of [one, two]) {
     // Joining causes a few last reads. With any polling, there would never be three quiet renewals.
     let quiet = await callsOf(server);
-    await untilState('only the lease is renewed', async () => {
+    await until('only the lease is renewed', async () => {
       const calls = await callsOf(server);
       quiet = calls.others === quiet.others ? quiet : calls;
       return calls.renewals >= quiet.renewals + 3;

@@ -5,7 +5,7 @@ import { NodeClient, RemoteTransaction } from '../../src/grpc-client/interface.t
 import { loginToken } from '../hrana-server.ts';
 import { update } from '../replica-commands.ts';
 import { follow, ServerFixture, type ServerProcess, streams } from '../server-process.ts';
-import { until, untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { TcpProxy } from './tcp-proxy.ts';
 
 const fixture = new ServerFixture({ after });
@@ -49,7 +49,7 @@ async function breakAfter(value: string, write: Promise<unknown>): Promise<void>
 async function loseAnswer(value: string, write: () => Promise<unknown>): Promise<void> {
   const holder = await RemoteTransaction.begin({ client: await primary.client() }, 'defaultdb');
   const answer = write();
-  await untilState('the write waits for the writer', async () => {
+  await until('the write waits for the writer', async () => {
     const metrics = await primary.metrics();
     return /^quorate_writer_queue\{database="defaultdb"\} [1-9]/m.test(metrics);
   });

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { NetworkNamespaces } from './namespaces.ts';
 
 const missing = NetworkNamespaces.unavailable();
@@ -97,7 +97,7 @@ class Talk {
   async more(count: number, ...ways: readonly string[]): Promise<void> {
     const before = ways.map((way) => this.heard(way).length);
     const isThere = () => ways.every((way, i) => this.heard(way).length >= (before[i] ?? 0) + count);
-    await untilState(`${count} more of ${ways}`, isThere);
+    await until(`${count} more of ${ways}`, isThere);
   }
 
   /** Asserts that nothing that is sent from now on comes on some ways, while it does on others. */
@@ -106,7 +106,7 @@ class Talk {
     const isLater = (way: string) => (this.#sentMs.get(way) ?? 0) > sinceMs + 200;
     // What a node says to itself comes behind all that others have said before.
     const own = this.#names.map((name) => `${name} ${name}`);
-    await untilState(`later datagrams of ${loud}`, () => [...own, ...loud].every(isLater));
+    await until(`later datagrams of ${loud}`, () => [...own, ...loud].every(isLater));
     assert.deepEqual(
       silent.filter((way) => (this.#sentMs.get(way) ?? 0) > sinceMs),
       [],
@@ -162,7 +162,7 @@ test('packets of a slow node are late', { skip: noDelay }, async (t) => {
   const talk = new Talk(t, ['a', 'b']);
   await talk.more(5, 'a b', 'b a');
   talk.network.set('a', { delayMs: 80 });
-  await untilState('a late answer', () => (talk.rounds('a b').at(-1) ?? 0) >= 80);
+  await until('a late answer', () => (talk.rounds('a b').at(-1) ?? 0) >= 80);
 });
 
 test('where packets cannot be delayed it is told', { skip: skip || noDelay === false }, (t) => {
@@ -197,5 +197,5 @@ test('nothing is left of a network, not even after a kill', { skip }, async () =
   network[Symbol.dispose]();
   assert.ok(!left(owner.pid), 'namespaces of the killed process');
   assert.ok(!left(process.pid), 'namespaces of this process');
-  await untilState('the end of what ran in one', () => !isRunning(sleeper));
+  await until('the end of what ran in one', () => !isRunning(sleeper));
 });

@@ -1,15 +1,12 @@
 /** Runs random inputs for a fixed time. The seed is printed, and gives the same inputs again. */
 
-import { FailureContext } from '../failures.ts';
 import { RandomSource } from '../random-source.ts';
+import { firstSeed } from '../seeds.ts';
 
 const defaultSeconds = 5;
 
 /** How long each kind of input is tried, in milliseconds. */
 export const fuzzTimeMs = Number(process.env.QUORATE_FUZZ_SECONDS ?? defaultSeconds) * 1_000;
-
-/** Seed of the first round; each round after it has the next one. */
-export const fuzzSeed = Number(process.env.QUORATE_FUZZ_SEED ?? 1);
 
 /** Runs rounds until the time is over, several at once. What fails is told with the seed of its round. */
 export async function fuzz(
@@ -21,16 +18,16 @@ export async function fuzz(
   let rounds = 0;
   const run = async () => {
     while (Date.now() < endMs) {
-      const seed = fuzzSeed + rounds++;
+      const seed = firstSeed + rounds++;
       try {
         await round(new RandomSource(seed));
       } catch (cause) {
-        throw new FailureContext(`${what}: QUORATE_FUZZ_SEED=${seed} failed: ${String(cause)}`, cause);
+        throw new Error(`${what}: QUORATE_SEED=${seed} failed: ${String(cause)}`, { cause });
       }
     }
   };
   await Promise.all(Array.from({ length: atOnce }, run));
-  console.log(`${what}: ${rounds} rounds, QUORATE_FUZZ_SEED=${fuzzSeed}`);
+  console.log(`${what}: ${rounds} rounds, QUORATE_SEED=${firstSeed}`);
 }
 
 /** Fails when something takes longer than a server may take to answer. */

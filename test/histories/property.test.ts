@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { assertInTime } from '../failures.ts';
 import { RandomSource } from '../random-source.ts';
 import { fromEdn, fromJsonLines, toEdn, toJsonLines } from './jepsen-format.ts';
 import { checkLinearizability } from './linearizability.ts';
@@ -92,5 +91,5 @@ test('10 processes with 2,000 operations each on 20 registers are checked within
     validHistory({ seed: 1, kind: 'register', operations: 20_000, processes: 10, keys: 20, unknown: 0.002 }),
   );
   const ms = shortestMs(() => assert.deepEqual(checkLinearizability(operations), []));
-  assertInTime(ms < 2000, `it took ${ms} ms`);
+  assert.ok(ms < 2000, `it took ${ms} ms`);
 });

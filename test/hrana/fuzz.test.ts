@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fc } from '../fast-check.ts';
-import { fuzzSeed, fuzzTimeMs } from '../fuzz/fuzz-loop.ts';
+import { fuzzTimeMs } from '../fuzz/fuzz-loop.ts';
 import { startHranaServer } from '../hrana-server.ts';
+import { firstSeed } from '../seeds.ts';
 import { RawHttp, RawSocket } from './raw-client.ts';
 
 const hrana = await startHranaServer(
@@ -15,8 +16,8 @@ await http.execute('CREATE TABLE kept (a)');
 await http.execute('INSERT INTO kept VALUES (42)');
 
 /** fast-check tells the path to what failed; the seed alone begins with the same input. */
-const limits = { interruptAfterTimeLimit: fuzzTimeMs, numRuns: 1_000_000, seed: fuzzSeed };
-console.log(`Hrana: QUORATE_FUZZ_SEED=${fuzzSeed}`);
+const limits = { interruptAfterTimeLimit: fuzzTimeMs, numRuns: 1_000_000, seed: firstSeed };
+console.log(`Hrana: QUORATE_SEED=${firstSeed}`);
 
 const statements = [
   'SELECT 1',

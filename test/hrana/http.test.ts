@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { createClient, type LibsqlError } from '@libsql/client';
 import { createDatabase, HranaServer, startHranaServer } from '../hrana-server.ts';
-import { untilState } from '../until.ts';
+import { until } from '../until.ts';
 import { batch, execute, RawHttp } from './raw-client.ts';
 
 const hrana = await startHranaServer(
@@ -455,7 +455,7 @@ test('an idle stream that holds something expires', async () => {
   const hasty = new RawHttp(several);
   const { baton } = await hasty.pipeline([{ type: 'store_sql', sql_id: 0, sql: 'SELECT 1' }]);
   assert.notEqual(baton, null);
-  await untilState('no stream is kept', async () => {
+  await until('no stream is kept', async () => {
     const { text } = await hasty.send('GET', '/metrics');
     return /^quorate_hrana_http_streams 0$/m.test(text);
   });

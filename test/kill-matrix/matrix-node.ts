@@ -7,7 +7,6 @@ import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { TransactionLog } from '../../src/log/interface.ts';
 import { nodeFileSystem } from '../../src/runtime/interface.ts';
 import { logicalDigest } from '../../src/sqlite/interface.ts';
-import { TransientError } from '../failures.ts';
 import { isStopped } from '../process-state.ts';
 import { adminPassword, type ServerFixture, type ServerProcess } from '../server-process.ts';
 import { patienceMs } from '../until.ts';
@@ -17,11 +16,11 @@ export const matrixDatabase = 'matrix';
 /** Errors of calls to a server that is down or was killed. */
 const unanswered: ReadonlySet<ErrorCode> = new Set(['UNAVAILABLE', 'CANCELLED', 'COMMIT_IN_DOUBT']);
 
-/** Like `untilState`, but it looks every millisecond, so that a kill hits a short phase. */
+/** Like `until`, but it looks every millisecond, so that a kill hits a short phase. */
 export async function waitFor(condition: () => boolean, what: () => string): Promise<void> {
   for (const end = Date.now() + patienceMs; !condition(); await sleep(1)) {
     if (Date.now() > end) {
-      throw new TransientError(`did not come true: ${what()}`);
+      throw new Error(`did not come true: ${what()}`);
     }
   }
 }

@@ -1,18 +1,17 @@
 /**
  * Rounds in which real processes are killed and stopped at random moments, in every state of replication.
  *
- * `KILL_MATRIX_SEED=N` makes other choices, and `KILL_MATRIX_ROUND=I` runs only the round of that number in each test: every round
+ * `QUORATE_SEED=N` makes other choices, and `KILL_MATRIX_ROUND=I` runs only the round of that number in each test: every round
  * has random numbers of its own.
  */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createSeededRandom, type Random } from '../../src/runtime/interface.ts';
-import { FailureContext } from '../failures.ts';
+import { firstSeed as seed } from '../seeds.ts';
 import type { MatrixCluster } from './matrix-cluster.ts';
 import type { MatrixNode } from './matrix-node.ts';
 
-const seed = Number(process.env['KILL_MATRIX_SEED'] ?? 1);
 const onlyRound = process.env['KILL_MATRIX_ROUND'];
 
 /** 200 for replication, and 100 for backups: in two parts, so that each keeps its time limit on a slow machine. */
@@ -115,13 +114,13 @@ export async function eachRound(
   scenario: Scenario,
   run: (round: Round) => Promise<void>,
 ): Promise<void> {
-  t.diagnostic(`KILL_MATRIX_SEED=${seed}`);
+  t.diagnostic(`QUORATE_SEED=${seed}`);
   const indices = onlyRound === undefined ? Array.from({ length: rounds[scenario] }, (_, i) => i) : [Number(onlyRound)];
   for (const index of indices) {
     try {
       await run(new Round(scenario, index));
     } catch (error) {
-      throw new FailureContext(`failed with KILL_MATRIX_SEED=${seed} KILL_MATRIX_ROUND=${index}`, error);
+      throw new Error(`failed with QUORATE_SEED=${seed} KILL_MATRIX_ROUND=${index}`, { cause: error });
     }
   }
 }

@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { asQuorateError, type ErrorCode } from '../../src/errors/interface.ts';
 import type { NodeClient } from '../../src/grpc-client/interface.ts';
-import { FailureContext } from '../failures.ts';
 import { matrixDatabase } from './matrix-node.ts';
 
 /** Answers after which the write may be there or not. */
@@ -85,7 +84,7 @@ export class WriteLedger {
     } else if (inDoubt.has(code)) {
       this.#inDoubt.add(number);
     } else {
-      throw new FailureContext(`a client was told ${code}: ${message}`, error);
+      throw new Error(`a client was told ${code}: ${message}`, { cause: error });
     }
   }
 

@@ -4,7 +4,6 @@ import { createHash } from 'node:crypto';
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { hasTimedOut, TransientError } from '../failures.ts';
 
 export interface PublishedPackage {
   readonly registry: 'npm' | 'pypi';
@@ -72,8 +71,7 @@ function extract(archive: string, folder: string): void {
 function run(program: string, ...args: string[]): void {
   const { status, error, stderr } = spawnSync(program, args, { encoding: 'utf8', timeout: downloadTimeoutMs });
   if (status !== 0) {
-    const Failure = hasTimedOut({ error }) ? TransientError : Error;
-    throw new Failure(
+    throw new Error(
       `This test replays the migrations of published applications, and needs their packages from the registry. ` +
         `"${program} ${args.join(' ')}" failed: ${error?.message ?? stderr}`,
       { cause: error },

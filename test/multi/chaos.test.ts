@@ -8,11 +8,12 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TcpProxy } from '../faults/tcp-proxy.ts';
 import { RandomSource } from '../random-source.ts';
+import { firstSeed } from '../seeds.ts';
 import { adminPassword, ServerFixture, type ServerProcess, sqliteFile, streams } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { ConflictingLoad, schema } from './conflicting-load.ts';
 
-const { QUORATE_CHAOS_SECONDS: seconds = '5', QUORATE_SEED: seed = '1' } = process.env;
+const { QUORATE_CHAOS_SECONDS: seconds = '5' } = process.env;
 
 /** Flags by which servers find each other soon again. */
 const eager = ['--replication-refused-retry=200ms', '--replication-backoff-max=200ms'];
@@ -131,7 +132,7 @@ async function converged({ hub, members }: Group): Promise<void> {
 }
 
 test('after kills, pauses and broken links, all databases are equal, and each acknowledged write is there or in the conflict log', async (t) => {
-  const source = new RandomSource(Number(seed));
+  const source = new RandomSource(firstSeed);
   const group = await start(t);
   const load = new ConflictingLoad(source);
   t.after(() => load.stop());

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import { GroupFixture, untilLeader } from '../failover/group-fixture.ts';
+import { GroupFixture, shortLease, untilLeader } from '../failover/group-fixture.ts';
 import { adminPassword, streams } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 
 test('a member follows its hub to another node of its group, and loses no write', async (t) => {
   const fixture = new GroupFixture(t);
-  const [first, second, third] = await fixture.group(['first', 'second', 'third']);
+  const [first, second, third] = await fixture.group(['first', 'second', 'third'], shortLease);
   await (await first.client()).multi.create('shop');
   const member = await fixture.start('member');
   const client = await member.client();

@@ -10,8 +10,9 @@ import {
   createItems,
   formGroup,
   GroupFixture,
-  patient,
+  longLeaseMs,
   SteadyWriter,
+  shortLease,
   untilEqual,
   untilLeader,
 } from '../failover/group-fixture.ts';
@@ -46,7 +47,7 @@ test('a member with automatic failover loses no acknowledged write, and its new 
   await command(three, 'multi', 'create', 'main');
   const from = ['--from', `127.0.0.1:${three.port}/main`, '--from-password', adminPassword];
   await command(one, 'multi', 'join', 'shop', ...from);
-  await formGroup([one, two, three]);
+  await formGroup([one, two, three], 'shop', [], shortLease.leaseMs);
   for (const server of [two, three]) {
     await eventually(
       () => server.database('shop-hub').then(streams, () => false),
@@ -79,7 +80,7 @@ test('a member with automatic failover loses no acknowledged write, and its new 
   assert.equal(new Set(changeIds.flat()).size, 1);
 
   // From here on, a busy machine must not change the primary.
-  await (await two.client()).groups.update({ database: 'shop', remove: '', clearMaxLag: false, ...patient });
+  await (await two.client()).groups.update({ database: 'shop', remove: '', clearMaxLag: false, leaseMs: longLeaseMs });
   const leader = await untilLeader(all);
   await leader.until('shop', ({ multi }) => multi?.state === 'connected');
   await command(leader, 'multi', 'leave', 'shop');

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type HistoryOptions, randomHistory } from '../random-merges/history.ts';
 import { runHistory } from '../random-merges/history-run.ts';
+import { firstSeed, hasDefaultSeeds } from '../seeds.ts';
 import { ServerCluster } from './server-cluster.ts';
 
 /** With these seeds, the trouble of each run meets writes that it could lose. */
@@ -15,7 +16,7 @@ const runs: readonly (HistoryOptions & { readonly seed: number })[] = [
 
 for (const { seed, ...options } of runs) {
   test(`servers lose no write silently, and change no other rows, with ${options.troubles?.join(' and ')}`, async (t) => {
-    const history = randomHistory(Number(process.env['QUORATE_SEED'] ?? seed), { ...options, contacts: ['exchange'] });
+    const history = randomHistory(hasDefaultSeeds ? seed : firstSeed, { ...options, contacts: ['exchange'] });
     const failure = await runHistory(history, await ServerCluster.start(t));
     assert.ok(failure === undefined, failure?.report ?? '');
   });

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { Machines } from '../cluster/machines.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { Chance } from '../simulation/chance.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { Fleet } from './fleet.ts';
 import { Ledger, rowText } from './ledger.ts';
 import { Operator } from './operator.ts';
@@ -26,7 +26,7 @@ test('a machine that meets two others from old images follows them, and saves wh
   const restored = ['two', 'three'] as const;
   const killAll = () => Promise.all(all.map((name) => fleet.stop(name, 'kill')));
   const write = (name: 'one' | 'two', row: number) =>
-    untilState(`${name} takes a write`, () =>
+    until(`${name} takes a write`, () =>
       cluster.run(name, 'query', 'shop', `INSERT OR IGNORE INTO orders VALUES (${row}, '${rowText(row)}')`).then(
         () => true,
         () => false,
@@ -55,13 +55,13 @@ test('a machine that meets two others from old images follows them, and saves wh
     await cluster.run('two', 'group', 'resume', 'shop');
   }
   // The history with the later term wins. Terms follow the revisions of etcd, so an election now makes that of the two the later one.
-  await untilState('the two elect a primary again', async () => {
+  await until('the two elect a primary again', async () => {
     const switchOver = (to: string) => cluster.run('two', 'switchover', 'shop', '--to', to).then(Boolean, () => false);
     return (await switchOver('two')) || (await switchOver('three'));
   });
   await write('two', 2);
   await fleet.start(['one']);
-  await untilState('one replaces its member of etcd', () =>
+  await until('one replaces its member of etcd', () =>
     cluster.lines.some((line) => line.includes('one logs') && line.includes('gives up its member')),
   );
   await operator.repair();
@@ -70,7 +70,6 @@ test('a machine that meets two others from old images follows them, and saves wh
     await eventually(
       () => cluster.rows(name),
       (rows) => String(rows) === '2,3',
-      untilState,
     );
   }
   assert.ok(cluster.savedText('one').includes(rowText(1)));

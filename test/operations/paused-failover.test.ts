@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { Machines } from '../cluster/machines.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { Chance } from '../simulation/chance.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually } from '../until.ts';
 import { Fleet } from './fleet.ts';
 import { Ledger } from './ledger.ts';
 import { Operator } from './operator.ts';
@@ -28,7 +28,6 @@ test('while failover is paused, status advises a failover that is accepted and l
   const { advice } = await eventually(
     () => cluster.status('two'),
     (status) => adviceForm.test(status.advice),
-    untilState,
   );
   await cluster.run('two', ...advice.replace(adviceForm, '$1').split(' '));
   assert.ok(await ledger.write(['two']));

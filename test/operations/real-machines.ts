@@ -3,7 +3,7 @@ import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { failureOf, type Machines } from '../cluster/machines.ts';
 import { runHere } from '../command-in-process.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually } from '../until.ts';
 import { rowText } from './ledger.ts';
 import type { LossReport, MachineName, OperatedCluster, Status } from './operated-cluster.ts';
 
@@ -144,7 +144,7 @@ export class RealMachines implements OperatedCluster {
   async rows(name: MachineName): Promise<readonly number[]> {
     const read = () =>
       this.run<{ results: { rows: unknown[][] }[] }>(name, 'query', 'shop', 'SELECT id FROM orders ORDER BY id');
-    const { results } = await eventually(read, Boolean, untilState);
+    const { results } = await eventually(read, Boolean);
     return results[0]?.rows.map(([id]) => Number(id)) ?? [];
   }
 

@@ -1,6 +1,5 @@
 /** Runs a program on a path, compares each outcome with that of plain SQLite, and shrinks a program that differs. */
 import { isDeepStrictEqual } from 'node:util';
-import { TransientError } from '../failures.ts';
 import { patienceMs } from '../until.ts';
 import { type AllowedDifference, allowedDifferences } from './allowed-differences.ts';
 import { isAmong, isImpatient, type PathName, reportedFields, type Site } from './paths.ts';
@@ -97,7 +96,7 @@ class Run implements AsyncDisposable {
     for (const endMs = Date.now() + patienceMs / 10; ; ) {
       const actual = await this.#connections[step.on].take(step);
       if (mayExpire && actual.code === 'COMMIT_IN_DOUBT') {
-        throw new TransientError(`${this.#site.path}: ${describeStep(step)} ${actual.message}`);
+        throw new Error(`${this.#site.path}: ${describeStep(step)} ${actual.message}`);
       }
       if (!mayExpire || !isLocked(actual) || Date.now() > endMs) {
         return actual;

@@ -1,4 +1,4 @@
-/** The programs that CI runs must find faults that paths have had. Each is planted in a path that is otherwise plain SQLite. */
+/** The programs of the default seeds must find faults that paths have had. Each is planted in a path that is otherwise plain SQLite. */
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';

@@ -1,4 +1,3 @@
-import { FailureContext } from '../failures.ts';
 import { compare, describeMismatch, shrink } from './comparison.ts';
 import type { Site } from './paths.ts';
 import { randomProgram } from './random-program.ts';
@@ -8,7 +7,7 @@ export async function runSeed(site: Site, seed: number, fastPathsOff: string): P
   const command = `npm run random-paths -- --seed ${seed} --paths ${site.path} --off ${fastPathsOff || 'none'}`;
   const program = randomProgram(seed);
   const mismatch = await compare(site, program).catch((error: unknown) => {
-    throw new FailureContext(`Seed ${seed} has failed on the path ${site.path}. To repeat it: ${command}`, error);
+    throw new Error(`Seed ${seed} has failed on the path ${site.path}. To repeat it: ${command}`, { cause: error });
   });
   if (mismatch === undefined) {
     return undefined;

@@ -9,7 +9,7 @@ import { connect } from 'quorate/client';
 import { findFreePorts } from '../../demo/free-port.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { fastPathsVariable } from '../../src/runtime/interface.ts';
-import { formGroup, patient, unmarked, untilGroup } from '../failover/group-fixture.ts';
+import { formGroup, unmarked, untilGroup } from '../failover/group-fixture.ts';
 import { HranaServer, loginToken, type Transport } from '../hrana-server.ts';
 import { adminPassword, ServerProcess } from '../server-process.ts';
 import { patienceMs, until } from '../until.ts';
@@ -192,7 +192,7 @@ export class Sites implements AsyncDisposable {
     const servers = await this.servers();
     await (await servers[0].client()).createDatabase({ database, role: 'primary' });
     await servers[0].execute(database, 'CREATE TABLE first (a)');
-    await formGroup(members ?? servers, database, [], patient.leaseMs);
+    await formGroup(members ?? servers, database);
     return servers;
   }
 

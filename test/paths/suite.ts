@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
+import { seedRange } from '../seeds.ts';
 import type { PathName } from './paths.ts';
 import { runSeed } from './run-seeds.ts';
 import { Sites } from './sites.ts';
@@ -13,7 +14,7 @@ export function testPaths(paths: readonly PathName[], seeds: number): void {
       for (const path of paths) {
         test(`random programs do on the path ${path} what they do on plain SQLite`, async () => {
           const site = await sites.site(path);
-          for (let seed = 1; seed <= seeds; seed++) {
+          for (const seed of seedRange(seeds)) {
             const report = await runSeed(site, seed, fastPathsOff);
             assert.ok(report === undefined, report ?? '');
           }

@@ -2,13 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PlacementStatus } from '../../src/proto/interface.ts';
 import { runHere } from '../command-in-process.ts';
+import { shortLease } from '../failover/group-fixture.ts';
 import { adminPassword } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
 
 test('the commands show and change placement, and status covers the databases of other nodes', async (t) => {
   const zones = { one: ['--zone', 'a'], two: ['--zone', 'b'], three: ['--zone', 'c'], four: ['--zone', 'd'] };
-  const cluster = await PlacedCluster.start(t, zones, { copies: 3 });
+  const cluster = await PlacedCluster.start(t, zones, { copies: 3 }, shortLease);
   const client = await cluster.server('one').client();
   const { token } = await client.login('admin', adminPassword);
   const connection = ['--port', String(cluster.server('one').port), '--token', token];

@@ -14,7 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { asQuorateError } from '../../src/errors/interface.ts';
 import type { NodePlacement, PlacementStatus } from '../../src/proto/interface.ts';
 import { mapConcurrently } from '../../src/runtime/interface.ts';
-import { untilEqual } from '../failover/group-fixture.ts';
+import { shortLease, untilEqual } from '../failover/group-fixture.ts';
 import { HistoryWorkload, judgeHistory, prepareHistory } from '../failover/history-workload.ts';
 import { assertNoViolations, type HistoryRecorder, withHistory } from '../histories/recorder.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
@@ -234,7 +234,7 @@ function saveLogs(servers: ReadonlyMap<string, ServerProcess>): string {
 }
 
 test('a cluster that grows, drains a node and loses another keeps every write, and ends with even shares', async (t) => {
-  const cluster = await PlacedCluster.start(t, { one: flags, two: flags, three: flags }, { copies });
+  const cluster = await PlacedCluster.start(t, { one: flags, two: flags, three: flags }, { copies }, shortLease);
   /** With the node that is killed, for its log. */
   const servers = new Map(['one', 'two', 'three'].map((name) => [name, cluster.server(name)]));
   const run = async (recorder: HistoryRecorder) => {

@@ -7,7 +7,7 @@ import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { requestAdmission } from '../../src/node/admission/join-request.ts';
 import { type MachineName, Machines } from '../cluster/machines.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
-import { eventually, untilState } from '../until.ts';
+import { eventually } from '../until.ts';
 
 const skip = process.platform === 'linux' ? etcdMissing : 'several machines on one need the addresses of Linux';
 
@@ -40,7 +40,6 @@ async function untilHolders(client: NodeClient, expected: Record<string, readonl
             .join() === names.join()
         );
       }),
-    untilState,
   );
 }
 
@@ -87,7 +86,6 @@ test('a cluster with five machines and three copies', { skip }, async (t) => {
     await eventually(
       () => voters(one),
       (names) => names.join() === 'one,three,two',
-      untilState,
     );
     await one.nodes.changePlacement({ drain: { node: 'one', scope: 'copies' } });
     const writeAndList = async () => {
@@ -117,7 +115,6 @@ test('a cluster with five machines and three copies', { skip }, async (t) => {
     await eventually(
       () => voters(one).catch(() => []),
       (names) => names.join() === 'five,four,one',
-      untilState,
     );
     await four.execute('most', [{ sql: 'INSERT INTO orders VALUES (8)' }]);
   });

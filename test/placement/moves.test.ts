@@ -4,6 +4,7 @@ import { cpSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { createClient } from '@libsql/client';
+import { shortLease } from '../failover/group-fixture.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
@@ -28,7 +29,12 @@ async function assertPlaced(cluster: PlacedCluster, names: readonly string[], co
 }
 
 test('idle databases move to a new node, away from a drained one, and in place of a lost one', async (t) => {
-  const cluster = await PlacedCluster.start(t, { one: closesUnused, two: closesUnused, three: closesUnused }, {});
+  const cluster = await PlacedCluster.start(
+    t,
+    { one: closesUnused, two: closesUnused, three: closesUnused },
+    {},
+    shortLease,
+  );
   const one = cluster.server('one');
   for (const tenant of tenants) {
     await (await one.client()).createDatabase({ database: tenant, role: '' });
@@ -76,9 +82,14 @@ test('one database on four nodes', async (t) => {
     '--transaction-total-timeout=2m',
   ];
   const names = ['one', 'two', 'three', 'four'];
-  const cluster = await PlacedCluster.start(t, Object.fromEntries(names.map((name) => [name, flagsOf(name)])), {
-    copies: 3,
-  });
+  const cluster = await PlacedCluster.start(
+    t,
+    Object.fromEntries(names.map((name) => [name, flagsOf(name)])),
+    {
+      copies: 3,
+    },
+    shortLease,
+  );
   const moveTo = async (...zones: string[]) => {
     await cluster.change({ database: { database: 'shop', zones: { names: zones } } });
     await cluster.untilStill();

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import type { ChangePlacementRequest, Group, PlacementStatus } from '../../src/proto/interface.ts';
-import { GroupFixture, patientWrites } from '../failover/group-fixture.ts';
+import { GroupFixture, longLeaseMs, type Place, patientWrites } from '../failover/group-fixture.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
 
@@ -14,16 +14,20 @@ export class PlacedCluster {
     this.#fixture = fixture;
   }
 
-  /** @param nodes the flags of each node, by its name */
+  /**
+   * @param nodes the flags of each node, by its name
+   * @param options `leaseMs` for a test that waits for the lease of a lost node, and how the server of each name starts
+   */
   static async start(
     t: ConstructorParameters<typeof GroupFixture>[0],
     nodes: Readonly<Record<string, readonly string[]>>,
     settings: Partial<ChangePlacementRequest>,
+    { leaseMs = longLeaseMs, place = patientWrites }: { leaseMs?: number; place?: (name: string) => Place } = {},
   ): Promise<PlacedCluster> {
-    const cluster = new PlacedCluster(new GroupFixture(t, undefined, patientWrites));
+    const cluster = new PlacedCluster(new GroupFixture(t, undefined, place));
     const [first, ...others] = Object.entries(nodes);
     assert.ok(first);
-    await cluster.add(first[0], ...first[1]);
+    cluster.#servers.set(first[0], await cluster.#fixture.startCluster(first[0], first[1], leaseMs));
     await Promise.all(others.map(([name, flags]) => cluster.add(name, ...flags)));
     await cluster.change(settings);
     for (const server of cluster.running) {

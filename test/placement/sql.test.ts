@@ -6,6 +6,7 @@ import { type Client, createClient } from '@libsql/client';
 import { WebSocket } from 'ws';
 import { connect } from '../../src/client/interface.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
+import { shortLease } from '../failover/group-fixture.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
@@ -20,7 +21,12 @@ before(async () => {
   const scope = { after: (action: () => unknown) => void cleanups.push(action) };
   // The built-in databases take both places, so the nodes close any other that is unused for some seconds.
   const flags = ['--max-open-databases=2'];
-  cluster = await PlacedCluster.start(scope, Object.fromEntries(names.map((name) => [name, flags])), { copies: 3 });
+  cluster = await PlacedCluster.start(
+    scope,
+    Object.fromEntries(names.map((name) => [name, flags])),
+    { copies: 3 },
+    shortLease,
+  );
   const admin = await cluster.server('one').client();
   await admin.createDatabase({ database, role: '' });
   await cluster.server('one').execute(database, 'CREATE TABLE items (name TEXT, n INTEGER)');
@@ -237,7 +243,8 @@ test('clients see no error while the database leaves their node or arrives on it
   await goOn();
   await Promise.all(clients.map((client) => client.stop()));
   assert.equal(await nodeWithoutCopy(), cluster.server(drained));
-  assert.equal(primaryOfClient(), await primaryName());
+  // The planner can move the primary once more after the drain, and the client learns of each move a moment later.
+  await until('the client knows the primary', async () => primaryOfClient() === (await primaryName()));
 });
 
 /** Creates a database with one row that a certain node leads. */

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { type AppInstance, startApp } from '../app-instance.ts';
-import { GroupFixture } from '../failover/group-fixture.ts';
+import { GroupFixture, shortLease } from '../failover/group-fixture.ts';
 import { here, PackageProject, pack } from '../package-project.ts';
 import { adminPassword } from '../server-process.ts';
 
@@ -41,7 +41,7 @@ test('published packages run on a primary', async (t) => {
 });
 
 test('published packages run on a replica, also through a failover of the servers that it follows', async (t) => {
-  const [first, second] = await new GroupFixture(t).group(['one', 'two', 'three']);
+  const [first, second] = await new GroupFixture(t).group(['one', 'two', 'three'], shortLease);
   const instance = await start(t, 'replica', {
     'replication-primary-host': '127.0.0.1',
     'replication-primary-port': second.port,

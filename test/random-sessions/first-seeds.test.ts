@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { firstSeed } from '../seeds.ts';
 import { RandomApplication } from './random-application.ts';
 import { assertSeeds } from './run-seeds.ts';
 import { Session } from './session.ts';
 
 test('random SQL does the same in SQLite alone, on a primary, on its replica and in a restored backup', async () => {
-  await assertSeeds(1, 12);
+  await assertSeeds(firstSeed, 12);
 });
 
 test('the same seed gives the same steps', () => {

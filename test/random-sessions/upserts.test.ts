@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { foreignKeyErrorMessage } from '../../src/sqlite/testing/plain-sqlite.ts';
 import { ReplicatedPair } from '../../src/sqlite/testing/replicated-pair.ts';
 import { RandomSource } from '../random-source.ts';
+import { seedRange } from '../seeds.ts';
 
 const tables = ['a', 'b'];
 
@@ -82,8 +83,7 @@ function compare(seed: number): void {
 }
 
 test('random upserts and REPLACEs give the same as in SQLite alone, also on the replica', () => {
-  const first = Number(process.env['QUORATE_SEED'] ?? 1);
-  for (let seed = first; seed < first + 60; seed++) {
+  for (const seed of seedRange(60)) {
     compare(seed);
   }
 });

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { mapConcurrently } from '../../src/runtime/interface.ts';
 import { quorate } from '../command-line.ts';
+import { shortLease } from '../failover/group-fixture.ts';
 import { PlacedCluster } from '../placement/placed-cluster.ts';
 import { nodeFlags, program } from '../program.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
@@ -45,7 +46,7 @@ function startWrites(server: ServerProcess): () => Promise<ReadonlyMap<string, b
 }
 
 test('each database gets each migration exactly once, and one with bad data fails alone', async (t) => {
-  const cluster = await PlacedCluster.start(t, { one: [], two: [], three: [] }, { copies: 3 });
+  const cluster = await PlacedCluster.start(t, { one: [], two: [], three: [] }, { copies: 3 }, shortLease);
   const one = cluster.server('one');
   const client = await one.client();
   const { token } = await client.login('admin', adminPassword);

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
+import { firstSeed, hasDefaultSeeds } from '../seeds.ts';
 import { describeFailure } from './failure-report.ts';
 import { mutations } from './mutations.ts';
 import { SimulationThread } from './simulation-thread.ts';
 
 const clusters = new SimulationThread('cluster');
 
-/** Seeds that every run of the tests goes through; `npm run simulate` goes on from there. */
+/** The number of seeds in a run of the tests. `npm run simulate` runs more. */
 const seeds = 80;
 
 /** Seeds in one test. The time limit of a test must be enough for all of them, also on a slow machine. */
@@ -33,7 +34,7 @@ const total = {
   published: 0,
 };
 
-for (let first = 1; first <= seeds; first += seedsPerTest) {
+for (let first = firstSeed; first < firstSeed + seeds; first += seedsPerTest) {
   const last = first + seedsPerTest - 1;
   test(`clusters lose nothing, show nothing early, and end equal: seeds ${first} to ${last}`, async () => {
     for (let seed = first; seed <= last; seed += 1) {
@@ -46,7 +47,7 @@ for (let first = 1; first <= seeds; first += seedsPerTest) {
   });
 }
 
-test('enough has happened under these seeds', () => {
+test('enough has happened under these seeds', { skip: !hasDefaultSeeds }, () => {
   assert.ok(total.acknowledged > seeds * 50, `only ${total.acknowledged} writes were acknowledged`);
   assert.ok(total.observations > seeds * 30, `only ${total.observations} reads were made`);
   assert.ok(total.cuts > 5, `only ${total.cuts} times a replica had what its upstream lost`);

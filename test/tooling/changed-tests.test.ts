@@ -5,7 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { findAffected, findChangedFiles } from '../../scripts/testing/changed.ts';
-import { findTestFiles, root } from '../../scripts/testing/selection.ts';
+import { findTestFiles, root } from '../../scripts/testing/suites.ts';
 
 const unrelated = 'src/log/record.test.ts';
 

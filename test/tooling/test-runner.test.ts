@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
@@ -25,7 +26,7 @@ function run(flags: readonly string[], texts: readonly string[]): RunnerResult {
       writeFileSync(path.join(directory, `${index}.test.ts`), text);
     }
     // The variable tells node:test that it runs inside of a test, and it would then run nothing.
-    const { NODE_TEST_CONTEXT: _, ...env } = process.env;
+    const env = { ...process.env, NODE_TEST_CONTEXT: undefined, QUORATE_SEED: undefined };
     const result = spawnSync(process.execPath, [runner, ...flags, directory], { encoding: 'utf8', env });
     return { code: result.status, lines: result.stdout.trimEnd().split('\n') };
   } finally {
@@ -44,27 +45,16 @@ const helpers = (name: string) => JSON.stringify(new URL(name, import.meta.url).
 const counting = (body: string) => `
   import assert from 'node:assert/strict'; import { appendFileSync, readFileSync } from 'node:fs';
   import test from 'node:test';
-  import { reportDamage, TransientError } from ${helpers('../failures.ts')};
-  import { until, untilState } from ${helpers('../until.ts')};
+  import { until } from ${helpers('../until.ts')};
   appendFileSync(import.meta.filename + '.runs', 'x');
   const runs = readFileSync(import.meta.filename + '.runs', 'utf8').length;
-  const unlucky = (times = 1) => { if (runs <= times) throw new TransientError('bad luck'); };
 ${body}`;
-
-/** Times out in the given number of runs, then passes. */
-const failingTimes = (times: number) =>
-  counting(`test('fine', () => {}); test('depends on luck', () => unlucky(${times}));`);
-
-/** The names of the tests that have passed in repeats. */
-function repeated({ lines }: RunnerResult): string[] {
-  const later = lines.slice(lines.indexOf('--- again, alone:'));
-  return later.flatMap((line) => /^ *✔ (.*) \(/.exec(line)?.[1] ?? []);
-}
 
 test('passing files end with the sum of their tests and exit code 0', () => {
   const skippedSuite = "import { describe } from 'node:test'; describe('needs a program', { skip: true }, () => {});";
   const { code, lines } = runFiles(passing, passing, skipping, skippedSuite);
   assert.equal(lines.at(-1), '5 passed, 0 failed');
+  assert.match(lines.slice(-3, -1).join('\n'), /^skipped: .*2\.test\.ts › later\nskipped: .* › needs a program$/);
   assert.equal(code, 0);
 });
 
@@ -90,102 +80,56 @@ test('no test at all fails the run', () => {
   assert.equal(code, 1);
 });
 
-test('with --all, as in CI, what passes only when run again is listed as unstable and does not fail the run', () => {
-  const { code, lines } = run(['--all'], [passing, failingTimes(1)]);
-  assert.equal(lines.at(-1), '4 passed, 0 failed');
-  assert.match(lines.at(-2) ?? '', /^unstable.*1\.test\.ts › depends on luck$/);
-  assert.match(lines.slice(lines.lastIndexOf('✖ failing tests:')).join('\n'), /bad luck/, 'the end says why it failed');
-  assert.equal(code, 0);
-});
-
-test('a test that fails twice fails the run, also beside an unstable one', () => {
-  const { code, lines } = run(['--all'], [failingTimes(2), failingTimes(1)]);
-  assert.equal(lines.at(-1), '3 passed, 1 failed');
-  assert.equal(lines.filter((line) => line.startsWith('unstable')).length, 1);
-  assert.equal(code, 1);
-});
-
-test('when many files fail, they are not run again', () => {
-  const { lines } = run(
-    ['--all'],
-    Array.from({ length: 11 }, () => failingTimes(1)),
-  );
-  assert.equal(lines.at(-1), '11 passed, 11 failed');
-});
-
-test('only the test that has timed out is repeated, also in a suite and with its subtests', () => {
-  const text = counting(`test('first', () => {});
-    test.describe('suite', () => { test('fine', () => {}); test('a.b (c)', () => untilState('x', () => runs > 1, 0)); });
-    test('parent', async (t) => { await t.test('step', () => {}); await t.test('slow', { timeout: 500 }, async (t) => {
-      if (runs === 1) await new Promise((resolve) => t.signal.addEventListener('abort', resolve));
-    }); });`);
-  const result = run(['--all'], [text]);
-  assert.deepEqual(repeated(result), ['a.b (c)', 'suite', 'step', 'slow', 'parent']);
-  assert.equal(result.lines.at(-1), '6 passed, 0 failed');
-});
-
-test('where tests share something, a test is repeated together with those before it', () => {
-  const text = counting(`let rows = 0;
-    test('writes', () => { rows += 1; });
-    test('reads', () => { unlucky(); assert.equal(rows, 1); });
-    test('later', () => {});`);
-  const result = run(['--all'], [text]);
-  assert.deepEqual(repeated(result), ['writes', 'reads']);
-  assert.equal(result.lines.at(-1), '3 passed, 0 failed');
-});
-
-test('the whole file is repeated if its set-up was unlucky, or a name has changed', () => {
-  const texts = [
-    `if (runs === 1) throw Object.assign(new Error('taken'), { code: 'EADDRINUSE' }); test('one', () => {});`,
-    `test.describe('suite', () => { test.before(() => unlucky()); test('two', () => {}); });`,
-    `test('seed ' + runs, () => unlucky());`,
-  ];
-  const result = run(['--all'], texts.map(counting));
-  const names = repeated(result).filter((name) => !name.endsWith('.test.ts'));
-  assert.deepEqual(names.sort(), ['one', 'seed 3', 'suite', 'two']);
-  assert.equal(result.lines.at(-1), '3 passed, 0 failed');
-});
-
-test('a wrong result is never repeated, also where a time-out would hide it', () => {
+test('no failure is retried, not even a time-out or unavailability that a second run would not have', () => {
   const wrong = 'assert.equal(runs, 2)';
   const texts = [
     `test('wrong', () => ${wrong});`,
+    `test('wrong although skipped', (t) => { t.skip(); ${wrong}; });`,
     `test('never converges', () => until('the replica has the row', () => runs > 1, 0));`,
-    `test('slow', () => unlucky()); test('wrong', () => ${wrong});`,
-    `test('slow', async (t) => { await t.test('wrong', () => ${wrong}); unlucky(); });`,
-    `test('wrong too late', () => { setTimeout(() => ${wrong}, 20); }); test('slow', () => unlucky());`,
-    `test('wrong too late', () => { setTimeout(async () => ${wrong}, 20); }); test('slow', () => unlucky());`,
-    `test('slow', () => { reportDamage('{"state":"diverged"}'); unlucky(); });`,
+    `test('needless failover', () => { if (runs === 1) throw Object.assign(new Error('lost'), { code: 'LEASE_LOST' }); });`,
+    `test('slow', { timeout: 50 }, (t) => runs > 1 || new Promise((resolve) => setTimeout(resolve, 200)));`,
+    `test('wrong too late', () => { setTimeout(() => ${wrong}, 20); });`,
+    `test('wrong too late', () => { setTimeout(async () => ${wrong}, 20); });`,
     `test('fine', () => {}); test.after(() => ${wrong});`,
+    `test.describe('suite', () => { test('fine', () => {}); test.after(() => ${wrong}); });`,
     `test('ends the process', () => { if (runs === 1) process.exit(3); });`,
+    `await test('fine', () => {}); test('ends the process as if all were well', () => { if (runs === 1) process.exit(0); });`,
   ];
-  const { code, lines } = run(['--all'], texts.map(counting));
-  assert.equal(lines.filter((line) => line.startsWith('--- not repeated')).length, texts.length, lines.join('\n'));
-  assert.ok(!lines.includes('--- again, alone:'));
+  const { code, lines } = run(['--suite=full'], texts.map(counting));
+  assert.equal(lines.filter((line) => line.startsWith('failed: ')).length, texts.length, lines.join('\n'));
+  assert.match(lines.at(-1) ?? '', new RegExp(` ${texts.length} failed$`));
   assert.equal(code, 1);
 });
 
-test('damage that an earlier test has caused on its own servers does not prevent a repeat', () => {
-  const text = counting(`test('diverges', async () => {
-      reportDamage('{"state":"diverged"}');
-      // The report and the end of this test reach the runner through different pipes. A blank line that is larger than any
-      // pipe's buffer can only be written once the runner has read the report before it.
-      await new Promise((resolve) => process.stderr.write(' '.repeat(2 ** 21) + '\\n', resolve));
-    });
-    test('unavailable', async () => {
-      const refusal = Object.assign(new Error('no'), { code: runs === 1 ? 'UNAVAILABLE' : 'SQL_ERROR' });
-      await assert.rejects(Promise.reject(refusal), { code: 'SQL_ERROR' });
-    });`);
-  assert.deepEqual(repeated(run(['--all'], [text])), ['unavailable']);
+test('a mistake in the arguments is refused, and runs no test', () => {
+  for (const mistake of ['--all', '--suite=integraton', '--shard=3/2', '--shard=2', 'src/postion']) {
+    assert.deepEqual(run([mistake], [passing]), { code: 2, lines: [''] }, mistake);
+  }
 });
 
-test('without --all, a failure counts the first time', () => {
-  const { code, lines } = runFiles(failingTimes(1));
-  assert.equal(lines.at(-1), '1 passed, 1 failed');
-  assert.equal(code, 1);
+test('the shards of a run have each file exactly once', () => {
+  const names = ['a', 'b', 'c'];
+  const texts = names.map((name) => `import { test } from 'node:test'; test('${name}', () => {});`);
+  const shards = ['1/2', '2/2'].map((shard) =>
+    run([`--shard=${shard}`], texts).lines.flatMap((line) => /^✔ (\w) /.exec(line)?.[1] ?? []),
+  );
+  assert.ok(shards.every((shard) => shard.length > 0));
+  assert.deepEqual(shards.flat().sort(), names);
 });
 
-test('a file whose tests pass fails for good if a primary has logged something else than it has stored', () => {
+test('the full suite prints the fresh seed that its tests get, and other runs have the default one', () => {
+  const text = `import { test } from 'node:test'; import { firstSeed } from ${helpers('../seeds.ts')};
+    test('seed ' + firstSeed, () => {});`;
+  assert.match(runFiles(text).lines.join('\n'), /^✔ seed 1 /m);
+  const output = run(['--suite=full'], [text]).lines.join('\n');
+  const [, seed] = /^Seeds begin at QUORATE_SEED=(\d+)$/m.exec(output) ?? assert.fail(output);
+  assert.notEqual(seed, '1');
+  assert.match(output, new RegExp(`^✔ seed ${seed} `, 'm'));
+});
+
+test('a file whose tests pass fails if a primary has logged something else than it has stored', {
+  skip: !('serialize' in DatabaseSync.prototype) && 'records are replayed only on Node.js 26.1 and newer',
+}, () => {
   const unlogged = counting(`
     import { ReplicatedPair } from ${helpers('../../src/sqlite/testing/replicated-pair.ts')};
     test('notices nothing', () => {
@@ -194,7 +138,7 @@ test('a file whose tests pass fails for good if a primary has logged something e
       if (runs === 1) pair.primary.mergeConnection.db.exec('INSERT INTO t VALUES (1)');
       pair.run('SELECT 1');
     });`);
-  const { code, lines } = run(['--all'], [unlogged]);
+  const { code, lines } = runFiles(unlogged);
   assert.match(lines.join('\n'), /table t has \(1, 1\) where the log gives no row/);
   assert.equal(lines.at(-1), '1 passed, 1 failed');
   assert.equal(code, 1);

@@ -23,7 +23,8 @@ async function nextId(server: ServerProcess, options: ChangeOptions): Promise<un
   return (await next(server, options)).changes[0]?.after?.['id'];
 }
 
-for (const release of releases.slice(1)) {
+// These releases have change streams, but do not record which consumers keep a copy.
+for (const release of releases.slice(1, 3)) {
   test(`tokens and named consumers of ${release.slice(0, 8)} survive a migration after the upgrade, and it accepts those of copies`, {
     skip: releaseMissing,
   }, async (t) => {

@@ -15,7 +15,7 @@ import {
 } from 'quorate/client';
 import { main } from '../../src/cli/main.ts';
 import { runHere } from '../command-in-process.ts';
-import { database, GroupFixture } from '../failover/group-fixture.ts';
+import { database, GroupFixture, shortLease } from '../failover/group-fixture.ts';
 import { adminPassword, type ServerProcess, serverCommand } from '../server-process.ts';
 import { patienceMs } from '../until.ts';
 import { type Release, releaseMissing, releases, unpackRelease } from './released-version.ts';
@@ -168,7 +168,7 @@ async function checkClients(t: TestContext, server: Release | undefined, clients
   const { command, hasBackups } = await load(server);
   const backups = hasBackups ? [`--backup-to=file://${path.join(folder, 'backups')}`] : [];
   const fixture = new GroupFixture(t, undefined, (name) => ({ command, args: name === 'one' ? backups : [] }));
-  const [first, second, third] = await fixture.group(['one', 'two', 'three']);
+  const [first, second, third] = await fixture.group(['one', 'two', 'three'], shortLease);
 
   const programs: { readonly version: Version; readonly db: FollowingClient }[] = [];
   for (const version of await Promise.all(clients.map(load))) {

@@ -18,9 +18,8 @@ import {
   untilEqual,
   untilGroup,
 } from '../failover/group-fixture.ts';
-import { assertInTime } from '../failures.ts';
 import { follow, ServerFixture, type ServerProcess, streams, type TestScope } from '../server-process.ts';
-import { eventually, patienceMs, untilState } from '../until.ts';
+import { eventually, patienceMs, until } from '../until.ts';
 import { type Release, releaseMissing, releases, unpackRelease } from './released-version.ts';
 
 const names = ['one', 'two', 'three'] as const;
@@ -29,6 +28,9 @@ type Name = (typeof names)[number];
 const leaseMs = 3_000;
 /** Leases that may pass until writes continue after a failover, on a busy machine. */
 const failoverLeases = 5;
+
+/** The index of the first release that has node leases. */
+const firstWithNodeLease = 3;
 
 const fewOpen = ['--max-open-databases=1', '--min-open-databases=1'];
 
@@ -189,10 +191,12 @@ for (const release of releases) {
 
     // A group waits for its own members only, also for one that is away and returns with its old version.
     await insert('three', 'pair');
-    await untilState('a group of upgraded nodes has a node lease', () => cluster.hasNodeLease('pair'));
+    await until('a group of upgraded nodes has a node lease', () => cluster.hasNodeLease('pair'));
     await insert('one', 'rare');
     await writer.more(10);
-    assert.deepEqual([await cluster.hasNodeLease(database), await cluster.hasNodeLease('rare')], [false, false]);
+    if (releases.indexOf(release) < firstWithNodeLease) {
+      assert.deepEqual([await cluster.hasNodeLease(database), await cluster.hasNodeLease('rare')], [false, false]);
+    }
     await cluster.untilIdle('rare', ['one', 'three']);
     await cluster.restart('two');
     await insert('two', 'rare');
@@ -201,9 +205,9 @@ for (const release of releases) {
     await writer.more(10);
 
     await cluster.upgrade('two');
-    await untilState('the group has a node lease', () => cluster.hasNodeLease(database));
+    await until('the group has a node lease', () => cluster.hasNodeLease(database));
     await insert('three', 'rare');
-    await untilState('a group that was idle has a node lease', () => cluster.hasNodeLease('rare'));
+    await until('a group that was idle has a node lease', () => cluster.hasNodeLease('rare'));
     await untilEqual(cluster.all, 'rare');
     assert.deepEqual(await cluster.get('two').query('rare', 'SELECT name FROM items'), [['one'], ['two'], ['three']]);
     assert.deepEqual(release === releases[0] ? await remove() : [], []);
@@ -212,14 +216,14 @@ for (const release of releases) {
     await untilEqual(cluster.all);
     await assertKept(cluster.get('one'), writer);
     const limitMs = failoverLeases * leaseMs;
-    assertInTime(writer.longestPauseMs < limitMs, `writes paused for ${writer.longestPauseMs} ms`);
+    assert.ok(writer.longestPauseMs < limitMs, `writes paused for ${writer.longestPauseMs} ms`);
   });
 }
 
-test('a cluster goes back to the last release under load, after its nodes have given up their leases', {
+test('a cluster goes back to e90763ca under load, after its nodes have given up their leases', {
   skip: releaseMissing,
 }, async (t) => {
-  const cluster = new Cluster(t, releases.at(-1) as Release, names, fewOpen);
+  const cluster = new Cluster(t, releases[2], names, fewOpen);
   await cluster.start();
   await createItems(cluster.get('one'), 'rare');
   await cluster.get('one').execute('rare', "INSERT INTO items VALUES (1, 'before')");
@@ -240,7 +244,7 @@ test('a cluster goes back to the last release under load, after its nodes have g
 
   await restartEach((name) => cluster.restart(name, '--node-lease=false'));
   for (const name of ['systemdb', database, 'rare']) {
-    await untilState(`${name} has no node lease`, async () => !(await cluster.hasNodeLease(name)));
+    await until(`${name} has no node lease`, async () => !(await cluster.hasNodeLease(name)));
   }
   await restartEach((name) => cluster.downgrade(name));
   await cluster.get('two').execute('rare', "INSERT INTO items VALUES (2, 'after')");

@@ -25,7 +25,7 @@ const elsewhere: Readonly<Record<string, string>> = {
   'docs/snapshots.md': 'one watches a replica until Ctrl-C, the other one forgets a replica that the reader has lost',
 };
 
-/** What the examples before e90763ca print. Its own print the same as today's. */
+/** What the examples before e90763ca print. Later ones print the same as today's. */
 const earlierOutputs: typeof exampleOutputs = {
   ...exampleOutputs,
   'cache-invalidation': ['<h1>Teapot</h1> 24.5 €', '<h1>Teapot</h1> 19 €'],
@@ -153,7 +153,7 @@ for (const release of releaseMissing === false ? releases : []) {
     });
   }
 
-  const programs = programsOf(folder, release === releases[2] ? exampleOutputs : earlierOutputs);
+  const programs = programsOf(folder, releases.indexOf(release) >= 2 ? exampleOutputs : earlierOutputs);
   if (programs.length > 0) {
     test(`the programs in the docs of ${title} compile, and print what they did`, (t) =>
       runPrograms(t, folder, programs));

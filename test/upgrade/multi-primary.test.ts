@@ -22,12 +22,17 @@ async function exchange(servers: readonly ServerProcess[], expectedRows: number)
   }
 }
 
-for (const first of ['hub', 'member'] as const) {
-  test(`a hub and its member exchange writes while they are upgraded, the ${first} first`, {
+/** 17e947ba wrote the format first. */
+const upgrades = releases
+  .slice(1)
+  .flatMap((release) => (['hub', 'member'] as const).map((first) => ({ release, first })));
+
+for (const { release, first } of upgrades) {
+  test(`a hub and its member of ${release.slice(0, 8)} exchange writes while they are upgraded, the ${first} first`, {
     skip: releaseMissing,
   }, async (t) => {
     const fixture = new ServerFixture(t);
-    const command = unpackRelease(path.join(fixture.root, 'release'), releases[2]);
+    const command = unpackRelease(path.join(fixture.root, 'release'), release);
     const startEarlier = (name: string) =>
       fixture.startWith(name, { command, args: [...eager, `--node-name=${name}`] });
     const [hub, member] = await Promise.all([startEarlier('hub'), startEarlier('member')]);

@@ -8,6 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { isQuorateError } from '../../src/errors/interface.ts';
 import * as current from '../../src/sqlite/interface.ts';
 import { RandomSql, type RandomStatement } from '../random-sql.ts';
+import { seedRange } from '../seeds.ts';
 import { type Release, releaseMissing, releases, unpackRelease } from './released-version.ts';
 
 type Sqlite = Pick<typeof current, 'PrimaryConnection' | 'ReplicaConnection'>;
@@ -167,7 +168,7 @@ for (const release of releases) {
     skip: releaseMissing,
   }, async (t) => {
     const former = await sqliteOf(t, release);
-    for (const seed of [1, 2, 3, 4]) {
+    for (const seed of seedRange(4)) {
       using pair = new MixedPair(seed % 2 === 0 ? [current, former] : [former, current]);
       const random = new RandomSql(seed);
       for (let i = 0; i < 60; i += 1) {

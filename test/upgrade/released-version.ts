@@ -12,6 +12,7 @@ export const releases = [
   'db6cda1fb7fb8d7f6ede3756bc5f937b55c85f86',
   '17e947ba567bf7aee294edf3dbdbc866f3087840',
   'e90763cae5e80070b02e5324fcc74f735c429ee9',
+  '6bb5e4a3f83671fc9651036763794ee5b7d7a984',
 ] as const;
 
 export type Release = (typeof releases)[number];

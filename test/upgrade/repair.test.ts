@@ -6,15 +6,7 @@ import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { exitCodeOf } from '../../src/errors/interface.ts';
 import { RemoteTransaction } from '../../src/grpc-client/interface.ts';
-import {
-  attempt,
-  command,
-  database,
-  GroupFixture,
-  patient,
-  untilEqual,
-  untilLeader,
-} from '../failover/group-fixture.ts';
+import { attempt, command, database, GroupFixture, untilEqual, untilLeader } from '../failover/group-fixture.ts';
 import { edit } from '../replica-commands.ts';
 import { adminPassword, follow, ServerFixture, type ServerProcess, shows, streams } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
@@ -57,7 +49,7 @@ test('a cluster of e90763ca whose log lacks rows is upgraded node by node, repai
     ...(!upgraded.has(name) && { command: released }),
   }));
   released = unpackRelease(path.join(fixture.root, 'release'), e90763ca);
-  let [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+  let [one, two, three] = await fixture.group(['one', 'two', 'three']);
   const runs = (server: ServerProcess) => server.query(database, 'SELECT build, pass FROM run ORDER BY id');
   const upgrade = async (server: ServerProcess, name: string) => {
     await server.stop();

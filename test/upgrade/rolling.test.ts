@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import { database, GroupFixture, patient, untilEqual, untilGroup } from '../failover/group-fixture.ts';
+import { database, GroupFixture, untilEqual, untilGroup } from '../failover/group-fixture.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
 import { until } from '../until.ts';
 import { releaseMissing, releases, unpackRelease } from './released-version.ts';
@@ -16,7 +16,7 @@ for (const release of releases) {
     let released: readonly string[] = [];
     const fixture = new GroupFixture(t, undefined, (name) => (upgraded.has(name) ? {} : { command: released }));
     released = unpackRelease(path.join(fixture.root, 'release'), release);
-    let [one, two, three] = await fixture.group(['one', 'two', 'three'], patient);
+    let [one, two, three] = await fixture.group(['one', 'two', 'three']);
     const written: number[] = [];
 
     /** Changes schema and rows, and checks that all nodes follow. */

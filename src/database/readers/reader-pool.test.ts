@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { untilState } from '../../../test/until.ts';
+import { until } from '../../../test/until.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { PrimaryConnection } from '../../sqlite/interface.ts';
 import type { ReadOptions } from './read-queue.ts';
@@ -158,9 +158,9 @@ test('more files than a reader keeps open are all readable', async (t) => {
 test('idle processes end, and none is left after the pool is closed', async (t) => {
   const { pool, file, value } = setUp(t, { idleTimeoutMs: 50 });
   await Promise.all(Array.from({ length: 20 }, () => value()));
-  await untilState('idle processes end', () => pool.status().processes === 0);
+  await until('idle processes end', () => pool.status().processes === 0);
   const running = pool.query(file, [withoutRows], defaults);
-  await untilState('a process runs', () => readerProcesses().length > 0);
+  await until('a process runs', () => readerProcesses().length > 0);
   await Promise.all([assert.rejects(running, { code: 'CANCELLED' }), pool[Symbol.asyncDispose]()]);
   assert.deepEqual(readerProcesses(), []);
 });
@@ -190,7 +190,7 @@ test('a reader inside an endless query ends when its node is killed', async (t) 
   const [reader] = children().find(([, parent]) => parent === node.pid) ?? [];
   assert.ok(reader !== undefined);
   node.kill('SIGKILL');
-  await untilState('the reader ends', () => children().every(([pid]) => pid !== reader));
+  await until('the reader ends', () => children().every(([pid]) => pid !== reader));
 });
 
 test('a query that turns slow among others of its kind keeps nobody waiting', async (t) => {
@@ -221,7 +221,7 @@ test('a user who has all processes keeps no other waiting, also when there is on
     const { pool, file } = setUp(t, { maxProcesses });
     const ask = (user: string, sql = 'SELECT v FROM t') => pool.query(file, [{ sql }], { ...defaults, user });
     const flood = Promise.allSettled(Array.from({ length: 40 }, () => ask('greedy', withoutRows.sql)));
-    await untilState('all processes run queries', () => pool.status().running === maxProcesses);
+    await until('all processes run queries', () => pool.status().running === maxProcesses);
     for (let i = 0; i < 5; i += 1) {
       assert.deepEqual((await ask('modest')).results[0]?.rows, [['hello']]);
     }
@@ -238,9 +238,9 @@ test('who runs several long queries makes way for a third user, and for another 
   const ask = (user: string, { sql } = { sql: 'SELECT v FROM t' }, from = file) =>
     pool.query(from, [{ sql }], { ...defaults, user });
   const long = Promise.allSettled([ask('greedy', withoutRows), ask('greedy', withoutRows)]);
-  await untilState('two queries run', () => pool.status().running === 2);
+  await until('two queries run', () => pool.status().running === 2);
   const second = Promise.allSettled([ask('second', withoutRows)]);
-  await untilState('three queries run', () => pool.status().running === 3);
+  await until('three queries run', () => pool.status().running === 3);
   assert.deepEqual((await ask('third')).results[0]?.rows, [['hello']]);
   const more = Promise.allSettled([ask('greedy', withoutRows)]);
   assert.deepEqual((await ask('greedy', undefined, other)).results[0]?.rows, [['other']]);
@@ -291,7 +291,7 @@ test('nobody reads a file while it is to have no readers, and what was asked is 
     late = value().finally(() => assert.ok(isOver));
     const elsewhere = await pool.query(other, [{ sql: 'SELECT v FROM t' }], { ...defaults, user: 'another' });
     assert.deepEqual(elsewhere.results[0]?.rows, [['other']]);
-    await untilState('no query runs', () => pool.status().running === 0);
+    await until('no query runs', () => pool.status().running === 0);
     isOver = true;
   });
   assert.deepEqual(await late, [['hello']]);

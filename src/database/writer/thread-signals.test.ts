@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Worker } from 'node:worker_threads';
-import { assertInTime } from '../../../test/failures.ts';
 import { ThreadSignals } from './thread-signals.ts';
 
 /** Posts once. */
@@ -21,7 +20,7 @@ test('who waits for a post is woken by it, and does not wait for one that has co
   signals.waitForPost(0, longMs);
   assert.equal(signals.postCount, 1);
   signals.waitForPost(0, longMs);
-  assertInTime(performance.now() - beganMs < longMs, 'the wait has not ended early');
+  assert.ok(performance.now() - beganMs < longMs, 'the wait has not ended early');
   signals.waitForPost(1, 1);
   await exited;
 });

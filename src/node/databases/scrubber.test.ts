@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { until, untilState } from '../../../test/until.ts';
+import { until } from '../../../test/until.ts';
 import type { ComparedNode } from '../../grpc-client/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { Scrubber } from './scrubber.ts';
@@ -42,7 +42,7 @@ test('a new round begins at once when it is asked for, however long the interval
   scrubber.start();
   for (const rounds of [1, 2]) {
     scrubber.restart();
-    await untilState(`round ${rounds} begins`, () => scrubber.status().rounds >= rounds);
+    await until(`round ${rounds} begins`, () => scrubber.status().rounds >= rounds);
   }
 });
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { untilState } from '../../../test/until.ts';
+import { until } from '../../../test/until.ts';
 import type { DatabaseSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ListDatabasesResponse } from '../../proto/interface.ts';
@@ -122,12 +122,12 @@ test('of many new databases, the next is created when one has its content', asyn
     },
   });
   follower.start();
-  await untilState('the first are created', () => created.length > 0);
+  await until('the first are created', () => created.length > 0);
   const first = created.length;
   for (let done = 0; done < 5; done += 1) {
     await new Promise((resolve) => setImmediate(resolve));
     assert.equal(created.length, first + done);
     created[done]?.resolve();
-    await untilState('the next is created', () => created.length > first + done);
+    await until('the next is created', () => created.length > first + done);
   }
 });

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { seedRange } from '../../../test/seeds.ts';
 import { MergeWorld } from './testing/merge-world.ts';
 import { decisionDefects, defects } from './testing/planted-defects.ts';
 import { runWorlds } from './testing/run-worlds.ts';
@@ -12,8 +13,11 @@ const seedsPerTest = 100;
 // These tests are synchronous. Without a turn of the event loop, the runner hears of none until the last, and takes the file for hung.
 afterEach(() => nextTurn());
 
-for (let first = 0; first < 300; first += seedsPerTest) {
-  const seeds = Array.from({ length: seedsPerTest }, (_, i) => first + i);
+const allSeeds = seedRange(300, 0);
+
+for (let start = 0; start < allSeeds.length; start += seedsPerTest) {
+  const seeds = allSeeds.slice(start, start + seedsPerTest);
+  const [first] = seeds;
   test(`databases with several primaries become equal with the seeds from ${first}`, () => {
     runWorlds(MergeWorld, seeds);
   });

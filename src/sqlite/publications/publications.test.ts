@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
+import { hasDefaultSeeds, seedRange } from '../../../test/seeds.ts';
 import { patch } from '../../../test/simulation/mutation-tools.ts';
 import { ApplyRound } from '../merge/apply-round.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
@@ -188,8 +189,8 @@ function compare({ source, publication }: PublishedShop, contents: Record<string
 
 test('a publication equals the rows of its source that match its conditions', () => {
   const { QUORATE_SEEDS: count = '8' } = process.env;
-  const rows = Array.from({ length: Number(count) }, (_, seed) => run(seed));
-  assert.ok(Math.max(...rows) > 100, `the seeds compare too few rows: ${rows.join()}`);
+  const rows = seedRange(Number(count), 0).map((seed) => run(seed));
+  assert.ok(!hasDefaultSeeds || Math.max(...rows) > 100, `the seeds compare too few rows: ${rows.join()}`);
 });
 
 test('the random changes notice when children of published rows are forgotten', () => {

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
+import { seedRange } from '../../../test/seeds.ts';
 import type { ApplyContinuation } from '../merge/apply-round.ts';
 import { type ApplyResult, HubChangeApplier } from '../merge/hub-change-applier.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
@@ -251,7 +252,7 @@ function run(seed: number): void {
 
 test('a database of several sources equals them, also while their schemas differ', () => {
   const { QUORATE_SEEDS: count = '3' } = process.env;
-  for (let seed = 0; seed < Number(count); seed++) {
+  for (const seed of seedRange(Number(count), 0)) {
     run(seed);
   }
 });

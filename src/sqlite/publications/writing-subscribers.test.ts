@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
+import { seedRange } from '../../../test/seeds.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
 import { ownersTableSql } from '../merge/client-rules.ts';
 import { conflictsTableSql, membersTableSql } from '../merge/conflict-log.ts';
@@ -220,8 +221,8 @@ function run(seed: number): void {
 }
 
 test('a hub and subscribers that write become equal, and nothing unpublished is read or changed', () => {
-  const { QUORATE_SEEDS: count = '12', QUORATE_SEED: one } = process.env;
-  for (const seed of one === undefined ? Array(Number(count)).keys() : [Number(one)]) {
+  const { QUORATE_SEEDS: count = '12' } = process.env;
+  for (const seed of seedRange(Number(count), 0)) {
     run(seed);
   }
 });

@@ -1,6 +1,7 @@
 /** Tests machines with a bucket under a few seeds, and that the simulation notices defects. `npm run simulate -- --bucket` runs more. */
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
+import { hasDefaultSeeds, seedRange } from '../../seeds.ts';
 import { SimulationThread } from '../simulation-thread.ts';
 import { unconditionalCommit, unconditionalUpload } from './bucket-mutations.ts';
 import { planBucket } from './bucket-plan.ts';
@@ -12,13 +13,15 @@ const seeds = 8;
 /** Seeds within which a defect put in on purpose must be noticed. */
 const seedsPerMutation = 60;
 
-for (let seed = 1; seed <= seeds; seed += 1) {
+for (const seed of seedRange(seeds)) {
   const { machines, level } = planBucket(seed);
   test(`nothing is lost when disks and the bucket fail: seed ${seed}, ${machines} at the level ${level}`, async () => {
     const result = await simulation.run(seed);
     const { answered, destroyed } = result.counts;
     assert.deepEqual(result.defects, [], describeBucketFailure(result));
-    assert.ok(answered > 20 && destroyed > 0, `too little has happened: ${JSON.stringify(result.counts)}`);
+    if (hasDefaultSeeds) {
+      assert.ok(answered > 20 && destroyed > 0, `too little has happened: ${JSON.stringify(result.counts)}`);
+    }
   });
 }
 

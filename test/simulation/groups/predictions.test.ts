@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { firstSeed } from '../../seeds.ts';
 import { SimulationThread } from '../simulation-thread.ts';
 import { falsePredictions } from './false-predictions.ts';
 import type { PredictionCounts } from './prediction-simulation.ts';
 
 const simulations = new SimulationThread('prediction');
 
-const firstSeed = Number(process.env['QUORATE_SEED'] ?? 1);
 const seeds = Number(process.env['QUORATE_PREDICTION_SEEDS'] ?? 100);
 
 /** Seeds in one test. The time limit of a test must be enough for all of them, also on a slow machine. */

@@ -1,6 +1,7 @@
 /** Tests groups under many seeds, all of which must be well, and in which enough must have happened. `npm run simulate` runs more. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { firstSeed } from '../../seeds.ts';
 import { SimulationThread } from '../simulation-thread.ts';
 import { describeGroupFailure } from './group-report.ts';
 import type { GroupResult } from './group-simulation.ts';
@@ -12,7 +13,7 @@ const count = 100;
 
 const groups = new SimulationThread('group');
 const counts: GroupResult['counts'][] = [];
-for (let first = 1; first <= count; first += seedsPerTest) {
+for (let first = firstSeed; first < firstSeed + count; first += seedsPerTest) {
   const last = first + seedsPerTest - 1;
   test(`groups lose nothing, have one primary in a term, and find one when all is well: seeds ${first} to ${last}`, async () => {
     for (let seed = first; seed <= last; seed += 1) {

@@ -1,13 +1,14 @@
 /** The random operations of `test/operations`, on simulated machines. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { hasDefaultSeeds, seedRange } from '../../seeds.ts';
 import { SimulationThread } from '../simulation-thread.ts';
 import { operationMutations } from './operation-mutations.ts';
 
 const simulations = new SimulationThread('operations');
 
-/** Together, these seeds have every operation, and need every kind of advice that is not rare. */
-const seeds = Array.from({ length: 20 }, (_, index) => index + 1);
+/** Together, the default seeds have every operation, and need every kind of advice that is not rare. */
+const seeds = seedRange(20);
 
 /** Seeds within which a fault that is put in on purpose must be noticed. */
 const seedsPerMutation = 100;
@@ -34,10 +35,12 @@ test('status predicts truly, and its advice repairs the cluster', async () => {
     ...['writes', 'continues', 'stops', 'nothingLost', 'saved'],
     ...['start', 'join', 'remove', 'recover', 'rejoin'].map((kind) => `advice to ${kind}`),
   ];
-  assert.deepEqual(
-    expected.filter((name) => !seen.has(name)),
-    [],
-  );
+  if (hasDefaultSeeds) {
+    assert.deepEqual(
+      expected.filter((name) => !seen.has(name)),
+      [],
+    );
+  }
 });
 
 for (const mutation of operationMutations) {

@@ -1,6 +1,7 @@
 /** Tests moves of databases under a few seeds, and that the simulation notices defects. `npm run simulate -- --placement` runs more. */
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
+import { hasDefaultSeeds, seedRange } from '../../seeds.ts';
 import type { Mutation } from '../mutation.ts';
 import { SimulationThread } from '../simulation-thread.ts';
 import { exchangeWithoutQuorum, noComparison, savedDataDeleted, unlistedCopyDeleted } from './placement-mutations.ts';
@@ -35,14 +36,19 @@ const plantedDefects: readonly PlantedDefect[] = [
 ];
 
 // Seeds in a row have different steps, and any five have all scenarios.
-for (let seed = 1; seed <= moveSteps.length; seed += 1) {
+for (const seed of seedRange(moveSteps.length)) {
   const { scenario, kill } = planPlacement(seed);
   test(`moves lose nothing when the ${kill.role} node is killed at "${kill.step}": seed ${seed}, ${scenario}`, async () => {
     const result = await placement.run(seed);
     const { moves, deleted, answered } = result.counts;
     assert.deepEqual(result.defects, [], describePlacementFailure(result));
-    assert.ok(result.kills.includes(kill.step), 'no move has reached the step');
-    assert.ok(moves >= 2 && deleted > 0 && answered > 10, `too little has happened: ${JSON.stringify(result.counts)}`);
+    if (hasDefaultSeeds) {
+      assert.ok(result.kills.includes(kill.step), 'no move has reached the step');
+      assert.ok(
+        moves >= 2 && deleted > 0 && answered > 10,
+        `too little has happened: ${JSON.stringify(result.counts)}`,
+      );
+    }
   });
 }
 

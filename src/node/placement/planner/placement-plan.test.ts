@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { RandomSource } from '../../../../test/random-source.ts';
+import { seedRange } from '../../../../test/seeds.ts';
 import { equalNodes, ModelCluster, plannedDatabase, plannedNode } from '../testing/model-cluster.ts';
 import { planPlacement } from './placement-plan.ts';
 import type { Move, PlannedDatabase, PlannedNode } from './types.ts';
@@ -271,7 +272,7 @@ function pickSome<Item>(random: RandomSource, items: readonly Item[], count: num
 
 /** Runs a check for many seeds, and names the one that fails. */
 function forSeeds(count: number, check: (random: RandomSource) => void): void {
-  for (let seed = 1; seed <= count; seed++) {
+  for (const seed of seedRange(count)) {
     try {
       check(new RandomSource(seed));
     } catch (cause) {
