@@ -90,7 +90,11 @@ export function writesOutlook(scope: OutlookScope): Finding {
   }
   if (count('unknown') > 0) {
     const which = count('unknown') === all.length ? 'the primary accepts' : `${share('unknown')} accept`;
-    return finding('at-risk', `it is unknown whether ${which} writes`);
+    // An idle group that has lost its primary may need an election. If its rules forbid one, that is more urgent than any redundancy.
+    const blocked = groupsOf(scope).find(
+      ({ vacant, automatic, forecast }) => vacant && forecast.writes === 'unknown' && (!automatic || forecast.isPaused),
+    );
+    return finding('at-risk', `it is unknown whether ${which} writes`, blocked && failoverAdvice(blocked));
   }
   const unknownHint = scope.placement && unknownGroupsHint(scope);
   if (unknownHint !== undefined) {

@@ -98,12 +98,8 @@ export function assessCluster(description: ClusterDescription): Prediction {
   const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...databaseProblems(rated)];
   // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const durabilityFindings = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
-  const outlook = [
-    writesOutlook(scope),
-    failureOutlook(scope, failures),
-    ...durabilityFindings,
-    ...bucketOutlook(scope),
-  ];
+  const writes = writesOutlook(scope);
+  const outlook = [writes, failureOutlook(scope, failures), ...durabilityFindings, ...bucketOutlook(scope)];
   return {
     outlook,
     problems,
@@ -111,7 +107,8 @@ export function assessCluster(description: ClusterDescription): Prediction {
     removal,
     nodes,
     rated,
-    advice: adviceOf([...problems, ...outlook]),
+    // Writes that may not work now come before other risks.
+    advice: adviceOf([...(writes.level === 'at-risk' ? [writes] : []), ...problems, ...outlook]),
     failures: [...failures].map(([node, writesContinue]) => ({ node, writesContinue })),
   };
 }

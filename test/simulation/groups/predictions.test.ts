@@ -44,6 +44,11 @@ test('status commits itself, and each kind of prediction was tried', { skip: see
   assert.ok(total('unknown') < (total('yes') + total('no')) / 5, `${total('unknown')} predictions are unknown`);
 });
 
+test('status advises to end the pause of an idle group without a primary before it advises more members', async () => {
+  const { defects, traceTail } = await simulations.run(424_979_000);
+  assert.deepEqual(defects, [], traceTail.join('\n'));
+});
+
 for (const mutation of falsePredictions) {
   test(`the comparison notices ${mutation.name}`, async (context) => {
     const others = Array.from({ length: seedsPerMutation }, (_, index) => index + 1);
