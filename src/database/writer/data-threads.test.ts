@@ -67,7 +67,8 @@ class Databases implements AsyncDisposable {
 }
 
 test('other databases go on during a long statement, and each of their writes happens once', async () => {
-  await using databases = new Databases();
+  // With the default threshold, a slow statement of the set-up could already move the databases to different threads.
+  await using databases = new Databases(3_000);
   const busy = await databases.create('busy');
   const others = await Promise.all(['a', 'b', 'c'].map((name) => databases.create(name)));
   const open = await others[0]?.writer.begin();
