@@ -26,10 +26,11 @@ const quickTests = [
   'test/random-sessions/first-seeds.test.ts',
 ];
 
-/** Slow unit tests, and those that need Git. */
+/** Slow unit tests, and those that need programs such as Git or mkfifo. */
 const otherUnitTests = [
   'src/backup/backup-simulation.test.ts',
   'src/backup/backup-uploader.test.ts',
+  'src/backup/object-store.test.ts',
   'src/backup/restore.test.ts',
   'src/changes/change-cursor.test.ts',
   'src/changes/change-feeds.test.ts',
