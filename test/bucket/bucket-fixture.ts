@@ -74,6 +74,13 @@ export class BucketFixture {
     }
   }
 
+  /** Overwrites all objects in a folder of the backups. */
+  async damage(folder: string): Promise<void> {
+    for (const key of await this.s3.keys(bucket, `backups/${folder}`)) {
+      await this.s3.client.putObject({ Bucket: bucket, Key: key, Body: 'damaged' });
+    }
+  }
+
   async links(name: string): Promise<Links> {
     const known = this.#links.get(name);
     if (known !== undefined) {

@@ -125,6 +125,17 @@ test('a folder that has waited in vain for one prefix can start with another', {
   assert.deepEqual(await itemIds(await fixture.start('new')), [1]);
 });
 
+test('an instance that cannot restore says why and gives up, while the old one serves', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const old = await Container.start(t, fixture, 'old');
+  assert.deepEqual(await old.visit(), { number: 1 });
+  await fixture.damage('app/');
+  const next = await Container.launch(t, fixture, 'next');
+  assert.equal(await next.ready(), false);
+  assert.match(next.output, /is not on this node yet: cannot restore app: /);
+  assert.deepEqual(await old.visit(), { number: 2 });
+});
+
 test('a prefix that began at the level quorum keeps it, and the status warns', { skip }, async (t) => {
   const fixture = await BucketFixture.open(t);
   await destroy(await fixture.start('first', '--bucket-acks=quorum'), 'SIGTERM');

@@ -163,7 +163,9 @@ export class ContentGate implements Disposable {
 
   async #wait(name: string, { limitMs, outlastsCopy = false }: ContentWait): Promise<void> {
     const { runtime, databases, memberships, prioritize, refusalOf } = this.#context;
-    for (let sinceMs = runtime.clock.monotonicMs(); !this.isOpen(name); ) {
+    let waitedMs = 0;
+    while (!this.isOpen(name)) {
+      const sinceMs = runtime.clock.monotonicMs();
       const refusal = refusalOf(name) ?? this.refusal(name);
       if (refusal !== undefined) {
         throw refusal;
@@ -172,10 +174,11 @@ export class ContentGate implements Disposable {
       const managed = databases.findAndWake(name);
       memberships.get(name)?.requestPrimary();
       const isMakingProgress = isCopying(managed) || this.#succession.successor.isRestoring;
-      sinceMs = outlastsCopy && isMakingProgress ? runtime.clock.monotonicMs() : sinceMs;
-      if (runtime.clock.monotonicMs() - sinceMs >= limitMs || !(await this.#schedule.pause(pollMs))) {
+      if (waitedMs >= limitMs || !(await this.#schedule.pause(pollMs))) {
         return this.#giveUp(name, managed);
       }
+      // The pauses between failed restores add up, so that the wait ends although each attempt looks like progress.
+      waitedMs += outlastsCopy && isMakingProgress ? 0 : runtime.clock.monotonicMs() - sinceMs;
     }
   }
 

@@ -33,7 +33,7 @@ const creationPolling = { limitMs: 10_000, tickMs: 10 } as const;
 /** Times are by the monotonic clock. */
 type Asking =
   | { readonly kind: 'ready' }
-  | { readonly kind: 'restoring' }
+  | { readonly kind: 'restoring'; readonly earlierError: QuorateError | undefined }
   | { readonly kind: 'asked'; readonly epoch: number; readonly repeatAtMs: number }
   | { readonly kind: 'failed'; readonly error: QuorateError; readonly repeatAtMs: number };
 
@@ -65,7 +65,11 @@ export class Successor {
 
   /** Why this node has not asked. */
   get obstacle(): QuorateError | undefined {
-    return this.#asking.kind === 'failed' ? this.#asking.error : undefined;
+    const asking = this.#asking;
+    if (asking.kind === 'restoring') {
+      return asking.earlierError;
+    }
+    return asking.kind === 'failed' ? asking.error : undefined;
   }
 
   /** Asks for the lease if this node is the one that should have it. Call this regularly for each primary that cannot be followed. */
@@ -74,7 +78,7 @@ export class Successor {
     const { config } = coordination.map.group(systemDatabaseName);
     const lease = config && coordination.nodeLeaseFor(config)?.validEpoch;
     if (config !== undefined && lease !== undefined && this.#isDue(lease) && this.#mayReplace(primaryId, config)) {
-      this.#asking = { kind: 'restoring' };
+      this.#asking = { kind: 'restoring', earlierError: this.obstacle };
       this.#ask(lease, config).then(
         (asking) => {
           this.#asking = asking;
@@ -174,7 +178,10 @@ export class Successor {
     const latest = groups.toSorted((a, b) => b.revisions.leader - a.revisions.leader);
     const configs = latest.flatMap(({ config }) => (config === undefined || config.deleted ? [] : [config]));
     await mapConcurrently(configs.slice(0, maxPreparedDatabases), maxConcurrentRestores, (config) =>
-      this.#restoreDatabase(config),
+      this.#restoreDatabase(config).catch((cause: unknown) => {
+        const { code, message, hint } = asQuorateError(cause);
+        throw new QuorateError(code, `cannot restore ${config.database}: ${message}`, { cause, hint });
+      }),
     );
     await prepareTakeOver(this.#context);
   }
