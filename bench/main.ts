@@ -27,6 +27,7 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   placement: () => import('./placement.ts'),
   migrate: () => import('./migrate.ts'),
   bucket: () => import('./bucket.ts'),
+  large: () => import('./large.ts'),
   sync: () => import('./sync.ts'),
 };
 
@@ -34,10 +35,10 @@ const usage = `Usage: npm run bench -- NAME [--rounds N] [--seconds N] [--megaby
 NAME is one of: ${Object.keys(benchmarks).join(', ')}
   --rounds N   how often each contestant runs
   --seconds N  how long it runs each time
-  --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000)
+  --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000), and of large (2000)
   --databases N of \`tenants\` (default: 10000), \`cluster\` and \`migrate\` (default: 5000), \`bucket\` (1000) and \`placement\` (60)
   --open N     databases that \`cluster\` keeps open (default: a tenth)
-  --phases A,B of \`cluster\`: create (always runs), rest, writes, failover-all, failover-requested, recovery
+  --phases A,B of \`cluster\`: create (always runs), rest, writes, failover-all, failover-requested, recovery; steps of \`large\`
   --keep DIR   use this new folder for the data and logs, and keep it
   --profile    with --keep: the nodes of \`cluster\` and \`placement\` write CPU profiles to DIR/profiles
   --keys ORDER of the index that \`write\` fills: sequential (default) or random
@@ -95,7 +96,7 @@ async function main(): Promise<void> {
   const { benchmark } = await load();
   const rounds = Math.ceil(positiveNumber(values.rounds, benchmark.rounds));
   const seconds = positiveNumber(values.seconds, benchmark.seconds);
-  const megabytes = Math.ceil(positiveNumber(values.megabytes, 1_000));
+  const megabytes = Math.ceil(positiveNumber(values.megabytes, benchmark.megabytes ?? 1_000));
   const databases = Math.ceil(positiveNumber(values.databases, benchmark.databases ?? 10_000));
   const open = values.open === undefined ? undefined : Math.ceil(positiveNumber(values.open, 0));
   const phases = values.phases?.split(',');

@@ -9,6 +9,7 @@ import type {
   StatementsRequest,
 } from '../src/proto/interface.ts';
 import { type AskedNode, askable, type NodeAnswer, usePolledNodes } from './hooks.ts';
+import { LongTransactions } from './long-transactions.tsx';
 import { ConfirmedButton, DatabaseName, Failure, Level, List, OtherNodes } from './parts.tsx';
 import { call } from './server.ts';
 import { countText, durationText, numberText } from './texts.ts';
@@ -46,6 +47,7 @@ export function ActivityScreen({ nodes }: { readonly nodes: readonly NodeSummary
       <section aria-labelledby="statements">
         <h2 id="statements">Running statements</h2>
         <Statements statements={statements} hasNodes={hasNodes} onEnd={refresh} />
+        <LongTransactions />
       </section>
       <Costs nodes={answers.map(({ node }) => node)} />
       <details>
@@ -244,7 +246,7 @@ function Statements({
                 onDone={onEnd}
               />
             ) : (
-              <small title="A statement that writes cannot be interrupted. If it waits, end what it waits for.">
+              <small title="This node cannot interrupt it. If it was forwarded, stop it on the primary.">
                 runs to its end
               </small>
             )}

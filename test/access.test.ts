@@ -55,6 +55,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Activity/Statements': { allowed: everybody, answer: 'ok' },
   '/quorate.v1.Activity/Series': { allowed: ['everywhere', 'root'], answer: 'ok' },
   '/quorate.v1.Activity/Events': { allowed: everybody, answer: 'ok' },
+  '/quorate.v1.Activity/Progress': { allowed: everybody, answer: 'ok' },
   '/quorate.v1.Activity/Stop': { allowed: everybody, answer: 'ok' },
   '/quorate.v1.Activity/EndTransaction': { allowed: everybody, answer: 'ok' },
   '/quorate.v1.Activity/Disconnect': { allowed: everybody, answer: 'ok' },

@@ -85,7 +85,7 @@ describe('activity', () => {
     );
     assert.deepEqual(
       [statement.user, statement.kind, statement.waitsFor, statement.stoppable],
-      ['bob', 'write', transaction.id, false],
+      ['bob', 'write', transaction.id, true],
     );
     // Bob learns that somebody blocks him, but not who and with what.
     const [hidden] = (await bob.activity('list')).transactions;
@@ -99,8 +99,13 @@ describe('activity', () => {
     assert.match(shown, new RegExp(`${transaction.id} +shop +ada .*BLOCKS 1, idle for \\d+ ms +INSERT`));
     assert.match(shown, new RegExp(`${statement.id} +shop +bob .*WAITS for ${transaction.id} +INSERT`));
 
-    const refused = await admin.activity('stop', { statement: statement.id });
-    assert.match(refused.error.message, /cannot be interrupted/);
+    const unwanted = bob.run(undefined, 'INSERT INTO item (id) VALUES (3)');
+    const both = await eventually(
+      () => admin.activity('list', { database: 'shop' }),
+      (list) => list.statements.length === 2,
+    );
+    assert.deepEqual(await admin.activity('stop', { statement: both.statements[1].id }), { outcome: 'later' });
+    assert.equal(errorOf(await unwanted), 'QUERY_STOPPED');
     assert.deepEqual(await admin.activity('endTransaction', { transaction: transaction.id }), { outcome: 'ended' });
     assert.equal(errorOf(await waiting), undefined);
     assert.equal(errorOf(await ada.run(baton, 'COMMIT')), 'TRANSACTION_CLOSED');

@@ -1,20 +1,18 @@
-/** A statement that does not end holds the writer of one database, and nothing else. */
+/** A statement that exceeds its time limit and cannot be interrupted holds the writer of one database, and nothing else. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseExposition } from './exposition.ts';
+import { FaultyDisk } from './faults/faulty-disk.ts';
 import { execute, RawHttp } from './hrana/raw-client.ts';
 import { createDatabase, HranaServer, loginToken } from './hrana-server.ts';
 import { ServerFixture, type ServerProcess } from './server-process.ts';
 import { until } from './until.ts';
 
-/** Counts up to a number, or without end. */
-function counting(limit?: number): string {
-  const end = limit === undefined ? '' : ` LIMIT ${limit}`;
-  return `WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n${end}) SELECT count(*) FROM n`;
-}
+const endless = 'WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n';
 
 async function startWithTwo(fixture: ServerFixture, ...args: string[]): Promise<[ServerProcess, RawHttp]> {
-  const server = await fixture.start('server', '--writer-stall-timeout=1s', ...args);
+  const server = await fixture.start('server', '--writer-stall-timeout=1s', '--write-timeout=1s', ...args);
   await server.execute('defaultdb', 'CREATE TABLE items (id INTEGER PRIMARY KEY, name TEXT)');
   const hrana = new HranaServer(server, await loginToken(server));
   await createDatabase(hrana, 'other');
@@ -62,7 +60,7 @@ test('a writer that stands still is seen everywhere, the rest goes on, and SIGTE
   const before = await stalls(server);
   const ofOther = () => metric(server, 'quorate_writer_stalls_total', 'other');
   const ofOtherBefore = await ofOther();
-  await holdWriter(http, counting());
+  await holdWriter(http, endless);
   await untilStatus(server, '/primary', 503);
   assert.match((await ask(server, '/primary')).reason ?? '', /WRITER_STALLED/);
   for (const path of ['/readiness', '/liveness']) {
@@ -92,11 +90,19 @@ test('a writer that stands still is seen everywhere, the rest goes on, and SIGTE
 });
 
 test('a writer that comes back is well again, and /liveness minds it only where that was asked for', async (t) => {
-  const [server, http] = await startWithTwo(new ServerFixture(t));
+  const fixture = new ServerFixture(t);
+  const disk = new FaultyDisk(fixture.root);
+  const server = await fixture.startWith('server', {
+    command: disk.serverCommand,
+    args: ['--writer-stall-timeout=1s'],
+  });
   const before = await stalls(server);
-  await holdWriter(http, counting(30_000_000));
+  disk.set({ database: 'defaultdb', call: 'fdatasyncSync', effect: 'hang' });
+  const written = server.execute('defaultdb', 'CREATE TABLE items (id INTEGER PRIMARY KEY)');
   await until('the writer has stalled', async () => (await stalls(server)) > before);
   assert.deepEqual(await ask(server, '/liveness'), { status: 200 });
+  disk.repair();
+  await written;
   await untilStatus(server, '/primary', 200);
   await untilStatus(server, '/readiness', 200);
   assert.equal((await server.database('defaultdb')).lastError, undefined);

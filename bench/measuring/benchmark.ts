@@ -12,7 +12,7 @@ export interface BenchmarkOptions {
   readonly databases: number;
   /** How many of them `cluster` keeps open. */
   readonly open: number | undefined;
-  /** The phases of `cluster` that run; all if undefined. */
+  /** The phases of `cluster` or the steps of `large` that run; all if undefined. */
   readonly phases: readonly string[] | undefined;
   /** Whether the nodes of `cluster` and `placement` write CPU profiles. */
   readonly isProfiled: boolean;
@@ -28,6 +28,7 @@ export interface Benchmark {
   readonly rounds: number;
   readonly seconds: number;
   readonly databases?: number;
+  readonly megabytes?: number;
   run(options: BenchmarkOptions): Promise<void>;
 }
 

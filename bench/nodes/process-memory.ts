@@ -88,11 +88,17 @@ export function processTree(pid: number): number[] {
   return [pid, ...children.flatMap(processTree)];
 }
 
+/** The highest resident memory that a process has had, in megabytes. */
+export function peakMemoryMb(pid: number): number {
+  return megabytesOf(readFileSync(`/proc/${pid}/status`, 'utf8'), 'VmHWM');
+}
+
+function megabytesOf(status: string, field: string): number {
+  const kibibytes = new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(status)?.[1];
+  return (Number(kibibytes ?? Number.NaN) * 1024) / bytesPerMegabyte;
+}
+
 function residentMb(pid: number): Resident {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
-  const field = (name: string) => {
-    const kibibytes = new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(status)?.[1];
-    return (Number(kibibytes ?? Number.NaN) * 1024) / bytesPerMegabyte;
-  };
-  return { allMb: field('VmRSS'), fileMb: field('RssFile') };
+  return { allMb: megabytesOf(status, 'VmRSS'), fileMb: megabytesOf(status, 'RssFile') };
 }

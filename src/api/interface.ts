@@ -32,3 +32,4 @@ export { outcomeOf, rowObject, rowsOf, unknownOutcome } from './rows.ts';
 export type * from './sql-values.ts';
 export { TransactionScope } from './transaction-scope.ts';
 export { safeInteger, unsupportedValue } from './unsupported-value.ts';
+export { requireNotStopped, stoppedBySignal } from './write-signal.ts';

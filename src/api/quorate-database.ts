@@ -62,6 +62,11 @@ export interface WriteOptions extends RowOptions {
    * restarts and failovers. The others return its position and `repeated`.
    */
   readonly key?: string | undefined;
+  /**
+   * Asks to stop the write, which then fails with QUERY_STOPPED and has no effect. The call still waits for the outcome: it succeeds if
+   * the write was already committing, or was forwarded to another node.
+   */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface TransactionOptions {

@@ -2,9 +2,11 @@
  * Brings a replica up to the end of a backup that writes were acknowledged by. Unlike a restore, this keeps the id and the history of the
  * database, so that the replica can become its primary and continue the same backup.
  */
+
 import type { Database, RejoinReport } from '../database/interface.ts';
-import type { LogPosition } from '../log/interface.ts';
+import { decodeRecord, type LogPosition } from '../log/interface.ts';
 import type { Clock } from '../runtime/interface.ts';
+import { lastWholeTxId } from '../sqlite/interface.ts';
 import { currentHistory, newestUsable } from './backup-content.ts';
 import type { BackupReader } from './backup-reader.ts';
 import { contains, forkPoint, wholeLogOf } from './committed-log.ts';
@@ -82,11 +84,17 @@ function installSnapshot({ database, ...copy }: CatchUpOptions, plan: RestorePla
 async function appendRecords({ database, backup, signal }: CatchUpOptions, end: LogPosition): Promise<void> {
   const { sink } = database;
   const term = Math.max(sink.promisedTerm(), sink.positions().term, end.term);
+  const waitForCommitted = async (txId: number) => {
+    // A replica applies nothing of a transaction until it has all chunks, which the backup may lack.
+    const record =
+      txId > sink.positions().applied ? decodeRecord((await database.source.read(txId, 1)).bytes) : undefined;
+    await database.waitFor(record === undefined ? txId : lastWholeTxId(record), applyTimeoutMs, signal);
+  };
   for await (const { bytes, lastTxId } of backup.records((await sink.logEnds()).durable, end)) {
     const previousTxId = sink.positions().commit;
     await sink.append(bytes, lastTxId, term);
     // Waiting for the piece before this one bounds the memory, and keeps the writer busy during the next download.
-    await database.waitFor(previousTxId, applyTimeoutMs, signal);
+    await waitForCommitted(previousTxId);
   }
-  await database.waitFor(sink.positions().commit, applyTimeoutMs, signal);
+  await waitForCommitted(sink.positions().commit);
 }

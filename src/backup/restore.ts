@@ -90,7 +90,14 @@ async function fillFromBackup(
     const plan = await backup.plan(point);
     try {
       const earlier = await fill(work, { backup, plan, onProgress });
-      startNewHistory(work, { databaseId, after: plan.end, earlier, term: backup.latestTerm + 1 });
+      const term = backup.latestTerm + 1;
+      const end = new RestoredContent(work).position() ?? plan.end;
+      if (end.txId < plan.end.txId) {
+        // The plan ends among the chunks of a transaction, so the state is the one before that.
+        startNewHistory(work, { databaseId, after: end, term });
+        return { ...plan, end };
+      }
+      startNewHistory(work, { databaseId, after: plan.end, earlier, term });
       return plan;
     } catch (error) {
       // The backup may no longer lead from the snapshot to the end, but from a newer one.

@@ -1,17 +1,28 @@
 import { contentPath, logPath, SharedPositions, sqlitePath } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
-import { decodeRecord, decodeRecords, LogReader, type LogRecord, type RecordBatch } from '../log/interface.ts';
+import {
+  decodeRecord,
+  decodeRecords,
+  LogReader,
+  type LogRecord,
+  type RecordBatch,
+  readLogRange,
+  readLogRecords,
+} from '../log/interface.ts';
 import { encodePosition, locate, type Position } from '../position/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import {
   beforeAllRows,
   ChangeReader,
+  chunkOf,
   type ExistingRowsPosition,
+  outcomeOfChunk,
   type RecordChange,
   type RowEvent,
 } from '../sqlite/interface.ts';
 import { EventEncoder, type SentPart, type TextMessage } from './change-messages.ts';
 import { decodeToken, encodeToken, expired, keepsCopy, missing, withCopyMark } from './change-token.ts';
+import { type ChunkedTransaction, ChunkTracker } from './chunk-tracker.ts';
 import type { ChangeLimits } from './limits.ts';
 import type { ChangeRequest, DatabaseFiles } from './types.ts';
 
@@ -31,6 +42,8 @@ interface Range {
   readonly term: number;
   /** Undefined if they did not fit into memory. */
   readonly kept: readonly DecodedRecord[] | undefined;
+  /** The transactions in chunks, by their first record. */
+  readonly chunked: ReadonlyMap<number, ChunkedTransaction>;
   /** The existing rows after these records that come next, and how far they go. */
   rows: { readonly events: readonly RowEvent[]; readonly position: ExistingRowsPosition | undefined } | undefined;
 }
@@ -47,6 +60,7 @@ interface OpenContent {
   readonly number: number;
   readonly reader: ChangeReader;
   readonly log: LogReader;
+  readonly logDirectory: string;
 }
 
 /** Goes through the changes of a database. After an error, the next call starts again at the same position. */
@@ -104,8 +118,8 @@ export class ChangeCursor implements Disposable {
 
   /** Frees memory while the consumer does not read, unless it would take long to read the same again. */
   release(): void {
-    const { throughTxId = 0 } = this.#range ?? {};
-    if (throughTxId - (this.#position?.txId ?? 0) <= this.#options.limits.pinnedRecords) {
+    const { throughTxId = 0, chunked } = this.#range ?? {};
+    if (!chunked?.size && throughTxId - (this.#position?.txId ?? 0) <= this.#options.limits.pinnedRecords) {
       this.#close();
     }
   }
@@ -232,11 +246,13 @@ export class ChangeCursor implements Disposable {
     const directory = contentPath(database.directory, number);
     const ignoreDrops = request.ignoreDrops ?? !this.#keepsCopy;
     const reader = ChangeReader.open(sqlitePath(directory), { ...request, ignoreDrops });
-    return { number, reader, log: LogReader.open(runtime.files, logPath(directory)) };
+    const logDirectory = logPath(directory);
+    return { number, reader, log: LogReader.open(runtime.files, logDirectory), logDirectory };
   }
 
   /** Prepares reading after the position. Returns false if this node has not reached it. */
-  async #start({ reader, log }: OpenContent): Promise<boolean> {
+  async #start(content: OpenContent): Promise<boolean> {
+    const { reader } = content;
     const { txId, term } = reader.pin();
     try {
       const position = this.#position ?? { txId, term };
@@ -246,7 +262,7 @@ export class ChangeCursor implements Disposable {
       if (position.txId === txId) {
         reader.start(undefined, this.#rows);
       } else {
-        await this.#startAfter(position.txId, { reader, log });
+        await this.#startAfter(position.txId, txId, content);
       }
       this.#position = position;
       return true;
@@ -264,35 +280,48 @@ export class ChangeCursor implements Disposable {
     return presence === 'shown';
   }
 
-  async #startAfter(txId: number, { reader, log }: Omit<OpenContent, 'number'>): Promise<void> {
+  async #startAfter(txId: number, appliedTxId: number, content: OpenContent): Promise<void> {
+    const { reader, log } = content;
     const first = log.firstTxId();
-    if (txId + 1 < first) {
-      const oldest = await log.positionOf(first - 1);
-      throw expired(this.#options.database.name, txId, encodePosition(oldest ?? { txId: first - 1, term: 0 }));
-    }
     const recordAt = async (number: number) => decodeRecord((await log.read(number, number, 1)).bytes);
-    const hash = txId < first ? reader.schemaHashBefore(await recordAt(first)) : (await recordAt(txId)).schemaHash;
+    // The log can begin among the chunks of a transaction, of which a consumer must not get a part.
+    const next = txId + 1 >= first || first <= appliedTxId ? await recordAt(Math.max(first, txId + 1)) : undefined;
+    const { index = 0, count = 0 } = (next && chunkOf(next.operations)) ?? {};
+    const isInside = next !== undefined && index > 0 && !this.#isAbandoned(next, appliedTxId, content);
+    if (txId + 1 < first || isInside) {
+      const oldestTxId = isInside ? next.txId - index + count - 1 : first - 1;
+      const oldest = await log.positionOf(oldestTxId);
+      throw expired(this.#options.database.name, txId, encodePosition(oldest ?? { txId: oldestTxId, term: 0 }));
+    }
+    const hash = txId < first ? reader.schemaHashBefore(next as LogRecord) : (await recordAt(txId)).schemaHash;
     reader.start(hash, this.#rows);
   }
 
+  /** Whether a chunk belongs to a transaction that has never taken effect. @param appliedTxId a position of the database after it */
+  #isAbandoned(chunk: LogRecord, appliedTxId: number, { logDirectory }: OpenContent): boolean {
+    const recordAt = (txId: number) => {
+      const [record] = readLogRecords(this.#options.runtime.files, logDirectory, txId, txId);
+      return record as LogRecord;
+    };
+    return outcomeOfChunk(chunk, appliedTxId, recordAt) !== 'whole';
+  }
+
   /** Looks ahead to the current end of the log. Returns false if there is nothing new. */
-  async #openRange({ reader, log }: OpenContent): Promise<boolean> {
+  async #openRange(content: OpenContent): Promise<boolean> {
+    const { reader, log } = content;
     const { batchBytes, pinnedRecords, rangeBytes } = this.#options.limits;
     const position = this.#position as Position;
     let kept: DecodedRecord[] | undefined = [];
     let sizeBytes = 0;
     let last: RecordBatch | undefined;
+    const chunks = new ChunkTracker();
     const lookAhead = async (throughTxId: number) => {
       last = await log.read((last?.lastTxId ?? position.txId) + 1, throughTxId, batchBytes);
       for (const record of decodeRecords(last.bytes)) {
         sizeBytes += record.sizeBytes;
-        kept = sizeBytes > rangeBytes ? undefined : kept;
-        const changes: RecordChange[] = [];
-        for (const change of reader.lookAhead(record)) {
-          if (kept !== undefined) {
-            changes.push(change);
-          }
-        }
+        const chunked = chunks.add(record, () => this.#isAbandoned(record, throughTxId, content));
+        kept = sizeBytes > rangeBytes || chunked !== undefined ? undefined : kept;
+        const changes = chunked?.isAbandoned ? [] : consume(reader.lookAhead(record), { keeps: kept !== undefined });
         kept?.push(decoded(record, changes));
       }
     };
@@ -317,7 +346,7 @@ export class ChangeCursor implements Disposable {
       }
       await this.#complete(reader);
       const rows = this.#rows && reader.readExistingRows(this.#options.limits.rowsBytes);
-      this.#range = { throughTxId: pinned.txId, term: pinned.term, kept, rows };
+      this.#range = { throughTxId: pinned.txId, term: pinned.term, kept, chunked: chunks.transactions, rows };
       return true;
     } finally {
       reader.unpin();
@@ -336,13 +365,29 @@ export class ChangeCursor implements Disposable {
   }
 
   /** Reads the next records of a range that did not fit into memory. */
-  async #readAgain({ reader, log }: OpenContent, { throughTxId, term }: Range): Promise<DecodedRecord[]> {
+  async #readAgain(
+    { reader, log, logDirectory }: OpenContent,
+    { throughTxId, term, chunked }: Range,
+  ): Promise<DecodedRecord[]> {
     const txId = (this.#position as Position).txId + 1;
     const batch = await log.read(txId, throughTxId, this.#options.limits.batchBytes);
     if (batch.end.term > term) {
       throw replacedMeanwhile(this.#options.database.name);
     }
-    return [...decodeRecords(batch.bytes)].map((record) => decoded(record, reader.readAgain(record)));
+    const records = [...decodeRecords(batch.bytes)];
+    const transaction = chunked.get(txId);
+    if (transaction === undefined) {
+      const end = records.findIndex((record) => chunked.has(record.txId));
+      return records.slice(0, end < 0 ? undefined : end).map((record) => decoded(record, reader.readAgain(record)));
+    }
+    const { last, isAbandoned } = transaction;
+    const { files } = this.#options.runtime;
+    const changes = function* () {
+      for (const chunk of isAbandoned ? [] : readLogRange(files, logDirectory, txId, last)) {
+        yield* reader.readAgain(chunk);
+      }
+    };
+    return [{ ...decoded(records[0] as LogRecord, changes()), txId: last.txId }];
   }
 
   #close(): void {
@@ -357,6 +402,17 @@ export class ChangeCursor implements Disposable {
   [Symbol.dispose](): void {
     this.#close();
   }
+}
+
+/** Reads all changes, and returns them if they are to be kept. */
+function consume(changes: Iterable<RecordChange>, { keeps }: { readonly keeps: boolean }): RecordChange[] {
+  const kept: RecordChange[] = [];
+  for (const change of changes) {
+    if (keeps) {
+      kept.push(change);
+    }
+  }
+  return kept;
 }
 
 function decoded({ txId, term, timeMs }: LogRecord, changes: Iterable<RecordChange>): DecodedRecord {

@@ -157,7 +157,16 @@ export async function connectWith(
   discovery.start();
   const { canLogIn } = credentials;
   const operations = new Operations({ discovery, limits, runtime, zone, canLogIn });
-  const executor = new Executor({ operations, limits, runtime, readPreference, consistency, idempotent });
+  const hasDefaultTimeouts = (options.limits?.timeoutMs ?? options.limits?.attemptTimeoutMs) === undefined;
+  const executor = new Executor({
+    operations,
+    limits,
+    runtime,
+    readPreference,
+    consistency,
+    idempotent,
+    hasDefaultTimeouts,
+  });
   return new FollowingClient({ discovery, operations, executor, limits, runtime, readPreference });
 }
 

@@ -18,6 +18,7 @@ test('when a node stops during a commit, the client finds out whether the transa
   const operations = { onPrimary: async () => answers.shift() } as unknown as Operations;
   const executor = new Executor({
     operations,
+    hasDefaultTimeouts: true,
     limits: limitValues(followingOptions, {}),
     runtime: createNodeRuntime(),
     readPreference: 'primary',

@@ -6,6 +6,7 @@ import {
   type ReadOptions,
   type Row,
   type RunResult,
+  requireNotStopped,
   type Transaction,
   unknownOutcome,
   type WriteResult,
@@ -13,7 +14,7 @@ import {
 import { isQuorateError, QuorateError, withCaller } from '../errors/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
-import type { LinkedStream, NodeLink } from './node-link.ts';
+import type { LinkedStream, NodeLink, WriteWait } from './node-link.ts';
 import { RemoteTransaction } from './remote-transaction.ts';
 import { type Receipt, sendBatch, sendRead, sendScript, sendWrite, type WriteRequest } from './requests.ts';
 import { isUnclear, type Operations, reasonOf, requireSameDatabase } from './retries.ts';
@@ -28,6 +29,8 @@ export interface ExecutorOptions {
   readonly readPreference: ReadPreference;
   readonly consistency: Consistency;
   readonly idempotent: boolean;
+  /** Whether the program has left the time limits of the client at their defaults. Writes then wait for long transactions. */
+  readonly hasDefaultTimeouts: boolean;
 }
 
 const keyBytes = 16;
@@ -111,12 +114,18 @@ export class Executor {
     send: (stream: LinkedStream, request: WriteRequest, limitMs: number) => Promise<Written>,
   ) {
     const options = checkOptions(given);
-    const { key = this.#newKey(), acks, timeoutMs } = options;
+    const { key = this.#newKey(), acks, timeoutMs, signal } = options;
+    requireNotStopped(signal);
+    const outlastsLongWork = this.#options.hasDefaultTimeouts && timeoutMs === undefined;
     const written = this.#options.operations.onPrimary<Written>({
       timeoutMs,
+      outlastsLongWork,
       idempotency: key === undefined ? 'none' : options.key === undefined ? 'own-key' : 'caller-key',
-      attempt: (link, limitMs) =>
-        noting(session, link, () => onStream(link, limitMs, (stream) => send(stream, { key, acks }, limitMs))),
+      attempt: (link, limitMs) => {
+        requireNotStopped(signal);
+        const write = (stream: LinkedStream) => send(stream, { key, acks }, limitMs);
+        return noting(session, link, () => onStream(link, limitMs, write, { outlastsLongWork, signal }));
+      },
       claimKey:
         key === undefined ? undefined : (link, limitMs) => noting(session, link, () => claim(key, link, limitMs)),
     });
@@ -136,11 +145,14 @@ export class Executor {
   ): Promise<T> {
     checkOptions(options);
     const { deferred = false, key = this.#newKey(), timeoutMs, bigint: readBigInts } = options;
-    const { operations, limits } = this.#options;
+    const { operations, limits, hasDefaultTimeouts } = this.#options;
+    const outlastsLongWork = hasDefaultTimeouts && timeoutMs === undefined;
     const tx = await operations.onPrimary({
       timeoutMs,
+      outlastsLongWork,
       idempotency: 'no-effect',
-      attempt: (link, limitMs) => RemoteTransaction.begin(link, { deferred, limitMs, limits, readBigInts }),
+      attempt: (link, limitMs) =>
+        RemoteTransaction.begin(link, { deferred, limitMs, limits, readBigInts, outlastsLongWork }),
     });
     let value: T;
     try {
@@ -251,8 +263,13 @@ async function noting<Result extends Written | undefined>(
   return written;
 }
 
-async function onStream<T>(link: NodeLink, limitMs: number, action: (stream: LinkedStream) => Promise<T>): Promise<T> {
-  const stream = await link.stream(limitMs);
+async function onStream<T>(
+  link: NodeLink,
+  limitMs: number,
+  action: (stream: LinkedStream) => Promise<T>,
+  wait?: WriteWait,
+): Promise<T> {
+  const stream = await link.stream(limitMs, wait);
   try {
     const result = await action(stream);
     stream.end(true);

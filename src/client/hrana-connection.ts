@@ -32,7 +32,11 @@ interface Waiting {
 type ServerMessage =
   | {
       readonly type: 'hello_ok';
-      readonly quorate?: { readonly max_request_bytes: number; readonly binary_reads?: boolean };
+      readonly quorate?: {
+        readonly max_request_bytes: number;
+        readonly binary_reads?: boolean;
+        readonly long_writes?: boolean;
+      };
     }
   | { readonly type: 'hello_error'; readonly error: WireError }
   | { readonly type: 'response_ok'; readonly request_id: number; readonly response: never }
@@ -63,6 +67,8 @@ export class HranaConnection {
   readonly #waiting = new Map<number, Waiting>();
   readonly #texts = new StoredTexts((request) => this.request(request));
   #hasBinaryReads = false;
+  /** Whether the node knows the requests `quorate_stop` and `quorate_progress`. */
+  knowsLongWrites = false;
   readonly #greeted = Promise.withResolvers<void>();
   #nextId = 1;
   #closed: QuorateError | undefined;
@@ -197,6 +203,7 @@ export class HranaConnection {
       case 'hello_ok':
         this.#maxBytes = message.quorate?.max_request_bytes ?? this.#maxBytes;
         this.#hasBinaryReads = message.quorate?.binary_reads === true && isFastPathOn('binary-reads');
+        this.knowsLongWrites = message.quorate?.long_writes === true;
         this.#greeted.resolve();
         this.#schedule.cancel();
         this.#keepAlive();

@@ -1,5 +1,5 @@
 import { setMaxListeners } from 'node:events';
-import type { UndecodedRows } from '../api/interface.ts';
+import { stoppedBySignal, type UndecodedRows } from '../api/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
 import { createBackoff, inTime, type Runtime } from '../runtime/interface.ts';
 import { ChangeConnection } from './change-connection.ts';
@@ -36,6 +36,14 @@ function newAbandonment(): AbortController {
   // Each change stream listens.
   setMaxListeners(0, controller.signal);
   return controller;
+}
+
+/** How the requests of a stream wait for writes. */
+export interface WriteWait {
+  /** Whether a time limit starts again while the node reports that it works on a long transaction. Default false. */
+  readonly outlastsLongWork?: boolean | undefined;
+  /** Asks the node to stop the request. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** A stream, borrowed for one operation. */
@@ -121,12 +129,12 @@ export class NodeLink {
   /**
    * @throws QuorateError UNAVAILABLE, UNAUTHENTICATED; OVERLOADED if no stream is free in time. Nothing has been started then.
    */
-  async stream(timeoutMs: number): Promise<LinkedStream> {
+  async stream(timeoutMs: number, wait: WriteWait = {}): Promise<LinkedStream> {
     const open = await this.#connect();
     const stream = open.streams.takeFree() ?? (await this.#awaited(this.#take(open.streams, timeoutMs)));
     let hasEnded = false;
     return {
-      request: (request, limitMs) => this.#answer(open.connection.request({ ...request, stream_id: stream }), limitMs),
+      request: (request, limitMs) => this.#request(open.connection, { ...request, stream_id: stream }, limitMs, wait),
       read: (read, limitMs) => {
         const answer = open.connection.read({ ...read, streamId: stream });
         return answer && this.#answer(answer, limitMs);
@@ -180,19 +188,73 @@ export class NodeLink {
     }
   }
 
-  async #answer<Response>(answer: Promise<Response>, timeoutMs: number): Promise<Response> {
-    const { runtime, probe } = this.#options;
-    const late = () => {
-      const message = `${this.url} did not answer within ${Math.round(timeoutMs)} ms`;
-      return new AnswerLost(new QuorateError('UNAVAILABLE', message));
+  #request<Response>(
+    connection: HranaConnection,
+    request: { readonly stream_id: number },
+    timeoutMs: number,
+    { outlastsLongWork = false, signal }: WriteWait,
+  ): Promise<Response> {
+    const {
+      limits,
+      runtime: { timers },
+    } = this.#options;
+    const { stream_id } = request;
+    const answer = connection.request<Response>(request);
+    if (!connection.knowsLongWrites) {
+      return this.#answer(answer, timeoutMs);
+    }
+    const isWorking = async () => {
+      const progress = connection.request<{ readonly is_working: boolean }>({ type: 'quorate_progress', stream_id });
+      return (
+        await inTime(timers, limits.connectTimeoutMs, progress, () => unreachable(this.url, new Error('no answer')))
+      ).is_working;
     };
+    const stop = () => void connection.request({ type: 'quorate_stop', stream_id }).catch(() => {});
+    const limited = this.#answer(answer, timeoutMs, outlastsLongWork ? isWorking : undefined);
+    return signal === undefined ? limited : stoppedBySignal(limited, { signal, timers, stop });
+  }
+
+  /** @param isWorking asked at the time limit whether to wait as long again */
+  async #answer<Response>(
+    answer: Promise<Response>,
+    timeoutMs: number,
+    isWorking?: () => Promise<boolean>,
+  ): Promise<Response> {
+    const { runtime, probe } = this.#options;
     const wait = probe.begin(this.url);
     try {
-      const response = await inTime(runtime.timers, timeoutMs, answer, late);
+      const response = await this.#inTime(answer, timeoutMs, isWorking);
       this.succeeded(runtime.clock.monotonicMs() - wait.sinceMs);
       return response;
     } finally {
       probe.end(wait);
+    }
+  }
+
+  async #inTime<Response>(
+    answer: Promise<Response>,
+    timeoutMs: number,
+    isWorking?: () => Promise<boolean>,
+  ): Promise<Response> {
+    let isLate = false;
+    const late = () => {
+      isLate = true;
+      const message = `${this.url} did not answer within ${Math.round(timeoutMs)} ms`;
+      return new AnswerLost(new QuorateError('UNAVAILABLE', message));
+    };
+    for (; ; isLate = false) {
+      try {
+        return await inTime(this.#options.runtime.timers, timeoutMs, answer, late);
+      } catch (error) {
+        if (!isLate || isWorking === undefined) {
+          throw error;
+        }
+        // The answer can arrive while the node is being asked.
+        const hasAnswered = () => true;
+        if (!(await Promise.race([answer.then(hasAnswered, hasAnswered), isWorking().catch(() => false)]))) {
+          throw error;
+        }
+      }
     }
   }
 

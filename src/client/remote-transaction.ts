@@ -8,13 +8,13 @@ import {
 } from '../api/interface.ts';
 import { QuorateError, withCaller } from '../errors/interface.ts';
 import type { Position } from '../position/interface.ts';
-import type { LinkedStream, NodeLink } from './node-link.ts';
+import type { LinkedStream, NodeLink, WriteWait } from './node-link.ts';
 import { sendInside } from './requests.ts';
 import type { ClientLimits } from './types.ts';
 import { decodeResult } from './values.ts';
 import { AnswerLost } from './wire-error.ts';
 
-interface BeginOptions {
+interface BeginOptions extends Pick<WriteWait, 'outlastsLongWork'> {
   readonly deferred: boolean;
   readonly limitMs: number;
   readonly limits: ClientLimits;
@@ -39,8 +39,8 @@ export class RemoteTransaction extends OpenTransaction {
 
   /** @throws AnswerLost; QuorateError READ_ONLY_REPLICA, DATABASE_LOCKED … No transaction is left open then. */
   static async begin(link: NodeLink, options: BeginOptions): Promise<RemoteTransaction> {
-    const { deferred, limitMs } = options;
-    const stream = await link.stream(limitMs);
+    const { deferred, limitMs, outlastsLongWork } = options;
+    const stream = await link.stream(limitMs, { outlastsLongWork });
     try {
       await sendInside(stream, { sql: deferred ? 'BEGIN' : 'BEGIN IMMEDIATE' }, limitMs);
       return new RemoteTransaction(stream, options, link.databaseId);

@@ -34,11 +34,13 @@ export interface PrimaryOperation<T> {
    */
   readonly claimKey?: Attempt<T | undefined> | undefined;
   readonly timeoutMs: number | undefined;
+  /** Whether attempts can outlast their time limit; see `WriteWait`. That time is not counted. Default false. */
+  readonly outlastsLongWork?: boolean;
 }
 
 /** State of an operation across its attempts. */
 interface Progress {
-  readonly untilMs: number;
+  untilMs: number;
   readonly timeoutMs: number;
   readonly backoff: Backoff;
   /** The term that was known when the last attempt began. */
@@ -82,15 +84,17 @@ export class Operations {
   onPrimary<T>(operation: PrimaryOperation<T>): Promise<T> {
     return this.#counted(async () => {
       const progress = this.#begin(operation.timeoutMs);
-      const { discovery } = this.#options;
+      const { discovery, limits, runtime } = this.#options;
       for (let link = discovery.primary(); ; ) {
         if (link === undefined) {
           progress.last = this.#noPrimary();
         } else {
+          const attemptEndMs = runtime.clock.monotonicMs() + limits.attemptTimeoutMs;
           const done = await this.#tryOnPrimary(link, operation, progress);
           if (done !== undefined) {
             return done.value;
           }
+          progress.untilMs += operation.outlastsLongWork ? Math.max(0, runtime.clock.monotonicMs() - attemptEndMs) : 0;
         }
         link = await this.#nextPrimary(link, progress);
       }

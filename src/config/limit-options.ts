@@ -33,8 +33,12 @@ export const databaseLimitOptions = defineOptions('Limits of a database', {
     'Maximum total size of the requests waiting for the writer.',
   ),
   maxTransactionBytes: option.bytes(
-    { default: 128 * mebibyte, min: 64 * kibibyte, max: maxBufferBytes },
-    'Maximum size of the log record of one transaction.',
+    { default: 64 * 1024 * mebibyte, min: 64 * kibibyte },
+    'Maximum size of the changes of one transaction in the log. With a limit of up to 1GiB, each transaction is one record.',
+  ),
+  chunkThresholdBytes: option.bytes(
+    { default: 128 * mebibyte, min: 4 * kibibyte, max: maxBufferBytes },
+    'Size above which a transaction is logged in chunks instead of one record, which each node must hold in memory.',
   ),
   maxDatabaseBytes: option.bytes(
     { default: 0 },
@@ -58,9 +62,13 @@ export const databaseLimitOptions = defineOptions('Limits of a database', {
   ),
   transactionTotalTimeoutMs: option.duration(
     { default: minute, min: 1 },
-    'How long a transaction may stay open before it is rolled back.',
+    'How long a transaction may stay open before it is rolled back. Statements that take a second or longer do not count.',
   ),
   queryTimeoutMs: option.duration({ default: 30 * second, min: 1 }, 'How long a query may run.'),
+  writeTimeoutMs: option.duration(
+    { default: 0 },
+    'How long a statement that writes may run before its transaction is rolled back; 0 for no limit.',
+  ),
   logSegmentBytes: option.bytes(
     { default: 16 * mebibyte, min: 64 * kibibyte, max: 1024 * mebibyte },
     'Size of each transaction log file.',
@@ -172,7 +180,7 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   writerStallTimeoutMs: option.duration(
     { default: 30 * second },
-    'Time at one statement or fsync after which a writer is reported as stalled in status, metrics and health checks; 0 for never.',
+    'Time without progress, as with a hung disk, after which a writer is reported as stalled in status, metrics and health checks; 0 for never.',
   ),
   writerStallLiveness: option.boolean(
     { default: false },

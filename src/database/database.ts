@@ -13,6 +13,7 @@ import { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 import { Lease } from './leadership/terms.ts';
 import { DatabaseMerging } from './merge/merging.ts';
 import { AckRelay, type AckReport } from './primary/ack-relay.ts';
+import { longWorkMs, type TransactionProgress } from './primary/long-work.ts';
 import { AppliedWaiters, lookUpTransactionOutcome, type TransactionOutcome } from './replica/applied-waiters.ts';
 import { DatabaseSink, Feeds } from './replica/feed.ts';
 import { isUnappliableRecord } from './replica/repair.ts';
@@ -43,8 +44,8 @@ import { SharedPositions } from './writer/shared-positions.ts';
 import type { WriterChannel } from './writer/thread-signals.ts';
 import { WalLimit } from './writer/wal-checkpoints.ts';
 import type { WriterClient } from './writer/writer-client.ts';
-import { WriterWatchdog } from './writer/writer-lock.ts';
 import type { WriterCall, WriterCalls, WriterEvent } from './writer/writer-messages.ts';
+import { WriterWatchdog } from './writer/writer-watchdog.ts';
 
 /** How long a repair of a primary waits for running writes, in milliseconds. */
 const repairPauseMs = 10_000;
@@ -468,12 +469,38 @@ export class Database implements AsyncDisposable {
     return this.#replicaHolds;
   }
 
+  /** How long the writer has been busy with one statement or commit, or has waited for another database on its thread, in milliseconds. */
+  writerBusyMs(): number {
+    return Math.max(this.#watchdog.busyMs(), this.#writer?.blockedMs?.() ?? 0);
+  }
+
+  /** How long the writer has made no progress (see `writer-watchdog.ts`), or has waited for another database, in milliseconds. */
+  writerStalledMs(): number {
+    return Math.max(this.#watchdog.stalledMs(), this.#writer?.blockedMs?.() ?? 0);
+  }
+
+  /** Whether the replicas of this primary may still be busy with a long transaction, so that they acknowledge nothing. */
+  get isReplayExpected(): boolean {
+    return this.#context.runtime.clock.monotonicMs() < this.#positions.get('replayUntilMs');
+  }
+
+  /** Whether writes are delayed because this writer or the replicas work on a long transaction, as opposed to a failure. */
+  get isAtLongWork(): boolean {
+    return (this.#watchdog.busyMs() >= longWorkMs || this.isReplayExpected) && this.writerStalledMs() < longWorkMs;
+  }
+
   /**
-   * How long the writer has been busy with one statement or fsync, or has waited for that of another database on its thread, in
-   * milliseconds. A compaction counts only with `countsLongWork`.
+   * How far the writer is with a long transaction, if it has one.
+   * @param openMs the age of a client's open transaction, which can be long without a long statement
    */
-  writerStalledMs({ countsLongWork = false } = {}): number {
-    return Math.max(this.#watchdog.stalledMs({ countsLongWork }), this.#writer?.blockedMs?.() ?? 0);
+  longTransaction(openMs: number): TransactionProgress | undefined {
+    const isReplica = this.settings.role === 'replica';
+    const busyMs = this.#watchdog.busyMs();
+    const changedRows = isReplica ? 0 : this.#positions.get('writtenRows');
+    const durationMs = Math.round(changedRows > 0 || busyMs >= longWorkMs ? Math.max(busyMs, openMs) : 0);
+    const changedBytes = isReplica ? 0 : this.#positions.get('writtenBytes');
+    const appliedPercent = this.#positions.get('appliedPercent');
+    return durationMs < longWorkMs ? undefined : { isReplica, durationMs, changedRows, changedBytes, appliedPercent };
   }
 
   /** Treats the writer as hung, also while it is closing: pending requests fail, and closing does not wait for it. */

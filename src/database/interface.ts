@@ -46,6 +46,8 @@ export { outdatedCopyError, unreachableInstancesHint } from './outdated-copy.ts'
 export { ackRuleOf, checkAckSettings, defaultAckSettings } from './primary/acks.ts';
 export { DeferredTransaction } from './primary/deferred-transaction.ts';
 export { LockDeadline } from './primary/lock-deadline.ts';
+export { excusedMsOf, replayTimeFactor } from './primary/long-work.ts';
+export { writeStoppedError } from './primary/running-write.ts';
 export {
   lockTimedOut,
   notPrimaryError,

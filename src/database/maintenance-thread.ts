@@ -4,19 +4,21 @@
  */
 import { parentPort, workerData } from 'node:worker_threads';
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
-import { decodeRecords, type TxId } from '../log/interface.ts';
+import { decodeRecords, type LogRecord } from '../log/interface.ts';
 import {
   adoptFile,
   checkIntegrity,
   checkpointFile,
   checkSnapshot,
+  chunkOf,
   compactSnapshot,
+  endsTransaction,
   exportDatabase,
   logicalDigest,
   ReplicaConnection,
 } from '../sqlite/interface.ts';
 import type { MaintenanceAnswer, ThreadTask } from './file-work.ts';
-import { applyRecords } from './writer/recovery.ts';
+import { RecordApplier } from './writer/recovery.ts';
 
 /** Errors that say nothing about the record that was being applied. */
 const fileErrorCodes: ReadonlySet<ErrorCode> = new Set(['IO_ERROR', 'DATABASE_CORRUPT']);
@@ -51,34 +53,52 @@ const answer: MaintenanceAnswer = await run(workerData as ThreadTask).then(
 parentPort?.postMessage(answer);
 
 /**
- * Applies consecutive records to a SQLite file that has no log. Each chunk of records becomes one SQLite transaction. In the end,
- * everything is in the file itself, and on disk.
- * @throws QuorateError DIVERGED …, with `failedTxId` in its details if a record is the cause; DISK_FULL, IO_ERROR; the errors of `records`
+ * Applies consecutive records to a SQLite file that has no log, up to the last whole transaction among them. Each piece of them is committed
+ * when it ends with one. In the end, everything is in the file itself, and on disk.
+ * @throws QuorateError DIVERGED …, with `failedTxId` in its details if a record is the cause; DISK_FULL, IO_ERROR; the errors of `pieces`
  */
-export async function replayRecords(file: string, records: AsyncIterable<Uint8Array>): Promise<void> {
+export async function replayRecords(file: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
   using connection = ReplicaConnection.open(file);
-  for await (const chunk of records) {
-    replayChunk(connection, chunk);
+  const applier = new RecordApplier(connection);
+  /** The last chunk so far of an unfinished transaction. */
+  let unfinished: LogRecord | undefined;
+  try {
+    for await (const piece of pieces) {
+      for (const record of decodeRecords(piece)) {
+        endEarlierTransaction(applier, unfinished, record);
+        replayRecord(applier, record);
+        unfinished = endsTransaction(record) ? undefined : record;
+      }
+      if (unfinished === undefined) {
+        applier.commit();
+      }
+    }
+  } finally {
+    applier.rollback();
   }
   connection.checkpoint('truncate');
 }
 
-function replayChunk(connection: ReplicaConnection, chunk: Uint8Array): void {
-  let applyingTxId: TxId | undefined;
-  const records = function* () {
-    for (const record of decodeRecords(chunk)) {
-      applyingTxId = record.txId;
-      yield record;
-    }
-    applyingTxId = undefined;
-  };
+/** Call this before a record. Only later records show whether chunks must be rolled back, so they get a SQLite transaction of their own. */
+function endEarlierTransaction(applier: RecordApplier, unfinished: LogRecord | undefined, next: LogRecord): void {
+  const index = chunkOf(next.operations)?.index;
+  if (unfinished !== undefined && (index ?? 0) === 0) {
+    applier.rollback();
+    // The last abandoned chunk counts without its changes, because the term of the next record begins after it.
+    applier.add({ ...unfinished, operations: new Uint8Array() });
+  } else if (index === 0) {
+    applier.commit();
+  }
+}
+
+function replayRecord(applier: RecordApplier, record: LogRecord): void {
   try {
-    applyRecords(connection, records());
+    applier.add(record);
   } catch (cause) {
     const { code, message, hint, details, retryable } = asQuorateError(cause);
-    if (applyingTxId === undefined || retryable || fileErrorCodes.has(code)) {
+    if (retryable || fileErrorCodes.has(code)) {
       throw cause;
     }
-    throw new QuorateError(code, message, { cause, hint, details: { ...details, failedTxId: applyingTxId } });
+    throw new QuorateError(code, message, { cause, hint, details: { ...details, failedTxId: record.txId } });
   }
 }

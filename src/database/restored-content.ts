@@ -67,7 +67,7 @@ export class RestoredContent {
   }
 
   /**
-   * Applies consecutive records, and checks the structure of the file meanwhile. Each chunk of records becomes one SQLite transaction.
+   * Applies consecutive records up to their last whole transaction, and checks the structure of the file meanwhile.
    * @throws QuorateError DATABASE_CORRUPT, DIVERGED, DISK_FULL, IO_ERROR, and the errors of `records`
    */
   async apply(records: AsyncIterable<Uint8Array>): Promise<void> {

@@ -147,6 +147,11 @@ export interface TransactOptions {
    * DATABASE_LOCKED. Default: no limit of its own.
    */
   readonly lockTimeoutMs?: number | undefined;
+  /**
+   * Called with a function that asks to stop the write, unless it is forwarded to another node. Its transaction then fails with
+   * QUERY_STOPPED, unless it is already committing.
+   */
+  readonly onQueued?: ((stop: () => void) => void) | undefined;
 }
 
 export interface TransactResult {

@@ -12,9 +12,11 @@ import {
   type ReadOptions,
   type Row,
   type RunResult,
+  requireNotStopped,
   rowsOf,
   runBatch,
   type SqlParameters,
+  stoppedBySignal,
   type Transaction,
   type TransactionOptions,
   TransactionScope,
@@ -96,8 +98,11 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     this.#onClose = onClose;
     this.#port = new CountingWriterPort(port, host.liveness, signals && createPostNotifier(signals));
     this.#port.onClose(() => this.#lose());
-    this.#writer = new HandleWriter(attachWriter({ name, port: this.#port, limits }), settings);
     this.#positions = new SharedPositions(positions);
+    this.#writer = new HandleWriter(
+      attachWriter({ name, port: this.#port, limits, positions: this.#positions }),
+      settings,
+    );
     this.#reader = new LocalReader({ name, directory, positions: this.#positions, clock: runtime.clock, settings });
   }
 
@@ -186,13 +191,20 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
 
   async #transact<R extends object>(statements: readonly BatchStatement[], given: WriteOptions = {}) {
     const options = checkOptions(given);
-    const { readBigInts: bigint, acks: level, key } = options;
+    const { readBigInts: bigint, acks: level, key, signal } = options;
+    requireNotStopped(signal);
+    let stop = () => {};
+    const onQueued = (stopWrite: () => void) => {
+      stop = stopWrite;
+    };
     const written = this.#writer.transact(statements.map(statementNow), {
       bigint,
       acks: level,
       key: keyWithOwner(key, application),
+      onQueued: signal && onQueued,
     });
-    const { results, position, acks } = await withCaller(written);
+    const answer = signal && stoppedBySignal(written, { signal, timers: this.#runtime.timers, stop: () => stop() });
+    const { results, position, acks } = await withCaller(answer ?? written);
     return {
       results: results.map((result) => outcomeOf<R>(result, options)),
       position: encodePosition(position),

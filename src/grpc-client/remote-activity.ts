@@ -1,9 +1,12 @@
 import type { Metadata } from '@grpc/grpc-js';
+import { isQuorateError } from '../errors/interface.ts';
 import type {
   ActivityClient,
   EndedActivity,
   EventsResponse,
   ListActivityResponse,
+  LongTransaction,
+  ProgressResponse,
   StatementsResponse,
 } from '../proto/interface.ts';
 import { unary } from './call.ts';
@@ -33,6 +36,22 @@ export class RemoteActivity {
   events(database: string): Promise<EventsResponse> {
     const request = { database, everywhere: true };
     return unary((callback) => this.#client.events(request, this.#metadata, callback));
+  }
+
+  /** The long transactions on all nodes of the cluster; none for a server of an earlier version. @param database empty for all */
+  async progress(database: string): Promise<LongTransaction[]> {
+    const request = { database, everywhere: true };
+    try {
+      const answer = await unary<ProgressResponse>((callback) =>
+        this.#client.progress(request, this.#metadata, callback),
+      );
+      return answer.transactions;
+    } catch (error) {
+      if (isQuorateError(error) && error.code === 'NOT_IMPLEMENTED') {
+        return [];
+      }
+      throw error;
+    }
   }
 
   /** Rolls back a transaction or stops a statement; they have different ids. Returns what became of it, see `EndedActivity`. */

@@ -8,7 +8,7 @@ export { databaseIdBytes, decodeRecord, genesisHash, hashSizeBytes, offsetAfterT
 export { removeHashes, restoreHashes, verifyBatch } from './record-chain.ts';
 export { firstUndatedCounter, isFromUnsetClock, isUndated } from './record-time.ts';
 export type { SizedSegment } from './recovery.ts';
-export { decodeRecords, readLogRange, splitRecords } from './segment-scanner.ts';
+export { decodeRecords, readLogRange, readLogRecords, splitRecords } from './segment-scanner.ts';
 export { TransactionLog } from './transaction-log.ts';
 export type {
   LogOptions,

@@ -185,16 +185,34 @@ export function* readLogRange(
   fromTxId: TxId,
   through: Pick<LogPosition, 'txId' | 'hash'>,
 ): Generator<LogRecord, void, undefined> {
-  const segments = listSegments(files, directory);
   let last: LogRecord | undefined;
-  if ((segments[0]?.firstTxId ?? Number.POSITIVE_INFINITY) <= fromTxId) {
-    for (last of readRecords(files, segments, { fromTxId, throughTxId: through.txId })) {
-      yield last;
-    }
+  for (last of readLogRecords(files, directory, fromTxId, through.txId)) {
+    yield last;
   }
   if (last === undefined || Buffer.compare(last.hash, through.hash) !== 0) {
-    throw new QuorateError('SNAPSHOT_REQUIRED', `the log in ${directory} has no transactions from ${fromTxId} on`);
+    throw missingRecordsError(directory, fromTxId);
   }
+}
+
+/**
+ * Yields the records from `fromTxId` to `throughTxId`, which must be on disk, while another thread writes the log.
+ * @throws QuorateError SNAPSHOT_REQUIRED when the log begins later; LOG_CORRUPT, IO_ERROR
+ */
+export function readLogRecords(
+  files: FileSystem,
+  directory: string,
+  fromTxId: TxId,
+  throughTxId: TxId,
+): Generator<LogRecord, void, undefined> {
+  const segments = listSegments(files, directory);
+  if ((segments[0]?.firstTxId ?? Number.POSITIVE_INFINITY) > fromTxId) {
+    throw missingRecordsError(directory, fromTxId);
+  }
+  return readRecords(files, segments, { fromTxId, throughTxId });
+}
+
+function missingRecordsError(directory: string, fromTxId: TxId): QuorateError {
+  return new QuorateError('SNAPSHOT_REQUIRED', `the log in ${directory} has no transactions from ${fromTxId} on`);
 }
 
 function* readSegmentRecords(

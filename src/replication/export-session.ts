@@ -26,7 +26,7 @@ import type {
   TransactionTrace,
 } from '../proto/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
-import { latestOperation } from '../sqlite/interface.ts';
+import { operationKinds } from '../sqlite/interface.ts';
 import { isCountedReplica } from './acknowledgements.ts';
 import type { CoalescedHeartbeats, CoalescedSession } from './coalesced-heartbeats.ts';
 import { findCommonPosition, genesisPosition } from './common-position.ts';
@@ -312,8 +312,9 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Creates the direct path; undefined for replicas that do not support it, connect only at intervals, or cannot apply every operation. */
   #createDirectPath(start: ExportStart): DirectPath | undefined {
     const { source, runtime, directAddress: address, directBudget: budget } = this.#options;
+    // The writer does not check what it sends. Of later operations, it sends only a last chunk, which such a replica never reaches.
     const mayConnect =
-      start.acceptsDirect === true && !this.hasRefreshSchedule && latestOperationOf(start) >= latestOperation;
+      start.acceptsDirect === true && !this.hasRefreshSchedule && latestOperationOf(start) >= operationKinds.merge;
     return address === undefined || source.offerDirect === undefined || !mayConnect
       ? undefined
       : new DirectPath({

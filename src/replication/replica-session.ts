@@ -560,7 +560,7 @@ export class RecordAssembler {
     this.#sizeBytes += part.length;
     if (this.#sizeBytes > this.#maxRecordBytes) {
       throw new QuorateError('MESSAGE_TOO_LARGE', `a log record exceeds the limit of ${this.#maxRecordBytes} bytes`, {
-        hint: 'On the replica, set max-record-bytes higher than max-transaction-bytes of its upstream.',
+        hint: 'On the replica, set max-record-bytes higher than chunk-threshold-bytes of its upstream, or than its max-transaction-bytes if that is at most 1GiB.',
       });
     }
     this.#parts.push(part);

@@ -137,6 +137,14 @@ export {
 } from './multi-part.ts';
 export { RawText } from './operations/byte-reader.ts';
 export {
+  type Chunk,
+  chunkOf,
+  endsTransaction,
+  lastWholeTxId,
+  outcomeOfChunk,
+  wholeTransactions,
+} from './operations/chunks.ts';
+export {
   latestOperation,
   type MissingUpgrade,
   missingUpgrade,
@@ -144,13 +152,19 @@ export {
   requireReplicaSupport,
 } from './operations/later-features.ts';
 export { decodeResults, encodeResults } from './operations/logged-results.ts';
-export { markerIdBytes, markerOf, operationKinds, termStartOperations } from './operations/operation-format.ts';
+export {
+  markerIdBytes,
+  markerOf,
+  markerOperations,
+  operationKinds,
+  termStartOperations,
+} from './operations/operation-format.ts';
 export type { ReadableChange, RecordDescriber } from './operations/readable-operations.ts';
 export { type RecordSummary, summarizeRecord } from './operations/readable-operations.ts';
 export type { RecordHistory } from './operations/row-changes.ts';
 export { hasLocalChanges, listOperations, type SourceRecord } from './operations/row-changes.ts';
 export { PrimaryConnection } from './primary-connection.ts';
-export type { PrimaryOptions } from './primary-options.ts';
+export type { CaptureProgress, PrimaryOptions } from './primary-options.ts';
 export { collectionStatements } from './publications/collection.ts';
 export {
   type CollectedSource,
@@ -220,6 +234,7 @@ export type {
   AppliedPosition,
   CapturedTransaction,
   ConnectionCounters,
+  EarlierChunks,
   SqlParameters,
   SqlValue,
   Statement,

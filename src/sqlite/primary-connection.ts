@@ -305,7 +305,7 @@ export class PrimaryConnection extends WritingConnection {
    * Completes the client transaction and returns its changes. If this throws, the client transaction is still open and must be
    * aborted.
    *
-   * @param keyed the idempotency key of the transaction, with the id that it will have
+   * @param keyed the idempotency key of the transaction, with the id of its first record
    * @throws QuorateError CONSTRAINT_VIOLATION for a violated deferred foreign key; TRANSACTION_TOO_LARGE; INTERNAL if SQLite
    * has counted changes that were not captured
    */
@@ -325,20 +325,38 @@ export class PrimaryConnection extends WritingConnection {
       this.#sizeLimit?.disable();
       // This logs what no trigger can capture: sqlite_sequence, sqlite_stat1, `user_version` and `application_id`.
       appendFinalState(this.#db, client, this.#capture.buffer);
+      const earlierCount = this.#capture.buffer.countEarlierChunks();
       if (keyed !== undefined) {
-        this.#idempotencyKeys.add(keyed);
-        this.#capture.buffer.append(operationKinds.key, encodeKeyedTransaction(keyed));
+        // A transaction has the id of its last record.
+        const entry = { ...keyed, txId: keyed.txId + earlierCount };
+        this.#idempotencyKeys.add(entry);
+        this.#capture.buffer.append(operationKinds.key, encodeKeyedTransaction(entry));
       }
       this.#resetPragmas(client);
-      const schema = this.#catalogue.current;
-      const operations = this.#capture.finish();
-      this.#schemaHistory.recordChange(client.schemaAtStart, schema, operations);
+      this.#capture.finish();
+      const captured = earlierCount === 0 ? this.#finishRecord(client) : this.#finishChunks(client);
       this.#savepoints.releaseAllSince(client.startSavepoint);
       this.#clientTransaction = undefined;
-      const captured = { operations, schemaHash: schema.rows.hash };
       this.#replayCheck?.add(captured);
       return captured;
     });
+  }
+
+  #finishRecord({ schemaAtStart }: ClientTransaction): CapturedTransaction {
+    const operations = this.#capture.buffer.finishOperations();
+    this.#schemaHistory.recordChange(schemaAtStart, this.#catalogue.current, operations);
+    return { operations, schemaHash: this.schemaHash };
+  }
+
+  #finishChunks({ schemaAtStart }: ClientTransaction): CapturedTransaction {
+    const { earlier: chunks, last, schemaOperations } = this.#capture.buffer.finishChunks();
+    try {
+      this.#schemaHistory.recordChange(schemaAtStart, this.#catalogue.current, schemaOperations);
+    } catch (error) {
+      chunks[Symbol.dispose]();
+      throw error;
+    }
+    return { operations: last, schemaHash: this.schemaHash, earlier: { chunks, schemaHash: schemaAtStart.rows.hash } };
   }
 
   /**
@@ -400,6 +418,7 @@ export class PrimaryConnection extends WritingConnection {
       this.#savepoints.rollback();
       this.#replayCheck.close();
     }
+    this.#capture.buffer.clear();
     super.close();
   }
 

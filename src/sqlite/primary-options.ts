@@ -11,6 +11,13 @@ export interface DatabaseIdentity {
   readonly databaseId: Uint8Array;
 }
 
+/** What a transaction has changed so far. */
+export interface CaptureProgress {
+  readonly rows: number;
+  /** Size of the changes in the log. */
+  readonly bytes: number;
+}
+
 /** Limits and settings of a `PrimaryConnection`. */
 export interface PrimaryOptions {
   /** Identifies the database, so that it can look up its multi-primary role in its content. */
@@ -21,6 +28,8 @@ export interface PrimaryOptions {
   readonly readers?: (() => readonly ReplicaCapabilities[]) | undefined;
   /** Maximum size of the changes of one client transaction, in bytes. Default 64 MiB. */
   readonly maxTransactionBytes?: number | undefined;
+  /** Size above which a transaction is logged in chunks, in bytes, if `maxTransactionBytes` exceeds that of any record. Default: never. */
+  readonly chunkThresholdBytes?: number | undefined;
   /**
    * Maximum memory for captured values of one statement before it uses the disk (`CaptureSpill`), in bytes. Default: 1/16 of the
    * JavaScript heap limit.
@@ -30,6 +39,8 @@ export interface PrimaryOptions {
   readonly maxValueBytes?: number | undefined;
   /** Maximum memory for the texts, blobs and rows that one statement holds at the same time, in bytes. Default: no limit. */
   readonly writerMemoryBytes?: number | undefined;
+  /** Called regularly while a statement changes many rows. If it throws, the statement fails. */
+  readonly onProgress?: ((progress: CaptureProgress) => void) | undefined;
   /** Called when a statement fails because of `writerMemoryBytes`. */
   readonly onTooLarge?: (() => void) | undefined;
   /** Called when a transaction is refused because fewer rows were captured than SQLite has changed. */
@@ -50,6 +61,21 @@ export interface PrimaryOptions {
 }
 
 export const defaultMaxTransactionBytes = 64 * 1024 * 1024;
+
+/** The size of the largest record that a log can have, and that of the largest one that every node is prepared for, in bytes. */
+const recordLimitBytes = { highest: 1024 * 1024 * 1024, usual: 128 * 1024 * 1024 } as const;
+
+/** Whether large transactions are logged in chunks. A limit that earlier versions accept keeps its meaning: that of one record. */
+export function allowsChunks({ maxTransactionBytes = 0, chunkThresholdBytes }: PrimaryOptions): boolean {
+  return chunkThresholdBytes !== undefined && maxTransactionBytes > recordLimitBytes.highest;
+}
+
+/** The maximum size of the operations of one record, in bytes. */
+export function maxRecordBytesOf(options: PrimaryOptions): number {
+  const { maxTransactionBytes = defaultMaxTransactionBytes, chunkThresholdBytes = 0 } = options;
+  return allowsChunks(options) ? Math.max(chunkThresholdBytes, recordLimitBytes.usual) : maxTransactionBytes;
+}
+
 /** At least 32 MiB, because small machines have a smaller heap, but values may be large there, too. */
 export const defaultMaxHeldBytes = Math.max(32 * 1024 * 1024, getHeapStatistics().heap_size_limit / 16);
 export const defaultMaxCachedStatements = 500;

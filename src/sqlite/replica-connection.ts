@@ -1,5 +1,5 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { QuorateError } from '../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import { OperationApplier, type UndoOptions } from './apply/operation-applier.ts';
 import type { DivergedRowHandler } from './apply/row-applier.ts';
 import type { RepairOutcome, RowCorrection } from './apply/row-repair.ts';
@@ -72,6 +72,7 @@ export class ReplicaConnection extends WritingConnection {
   }
 
   commit(): void {
+    assertInvariant(!this.#applier.isInsideTransaction, 'I2: all chunks of a transaction commit together');
     withMappedErrors(() => this.#commit.run());
   }
 
@@ -95,7 +96,7 @@ export class ReplicaConnection extends WritingConnection {
    */
   apply(operations: Uint8Array, schemaHash: bigint, onDivergedRow?: DivergedRowHandler): void {
     withMappedErrors(() => this.#applier.apply(operations, onDivergedRow));
-    if (this.#applier.schemaHash !== schemaHash) {
+    if (!this.#applier.isInsideTransaction && this.#applier.schemaHash !== schemaHash) {
       throw new QuorateError('SCHEMA_MISMATCH', "the schema differs from the primary's", {
         hint: 'The schema of this replica was changed locally. Copy the database from its upstream again: quorate database rejoin DATABASE',
       });

@@ -60,6 +60,17 @@ export interface CapturedTransaction {
   readonly operations: Uint8Array;
   /** Hash of the schema after the transaction. */
   readonly schemaHash: bigint;
+  /** Only for a transaction in chunks, of which `operations` is then the last. Whoever gets them must dispose of them. */
+  readonly earlier?: { readonly chunks: EarlierChunks; readonly schemaHash: bigint };
+}
+
+/** The operations of the records of a large transaction before its last one. They have the hash of the schema before the transaction. */
+export interface EarlierChunks extends Iterable<Uint8Array>, Disposable {
+  readonly count: number;
+  /** Approximate size of all, in bytes. */
+  readonly sizeBytes: number;
+  /** Approximate size of each, in bytes. */
+  readonly chunkBytes: number;
 }
 
 /** The last log record that a database contains. Its content is exactly the result of the log up to this record (invariant I4). */

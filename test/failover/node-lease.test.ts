@@ -79,7 +79,7 @@ test('an idle primary keeps its term without etcd, but not over a restart', { sk
 
 test('open groups cause no calls to the coordinator, and a stalled writer gives up its role alone', async (t) => {
   const fixture = new GroupFixture(t, undefined, patientWrites);
-  const [one, two] = await startCluster(fixture, ['--query-timeout=10m'], 4_000);
+  const [one, two] = await startCluster(fixture, ['--query-timeout=10m', '--write-timeout=5s'], 4_000);
   for (const server of [one, two]) {
     // Joining causes a few last reads. With any polling, there would never be three quiet renewals.
     let quiet = await callsOf(server);

@@ -92,6 +92,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Activity/Statements': [{ database, limit: 5 }],
   'Activity/Series': [{}],
   'Activity/Events': [{ database, everywhere: false }],
+  'Activity/Progress': [{ database, everywhere: false }],
   'Activity/Stop': [{ statement: 1n }],
   'Activity/EndTransaction': [{ transaction: 1n }],
   'Activity/Disconnect': [{ connection: 1_000_000n }],

@@ -22,13 +22,15 @@ interface SqlGenerator {
 /** Most sessions have no limits. In the others, limits are so small that statements reach them at every possible point. */
 export function randomLimits(seed: number): PrimaryOptions {
   const source = new RandomSource(-1 - seed);
-  return {
+  const limits = {
     ...(source.chance(0.3) && { maxTransactionBytes: source.int(400, 2000) }),
     ...(source.chance(0.25) && { maxHeldBytes: source.pick([200, 600, 2000]) }),
     ...(source.chance(0.25) && { maxCachedStatements: source.int(1, 4) }),
     ...(source.chance(0.1) && { maxResultBytes: source.int(20, 200) }),
     ...(source.chance(0.05) && { maxDatabaseBytes: source.int(20, 40) * 4096 }),
   };
+  const chunks = { chunkThresholdBytes: source.pick([4, 60, 400]), maxTransactionBytes: Number.MAX_SAFE_INTEGER };
+  return limits.maxTransactionBytes === undefined && source.chance(0.6) ? { ...limits, ...chunks } : limits;
 }
 
 /**

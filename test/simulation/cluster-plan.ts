@@ -90,7 +90,7 @@ export const keepsLog = {
 /** Limits so small that a short run meets them all. */
 export function databaseLimits(chance: Chance): DatabaseLimits {
   const retained = chance.pick([1, 30_000, defaultDatabaseLimits.logRetentionBytes]);
-  return {
+  const limits = {
     ...defaultDatabaseLimits,
     maxGroupTransactions: chance.pick([1, 4, 64]),
     maxGroupBytes: chance.pick([1_000, 100_000]),
@@ -105,6 +105,8 @@ export function databaseLimits(chance: Chance): DatabaseLimits {
     maxApplyBytes: chance.pick([1_000, 100_000]),
     snapshotTtlMs: chance.pick([100, 20_000]),
   };
+  // In a third of the runs, most transactions are logged in chunks, and take several writes to the log.
+  return limits.maxApplyRecords === 5 ? { ...limits, chunkThresholdBytes: 80 } : limits;
 }
 
 export function replicationLimits(chance: Chance): ReplicationLimits {

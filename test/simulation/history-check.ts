@@ -4,7 +4,7 @@ import type { LogRecord } from '../../src/log/interface.ts';
 import { logicalDigest, ReadConnection, ReplicaConnection } from '../../src/sqlite/interface.ts';
 import { type ArchivedRecord, recordsOf } from './archive.ts';
 import type { History, Observation } from './history.ts';
-import { namesIn } from './record-names.ts';
+import { namesIn, transactionsIn } from './record-names.ts';
 import type { SimulatedNode } from './simulated-node.ts';
 
 /**
@@ -42,9 +42,9 @@ async function logDefects(node: SimulatedNode, records: readonly ArchivedRecord[
 /** In which transactions each write has left its name. */
 function transactionsOf(records: readonly LogRecord[]): Map<string, number[]> {
   const found = new Map<string, number[]>();
-  for (const record of records) {
-    for (const name of namesIn(record)) {
-      found.set(name, [...(found.get(name) ?? []), record.txId]);
+  for (const transaction of transactionsIn(records)) {
+    for (const name of new Set(transaction.flatMap(namesIn))) {
+      found.set(name, [...(found.get(name) ?? []), (transaction.at(-1) as LogRecord).txId]);
     }
   }
   return found;
@@ -95,9 +95,12 @@ function rebuiltDigests(records: readonly LogRecord[], wanted: ReadonlySet<numbe
     }
   };
   note(0);
-  for (const record of records) {
+  for (const transaction of transactionsIn(records)) {
+    const record = transaction.at(-1) as LogRecord;
     connection.begin();
-    connection.apply(record.operations, record.schemaHash);
+    for (const { operations, schemaHash } of transaction) {
+      connection.apply(operations, schemaHash);
+    }
     connection.writePosition(record);
     connection.commit();
     note(record.txId);

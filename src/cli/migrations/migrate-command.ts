@@ -9,12 +9,12 @@ import {
   type RolloutReport,
 } from '../../migrations/interface.ts';
 import { type CommandContext, type Given, onServer } from '../command-context.ts';
-import { barText } from '../status/storage-text.ts';
-import { lineBarWidth, ProgressLine } from '../terminal/progress-line.ts';
+import { ProgressLine } from '../terminal/progress-line.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { dryRun } from './dry-run.ts';
 import { showStatus } from './migration-status.ts';
 import { rolloutText } from './report-text.ts';
+import { RolloutDisplay } from './rollout-display.ts';
 import { addSelectionFlags, type SelectionFlags, serverDatabases } from './server-databases.ts';
 
 const migrateOptions = defineOptions('Migrations', {
@@ -74,15 +74,18 @@ async function rollOut(
   const { runtime, streams } = context;
   using stop = stopSignal();
   using line = new ProgressLine(streams, runtime.clock);
-  const startMs = runtime.clock.monotonicMs();
-  const show = (progress: RolloutProgress) =>
-    line.show('migrating', progressText(progress, runtime.clock.monotonicMs() - startMs));
+  using display = json ? undefined : new RolloutDisplay(client, runtime, line);
   const print = (report: RolloutReport) => {
+    display?.[Symbol.dispose]();
     line.end();
     context.print(json, report, () => rolloutText(report));
   };
   try {
-    const running = { ...options, signal: stop.signal, onProgress: json ? undefined : show };
+    const running = {
+      ...options,
+      signal: stop.signal,
+      onProgress: (progress: RolloutProgress) => display?.show(progress),
+    };
     print(await migrateDatabases({ source: serverDatabases(client), runtime }, folder, running));
   } catch (error) {
     if (error instanceof IncompleteMigrationError) {
@@ -90,18 +93,4 @@ async function rollOut(
     }
     throw error;
   }
-}
-
-/** Databases after which their rate says something about the rest. */
-const minDoneForEstimate = 10;
-
-function progressText({ done, failed, total }: RolloutProgress, elapsedMs: number): string {
-  const secondsLeft = Math.ceil((elapsedMs / done / 1_000) * (total - done));
-  const left = secondsLeft > 120 ? `${Math.round(secondsLeft / 60)} min` : `${secondsLeft} s`;
-  const parts = [
-    `${done} of ${total}`,
-    ...(failed > 0 ? [`${failed} failed`] : []),
-    ...(done >= minDoneForEstimate && done < total ? [`${left} left`] : []),
-  ];
-  return `${barText(done / total, lineBarWidth)}  ${parts.join(', ')}`;
 }

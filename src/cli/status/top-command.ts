@@ -5,11 +5,12 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { fitScreen } from '../terminal/text-table.ts';
+import { longTransactionText } from './progress-text.ts';
 import { clearScreen } from './status-command.ts';
 import { topText } from './top-text.ts';
 
 const options = defineOptions('Activity', {
-  end: option.integer({ default: 0, min: 0 }, 'Roll back the transaction, or stop the read, with this id.'),
+  end: option.integer({ default: 0, min: 0 }, 'Roll back the transaction, or stop the statement, with this id.'),
 });
 
 const refreshMs = 2_000;
@@ -38,7 +39,7 @@ async function endOne(
   if (outcome === 'gone') {
     throw new QuorateError('INVALID_ARGUMENT', `nothing with the id ${id} runs any more`);
   }
-  const text = outcome === 'later' ? 'ends when its running statement is finished' : 'ended';
+  const text = outcome === 'later' ? 'ends as soon as its statement can be interrupted' : 'ended';
   context.print(json, { id, outcome }, () => `${id} ${text}\n`);
 }
 
@@ -53,8 +54,10 @@ async function watch(
   do {
     const running = await client.activity.list(database);
     const costs = await client.activity.statements(database, maxStatements);
-    const text = () => topText(running, costs, terminal?.columns);
-    context.print(json, { running, costs }, () =>
+    const progress = await client.activity.progress(database);
+    const lines = progress.map((transaction) => `${longTransactionText(transaction)}\n`);
+    const text = () => [...lines, topText(running, costs, terminal?.columns)].join('');
+    context.print(json, { running, costs, progress }, () =>
       terminal === undefined ? text() : clearScreen + fitScreen(text(), terminal),
     );
     if (json || terminal === undefined) {

@@ -28,7 +28,6 @@ import {
 import type { AckRule } from '../primary/acks.ts';
 import type { PendingTransaction } from '../primary/pending-transaction.ts';
 import { maxCounter } from '../writer/hybrid-clock.ts';
-import { runExemptFromWatchdog } from '../writer/writer-lock.ts';
 import { type PendingCall, steppedDown, type WriterServices } from '../writer/writer-role.ts';
 import { ResolverFunctions } from './resolver-functions.ts';
 import type { HubLocation, MergeRequest } from './types.ts';
@@ -184,17 +183,13 @@ export class MergeWork {
     if (this.#hasLeftMultiPrimary) {
       return call.fail(steppedDown());
     }
-    const { positions, freeSpace, runtime } = this.#options.services;
+    const { freeSpace, runtime } = this.#options.services;
     let report: ApplyResult | undefined;
     const run: PendingTransaction['run'] = (connection, _next, { isFirst }) => {
       freeSpace.requireSpace();
       connection.beginClient({ mayUndoBatch: isFirst });
       const records: HubReplica['records'] = (...range) => readLogRange(runtime.files, hub.logDirectory, ...range);
-      const applyChanges = () => {
-        report = this.#applierOf(connection, hub).apply({ ...hub, records }, rest);
-      };
-      // A publication has no writing clients that would wait, so a large transaction is announced as long work instead of a stall.
-      hub.isPublicationOrCollection ? runExemptFromWatchdog(positions, applyChanges) : applyChanges();
+      report = this.#applierOf(connection, hub).apply({ ...hub, records }, rest);
       return connection.endClient();
     };
     const succeed = () => {

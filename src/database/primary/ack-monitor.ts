@@ -2,6 +2,7 @@ import type { QuorateError } from '../../errors/interface.ts';
 import type { Clock, Logger } from '../../runtime/interface.ts';
 import type { AckLevel, AckSettings, AckStatus, ConnectedReplicas } from '../types.ts';
 import { type AckRule, type AckState, ackRuleOf, defaultAckSettings, txIdReachedBy } from './acks.ts';
+import { ReplayAllowance } from './replay-allowance.ts';
 import { quorumUnreachable } from './write-errors.ts';
 
 /**
@@ -21,6 +22,8 @@ interface AckMonitorOptions {
    * the two must not be added up.
    */
   readonly directTxId: () => number;
+  /** Called with the time until which replicas may be busy with a long transaction, by the monotonic clock. */
+  readonly onReplayExpected?: (untilMs: number) => void;
 }
 
 /**
@@ -38,12 +41,14 @@ export class AckMonitor {
   /** The last transaction that timed out waiting for acknowledgements. */
   #lastTimedOutTxId = 0;
   readonly #gate: ReplicaGate;
+  readonly replay: ReplayAllowance;
 
   constructor(options: AckMonitorOptions) {
     this.#options = options;
     this.#settings = options.settings ?? defaultAckSettings;
     this.#rule = this.rule(this.#settings.level);
     this.#gate = new ReplicaGate(options.clock);
+    this.replay = new ReplayAllowance(options.clock, (untilMs) => options.onReplayExpected?.(untilMs));
   }
 
   get settings(): AckSettings {
@@ -86,19 +91,35 @@ export class AckMonitor {
    * @param sinceMs when the write arrived, by the monotonic clock, if it is already queued
    */
   refusal(rule: AckRule, sinceMs?: number): QuorateError | undefined {
-    return this.lacksReplicas(rule) ? this.#gate.refusal(rule.durable, this.#settings.timeoutMs, sinceMs) : undefined;
+    const { timeoutMs } = this.#settings;
+    // A replica answers no pings while it applies a long transaction, so it may have lost its connection.
+    const isRefusable = this.lacksReplicas(rule) && this.replay.overdueSinceMs(timeoutMs) > Number.NEGATIVE_INFINITY;
+    return isRefusable ? this.#gate.refusal(rule.durable, timeoutMs, sinceMs) : undefined;
   }
 
   /** Updates the positions of the replicas; `tipTxId` is the end of this log. */
   updateReplicaPositions(state: AckState, tipTxId: number): void {
     this.#state = state;
+    const { awaitedTxId } = this.replay;
+    if (awaitedTxId !== undefined && txIdReachedBy(state.applied, Math.max(1, this.#rule.durable)) >= awaitedTxId) {
+      this.replay.end();
+    }
     const reached = txIdReachedBy(state.durable, this.#rule.durable);
+    this.replay.onReceived(reached);
     if (
       this.#status === 'degraded' &&
       reached >= this.#lastTimedOutTxId &&
       reached >= tipTxId - maxCatchUpLagTransactions
     ) {
       this.#setStatus('reached');
+    }
+  }
+
+  /** Call this when a batch that ends at `txId` commits. */
+  onCommitted(txId: number): void {
+    this.replay.renew(txId);
+    if (this.#rule.durable === 0 && this.replay.awaitedTxId !== undefined) {
+      this.replay.end();
     }
   }
 
@@ -131,9 +152,9 @@ export class AckMonitor {
       return;
     }
     const { whenShort, degradeAfterMs } = this.#settings;
-    const waitedMs = this.#options.clock.monotonicMs() - this.#waitingSinceMs;
+    const isOverdue = this.#waitingSinceMs <= this.replay.overdueSinceMs(degradeAfterMs);
     this.#lastTimedOutTxId = tipTxId;
-    this.#setStatus(whenShort === 'degrade' && waitedMs >= degradeAfterMs ? 'degraded' : 'waiting');
+    this.#setStatus(whenShort === 'degrade' && isOverdue ? 'degraded' : 'waiting');
   }
 
   /** Called when nothing waits any more. */

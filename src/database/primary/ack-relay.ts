@@ -53,15 +53,18 @@ export class AckRelay {
 
   /** Sets the acknowledgements that the writer waits for. */
   setAckTarget(ackTarget: AckTarget): void {
+    // A writer that repeats its target has waited for a while, and needs to know whether the replicas make progress.
+    const hasNews = this.#state !== this.#reportedState && isDeepStrictEqual(ackTarget, this.#ackTarget);
     this.#ackTarget = ackTarget;
-    this.#notifyWriterIfNeeded();
+    this.#notifyWriterIfNeeded({ hasNews });
   }
 
-  #notifyWriterIfNeeded(): void {
+  #notifyWriterIfNeeded({ hasNews = false } = {}): void {
     const { durable, applied } = this.#ackTarget;
     const isDurable = isReached(durable, this.#state.durable);
     const isApplied = isReached(applied, this.#state.applied);
     if (
+      hasNews ||
       isDurable ||
       isApplied ||
       this.#status === 'degraded' ||

@@ -11,6 +11,7 @@ import {
   withOpenTransaction,
 } from '../../sqlite/interface.ts';
 import type { BeginOptions } from '../types.ts';
+import { excusedMsOf } from './long-work.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import type { PrimaryPipeline } from './primary-pipeline.ts';
 import { transactionTimeout } from './write-errors.ts';
@@ -34,7 +35,11 @@ interface InteractiveSessionOptions {
 export class InteractiveSession {
   readonly id: number;
   readonly #options: InteractiveSessionOptions;
-  readonly #totalTimer: Timer;
+  #totalTimer: Timer | undefined;
+  /** When the total time limit ends, by the monotonic clock. */
+  #deadlineMs: number;
+  /** Duration of all statements so far, in milliseconds. */
+  #workMs = 0;
   #idleTimer: Timer | undefined;
   /** When the last statement ended. The idle timer checks this when it fires, which is cheaper than a new timer for each statement. */
   #lastUsedAtMs: number;
@@ -47,9 +52,18 @@ export class InteractiveSession {
     // No other client shares this SQLite transaction, so a failure may undo all of it, and no savepoint is needed.
     options.connection.beginClient({ pragmas: options.begin, mayUndoBatch: true });
     const { transactionTotalTimeoutMs: totalMs, transactionIdleTimeoutMs: idleMs } = options.limits;
-    this.#totalTimer = options.timers.after(totalMs, () => this.abort(transactionTimeout('total', totalMs)));
+    options.pipeline.running.resetProgress();
     this.#lastUsedAtMs = options.clock.monotonicMs();
+    this.#deadlineMs = this.#lastUsedAtMs + totalMs;
+    this.#armTotalTimer();
     this.#armIdleTimer(idleMs, idleMs);
+  }
+
+  #armTotalTimer(): void {
+    const { timers, limits } = this.#options;
+    const expire = () => this.abort(transactionTimeout('total', limits.transactionTotalTimeoutMs));
+    this.#totalTimer?.cancel();
+    this.#totalTimer = timers.after(Math.max(0, this.#deadlineMs - this.#lastUsedAtMs), expire);
   }
 
   #armIdleTimer(limitMs: number, delayMs: number): void {
@@ -64,12 +78,38 @@ export class InteractiveSession {
     });
   }
 
-  /** Runs a statement. If it fails, its changes are undone and the transaction continues. */
-  run(statement: Statement, { bigint }: { readonly bigint: boolean }): StatementResult {
-    const sinceMs = this.#options.clock.monotonicMs();
-    const result = this.#useConnection((connection) => connection.run(statement, { bigint }));
-    result.elapsedMs = this.#lastUsedAtMs - sinceMs;
-    return result;
+  /** Runs a statement. If it fails, its changes are undone and the transaction continues, unless it was interrupted. */
+  run(
+    statement: Statement,
+    { bigint, request }: { readonly bigint: boolean; readonly request: number },
+  ): StatementResult {
+    const {
+      clock,
+      pipeline: { running },
+    } = this.#options;
+    const sinceMs = clock.monotonicMs();
+    try {
+      const result = this.#useConnection((connection) =>
+        running.run(request, () => connection.run(statement, { bigint })),
+      );
+      result.elapsedMs = this.#lastUsedAtMs - sinceMs;
+      return result;
+    } finally {
+      const { interruption } = running;
+      if (interruption !== undefined) {
+        this.abort(new QuorateError('TRANSACTION_CLOSED', interruption.message, { cause: interruption }));
+      }
+      this.#countStatementTime(this.#lastUsedAtMs - sinceMs);
+    }
+  }
+
+  #countStatementTime(durationMs: number): void {
+    const excusedMs = excusedMsOf(durationMs);
+    this.#workMs += durationMs;
+    if (excusedMs > 0 && !this.#hasEnded) {
+      this.#deadlineMs += excusedMs;
+      this.#armTotalTimer();
+    }
   }
 
   describe(sql: string): StatementDescription {
@@ -100,6 +140,7 @@ export class InteractiveSession {
       // Ends the client's part of the SQLite transaction, without committing, and returns its changes for the log record.
       const captured = connection.endClient(keyed);
       pipeline.requireConnectedReplicas(captured, reply.acks);
+      pipeline.addWorkTime(this.#workMs);
       pipeline.commitAlone(captured, reply);
       this.#finish(undefined);
     } catch (error) {
@@ -165,7 +206,7 @@ export class InteractiveSession {
   #finish(reason: QuorateError | undefined): void {
     this.#hasEnded = true;
     this.#idleTimer?.cancel();
-    this.#totalTimer.cancel();
+    this.#totalTimer?.cancel();
     this.#options.onEnd(reason);
   }
 }

@@ -2,6 +2,7 @@
  * One client transaction on its way through a primary, and how it runs inside a commit batch: the transactions that share one SQLite commit
  * and one fsync of the log. Running it captures the changed rows, from which its log record is made.
  */
+
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { LogRecord } from '../../log/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
@@ -22,6 +23,7 @@ import {
 import type { TimedWriteStep, WriteTrace } from '../writer/write-trace.ts';
 import { type CompactResult, compactResult, expandResult } from '../writer/writer-messages.ts';
 import type { AckRule } from './acks.ts';
+import type { RunningWrite } from './running-write.ts';
 
 /** A client's transaction that waits for its commit batch. Exactly one of `succeed` and `fail` is called, once. */
 export interface PendingTransaction {
@@ -74,6 +76,7 @@ export type TransactionRun =
 
 interface RunOptions {
   readonly clock: Clock;
+  readonly running: RunningWrite;
   /** Whether it is the first transaction of its batch. */
   readonly isFirst: boolean;
   /** The replicas of other versions, which may be unable to decode newer record formats. */
@@ -88,7 +91,7 @@ export function runTransaction(
   connection: PrimaryConnection,
   pending: PendingTransaction,
   nextRecord: Omit<KeyedTransaction, 'key'>,
-  { clock, isFirst, earlierVersionReplicas }: RunOptions,
+  { clock, running, isFirst, earlierVersionReplicas }: RunOptions,
 ): TransactionRun {
   const { key } = pending;
   const earlier = key === undefined ? undefined : connection.findByIdempotencyKey(key, nextRecord.timeMs);
@@ -106,7 +109,8 @@ export function runTransaction(
     const results: CompactResult[] = [];
     let sinceMs = clock.monotonicMs();
     for (const statement of pending.statements) {
-      const result = runStatement(connection, statement, { bigint: pending.bigint, index: results.length });
+      const run = () => connection.run(statement, { bigint: pending.bigint });
+      const result = withStatementIndex(results.length, () => running.run(pending.request ?? 0, run));
       const nowMs = clock.monotonicMs();
       result.elapsedMs = nowMs - sinceMs;
       sinceMs = nowMs;
@@ -128,13 +132,9 @@ export function loggedResultsOf(record: Pick<LogRecord, 'operations'> | undefine
 }
 
 /** Runs a statement, and adds its index in the transaction to its error. */
-function runStatement(
-  connection: PrimaryConnection,
-  statement: Statement,
-  { bigint, index }: { readonly bigint: boolean; readonly index: number },
-): StatementResult {
+function withStatementIndex(index: number, statement: () => StatementResult): StatementResult {
   try {
-    return connection.run(statement, { bigint });
+    return statement();
   } catch (thrown) {
     const { code, message, hint, details } = asQuorateError(thrown);
     throw new QuorateError(code, message, { hint, details: { ...details, statement: index }, cause: thrown });

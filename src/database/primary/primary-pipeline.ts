@@ -10,6 +10,7 @@
  *    back the whole SQLite transaction, the others run again. The first has no savepoint: if it fails, the batch starts again without it.
  * 2. Log: the new position is written into the open SQLite transaction, and all records are appended with one write and one fsync. If
  *    clients need acknowledgements, the records are sent before that fsync, so that the replicas sync at the same time.
+ *    A transaction in chunks ends its batch, and takes several writes, each of which replicas can fetch at once.
  * 3. Await acknowledgements: the SQLite transaction stays open, and no other batch starts, until enough replicas have the records on disk,
  *    or the bucket has them, so that an acknowledged write survives a failover (I1). The lease is checked before logging, before the
  *    commit and before each answer, which fences a former primary.
@@ -19,12 +20,15 @@
  * is lost (I10). The price is that this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a
  * timeout, the end of the lease or a failed fsync, and the batch may still commit later.
  */
+import path from 'node:path';
 import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
 import type { VisibleHistory } from '../../position/interface.ts';
 import type { Timer } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
+  type CaptureProgress,
+  type EarlierChunks,
   isPartial,
   type KeyedTransaction,
   type PrimaryConnection,
@@ -32,6 +36,7 @@ import {
   type RecordHistory,
   tablesWithRules,
 } from '../../sqlite/interface.ts';
+import { requireFreeBytes } from '../free-space-guard.ts';
 import { type Lease, leaseLost } from '../leadership/terms.ts';
 import type { BeginOptions } from '../types.ts';
 import { openAtLogEnd } from '../writer/recovery.ts';
@@ -41,8 +46,13 @@ import type { CompactResult } from '../writer/writer-messages.ts';
 import type { PendingCall, WriterServices } from '../writer/writer-role.ts';
 import type { AckMonitor } from './ack-monitor.ts';
 import { type AckRule, type AckTarget, noAckGoal, weakerAckRule } from './acks.ts';
+import { abandonIncompleteTransaction } from './empty-records.ts';
 import { loggedResultsOf, type PendingTransaction, runTransaction } from './pending-transaction.ts';
+import { RunningWrite } from './running-write.ts';
 import { inDoubt, leaseEnded, notAcknowledgedError, notAppliedError, notUploadedError } from './write-errors.ts';
+
+/** Number of chunks in one write to the log. */
+const chunksPerFrame = 4;
 
 /** How often a failed database tries to reopen, in milliseconds. */
 const reopenIntervalMs = 1000;
@@ -68,6 +78,12 @@ interface CommitBatch {
   readonly sinceMs: number;
 }
 
+/** A transaction whose records are encoded only when they are logged, because they do not fit into memory. */
+interface ChunkedTransaction {
+  readonly earlier: NonNullable<CapturedTransaction['earlier']>;
+  readonly last: Parameters<RecordEncoder['add']>[0];
+}
+
 /** A committed transaction whose client waits until replicas have applied it. */
 interface AwaitingApply {
   readonly transaction: ExecutedTransaction;
@@ -83,11 +99,16 @@ export class PrimaryPipeline {
   readonly #lease: Lease;
   readonly #encoder: RecordEncoder;
   readonly history: RecordHistory;
+  readonly running: RunningWrite;
+  /** Milliseconds that the changes of the next batch have taken. Replicas need a similar time for them. */
+  #workMs = 0;
   #connection: PrimaryConnection | undefined;
   /** The batch that is in the log while its SQLite transaction is still open. It waits for replicas, or for a renewal of the lease. */
   #awaitingAcks: CommitBatch | undefined;
   /** Committed transactions whose answer waits until replicas have applied them or the lease is renewed, oldest first. */
   #awaitingApply: AwaitingApply[] = [];
+  /** The last transaction of the current batch, if it has chunks. */
+  #chunked: ChunkedTransaction | undefined;
   /** Traced transactions of the current batch. */
   #tracedTransactions: { readonly txId: number; readonly trace: WriteTrace }[] = [];
   /** The end of the log has not been acknowledged since this role started: reads do not see it, and writes wait. */
@@ -106,7 +127,8 @@ export class PrimaryPipeline {
     this.#lease = lease;
     this.#encoder = new RecordEncoder(log.tip);
     this.history = new BatchHistory(log, this.#encoder);
-    this.#open({ isTailCommitted: this.#isTailCommitted });
+    this.running = new RunningWrite(services.positions, services.runtime.clock, services.start.limits.writeTimeoutMs);
+    this.#openAtAnyEnd();
   }
 
   /**
@@ -141,9 +163,10 @@ export class PrimaryPipeline {
   }
 
   /** @throws QuorateError QUORUM_UNAVAILABLE for changes that need more replicas than have been connected for a while */
-  requireConnectedReplicas({ operations }: CapturedTransaction, rule: AckRule): void {
+  requireConnectedReplicas({ operations, earlier }: CapturedTransaction, rule: AckRule): void {
     const refusal = operations.length === 0 ? undefined : this.#acks.refusal(rule);
     if (refusal !== undefined) {
+      earlier?.chunks[Symbol.dispose]();
       throw refusal;
     }
   }
@@ -192,7 +215,8 @@ export class PrimaryPipeline {
     const ran: PendingTransaction[] = [];
     const executed: ExecutedTransaction[] = [];
     // The limits `maxGroup…` bound one batch (group commit).
-    const endMs = clock.monotonicMs() + limits.maxGroupMs;
+    const startMs = clock.monotonicMs();
+    const endMs = startMs + limits.maxGroupMs;
     this.#beginBatch();
     connection.begin(options);
     let isFull = false;
@@ -207,12 +231,19 @@ export class PrimaryPipeline {
         }
       }
       isFull =
+        this.#chunked !== undefined ||
         ran.length >= limits.maxGroupTransactions ||
         clock.monotonicMs() > endMs ||
         this.#encoder.bytes.length >= limits.maxGroupBytes;
     }
     this.#services.positions.set('request', 0);
+    this.addWorkTime(clock.monotonicMs() - startMs);
     return { executed, rolledBack: undefined };
+  }
+
+  /** Reports the time of changes that the next commit has, and that were not made by `runBatch`. */
+  addWorkTime(durationMs: number): void {
+    this.#workMs += durationMs;
   }
 
   #beginBatch(): void {
@@ -231,11 +262,13 @@ export class PrimaryPipeline {
     trace?.endStep('queue');
     // Publishes the id of the running request, so that the node can tell which statements the writer runs; 0 means none.
     this.#services.positions.set('request', pending.request ?? 0);
+    this.running.resetProgress();
     const connection = this.#openConnection;
     const { clock } = this.#services.runtime;
     const earlierVersionReplicas = this.#services.earlierVersionReplicas();
     const run = runTransaction(connection, pending, this.describeNextRecord(this.#lastTxId()), {
       clock,
+      running: this.running,
       isFirst,
       earlierVersionReplicas,
     });
@@ -248,7 +281,7 @@ export class PrimaryPipeline {
       return { pending, results: run.results, txId: this.#encodeRecord(run.captured, trace) };
     } catch (error) {
       // The changes of this transaction must not commit without a record, so roll back the batch; the others run again.
-      connection.rollback();
+      connection.rollback(error);
       throw error;
     }
   }
@@ -267,21 +300,31 @@ export class PrimaryPipeline {
       return last;
     }
     const { timeMs, timeCounter } = hybridClock.next();
-    const { operations, schemaHash } = captured;
-    this.#encoder.add({
-      txId: last + 1,
-      term: this.#term,
-      timeMs,
-      timeCounter,
-      // The id of this node.
-      origin: start.origin,
-      schemaHash,
-      operations,
-    });
-    if (trace !== undefined) {
-      this.#tracedTransactions.push({ txId: last + 1, trace });
+    const { operations, schemaHash, earlier } = captured;
+    const txId = last + (earlier?.chunks.count ?? 0) + 1;
+    // `origin` is the id of this node.
+    const record = { txId, term: this.#term, timeMs, timeCounter, origin: start.origin, schemaHash, operations };
+    if (earlier === undefined) {
+      this.#encoder.add(record);
+    } else {
+      this.#requireSpaceFor(earlier.chunks);
+      this.#chunked = { earlier, last: record };
     }
-    return last + 1;
+    if (trace !== undefined) {
+      this.#tracedTransactions.push({ txId, trace });
+    }
+    return txId;
+  }
+
+  /** Chunks that fill the disk would stay in the log although their transaction fails. @throws QuorateError DISK_FULL */
+  #requireSpaceFor(chunks: EarlierChunks): void {
+    const { runtime, file, start } = this.#services;
+    try {
+      requireFreeBytes(runtime.files, path.dirname(file()), chunks.sizeBytes, start.limits.minFreeBytes);
+    } catch (error) {
+      chunks[Symbol.dispose]();
+      throw error;
+    }
   }
 
   /** Ends a trace step for the whole batch. */
@@ -297,44 +340,103 @@ export class PrimaryPipeline {
 
   /** Logs and fsyncs the open SQLite transaction, and commits it once enough replicas have it. */
   #persist(executed: readonly ExecutedTransaction[]): void {
+    const { clock } = this.#services.runtime;
+    const chunked = this.#chunked;
+    using _chunks = chunked?.earlier.chunks;
+    const workStartMs = clock.monotonicMs() - this.#workMs;
+    this.#chunked = undefined;
+    this.#workMs = 0;
     if (!this.#lease.isValid) {
       this.#openConnection.rollback();
       return failAll(executed, leaseLost());
     }
-    const hasRecords = this.#encoder.count > 0;
+    const tipBefore = this.#log.tip;
+    const hasRecords = this.#encoder.count > 0 || chunked !== undefined;
     const requiredAcks = hasRecords ? Math.max(0, ...executed.map(({ pending }) => pending.acks.durable)) : 0;
-    if (hasRecords && !(this.#append(executed, requiredAcks) && this.#makeDurable(executed))) {
+    try {
+      if (chunked !== undefined) {
+        this.#appendEarlierChunks(chunked);
+      }
+      if (hasRecords) {
+        this.#append(requiredAcks);
+      }
+    } catch (error) {
+      rethrowIfFatal(error);
+      return this.#failAppend(executed, error, { hasLoggedPart: this.#log.tip !== tipBefore });
+    }
+    const workMs = clock.monotonicMs() - workStartMs;
+    if (hasRecords && !this.#makeDurable(executed)) {
       return;
     }
-    const sinceMs = this.#services.runtime.clock.monotonicMs();
+    const sinceMs = clock.monotonicMs();
+    if (hasRecords) {
+      this.#acks.replay.begin(this.#log.tip.txId, workMs);
+    }
     const needsUpload = hasRecords && executed.some(({ pending }) => pending.acks.needsUpload);
     this.#awaitingAcks = { executed, hasRecords, txId: this.#log.tip.txId, requiredAcks, needsUpload, sinceMs };
     this.commitAcknowledged();
   }
 
-  #append(executed: readonly ExecutedTransaction[], requiredAcks: number): boolean {
+  /** Logs the batch without its last record, which is in the encoder afterwards. */
+  #appendEarlierChunks({ earlier: { chunks, schemaHash }, last }: ChunkedTransaction): void {
     const { positions, outbox } = this.#services;
-    const log = this.#log;
-    assertInvariant(positions.isWriterBusy, 'I5: a primary appends to its log only under the writer lock');
-    try {
-      const { end } = this.#encoder;
-      this.#openConnection.writePosition(end);
-      log.append(this.#encoder.bytes, this.#encoder.count, end);
-    } catch (error) {
-      rethrowIfFatal(error);
-      this.#openConnection.rollback(error);
-      failAll(executed, asQuorateError(error));
-      return false;
+    for (const operations of chunks) {
+      this.#encoder.add({ ...last, txId: this.#lastTxId() + 1, schemaHash, operations });
+      if (this.#encoder.bytes.length >= chunksPerFrame * chunks.chunkBytes) {
+        this.#appendFrame();
+        positions.set('tipBytes', this.#log.recordBytes);
+        outbox.queueAppendedRecords(this.#encoder.bytes);
+        outbox.flush();
+        this.#encoder.reset(this.#log.tip);
+        this.#log.sync();
+        positions.set('durable', this.#log.tip.txId);
+      }
     }
+    this.#encoder.add(last);
+  }
+
+  #appendFrame(): void {
+    const { positions } = this.#services;
+    assertInvariant(positions.isWriterBusy, 'I5: a primary appends to its log only under the writer lock');
+    this.#log.append(this.#encoder.bytes, this.#encoder.count, this.#encoder.end);
+    positions.set('tip', this.#log.tip.txId);
+  }
+
+  /**
+   * Fails a batch whose last record is not in the log. If a part of it is, opening the database again replays the transactions before the
+   * one in chunks, and abandons that one.
+   */
+  #failAppend(
+    executed: readonly ExecutedTransaction[],
+    error: unknown,
+    { hasLoggedPart }: { readonly hasLoggedPart: boolean },
+  ): void {
+    const { tip } = this.#log;
+    this.#openConnection.rollback(error);
+    for (const { pending, txId } of executed) {
+      pending.fail(
+        hasLoggedPart && txId <= tip.txId ? inDoubt({ txId, term: this.#term }, error) : asQuorateError(error),
+      );
+    }
+    if (hasLoggedPart) {
+      this.close();
+      // After a failed fsync, it is unknown what is on disk.
+      this.#enterFailedState(error, { isFatal: this.#log.durablePosition !== tip });
+    }
+  }
+
+  #append(requiredAcks: number): void {
+    const { outbox } = this.#services;
+    const log = this.#log;
+    this.#openConnection.writePosition(this.#encoder.end);
+    this.#appendFrame();
     const { txId } = log.tip;
-    positions.set('tip', txId);
     const ackTarget =
       requiredAcks > 0 ? { durable: { count: requiredAcks, txId }, applied: this.#appliedGoal } : undefined;
     const traced = this.#tracedTransactions.map(({ txId: id, trace }): RecordTrace => [id, trace.traceparent]);
     outbox.queueAppendedRecords(this.#encoder.bytes, ackTarget, traced);
     // Do not keep a large record in memory until the next write.
     this.#encoder.reset(log.tip);
-    return true;
   }
 
   /** After a failed fsync it is unknown what is on disk: clients get an unknown outcome, and nothing more is written. */
@@ -368,6 +470,9 @@ export class PrimaryPipeline {
     }
     const batch = this.#awaitingAcks;
     if (batch !== undefined) {
+      if (batch.needsUpload) {
+        this.#acks.replay.onReceived(this.#services.positions.get('uploaded'));
+      }
       if (batch.hasRecords && !this.#lease.isValid) {
         return this.#awaitRenewal(batch);
       }
@@ -377,6 +482,7 @@ export class PrimaryPipeline {
       this.#assertCommittable(batch);
       this.#awaitingAcks = undefined;
       this.#acks.endWait();
+      this.#acks.onCommitted(batch.txId);
       this.#recordAckWaitTime(batch);
       if (this.#commit(batch.executed)) {
         this.#answerCommitted(batch);
@@ -509,7 +615,7 @@ export class PrimaryPipeline {
 
   /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A logged batch keeps waiting, and may still commit. */
   failOverdueClients(limitMs: number): void {
-    const endMs = this.#services.runtime.clock.monotonicMs() - limitMs;
+    const endMs = this.#acks.replay.overdueSinceMs(limitMs);
     if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
       const errorOf = this.waitsForUpload ? notUploadedError : notAcknowledgedError;
       failAll(this.#awaitingAcks.executed, errorOf({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs));
@@ -576,6 +682,13 @@ export class PrimaryPipeline {
     return this.#connection;
   }
 
+  /** Opens SQLite after a start or a failure, when the log may end with records that are not committed, or in the middle of a transaction. */
+  #openAtAnyEnd(): void {
+    const acks = this.#acks.rule(undefined).durable;
+    abandonIncompleteTransaction(this.#services, { log: this.#log, term: this.#term, acks });
+    this.#open({ isTailCommitted: this.#isTailCommitted });
+  }
+
   #open({ isTailCommitted }: { readonly isTailCommitted: boolean }): void {
     const { start, positions, runtime, file, earlierVersionReplicas: readers } = this.#services;
     const log = this.#log;
@@ -583,6 +696,7 @@ export class PrimaryPipeline {
       ...start.limits,
       identity: { name: start.name, databaseId: log.databaseId },
       readers,
+      onProgress: (progress: CaptureProgress) => this.running.onProgress(progress),
       onTooLarge: () => void positions.add('tooLarge', 1),
       // Called when a transaction is refused because fewer rows were captured than SQLite has changed.
       onShortfall: ({ message }: QuorateError) =>
@@ -694,7 +808,7 @@ export class PrimaryPipeline {
         throw this.#failure;
       }
       try {
-        this.#open({ isTailCommitted: this.#isTailCommitted });
+        this.#openAtAnyEnd();
       } catch (error) {
         this.#enterFailedState(error, { isFatal: false });
         throw error;

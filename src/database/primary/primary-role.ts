@@ -3,9 +3,10 @@
  * interactive transaction, an import, a compaction, or a marker (an empty record at which a verification compares copies). All of them
  * commit through `PrimaryPipeline`.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
-import { type LogPosition, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
+import type { LogPosition, TransactionLog } from '../../log/interface.ts';
 import type { Timer, Timers } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
@@ -15,16 +16,14 @@ import {
   noFunctions,
   type PrimaryConnection,
   type ProgramFunction,
-  ReplicaConnection,
   type Statement,
   type StatementResult,
-  termStartOperations,
   validateIdempotencyKey,
 } from '../../sqlite/interface.ts';
 import { Lease, leaseLost } from '../leadership/terms.ts';
 import { MergeWork } from '../merge/merge-work.ts';
 import type { AckSettings, PauseUntil } from '../types.ts';
-import { checkAgainstLog, compact } from '../writer/recovery.ts';
+import { compact } from '../writer/recovery.ts';
 import { WriteTrace } from '../writer/write-trace.ts';
 import {
   type AckUpdate,
@@ -39,10 +38,12 @@ import {
 import { type QueuedRequest, WriterQueue } from '../writer/writer-queue.ts';
 import type { PendingCall, WriterRole, WriterServices } from '../writer/writer-role.ts';
 import { AckMonitor } from './ack-monitor.ts';
-import { defaultAckSettings, noAckGoal } from './acks.ts';
+import { defaultAckSettings } from './acks.ts';
+import { startTerm } from './empty-records.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
 import { PrimaryPipeline } from './primary-pipeline.ts';
+import { writeStoppedError } from './running-write.ts';
 import { databaseClosingError, lockTimedOut, writeNotStartedError } from './write-errors.ts';
 
 /** How often time limits are checked while something waits for replicas, in milliseconds. */
@@ -53,6 +54,8 @@ interface StatementOptions {
   readonly bigint: boolean;
   /** The SQL functions that the client has defined. */
   readonly functions: readonly ProgramFunction[] | undefined;
+  /** Number of the client's request, if it has one. */
+  readonly request?: number;
 }
 
 interface ClientStatements {
@@ -88,6 +91,7 @@ export class PrimaryRole implements WriterRole {
       settings: settings.acks,
       onStatus: (status) => services.outbox.emit(['ack-status', status]),
       directTxId: () => services.directReplicas.durableTxId,
+      onReplayExpected: (untilMs) => services.positions.set('replayUntilMs', untilMs),
     });
     this.#queue = new WriterQueue(this.#acks);
     this.#lease = new Lease(services.positions, services.runtime.clock);
@@ -174,7 +178,7 @@ export class PrimaryRole implements WriterRole {
       this.#queue.failAll(leaseLost());
     }
     this.#queue.expireParked();
-    const latestMs = this.#services.runtime.clock.monotonicMs() - limitMs;
+    const latestMs = this.#acks.replay.overdueSinceMs(limitMs);
     const reason = this.#pipeline.waitsForReplicas ? 'too-few-acks' : 'paused';
     this.#queue.failOlderThan(
       latestMs,
@@ -204,9 +208,9 @@ export class PrimaryRole implements WriterRole {
         });
       }
       case 'run': {
-        const [, , transaction, statement, bigint] = request;
+        const [, id, transaction, statement, bigint] = request;
         return call.succeed(
-          compactResult(this.runStatement(transaction, statement, { bigint, functions: call.functions })),
+          compactResult(this.runStatement(transaction, statement, { bigint, functions: call.functions, request: id })),
         );
       }
       case 'describe': {
@@ -255,9 +259,13 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Runs a statement of an interactive transaction. */
-  runStatement(transaction: number, statement: Statement, { bigint, functions }: StatementOptions): StatementResult {
+  runStatement(
+    transaction: number,
+    statement: Statement,
+    { bigint, functions, request = 0 }: StatementOptions,
+  ): StatementResult {
     this.#lease.requireValid();
-    return this.#sessionWithFunctions(transaction, functions).run(statement, { bigint });
+    return this.#sessionWithFunctions(transaction, functions).run(statement, { bigint, request });
   }
 
   /** Returns an open transaction, after defining the client's SQL functions again: it may have added some since the last statement. */
@@ -265,6 +273,11 @@ export class PrimaryRole implements WriterRole {
     const session = this.#requireSession(id);
     this.#pipeline.connection?.useFunctions(functions);
     return session;
+  }
+
+  /** Fails a client's transaction if it has not begun. */
+  withdraw(request: number): void {
+    this.#queue.failRequest(request, writeStoppedError());
   }
 
   #enqueue(entry: QueuedRequest): void {
@@ -340,7 +353,7 @@ export class PrimaryRole implements WriterRole {
           this.#queue.shift();
           this.#runningImport = new ImportRun(connection, first.spec, first.call, {
             maxTransactionBytes: this.#services.start.limits.maxTransactionBytes,
-            // A large import runs in one critical section, and would look like a stall unless it reported its progress.
+            // A large import runs in one critical section. A node that stops would abandon it unless it reported its progress.
             onProgress: () => this.#services.positions.resetWatchdog(),
           });
           this.#services.wake();
@@ -359,9 +372,12 @@ export class PrimaryRole implements WriterRole {
 
   /** Compacts the file here, then on the replicas through the log. */
   #compact(connection: PrimaryConnection, pending: PendingTransaction): void {
-    this.#services.positions.set('request', pending.request ?? 0);
+    const { clock } = this.#services.runtime;
+    const sinceMs = clock.monotonicMs();
+    this.#pipeline.running.resetProgress();
     try {
-      compact(connection, this.#services);
+      this.#pipeline.running.run(pending.request ?? 0, () => compact(connection, this.#services));
+      this.#pipeline.addWorkTime(clock.monotonicMs() - sinceMs);
     } catch (error) {
       return pending.fail(asQuorateError(error));
     }
@@ -485,6 +501,7 @@ export class PrimaryRole implements WriterRole {
 
   close(reason = databaseClosingError()): void {
     this.#timeoutTimer?.cancel();
+    this.#services.positions.set('replayUntilMs', 0);
     this.#session?.abort(reason);
     this.#pipeline.failWaitingAsInDoubt(reason);
     this.#runningImport?.abort(reason);
@@ -644,60 +661,4 @@ class ImportRun {
     this.#chunks.return();
     this.fail(reason);
   }
-}
-
-interface TermStart {
-  readonly log: TransactionLog;
-  readonly term: number;
-  /** Number of replicas that must have the record before the log counts as committed. */
-  readonly acks: number;
-}
-
-/**
- * Starts a term: appends a record that changes nothing, before any other record of the term.
- *
- * Records of an earlier primary may or may not have reached enough nodes. Counting the nodes that have them now would not help: a
- * node without them may still win the next election with a record of a later term, and drop them (Raft, section 5.4.2). So they
- * all count as committed when this record does, whose term is the latest.
- * @throws QuorateError STALE_TERM when the log has a record of this term or a later one; DATABASE_CORRUPT, DISK_FULL, IO_ERROR
- */
-function startTerm(services: WriterServices, { log, term, acks }: TermStart): void {
-  if (log.tip.term >= term) {
-    throw new QuorateError('STALE_TERM', `cannot start term ${term}: the log has records of term ${log.tip.term}`, {
-      hint: 'Start a later term.',
-      details: { term, logTerm: log.tip.term },
-    });
-  }
-  const { positions, hybridClock, start, outbox } = services;
-  const encoder = new RecordEncoder(log.tip);
-  const txId = log.tip.txId + 1;
-  const schemaHash = schemaHashAtEnd(services.file(), log);
-  encoder.add({
-    txId,
-    term,
-    ...hybridClock.next(),
-    // The id of this node.
-    origin: start.origin,
-    schemaHash,
-    operations: termStartOperations(),
-  });
-  log.append(encoder.bytes, encoder.count, encoder.end);
-  positions.set('term', term);
-  positions.set('tip', txId);
-  outbox.queueAppendedRecords(
-    encoder.bytes,
-    acks > 0 ? { durable: { count: acks, txId }, applied: noAckGoal } : undefined,
-  );
-  log.sync();
-  positions.set('durable', txId);
-}
-
-/** Schema hash of the last record; if the log is empty, that of the SQLite file. */
-function schemaHashAtEnd(file: string, log: TransactionLog): bigint {
-  using connection = ReplicaConnection.open(file);
-  checkAgainstLog(connection.readPosition(), log);
-  for (const { schemaHash } of log.firstTxId > log.tip.txId ? [] : log.records(log.tip.txId)) {
-    return schemaHash;
-  }
-  return connection.schemaHash;
 }

@@ -7,9 +7,9 @@ import {
 } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, type TransactionLog, verifyBatch } from '../../log/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
-import type { ReplicaConnection } from '../../sqlite/interface.ts';
+import { chunkOf, endsTransaction, type ReplicaConnection } from '../../sqlite/interface.ts';
 import type { AwaitedAcks } from '../types.ts';
-import { applyRecords } from '../writer/recovery.ts';
+import { applyRecords, transactionsOf } from '../writer/recovery.ts';
 import type { ReplicaTraces, TracedArrival } from '../writer/write-trace.ts';
 import type { WriterServices } from '../writer/writer-role.ts';
 import type { MismatchTolerance, RepairOutcome } from './repair.ts';
@@ -52,6 +52,8 @@ const temporaryErrors: ReadonlySet<ErrorCode> = new Set(['DISK_FULL', 'DATABASE_
  * A record is acknowledged when it is durable, and applied when the upstream reports it as committed; with a delay these may be
  * hours apart. Records waiting to be applied stay in memory up to a limit; beyond it they are read from the log again.
  *
+ * The chunks of a large transaction are read from the log, when all of them are committed there.
+ *
  * A marker is a log record at which applying pauses briefly, so that a verification can compare two copies at the same transaction.
  */
 export class ReplicaPipeline {
@@ -61,6 +63,8 @@ export class ReplicaPipeline {
   /** Commit position of the upstream, which may be ahead of this log. A primary of a later term may have committed less. */
   #upstreamCommit: Position = { term: 0, txId: 0 };
   #failure: QuorateError | undefined;
+  /** A commit position that lies among the chunks of the next transaction, so that nothing can be applied yet. */
+  #incompleteAtTxId: number | undefined;
   /** Until when applying is postponed, by the monotonic clock. */
   #deferredUntilMs: number | undefined;
   /** When a delay lets the next committed record be applied, by the wall clock; undefined when none is delayed. */
@@ -104,7 +108,8 @@ export class ReplicaPipeline {
 
   get #hasUnapplied(): boolean {
     const { positions } = this.#options;
-    return positions.get('applied') < positions.get('commit');
+    const commit = positions.get('commit');
+    return positions.get('applied') < commit && commit !== this.#incompleteAtTxId;
   }
 
   /** When the next delayed record is due, by the wall clock in milliseconds; undefined unless a delay holds it back. */
@@ -173,55 +178,54 @@ export class ReplicaPipeline {
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, DISK_FULL …; nothing was applied then
    */
   applyAllCommitted(): boolean {
-    const { connection, log, positions, markers, tolerance, traces, onCompacted } = this.#options;
     this.#logArrivals();
     this.#advanceCommit();
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
-    const stop: { marker?: string | undefined } = {};
-    this.#runAndRecordFailure(() => {
-      try {
-        const last = applyRecords(
-          connection,
-          this.#committedUpToMarker(stop),
-          tolerance.isActive ? tolerance : undefined,
-        );
-        if (last !== undefined) {
-          positions.publishApplied(last, connection);
-          positions.set('appliedBytes', log.recordBytesAt(last.txId));
-        }
-      } finally {
-        this.#unapplied = this.#newUnappliedRecords();
-        traces.clear();
-      }
-    });
-    // An applied record may say that the primary has run VACUUM, which this replica then repeats.
-    if (connection.consumeCompactionRequest()) {
-      onCompacted();
-    }
-    if (stop.marker !== undefined) {
-      markers.pauseAt(stop.marker, positions.get('applied'));
-    }
+    this.#runAndRecordFailure(() => this.#applyFromLog({ isLast: () => false }));
     return !this.#hasUnapplied;
   }
 
   /**
-   * The records that are committed and not yet applied, up to the first marker that a verification waits for. At most a part of
-   * them is in memory.
+   * Applies committed transactions in one SQLite transaction, without holding them in memory. Stops after the one that `isLast` chooses, and
+   * at a marker that a verification waits for.
    */
-  *#committedUpToMarker(stop: { marker?: string | undefined }): Generator<LogRecord> {
-    const { positions, start } = this.#options;
+  #applyFromLog({ isLast }: { readonly isLast: (record: LogRecord) => boolean }): void {
+    const { connection, log, positions, markers, tolerance, traces, onCompacted } = this.#options;
     const commit = positions.get('commit');
-    while (stop.marker === undefined) {
-      const { slice, marker } = this.#cutAtMarker(this.#unapplied.peek(commit, start.limits));
-      if (slice.length === 0) {
-        return;
+    const stop: { marker?: string | undefined; isAtEnd?: boolean } = {};
+    const records = function* () {
+      for (const record of transactionsOf(log, positions.get('applied'), commit)) {
+        yield record;
+        const { index = 0, count = 1 } = chunkOf(record.operations) ?? {};
+        positions.set('appliedPercent', Math.floor((100 * (index + 1)) / count) % 100);
+        stop.marker = markers.findAwaitedMarker(record.operations);
+        if (stop.marker !== undefined || isLast(record)) {
+          return;
+        }
       }
-      this.#assertApplicable(slice);
-      yield* slice;
-      this.#unapplied.remove(slice);
-      stop.marker = marker;
+      stop.isAtEnd = true;
+    };
+    assertInvariant(positions.isWriterBusy, 'I2: a replica applies records only under the writer lock');
+    try {
+      const last = applyRecords(connection, records(), tolerance.isActive ? tolerance : undefined);
+      this.#incompleteAtTxId = stop.isAtEnd === true && last?.txId !== commit ? commit : undefined;
+      if (last !== undefined) {
+        positions.publishApplied(last, connection);
+        positions.set('appliedBytes', log.recordBytesAt(last.txId));
+        this.#unapplied = this.#newUnappliedRecords();
+        traces.clear();
+      }
+    } finally {
+      positions.set('appliedPercent', 0);
+    }
+    if (stop.marker !== undefined) {
+      markers.pauseAt(stop.marker, positions.get('applied'));
+    }
+    // An applied record may say that the primary has run VACUUM, which this replica then repeats.
+    if (connection.consumeCompactionRequest()) {
+      onCompacted();
     }
   }
 
@@ -324,7 +328,12 @@ export class ReplicaPipeline {
     const commit = positions.get('commit');
     this.#deferredUntilMs = undefined;
     this.#runAndRecordFailure(() => {
-      const { slice, marker } = this.#cutAtMarker(this.#recordsPastDelay(this.#unapplied.peek(commit, start.limits)));
+      const due = this.#recordsPastDelay(this.#unapplied.peek(commit, start.limits));
+      const chunkIndex = due.findIndex(({ operations }) => chunkOf(operations) !== undefined);
+      if (chunkIndex === 0) {
+        return this.#applyFromLog({ isLast: endsTransaction });
+      }
+      const { slice, marker } = this.#cutAtMarker(chunkIndex < 0 ? due : due.slice(0, chunkIndex));
       this.#assertApplicable(slice);
       const sinceMs = clock.monotonicMs();
       const last = applyRecords(connection, slice, tolerance.isActive ? tolerance : undefined);

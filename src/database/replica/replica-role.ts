@@ -15,7 +15,6 @@ import type {
 } from '../types.ts';
 import { checkAgainstLog, compact, rewriteAndSyncWal } from '../writer/recovery.ts';
 import { ReplicaTraces } from '../writer/write-trace.ts';
-import { runExemptFromWatchdog } from '../writer/writer-lock.ts';
 import type { AppendRequest, ClientRequest, RoleSettings } from '../writer/writer-messages.ts';
 import {
   type PendingCall,
@@ -211,19 +210,16 @@ export class ReplicaRole implements WriterRole {
   }
 
   #continueRefresh(pipeline: ReplicaPipeline): void {
-    const { positions, markers } = this.#services;
+    const { markers } = this.#services;
     const call = this.#refreshCall;
     if (call === undefined || markers.isWriterPaused) {
       return;
     }
     try {
-      // A refresh may take long, and must not be reported as a stalled writer.
-      runExemptFromWatchdog(positions, () => {
-        if (pipeline.applyAllCommitted()) {
-          this.#refreshCall = undefined;
-          call.succeed(undefined);
-        }
-      });
+      if (pipeline.applyAllCommitted()) {
+        this.#refreshCall = undefined;
+        call.succeed(undefined);
+      }
     } catch (error) {
       rethrowIfFatal(error);
       this.#refreshCall = undefined;

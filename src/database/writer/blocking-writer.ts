@@ -42,6 +42,7 @@ export interface BlockingWriterOptions {
  */
 export class BlockingWriter {
   readonly #options: BlockingWriterOptions;
+  /** Its ids are negative, so that a request to stop one of another client never names one of these. */
   #lastRequestId = 0;
   /** Ids of `begin` requests that have timed out. A transaction that one of them still begins is rolled back. */
   readonly #abandonedBeginIds = new Set<number>();
@@ -101,7 +102,7 @@ export class BlockingWriter {
   }
 
   #request<T>(buildRequest: (id: number) => WriterRequest, timeoutError: (timeoutMs: number) => QuorateError): T {
-    this.#lastRequestId += 1;
+    this.#lastRequestId -= 1;
     const id = this.#lastRequestId;
     const request = buildRequest(id);
     this.#options.port.post([request]);
@@ -127,7 +128,7 @@ export class BlockingWriter {
   }
 
   #rollBackWithoutAnswer(transaction: number): void {
-    this.#lastRequestId += 1;
+    this.#lastRequestId -= 1;
     this.#options.port.post([['rollback', this.#lastRequestId, transaction]]);
   }
 

@@ -35,9 +35,10 @@ import type { DataThreadStart, FromDataThread, FromWriter, ToDataThread } from '
 import { SharedPositions } from './shared-positions.ts';
 import { ThreadSignals } from './thread-signals.ts';
 import { WriterClient } from './writer-client.ts';
-import { fenceWriter, WriterWatchdog } from './writer-lock.ts';
+import { fenceWriter } from './writer-lock.ts';
 import { SharedLogTail } from './writer-log.ts';
 import type { WriterEvent, WriterRequest, WriterStart } from './writer-messages.ts';
+import { WriterWatchdog } from './writer-watchdog.ts';
 
 /** How often busy threads are checked, in milliseconds. */
 const watchdogIntervalMs = 25;
@@ -254,8 +255,7 @@ export class DataThreads implements AsyncDisposable {
     for (const thread of this.#threads) {
       const { busyWriter } = thread;
       isBusy ||= busyWriter !== undefined;
-      // With `countsLongWork` a compaction counts, too, because it blocks the other databases of the thread like any statement.
-      thread.busyMs = busyWriter?.watchdog.stalledMs({ countsLongWork: true }) ?? 0;
+      thread.busyMs = busyWriter?.watchdog.busyMs() ?? 0;
       if (thread.busyMs > 0) {
         for (const writer of thread.writers) {
           writer.reportCommitted();
@@ -358,7 +358,7 @@ class PlacedWriter {
       this.#thread?.post([this.#writerId, 'requests', requests as readonly WriterRequest[]], transfer);
       options.onMessage();
     };
-    this.client = new WriterClient({ ...noListeners, post }, start.limits, start.name);
+    this.client = new WriterClient({ ...noListeners, post }, start.limits, start.name, this.#positions);
   }
 
   get start(): WriterStart {

@@ -10,14 +10,15 @@ import type { VisibleHistory } from '../../position/interface.ts';
 import type { FileHandle, FileSystem } from '../../runtime/interface.ts';
 import {
   type AppliedPosition,
+  endsTransaction,
   PrimaryConnection,
   type PrimaryOptions,
   ReplicaConnection,
+  wholeTransactions,
 } from '../../sqlite/interface.ts';
 import { requireFreeBytes } from '../free-space-guard.ts';
 import { type MismatchTolerance, type RepairOptions, repair } from '../replica/repair.ts';
 import type { RepairReport } from '../types.ts';
-import { runExemptFromWatchdog } from './writer-lock.ts';
 import type { WriterServices } from './writer-role.ts';
 
 type ApplyLimits = Pick<DatabaseLimits, 'maxApplyRecords' | 'maxApplyBytes'>;
@@ -40,9 +41,53 @@ export function checkAgainstLog(applied: AppliedPosition, log: TransactionLog): 
   }
 }
 
+/** Applies records and their position in one SQLite transaction. After an error, call `rollback`. */
+export class RecordApplier {
+  readonly #connection: ReplicaConnection;
+  readonly #tolerance: MismatchTolerance | undefined;
+  #last: LogRecord | undefined;
+
+  /** @param tolerance during a repair: records and overwrites rows that differ from the primary's */
+  constructor(connection: ReplicaConnection, tolerance?: MismatchTolerance) {
+    this.#connection = connection;
+    this.#tolerance = tolerance;
+  }
+
+  add(record: LogRecord): void {
+    const tolerance = this.#tolerance;
+    if (this.#last === undefined) {
+      this.#connection.begin();
+    } else if (this.#last.term !== record.term) {
+      this.#connection.writePosition(this.#last);
+    }
+    this.#last = record;
+    this.#connection.apply(
+      record.operations,
+      record.schemaHash,
+      tolerance && ((row) => tolerance.recordToleratedRow(record.txId, row)),
+    );
+  }
+
+  /** Returns the last record; undefined if there was none. Further records begin another transaction. */
+  commit(): LogPosition | undefined {
+    const last = this.#last;
+    if (last !== undefined) {
+      this.#connection.writePosition(last);
+      this.#tolerance?.sync();
+      this.#connection.commit();
+    }
+    this.#last = undefined;
+    return last;
+  }
+
+  rollback(): void {
+    this.#last = undefined;
+    this.#connection.rollback();
+  }
+}
+
 /**
- * Applies records and their position in one SQLite transaction. If it throws, the transaction was rolled back.
- * @param tolerance during a repair: records and overwrites rows that differ from the primary's
+ * Applies whole transactions with a `RecordApplier`. If it throws, the SQLite transaction was rolled back.
  * @returns the last record; undefined if there were none
  */
 export function applyRecords(
@@ -50,55 +95,38 @@ export function applyRecords(
   records: Iterable<LogRecord>,
   tolerance?: MismatchTolerance,
 ): LogPosition | undefined {
-  let last: LogRecord | undefined;
+  const applier = new RecordApplier(connection, tolerance);
   try {
     for (const record of records) {
-      if (last === undefined) {
-        connection.begin();
-      } else if (last.term !== record.term) {
-        connection.writePosition(last);
-      }
-      connection.apply(
-        record.operations,
-        record.schemaHash,
-        tolerance && ((row) => tolerance.recordToleratedRow(record.txId, row)),
-      );
-      last = record;
+      applier.add(record);
     }
-    if (last !== undefined) {
-      connection.writePosition(last);
-      tolerance?.sync();
-      connection.commit();
-    }
+    return applier.commit();
   } catch (error) {
-    connection.rollback();
+    applier.rollback();
     throw error;
   }
-  return last;
 }
 
-/** Splits records into slices that each fit one SQLite transaction. */
-function* splitIntoSlices(
-  records: Iterable<LogRecord>,
+/** The transactions of a log after one position and up to another; see `wholeTransactions`. */
+export function transactionsOf(
+  log: TransactionLog,
+  afterTxId: number,
   throughTxId: number,
-  limits: ApplyLimits,
-): Generator<LogRecord[]> {
-  let slice: LogRecord[] = [];
+): Generator<LogRecord, void, undefined> {
+  return wholeTransactions((txId) => log.records(txId), afterTxId + 1, throughTxId);
+}
+
+/** Takes as many transactions as fit one SQLite transaction, and leaves the others. */
+function* nextSlice(records: Iterator<LogRecord>, limits: ApplyLimits): Generator<LogRecord> {
+  let count = 0;
   let bytes = 0;
-  for (const record of records) {
-    if (record.txId > throughTxId) {
-      break;
+  for (let next = records.next(); next.done !== true; next = records.next()) {
+    yield next.value;
+    count += 1;
+    bytes += next.value.sizeBytes;
+    if ((count >= limits.maxApplyRecords || bytes >= limits.maxApplyBytes) && endsTransaction(next.value)) {
+      return;
     }
-    slice.push(record);
-    bytes += record.sizeBytes;
-    if (slice.length >= limits.maxApplyRecords || bytes >= limits.maxApplyBytes) {
-      yield slice;
-      slice = [];
-      bytes = 0;
-    }
-  }
-  if (slice.length > 0) {
-    yield slice;
   }
 }
 
@@ -110,10 +138,11 @@ function* splitIntoSlices(
 function replayWholeLog(file: string, log: TransactionLog, limits: ApplyLimits): void {
   const connection = ReplicaConnection.open(file);
   try {
-    const applied = connection.readPosition();
-    for (const slice of splitIntoSlices(log.records(applied.txId + 1), log.tip.txId, limits)) {
-      applyRecords(connection, slice);
-    }
+    using records = transactionsOf(log, connection.readPosition().txId, log.tip.txId);
+    let last: LogPosition | undefined;
+    do {
+      last = applyRecords(connection, nextSlice(records, limits));
+    } while (last !== undefined);
   } finally {
     connection.close();
   }
@@ -203,7 +232,7 @@ function rewriteFile(file: FileHandle): void {
   }
 }
 
-interface CompactionServices extends Pick<WriterServices, 'runtime' | 'file' | 'positions'> {
+interface CompactionServices extends Pick<WriterServices, 'runtime' | 'file'> {
   readonly start: Pick<WriterServices['start'], 'limits'>;
 }
 
@@ -214,8 +243,8 @@ interface CompactionServices extends Pick<WriterServices, 'runtime' | 'file' | '
  */
 export function compact(
   connection: PrimaryConnection | ReplicaConnection,
-  { runtime, start, file, positions }: CompactionServices,
+  { runtime, start, file }: CompactionServices,
 ): void {
   requireFreeBytes(runtime.files, path.dirname(file()), 2 * connection.contentBytes, start.limits.minFreeBytes);
-  runExemptFromWatchdog(positions, () => connection.compact());
+  connection.compact();
 }

@@ -19,6 +19,8 @@ export class ServedWriter {
   readonly #getWriter: () => Writer;
   readonly #port: WriterPort;
   readonly #transactions = new Map<number, InteractiveTransaction>();
+  /** For the requests that have reached a writer, by id. */
+  readonly #stopFunctions = new Map<number, () => void>();
   #lastTransactionId = 0;
   #isClosed = false;
 
@@ -27,7 +29,11 @@ export class ServedWriter {
     this.#getWriter = writer;
     port.onMessage((message) => {
       for (const request of message as readonly WriterRequest[]) {
-        void this.#answer(request);
+        if (request[0] === 'call' && request[2] === 'withdraw') {
+          this.#stopFunctions.get(request[3] as number)?.();
+        } else {
+          void this.#answer(request);
+        }
       }
     });
     port.onClose(() => this.#rollBackAll());
@@ -43,22 +49,29 @@ export class ServedWriter {
       (value): WriterReply => [request[1], null, value],
       (error: unknown): WriterReply => [request[1], asQuorateError(error).serialize()],
     );
+    this.#stopFunctions.delete(request[1]);
     this.#port.post([reply]);
   }
 
   async #run(request: WriterRequest): Promise<unknown> {
+    const onQueued = (stop: () => void) => void this.#stopFunctions.set(request[1], stop);
     switch (request[0]) {
       case 'transact': {
         // `extras` has the options that only some transactions use; the trace context is left out.
         const [, , statements, bigint, { trace: _, ...extras } = {}, user] = request;
-        const { results, position, acks } = await this.#getWriter().transact(statements, { ...extras, bigint, user });
+        const { results, position, acks } = await this.#getWriter().transact(statements, {
+          ...extras,
+          bigint,
+          user,
+          onQueued,
+        });
         return [position.term, position.txId, results.map(compactResult), acks] satisfies TransactReplyValue;
       }
       case 'begin':
         return await this.#begin(request);
       case 'run': {
         const [, , transaction, statement, bigint] = request;
-        return compactResult(await this.#requireTransaction(transaction).run(statement, { bigint }));
+        return compactResult(await this.#requireTransaction(transaction).run(statement, { bigint, onQueued }));
       }
       case 'describe': {
         const [, , transaction, sql] = request;

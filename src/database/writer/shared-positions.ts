@@ -167,8 +167,8 @@ const slot = {
   keysRepeated: 18,
   /** Traced transactions for which this replica recorded no span when it applied them, because too many were waiting. */
   tracesNotFollowed: 19,
-  /** 1 while the writer compacts the database file, which may take minutes and is not a stall. */
-  longWork: 20,
+  /** The thread of the writer, as the operating system numbers it; 0 if that is unknown. */
+  threadId: 20,
   /** Statements that failed because of the option writer-memory-bytes. */
   tooLarge: 21,
   /** 1 for a publication (chosen rows and columns of another database) and its copies; 2 for a copy that still lacks some of these rows. */
@@ -191,9 +191,31 @@ const slot = {
   uploaded: 30,
   /** 1 while another node is the primary whose writes do not arrive here, so that reads are refused. */
   outdated: 31,
+  /** 1 while a statement of that request runs and has not been interrupted; see `running-write.ts`. */
+  isInterruptible: 32,
+  /** Number of the last request that should be stopped. */
+  stoppedRequest: 33,
+  /** When the running statement exceeds its time limit, by the monotonic clock in milliseconds; 0 for never. */
+  writeDeadlineMs: 34,
+  /** Rows that the running transaction has changed, and the size of these changes. */
+  writtenRows: 35,
+  writtenBytes: 36,
+  /** Until when replicas may be busy with a long transaction of this primary, by the monotonic clock in milliseconds. */
+  replayUntilMs: 37,
+  /** Number of clients that other threads have attached to the writer. */
+  attachedClients: 38,
+  /** How much of a transaction in chunks this replica has applied, while it does. */
+  appliedPercent: 39,
 } as const;
 type Slot = keyof typeof slot;
-type CounterSlot = 'streamedBytes' | 'receivedBytes' | 'keysTaken' | 'keysRepeated' | 'tracesNotFollowed' | 'tooLarge';
+type CounterSlot =
+  | 'attachedClients'
+  | 'streamedBytes'
+  | 'receivedBytes'
+  | 'keysTaken'
+  | 'keysRepeated'
+  | 'tracesNotFollowed'
+  | 'tooLarge';
 const slotCount = Object.keys(slot).length;
 const slotBytes = slotCount * BigInt64Array.BYTES_PER_ELEMENT;
 const timingsOffset = slotBytes + SharedTerms.sizeBytes;
@@ -343,6 +365,24 @@ export class SharedPositions {
   /** Watchdog: reports progress within a long critical section. Adding 2 keeps the counter odd, so the lock stays held. */
   resetWatchdog(): void {
     this.#advanceCounter(2);
+  }
+
+  /** Asks the writer to end a request. It remembers only one, so a request to end the running statement is not overwritten. */
+  stopRequest(id: number): void {
+    if (!this.mustEndWrite(0)) {
+      this.set('stoppedRequest', id);
+    }
+  }
+
+  get isRequestStopped(): boolean {
+    const stopped = this.get('stoppedRequest');
+    return stopped !== 0 && stopped === this.get('request');
+  }
+
+  /** Whether a statement runs although it was stopped, or has exceeded its time limit at `nowMs`. */
+  mustEndWrite(nowMs: number): boolean {
+    const deadlineMs = this.get('writeDeadlineMs');
+    return (this.isRequestStopped || (deadlineMs !== 0 && nowMs > deadlineMs)) && this.get('isInterruptible') === 1;
   }
 
   /** Source of ids: a logical clock that grows with each critical section, also across changes of the writer's role and thread. */

@@ -14,6 +14,7 @@ import type {
   TransactResult,
   Writer,
 } from '../types.ts';
+import type { SharedPositions } from './shared-positions.ts';
 import { describeWrite, traceOf, writeSpan } from './write-trace.ts';
 import {
   type AppendRequest,
@@ -40,6 +41,7 @@ interface UnansweredRequest {
   readonly isLarge: boolean;
   readonly request: WriterRequest;
   isSent: boolean;
+  isWithdrawn?: boolean;
 }
 
 type Answer<K extends WriterCall> = Awaited<ReturnType<WriterCalls[K]>>;
@@ -49,7 +51,12 @@ interface RequestOptions {
   readonly sizeBytes?: number | undefined;
   /** Name of the user, if any. */
   readonly user?: string | undefined;
+  readonly onQueued?: TransactOptions['onQueued'];
 }
+
+/** The writer names the running request by its id alone, so each client has a range of its own. Together, they are safe integers. */
+const idsPerClient = 2 ** 38;
+const maxClients = 2 ** 15;
 
 /** Approximate memory of a waiting statement. */
 function statementBytes(statement: Statement): number {
@@ -109,15 +116,21 @@ export class WriterClient implements Writer {
   /** Applies backpressure to large `transact` requests. Those of an open transaction are exempt, because all others wait for its end. */
   readonly #largeRequests = new LargeRequests();
   #outgoing: WriterRequest[] = [];
-  #nextId = 1;
+  readonly #positions: SharedPositions | undefined;
+  #nextId: number;
   /** The latest one-way message of each kind that sets lasting state. They are sent again when the writer moves to another thread. */
   readonly #stickyRequests = new Map<string, WriterRequest>();
   #failure: QuorateError | undefined;
   #lease: AnswerLease | undefined;
 
-  /** @param database its name, for spans */
-  constructor(port: WriterPort, limits: QueueLimits, database: string) {
+  /**
+   * @param database its name, for spans
+   * @param positions without them, only requests that have not begun can be stopped
+   */
+  constructor(port: WriterPort, limits: QueueLimits, database: string, positions?: SharedPositions) {
     this.#port = port;
+    this.#positions = positions;
+    this.#nextId = 1 + (((positions?.add('attachedClients', 1) ?? 1) - 1) % maxClients) * idsPerClient;
     this.#userShares = new QueueShares(limits);
     this.#database = database;
     port.onClose(() => this.fail(new QuorateError('CANCELLED', 'the writer of this database has stopped')));
@@ -176,7 +189,7 @@ export class WriterClient implements Writer {
 
   async #transact(
     statements: readonly Statement[],
-    { bigint = false, acks: level, key, keepsResults, pragmas, user, lockTimeoutMs }: TransactOptions,
+    { bigint = false, acks: level, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued }: TransactOptions,
     span: Span | undefined,
   ): Promise<TransactResult> {
     let size = 0;
@@ -192,7 +205,7 @@ export class WriterClient implements Writer {
         extras === undefined && user === undefined
           ? ['transact', id, statements, bigint]
           : ['transact', id, statements, bigint, extras, user],
-      { sizeBytes: size, user },
+      { sizeBytes: size, user, onQueued },
     );
     if (span !== undefined) {
       describeWrite(span, { term, txId, acks, parts });
@@ -219,7 +232,7 @@ export class WriterClient implements Writer {
   async #run(transaction: number, statement: Statement, options: TransactOptions): Promise<StatementResult> {
     const compact = await this.#request<CompactResult>(
       (id) => ['run', id, transaction, statement, options.bigint ?? false],
-      { sizeBytes: statementBytes(statement), user: options.user },
+      { sizeBytes: statementBytes(statement), user: options.user, onQueued: options.onQueued },
     );
     return expandResult(compact);
   }
@@ -266,7 +279,7 @@ export class WriterClient implements Writer {
 
   #request<T>(
     buildRequest: (id: number) => WriterRequest,
-    { sizeBytes = 0, user = '' }: RequestOptions = {},
+    { sizeBytes = 0, user = '', onQueued }: RequestOptions = {},
   ): Promise<T> {
     const id = this.#nextId;
     this.#nextId += 1;
@@ -290,6 +303,7 @@ export class WriterClient implements Writer {
         isSent: !isLarge,
       };
       this.#unanswered.set(id, waiting);
+      onQueued?.(() => this.#stop(id));
       if (!isLarge) {
         this.#enqueue(request);
         return;
@@ -300,6 +314,20 @@ export class WriterClient implements Writer {
       };
       this.#largeRequests.add(user, { sizeBytes, send });
     });
+  }
+
+  /** A writer that runs a statement reads no messages, but looks at the shared memory. */
+  #stop(id: number): void {
+    const waiting = this.#unanswered.get(id);
+    if (waiting === undefined) {
+      return;
+    }
+    this.#positions?.stopRequest(id);
+    if (waiting.isSent && waiting.isWithdrawn !== true) {
+      waiting.isWithdrawn = true;
+      // A writer in a process of an earlier version does not know this call.
+      this.call('withdraw', id).catch(() => {});
+    }
   }
 
   #overloadError(user: string, sizeBytes: number): QuorateError | undefined {
@@ -374,11 +402,13 @@ export interface WriterAttachment {
   readonly name: string;
   readonly port: WriterPort;
   readonly limits: QueueLimits;
+  /** Absent if the writer is in another process. */
+  readonly positions?: SharedPositions;
 }
 
 /** Client of a writer through a channel made by `Database.connectWriter`. */
 export function attachWriter(attachment: WriterAttachment): WriterClient {
-  const client = new WriterClient(attachment.port, attachment.limits, attachment.name);
+  const client = new WriterClient(attachment.port, attachment.limits, attachment.name, attachment.positions);
   attachment.port.onMessage((message) => client.receive(message as WriterReply[]));
   return client;
 }

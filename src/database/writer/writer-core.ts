@@ -131,6 +131,7 @@ export class WriterCore {
       this.#handover.acks = acks;
     },
     acksChanged: (update) => (this.#role instanceof PrimaryRole ? this.#role.acksChanged(update) : undefined),
+    withdraw: (request) => (this.#role instanceof PrimaryRole ? this.#role.withdraw(request) : undefined),
     import: (spec) => (call) => this.#requireRole(PrimaryRole).importFrom(spec, call),
     writeMarker: (marker) => (call) => this.#requireRole(PrimaryRole).writeMarker(marker, call),
     // Opens a port at which a replica connects to this thread directly, bypassing the node's thread.

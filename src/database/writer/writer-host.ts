@@ -3,10 +3,17 @@
  * the node. It routes the node's messages to them, and confines an error to the writer that caused it. data-threads.ts is the node's side,
  * and moves writers between threads.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
-import { createNodeRuntime, noteClosedDatabase, type Runtime, type Timers } from '../../runtime/interface.ts';
+import {
+  createNodeRuntime,
+  noteClosedDatabase,
+  type Runtime,
+  systemThreadId,
+  type Timers,
+} from '../../runtime/interface.ts';
 import type { ProgramFunction, Statement, StatementResult } from '../../sqlite/interface.ts';
 import { forwardingLogger } from '../forwarding-logger.ts';
 import { openDirectPort } from '../primary/direct-replicas.ts';
@@ -19,12 +26,14 @@ import type {
   ToDataThread,
   WriterOpening,
 } from './data-thread-messages.ts';
+import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs, ThreadSignals } from './thread-signals.ts';
 import { inDoubt, mayCommit } from './writer-client.ts';
 import { WriterCore } from './writer-core.ts';
 import type { WriterPort, WriterRequest, WriterStart } from './writer-messages.ts';
 
 const { clock } = createNodeRuntime();
+const threadId = systemThreadId();
 
 /** A writer may block this thread when it was the only one that worked this many times in a row. */
 const runsBeforeBlocking = 16;
@@ -311,6 +320,7 @@ export class HostedWriter {
         }
       });
     };
+    new SharedPositions(start.positions).set('threadId', threadId);
     this.#core = new WriterCore(this.#createRuntime(), start, this.#createNodePort(), schedule, {
       feedRunner: this.#createFeedRunner(start),
     });

@@ -4,7 +4,7 @@
  * thread that is stuck; see data-threads.ts.
  */
 import { assertInvariant } from '../../errors/interface.ts';
-import type { Clock, Timers } from '../../runtime/interface.ts';
+import type { Timers } from '../../runtime/interface.ts';
 import type { SharedPositions } from './shared-positions.ts';
 
 /**
@@ -73,20 +73,6 @@ export class WriterLock {
 }
 
 /**
- * Runs work on a whole database, such as a compaction, which may take minutes and must not be reported as a stall. The watchdog starts
- * again from zero afterwards.
- */
-export function runExemptFromWatchdog(positions: SharedPositions, work: () => void): void {
-  positions.set('longWork', 1);
-  try {
-    work();
-  } finally {
-    positions.resetWatchdog();
-    positions.set('longWork', 0);
-  }
-}
-
-/**
  * Fences a writer, which can never acquire its lock again. Fails while it holds the lock or has unfinished work.
  * @returns the sequence number at which the next writer starts; undefined if fencing has failed
  */
@@ -96,33 +82,4 @@ export function fenceWriter(positions: SharedPositions): number | undefined {
   return sequence % 2 === 0 && positions.get('mayMove') === 1 && positions.swapLockSequence(sequence, next)
     ? next
     : undefined;
-}
-
-/**
- * Measures from another thread how long a writer has been in one critical section. Its work in SQLite or on the disk cannot be interrupted,
- * and it answers no requests meanwhile. Threads have no common clock, so the time counts from the first observation.
- */
-export class WriterWatchdog {
-  readonly #positions: SharedPositions;
-  readonly #clock: Clock;
-  #lastCount = 0;
-  #unchangedSinceMs = 0;
-
-  constructor(positions: SharedPositions, clock: Clock) {
-    this.#positions = positions;
-    this.#clock = clock;
-  }
-
-  /** Milliseconds since the current critical section was first observed; 0 if the writer is idle. A compaction counts only on request. */
-  stalledMs({ countsLongWork = false } = {}): number {
-    // Read the flag before the counter. In the other order, long work that ends in between would be reported as one long stall.
-    const isExempt = !countsLongWork && this.#positions.get('longWork') === 1;
-    const count = this.#positions.watchdogCount;
-    const nowMs = this.#clock.monotonicMs();
-    if (count !== this.#lastCount) {
-      this.#lastCount = count;
-      this.#unchangedSinceMs = nowMs;
-    }
-    return isExempt || count % 2 === 0 ? 0 : nowMs - this.#unchangedSinceMs;
-  }
 }

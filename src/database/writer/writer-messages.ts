@@ -116,6 +116,8 @@ export interface WriterCalls {
   setAcks(settings: AckSettings | undefined): void;
   /** Reports on the replicas whose acknowledgements count; ignored by a replica. */
   acksChanged(update: AckUpdate): void;
+  /** Fails a client's request if it has not begun; ignored by a replica. */
+  withdraw(request: number): void;
   import(spec: ImportSpec): Promise<void>;
   /** Writes a record with only this marker; answers with its txId. */
   writeMarker(marker: Uint8Array): Promise<number>;

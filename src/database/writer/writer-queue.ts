@@ -133,6 +133,11 @@ export class WriterQueue {
     this.#failWhere(() => error);
   }
 
+  /** Fails the transaction of a client's request. */
+  failRequest(request: number, error: QuorateError): void {
+    this.#failWhere((entry) => ('pending' in entry && entry.pending.request === request ? error : undefined));
+  }
+
   /** Fails requests that arrived at `sinceMs` or earlier. */
   failOlderThan(sinceMs: number, error: QuorateError): void {
     this.#failWhere((entry) => (entry.sinceMs <= sinceMs ? error : undefined));

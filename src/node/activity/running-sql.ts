@@ -1,7 +1,4 @@
-/**
- * Describes SQL that is running for a client, so that users can list it and interrupt it. Only reads can be interrupted; they run in
- * separate reader processes.
- */
+/** Describes SQL that is running for a client, so that users can list it and interrupt it. */
 import type { StopRead } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
@@ -22,7 +19,7 @@ interface SurroundingTransaction {
   /** Whether it has the write lock, or waits for it. */
   readonly lock: 'none' | 'awaited' | 'held';
   /** Stops the running statement. Undefined if it cannot be interrupted. */
-  readonly stopRead: StopRead | undefined;
+  readonly stopStatement: StopRead | undefined;
 }
 
 /** A statement that has not been answered yet, or several that were sent together. */
@@ -35,19 +32,24 @@ export interface RunningSql {
   /** Whether it is a transaction by itself that needs the write lock. */
   readonly writes: boolean;
   readonly transaction: SurroundingTransaction | undefined;
-  /** Interrupts the statement. Set only if a reader process runs it. */
-  readonly stop: StopRead | undefined;
+  /** Interrupts the statement. Set only if a reader process or the writer of this node has it. */
+  stop: StopRead | undefined;
 }
 
 /**
- * The outcome of a request to end a statement, transaction or connection. `later`: a writing statement must finish before its transaction
- * is rolled back. `gone`: it had already ended, or is committing.
+ * The outcome of a request to end a statement, transaction or connection. `later`: the writer was asked to end a statement, which it does
+ * as soon as it can. `gone`: it had already ended, or is committing.
  */
 export type EndOutcome = 'ended' | 'later' | 'gone';
 
 /** Returns the function that interrupts a statement; undefined if it cannot be interrupted. */
 export function stopFunctionOf({ transaction, stop }: RunningSql): StopRead | undefined {
-  return transaction === undefined ? stop : transaction.stopRead;
+  return transaction === undefined ? stop : transaction.stopStatement;
+}
+
+/** Whether the writer has a statement, so that it does not end at once when it is stopped. */
+export function isOnWriter({ transaction, writes }: RunningSql): boolean {
+  return writes || transaction?.lock === 'held';
 }
 
 /** Reason for the client whose statement was stopped. */

@@ -1,5 +1,5 @@
 import type { DatabaseLimits } from '../../config/interface.ts';
-import type { ReadSnapshot, StopRead } from '../../database/interface.ts';
+import { excusedMsOf, type ReadSnapshot, type StopRead } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import {
@@ -49,11 +49,14 @@ export class TrackedTransaction {
   snapshot: ReadSnapshot | undefined;
   /** Gives up waiting for the write lock. */
   abandonLockWait: ((reason: QuorateError) => void) | undefined;
+  /** Asks the writer of this node to end the running statement. */
+  stopWrite: (() => void) | undefined;
   /** Rolls the transaction back after the running statement. Whoever runs the transaction sets this function. */
   rollBack = () => {};
   /** Whether a statement ran on this node under the write lock, instead of being forwarded to the primary. */
   hasWrittenOnThisNode = false;
   #runningStatement: RunningSql | undefined;
+  /** When the write lock was taken, by the monotonic clock, plus the time of the long statements since then. */
   #lockedAtMs = 0;
   #lastAnswerAtMs: number;
   #isCommitting = false;
@@ -89,14 +92,25 @@ export class TrackedTransaction {
     }
     const sinceMs = this.lock === 'held' ? this.#lockedAtMs : this.startedAtMs;
     return (
-      clock.monotonicMs() - sinceMs > limits.transactionTotalTimeoutMs ||
+      clock.monotonicMs() - sinceMs - this.#excusedMsOfStatement > limits.transactionTotalTimeoutMs ||
       (this.lock === 'held' && this.idleMs > limits.transactionIdleTimeoutMs)
     );
   }
 
+  /** The time of the running statement that does not count against the total time limit, in milliseconds. */
+  get #excusedMsOfStatement(): number {
+    const running = this.#runningStatement;
+    return running === undefined || this.lock !== 'held'
+      ? 0
+      : excusedMsOf(this.#options.clock.monotonicMs() - Math.max(running.startedAtMs, this.#lockedAtMs));
+  }
+
   /** Stops the running statement. Undefined if it cannot be interrupted. */
-  get stopRead(): StopRead | undefined {
-    return this.lock === 'none' ? this.snapshot && ((reason) => this.snapshot?.stop?.(reason)) : this.abandonLockWait;
+  get stopStatement(): StopRead | undefined {
+    if (this.lock === 'none') {
+      return this.snapshot && ((reason) => this.snapshot?.stop?.(reason));
+    }
+    return this.lock === 'held' ? this.stopWrite : this.abandonLockWait;
   }
 
   /** @throws QuorateError TRANSACTION_CLOSED after `rollBackOnRequest` */
@@ -125,6 +139,8 @@ export class TrackedTransaction {
       }
       throw error;
     } finally {
+      this.#lockedAtMs += this.#excusedMsOfStatement;
+      this.stopWrite = undefined;
       this.#runningStatement = undefined;
       this.#lastAnswerAtMs = clock.monotonicMs();
     }
@@ -167,11 +183,12 @@ export class TrackedTransaction {
     this.#endReason = new QuorateError('TRANSACTION_CLOSED', 'the transaction was rolled back on request', {
       hint: 'An administrator can do this, and its user. Retry the whole transaction.',
     });
-    const endsAtOnce = this.#runningStatement === undefined || this.stopRead !== undefined;
+    const endsAtOnce =
+      this.#runningStatement === undefined || (this.lock !== 'held' && this.stopStatement !== undefined);
     if (this.lock === 'awaited') {
       this.abandonLockWait?.(this.#endReason);
     } else if (this.#runningStatement !== undefined) {
-      this.stopRead?.(stoppedOnRequestError());
+      this.stopStatement?.(stoppedOnRequestError());
     }
     this.rollBack();
     return endsAtOnce ? 'ended' : 'later';

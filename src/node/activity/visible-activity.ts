@@ -3,6 +3,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type {
   ClientConnection,
   ListActivityResponse,
+  LongTransaction,
   RunningStatement,
   RunningTransaction,
   StatementCost,
@@ -15,6 +16,7 @@ import { addressText, type Connection, type Connections } from '../connections.t
 import type { Node } from '../node.ts';
 import {
   type EndOutcome,
+  isOnWriter,
   type RunningSql,
   type SqlSource,
   stopFunctionOf,
@@ -80,6 +82,22 @@ export class VisibleActivity {
           ? [...this.#visibleConnections(connections)].slice(0, maxListLength).map((one) => connectionOf(one, nowMs))
           : [],
     };
+  }
+
+  /** The long transactions on databases that the user may read. @param wanted only on this database; empty for all */
+  longTransactions(wanted: string): LongTransaction[] {
+    const { activity, databases, identity, runtime } = this.#node;
+    const holders = this.#lockHolders(activity.statements, activity.transactions);
+    const visible = databases
+      .list()
+      .filter(({ name }) => (wanted === '' || wanted === name) && this.#identity.may(name, 'read'));
+    const all = visible.flatMap(({ name, openDatabase }) => {
+      const holder = holders.get(name);
+      const heldMs = holder === undefined ? 0 : runtime.clock.monotonicMs() - holder.startedAtMs;
+      const progress = openDatabase?.longTransaction(heldMs);
+      return progress === undefined ? [] : [{ node: identity.nodeName, database: name, ...progress }];
+    });
+    return all.slice(0, maxListLength);
   }
 
   /** Statements that took the most time. */
@@ -160,7 +178,7 @@ export class VisibleActivity {
     }
   }
 
-  /** @throws QuorateError INVALID_ARGUMENT if it writes; PERMISSION_DENIED */
+  /** @throws QuorateError INVALID_ARGUMENT if it is not on this node; PERMISSION_DENIED */
   stopStatement(id: number): EndOutcome {
     const running = this.#node.activity.statements.find((one) => one.id === id);
     if (running === undefined) {
@@ -169,12 +187,12 @@ export class VisibleActivity {
     this.#requireMayEnd(running.source);
     const stop = stopFunctionOf(running);
     if (stop === undefined) {
-      throw new QuorateError('INVALID_ARGUMENT', `statement ${id} writes, and cannot be interrupted`, {
-        hint: 'If it waits, end the transaction for which it waits. If it runs, it ends by itself.',
+      throw new QuorateError('INVALID_ARGUMENT', `statement ${id} cannot be interrupted on this node`, {
+        hint: 'If it was forwarded, stop it on the primary, which lists it under another id.',
       });
     }
     stop(stoppedOnRequestError());
-    return 'ended';
+    return isOnWriter(running) ? 'later' : 'ended';
   }
 
   /** @throws QuorateError PERMISSION_DENIED */

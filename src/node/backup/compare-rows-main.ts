@@ -128,7 +128,7 @@ function markChangedRows(
       `the log does not tell which rows have changed since transaction ${firstTxId}`,
       {
         cause,
-        hint: 'Its records are gone, or a table was built again since. Compare the database with the state before this transaction instead, and choose rows.',
+        hint: 'Its records are gone, it or a later one was logged in chunks, or a table was built again since. Compare the database with the state before this transaction instead, and choose rows.',
       },
     );
   try {

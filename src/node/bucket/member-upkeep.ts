@@ -85,11 +85,12 @@ export class MemberUpkeep implements Disposable {
 
   /** Whether writes have waited for a member for too long, or would because it is not connected. */
   #isStalled({ database, acks, failover }: GroupConfig, member: GroupMember, { stalls }: GroupWatch): boolean {
-    const { identity, runtime } = this.#context;
+    const { databases, identity, runtime } = this.#context;
     const local = this.#context.local(database);
     const txId = local.replicaDurableTxId(member.nodeId);
     const isAwaited = acks.level.kind === 'quorum' && member.nodeId !== identity.nodeId && countsInQuorumSize(member);
-    if (!isAwaited || txId >= (local.position()?.durable.txId ?? 0)) {
+    const mayBeBusy = databases.find(database)?.openDatabase?.isReplayExpected === true;
+    if (!isAwaited || mayBeBusy || txId >= (local.position()?.durable.txId ?? 0)) {
       stalls.delete(member.nodeId);
       return false;
     }

@@ -26,7 +26,7 @@ import {
   type StatementResult,
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
-import type { RunningSql } from '../activity/running-sql.ts';
+import { type RunningSql, stopFunctionOf, stoppedOnRequestError } from '../activity/running-sql.ts';
 import type { TrackedTransaction } from '../activity/tracked-transaction.ts';
 import type { Identity } from '../auth/authenticator.ts';
 import type { ConnectionAddresses } from '../connections.ts';
@@ -222,6 +222,18 @@ export class DatabaseAccess {
     });
   }
 
+  /** Whether writes wait for a long transaction that makes progress. */
+  get isAtLongWork(): boolean {
+    return this.#endpoint.node.databases.find(this.name)?.openDatabase?.isAtLongWork === true;
+  }
+
+  /** Asks to stop the statements that run through this access. */
+  stopStatements(): void {
+    for (const running of this.#endpoint.node.activity.statements.filter(({ source }) => source === this)) {
+      stopFunctionOf(running)?.(stoppedOnRequestError());
+    }
+  }
+
   /** Logs a warning for the operator if the protocol has no way to report it to the client. */
   warn(message: string): void {
     this.#endpoint.node.runtime.logger.warn({ database: this.name, user: this.identity.user }, message);
@@ -328,8 +340,11 @@ export class DatabaseAccess {
     const { user, idempotencyKeyOwner } = this.identity;
     // The idempotency key is bound to its user, so that the keys of different users cannot collide.
     const key = keyWithOwner(clientKey, idempotencyKeyOwner);
-    const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs };
     const running = node.activity.beginStatement(this, statements, needsWriteLock);
+    const onQueued = (stop: () => void) => {
+      running.stop = stop;
+    };
+    const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs, onQueued };
     try {
       const { results, position, acks } = await writer.transact(statements, options);
       node.activity.recordAnswer(running, results);
@@ -385,9 +400,12 @@ export class DatabaseAccess {
         }),
       }),
     );
+    const onQueued = (stop: () => void) => {
+      tracked.stopWrite = stop;
+    };
     const transaction: InteractiveTransaction = {
       position: locked.position,
-      run: (...request) => locked.run(...request),
+      run: (statement, runOptions) => locked.run(statement, { ...runOptions, onQueued }),
       describe: (sql) => locked.describe(sql),
       commit: async (key) => {
         const position = await locked.commit(keyWithOwner(key, idempotencyKeyOwner));

@@ -11,7 +11,7 @@ export interface WriterWatchOptions {
   /** The open databases. */
   readonly databases: Iterable<Database>;
   readonly threads: Pick<DataThreads, 'hasBusyWriter'>;
-  /** Milliseconds for one statement or fsync after which a writer counts as stalled; 0 disables the check. */
+  /** Milliseconds without progress after which a writer is reported as stalled; 0 disables the check. */
   readonly timeoutMs: number;
 }
 
@@ -66,7 +66,7 @@ export class WriterWatch implements Disposable {
     const { clock, logger } = this.#options.runtime;
     const message = `the writer has been stuck in one statement or fsync for ${Math.round(silentMs)} ms`;
     const error = new QuorateError('WRITER_STALLED', message, {
-      hint: 'It cannot be interrupted. Reads still work. If it does not recover, restart the server.',
+      hint: 'Its disk does not answer, or a statement that was stopped cannot be interrupted. Reads still work. If it does not recover, restart the server.',
     });
     this.#stalled.set(database, toDatabaseFailure(error, clock.nowMs()));
     this.#stallCounts.set(database, this.stallCount(database) + 1);
@@ -128,11 +128,7 @@ export class HungWriters implements Disposable {
   #check(): void {
     const { databases, drainTimeoutMs } = this.#options;
     for (const database of databases) {
-      if (
-        !this.#abandoned.has(database) &&
-        // With `countsLongWork`, the time of a compaction counts, too.
-        database.writerStalledMs({ countsLongWork: true }) >= Math.max(drainTimeoutMs, minHangMs)
-      ) {
+      if (!this.#abandoned.has(database) && database.writerBusyMs() >= Math.max(drainTimeoutMs, minHangMs)) {
         this.#abandoned.add(database);
         database.abandonWriter();
       }

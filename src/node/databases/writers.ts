@@ -6,9 +6,11 @@ import type { Membership } from '../../cluster/interface.ts';
 import {
   type BeginOptions,
   type Database,
+  excusedMsOf,
   type InteractiveTransaction,
   LockDeadline,
   type Position,
+  replayTimeFactor,
   type TransactOptions,
   type TransactResult,
   type Writer,
@@ -19,10 +21,9 @@ import {
   endsWithFailover,
   errorCodes,
   type Idempotency,
-  isQuorateError,
   QuorateError,
 } from '../../errors/interface.ts';
-import { createBackoff, type Runtime } from '../../runtime/interface.ts';
+import { type Clock, createBackoff, type Runtime } from '../../runtime/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import { reportingBucketFailures } from '../bucket/bucket-errors.ts';
 import { resolveUpstream } from '../following/follow-settings.ts';
@@ -91,7 +92,7 @@ function routedWriter(node: Node, database: Database, origin: 'client' | 'forwar
     throw readOnlyReplicaError(node, database);
   }
   checkDisk();
-  return new ForwardingWriter(database, node.upstreams, node.options.databaseLimits.queryTimeoutMs);
+  return new ForwardingWriter(database, node, node.options.databaseLimits.queryTimeoutMs);
 }
 
 /** Throttles writes that other members have forwarded. `GroupWriter` does that for the writes of this node's own clients. */
@@ -143,6 +144,7 @@ class ForwardingWriter implements Writer {
   readonly #database: Database;
   readonly #remote: Writer;
   readonly #waitMs: number;
+  readonly #clock: Clock;
 
   /**
    * @param waitMs milliseconds to wait until a committed write is visible on this replica
@@ -150,18 +152,20 @@ class ForwardingWriter implements Writer {
    */
   constructor(
     database: Database,
-    upstreams: Pick<UpstreamClients, 'writer'>,
+    { upstreams, runtime }: Pick<GroupWriterOptions, 'upstreams' | 'runtime'>,
     waitMs: number,
     primaryGone?: AbortSignal,
   ) {
     this.#database = database;
     this.#remote = upstreams.writer(database, primaryGone);
     this.#waitMs = waitMs;
+    this.#clock = runtime.clock;
   }
 
   async transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
+    const sentAtMs = this.#clock.monotonicMs();
     const result = await this.#remote.transact(statements, options);
-    await this.#awaitVisible(result.position);
+    await this.#awaitVisible(result.position, sentAtMs);
     return result;
   }
 
@@ -172,21 +176,30 @@ class ForwardingWriter implements Writer {
       run: (statement, runOptions) => transaction.run(statement, runOptions),
       describe: (sql) => transaction.describe(sql),
       commit: async (key) => {
+        const sentAtMs = this.#clock.monotonicMs();
         const position = await transaction.commit(key);
-        await this.#awaitVisible(position);
+        await this.#awaitVisible(position, sentAtMs);
         return position;
       },
       rollback: () => transaction.rollback(),
     };
   }
 
-  async #awaitVisible(position: Position): Promise<void> {
-    try {
-      await this.#database.waitFor(position, this.#waitMs);
-    } catch (cause) {
-      throw isQuorateError(cause) && cause.code === 'DIVERGED'
-        ? lostInFailoverError(position, cause)
-        : notVisibleError(position, cause, this.#waitMs);
+  /** Waits longer while this replica applies a long transaction, and after a write that was long itself. */
+  async #awaitVisible(position: Position, sentAtMs: number): Promise<void> {
+    const waitMs = this.#waitMs + replayTimeFactor * excusedMsOf(this.#clock.monotonicMs() - sentAtMs);
+    for (let limitMs = Math.ceil(waitMs); ; limitMs = this.#waitMs) {
+      try {
+        return await this.#database.waitFor(position, limitMs);
+      } catch (thrown) {
+        const cause = asQuorateError(thrown);
+        if (cause.code === 'DIVERGED') {
+          throw lostInFailoverError(position, cause);
+        }
+        if (cause.code !== 'WAIT_TIMEOUT' || !this.#database.isAtLongWork) {
+          throw notVisibleError(position, cause, this.#waitMs);
+        }
+      }
     }
   }
 }
@@ -302,7 +315,7 @@ export class GroupWriter implements Writer {
 
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
   #currentWriter(): Writer {
-    const { database, newLocalWriter, upstreams, visibilityWaitMs } = this.#options;
+    const { database, newLocalWriter, visibilityWaitMs } = this.#options;
     const { config, leader } = this.#options.membership() ?? {};
     if (config?.deleted) {
       throw new QuorateError('DATABASE_NOT_FOUND', `database ${database.name} was deleted`);
@@ -319,7 +332,7 @@ export class GroupWriter implements Writer {
     if (upstream?.host !== leader.member.host || upstream.port !== leader.member.port) {
       throw this.#noPrimaryError();
     }
-    return new ForwardingWriter(database, upstreams, visibilityWaitMs, leader.goneSignal);
+    return new ForwardingWriter(database, this.#options, visibilityWaitMs, leader.goneSignal);
   }
 
   /**

@@ -1,4 +1,5 @@
 /** Lists the past transactions of a database and the rows that they changed, from its log and, before that begins, from its backup. */
+
 import path from 'node:path';
 import {
   type BackupReader,
@@ -18,7 +19,14 @@ import type {
   TransactionsResponse,
 } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { type AppliedPosition, describeRecord, ReadConnection, summarizeRecord } from '../../sqlite/interface.ts';
+import {
+  type AppliedPosition,
+  chunkOf,
+  describeRecord,
+  ReadConnection,
+  summarizeRecord,
+} from '../../sqlite/interface.ts';
+import { ChunkEntries, type RecordEntry } from './chunk-entries.ts';
 import { RowPage, truncatedRowJson } from './row-page.ts';
 import type { PastSource } from './types.ts';
 
@@ -77,13 +85,13 @@ export class PastLog implements Disposable {
     return txId;
   }
 
-  /** Yields the transactions before `txId`, newest first. */
-  async *transactionsBefore(txId: number): AsyncGenerator<BackupLogEntry, void, undefined> {
+  /** Yields the records before `txId`, newest first. */
+  async *recordsBefore(txId: number): AsyncGenerator<RecordEntry, void, undefined> {
     for (let last = txId - 1; last >= this.firstTxId; last -= blockTransactions) {
-      const entries: BackupLogEntry[] = [];
+      const entries: RecordEntry[] = [];
       for (let next = Math.max(this.firstTxId, last - blockTransactions + 1); next <= last; ) {
         const { bytes, lastTxId } = await this.reader.read(next, last, maxReadBytes);
-        entries.push(...Array.from(decodeRecords(bytes), entryOf));
+        entries.push(...Array.from(decodeRecords(bytes), recordEntryOf));
         next = lastTxId + 1;
       }
       yield* entries.reverse();
@@ -93,6 +101,11 @@ export class PastLog implements Disposable {
   [Symbol.dispose](): void {
     this.reader.close();
   }
+}
+
+function recordEntryOf(record: LogRecord): RecordEntry {
+  const entry = entryOf(record);
+  return { entry, chunk: entry.unreadable ? undefined : chunkOf(record.operations) };
 }
 
 function entryOf({ txId, term, timeMs, sizeBytes, operations }: LogRecord): BackupLogEntry {
@@ -136,8 +149,13 @@ export async function listTransactions(
   const deadlineMs = clock.monotonicMs() + searchLimitMs;
   const transactions: BackupLogEntry[] = [];
   const wantedTable = table.toLowerCase();
-  /** Adds an entry if it matches the request. Returns true when the answer is full or the time is up. */
-  const addIfWanted = (entry: BackupLogEntry) => {
+  const chunks = new ChunkEntries();
+  /** Adds a transaction if it matches the request. Returns true when the answer is full or the time is up. */
+  const addIfWanted = (record: RecordEntry) => {
+    const entry = chunks.add(record);
+    if (entry === undefined) {
+      return false;
+    }
     const { tables, schemaChanges, atMs } = entry;
     // With `deletions`, only transactions that have deleted rows or dropped a table are listed.
     const hasWantedRows = tables.some(
@@ -156,9 +174,9 @@ export async function listTransactions(
   const answer = (nextTxId: number) => ({ transactions, nextTxId, loggedTxId: log.firstTxId });
   const lastTxId = untilMs === 0 ? log.appliedPosition.txId : ((await log.lastTxIdUntil(untilMs)) ?? log.firstTxId - 1);
   const listBeforeTxId = Math.min(lastTxId + 1, beforeTxId || Infinity);
-  for await (const entry of log.transactionsBefore(listBeforeTxId)) {
-    if (addIfWanted(entry)) {
-      return answer(entry.txId > 1 ? entry.txId : 0);
+  for await (const record of log.recordsBefore(listBeforeTxId)) {
+    if (addIfWanted(record)) {
+      return answer(record.entry.txId > 1 ? record.entry.txId : 0);
     }
   }
   const firstListedTxId = Math.min(listBeforeTxId, log.firstTxId);
@@ -167,7 +185,7 @@ export async function listTransactions(
   }
   await using opened = await openPastBackup(source, runtime);
   for await (const record of opened.backup.recordsBefore(firstListedTxId, untilMs || Infinity)) {
-    if (addIfWanted(entryOf(record))) {
+    if (addIfWanted(recordEntryOf(record))) {
       return answer(record.txId);
     }
   }
@@ -199,6 +217,15 @@ export async function listChanges(
     throw new QuorateError('INVALID_ARGUMENT', `there is no transaction ${txId} in the log or the backup`, {
       hint: `List them with: quorate transactions ${source.database}`,
     });
+  }
+  if (chunkOf(record.operations) !== undefined) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `transaction ${txId} was logged in chunks, and is too large to list its rows`,
+      {
+        hint: 'Compare the database with the state before it instead: see docs/restore.md.',
+      },
+    );
   }
   const wantedTable = table.toLowerCase();
   const changes = describeRecord(source.file, record)

@@ -1,6 +1,6 @@
 import { everyDatabase, type Identity, VisibleActivity } from '../../node/interface.ts';
 import type { ActivityServer } from '../../proto/interface.ts';
-import { allEvents } from './all-events.ts';
+import { allEvents, allProgress } from './other-nodes.ts';
 import { anyUser, type Methods, type RpcContext } from './rpc.ts';
 
 /** The Activity service: what runs now, and ending it. Each method shows and ends only what its caller may see. */
@@ -22,6 +22,7 @@ export function activityService(context: RpcContext): Methods<ActivityServer> {
       run: () => node.timeSeries.read(),
     },
     events: { may: anyUser, run: (request, caller) => allEvents(context, request, caller) },
+    progress: { may: anyUser, run: (request, caller) => allProgress(context, request, caller) },
     stop: {
       may: anyUser,
       audit: 'activity.stop',

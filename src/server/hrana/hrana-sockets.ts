@@ -410,7 +410,7 @@ export class SocketConnection {
       this.#schedule.cancel('end');
       const { hranaMaxRequestBytes } = this.#context.limits;
       this.#unsent.add(
-        `{"type":"hello_ok","quorate":{"max_request_bytes":${hranaMaxRequestBytes},"binary_reads":true}}`,
+        `{"type":"hello_ok","quorate":{"max_request_bytes":${hranaMaxRequestBytes},"binary_reads":true,"long_writes":true}}`,
       );
     } catch (error) {
       this.#identity = undefined;

@@ -105,7 +105,7 @@ export interface Pipeline {
 /** Requests on a WebSocket. */
 export type ConnectionRequest =
   | StoreRequest
-  | { readonly type: 'open_stream' | 'close_stream'; readonly streamId: number }
+  | { readonly type: 'open_stream' | 'close_stream' | 'quorate_stop' | 'quorate_progress'; readonly streamId: number }
   | { readonly type: 'stream'; readonly streamId: number; readonly request: StreamRequest }
   | { readonly type: 'open_cursor'; readonly streamId: number; readonly cursorId: number; readonly batch: WireBatch }
   | { readonly type: 'fetch_cursor'; readonly cursorId: number; readonly maxCount: number }
@@ -183,6 +183,8 @@ export class RequestDecoder {
     switch (request.type) {
       case 'open_stream':
       case 'close_stream':
+      case 'quorate_stop':
+      case 'quorate_progress':
         return { type: request.type, streamId: numberOf(request.stream_id, 'stream_id') };
       case 'open_cursor':
         return {

@@ -62,6 +62,12 @@ export class SocketStreams {
         return '{"type":"open_stream"}';
       case 'close_stream':
         return this.#close(request.streamId);
+      // These two are about the request that is running, so they do not wait for their turn.
+      case 'quorate_stop':
+        this.#stream(request.streamId).stream.session.access.stopStatements();
+        return '{"type":"quorate_stop"}';
+      case 'quorate_progress':
+        return `{"type":"quorate_progress","is_working":${this.#stream(request.streamId).stream.session.access.isAtLongWork}}`;
       case 'store_sql':
         this.#store.store(request.sqlId, request.sql);
         return '{"type":"store_sql"}';

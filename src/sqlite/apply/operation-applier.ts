@@ -3,14 +3,17 @@
  * row changes or a schema statement. The triggers of a replica are *suspended*: kept in an internal table instead of the schema, so that
  * they do not fire.
  */
+
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword } from '../../sql-text/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
+import { schemaOperationsOf } from '../capture/chunk-spool.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
 import { decodeKeyedTransaction, IdempotencyKeys } from '../idempotency-keys.ts';
 import { decodeMerge, encodeMerge, MergePositions } from '../merge/merge-positions.ts';
 import { ByteReader, malformedRecordError, RawText, type StoredValue } from '../operations/byte-reader.ts';
+import { type Chunk, chunkOf } from '../operations/chunks.ts';
 import {
   changeFlags,
   markerIdBytes,
@@ -31,7 +34,7 @@ import { hasTable } from '../schema/internal-schema.ts';
 import { LoggedStatementRunner, SchemaHistory } from '../schema/schema-history.ts';
 import { parseDrop } from '../schema/schema-statements.ts';
 import { incrementSchemaVersion, isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
-import { TableCatalogue } from '../schema/table-catalogue.ts';
+import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { mapSqliteError, newerSqliteHint } from '../sqlite-errors.ts';
 import type { SqlValue } from '../types.ts';
 import { type DivergedRowHandler, RowApplier } from './row-applier.ts';
@@ -41,6 +44,13 @@ import { dropSuspendedTriggers, restoreTriggers, suspendTriggers } from './suspe
 export interface UndoOptions {
   /** Leaves AUTOINCREMENT values and pragmas as they are, instead of refusing a record that changes them. Default false. */
   readonly rowsOnly?: boolean | undefined;
+}
+
+/** A transaction of which the last chunk is still to come. */
+interface UnfinishedTransaction {
+  readonly next: Chunk;
+  readonly schemaBefore: SchemaSnapshot;
+  readonly schemaOperations: Uint8Array[];
 }
 
 /** Applies the operations of log records inside an open transaction. */
@@ -56,6 +66,7 @@ export class OperationApplier {
   /** Whether the suspended triggers are restored for a schema statement such as ALTER TABLE. `#finishSchemaChange` suspends them again. */
   #areTriggersRestored = false;
   #isCompactionDue = false;
+  #unfinished: UnfinishedTransaction | undefined;
 
   constructor(db: DatabaseSync) {
     this.#db = db;
@@ -71,13 +82,43 @@ export class OperationApplier {
     return this.#catalogue.current.rows.hash;
   }
 
+  /** Whether the last record was a chunk that others must follow. Until then, the content is at no position of the log. */
+  get isInsideTransaction(): boolean {
+    return this.#unfinished !== undefined;
+  }
+
   /**
    * @param onDivergedRow called for each row that differs from the primary's and is overwritten; without it, such a row is a divergence
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite
    */
   apply(operations: Uint8Array, onDivergedRow?: DivergedRowHandler): void {
-    const schema = this.#catalogue.current;
+    const chunk = chunkOf(operations);
+    const { next, schemaBefore = this.#catalogue.current, schemaOperations = [] } = this.#unfinished ?? {};
+    if (next === undefined ? (chunk?.index ?? 0) > 0 : chunk?.index !== next.index || chunk.count !== next.count) {
+      throw malformedRecordError('the chunks of a transaction are not complete');
+    }
+    if (next === undefined) {
+      this.#rowApplier.clear();
+    }
+    this.#applyOperations(operations, onDivergedRow);
+    this.#unfinished = undefined;
+    if (chunk !== undefined) {
+      schemaOperations.push(schemaOperationsOf(operations));
+    }
+    if (chunk !== undefined && chunk.index < chunk.count - 1) {
+      this.#unfinished = { next: { ...chunk, index: chunk.index + 1 }, schemaBefore, schemaOperations };
+      return;
+    }
+    this.#rowApplier.finish(onDivergedRow);
+    if (this.#catalogue.current !== schemaBefore) {
+      const statements = chunk === undefined ? operations : Buffer.concat(schemaOperations);
+      this.#schemaHistory.recordChange(schemaBefore, this.#catalogue.current, statements);
+    }
+  }
+
+  #applyOperations(operations: Uint8Array, onDivergedRow: DivergedRowHandler | undefined): void {
     const reader = new ByteReader(operations);
+    let previousKind: number | undefined;
     while (!reader.isAtEnd) {
       const kind = reader.byte();
       const length = reader.varint();
@@ -85,15 +126,17 @@ export class OperationApplier {
       if (operationEnd > operations.length) {
         throw malformedRecordError('an operation ends too early');
       }
+      // Only the rows operation at the start of a chunk continues an earlier one.
+      if (kind !== operationKinds.chunk && !(kind === operationKinds.rows && previousKind === operationKinds.chunk)) {
+        this.#rowApplier.finish(onDivergedRow);
+      }
+      previousKind = kind;
       reader.end = operationEnd;
       this.#applyOperation(kind, reader, onDivergedRow);
       reader.offset = operationEnd;
       reader.end = operations.length;
     }
     this.#finishSchemaChange();
-    if (this.#catalogue.current !== schema) {
-      this.#schemaHistory.recordChange(schema, this.#catalogue.current, operations);
-    }
   }
 
   /**
@@ -104,7 +147,7 @@ export class OperationApplier {
     const inverse = inverseOperations(operations, options);
     if (inverse === undefined) {
       throw new QuorateError('SNAPSHOT_REQUIRED', 'cannot undo a transaction from the log', {
-        hint: 'It changed the schema, AUTOINCREMENT values or a pragma, or replaced rows. Copy the database from its upstream again: quorate database rejoin DATABASE',
+        hint: 'It changed the schema, AUTOINCREMENT values or a pragma, replaced rows, or was logged in chunks. Copy the database from its upstream again: quorate database rejoin DATABASE',
       });
     }
     this.apply(inverse);
@@ -133,6 +176,11 @@ export class OperationApplier {
 
   /** Reads the schema again, after a rollback. */
   reset(): void {
+    this.#unfinished = undefined;
+    this.#readSchema();
+  }
+
+  #readSchema(): void {
     this.#areTriggersRestored = false;
     this.#catalogue.refresh();
     this.#rowApplier.evictStaleWriters();
@@ -152,6 +200,7 @@ export class OperationApplier {
       case operationKinds.pragma:
         return this.#setPragma(payload);
       case operationKinds.termStart:
+      case operationKinds.chunk:
         return;
       // A marker changes no data. One with the id `compactionMarker` says that the primary has run VACUUM.
       case operationKinds.marker:
@@ -225,7 +274,7 @@ export class OperationApplier {
       suspendTriggers(this.#db);
       // The statement may have written to the schema directly, which does not change its version.
       incrementSchemaVersion(this.#db);
-      this.reset();
+      this.#readSchema();
     }
   }
 
@@ -296,7 +345,7 @@ const kindsWithoutRows: ReadonlySet<number> = new Set([
 /**
  * The operations that undo others: the inverse of each row change, the last one first. They restore exactly the previous content,
  * since every change contains the old values. Undefined if that is impossible: the operations change the schema, sqlite_sequence
- * or a pragma, or a change may have replaced rows that it does not contain.
+ * or a pragma, are a chunk, or a change may have replaced rows that it does not contain.
  */
 export function inverseOperations(operations: Uint8Array, options: UndoOptions = {}): Uint8Array | undefined {
   const ignored = options.rowsOnly ? kindsWithoutRows : kindsWithoutUserData;

@@ -13,7 +13,8 @@ import { TableWriter, wholeRowChange } from './table-writer.ts';
 /** A change that could not be applied yet. */
 interface ParkedChange {
   readonly table: TableReference;
-  /** Offset of the change in the record's payload. */
+  /** The record of the change, and its offset there. */
+  readonly payload: ByteReader;
   readonly start: number;
   readonly cause: QuorateError | undefined;
 }
@@ -27,13 +28,14 @@ const maxParkedChanges = 1000;
  * A change is applied only if the row has the same content as on the primary. Foreign-key actions are logged before the change
  * that caused them, so a change that does not match is *parked*: set aside and retried after each later one. Every change contains the old
  * content of the row, so any order that matches gives the same result. A change that still does not match at the end of the
- * operation is a divergence.
+ * operation, which can continue in the next chunk, is a divergence.
  */
 export class RowApplier {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   #writers = new Map<TableShape, TableWriter>();
   readonly #changeReader = new RowChangeReader();
+  readonly #parkedReader = new RowChangeReader();
   #parked: ParkedChange[] = [];
   #lastReference: TableReference | undefined;
   #lastWriter: TableWriter | undefined;
@@ -44,6 +46,7 @@ export class RowApplier {
   }
 
   /**
+   * Call `finish` at the end of the operation.
    * @param onDivergedRow called for each row that differs from the primary's and is overwritten; without it, such a row is a
    * divergence
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, PROTOCOL_ERROR, or an error of SQLite
@@ -51,33 +54,44 @@ export class RowApplier {
   apply(payload: ByteReader, onDivergedRow?: DivergedRowHandler): void {
     const change = this.#changeReader;
     change.open(payload);
-    this.#parked.length = 0;
     while (change.next()) {
       const table = change.table as TableReference;
       const { changeOffset } = change;
       const outcome = this.#tryApply(table, change);
       if (outcome !== true) {
-        this.#park({ table, start: changeOffset, cause: outcome === false ? undefined : outcome }, onDivergedRow);
+        this.#park(
+          { table, payload, start: changeOffset, cause: outcome === false ? undefined : outcome },
+          onDivergedRow,
+        );
       } else if (this.#parked.length > 0) {
-        this.#retryParkedChanges(change);
+        this.#retryParkedChanges();
       }
     }
-    this.#resolveParkedChanges(onDivergedRow);
+  }
+
+  /** Forgets the parked changes of a record that has failed. */
+  clear(): void {
+    this.#parked.length = 0;
+  }
+
+  #readParked({ table, payload, start }: ParkedChange): RowChangeReader {
+    this.#parkedReader.open(payload);
+    this.#parkedReader.rereadAt(table, start);
+    return this.#parkedReader;
   }
 
   /** Resolves the changes that are still parked: they are a divergence, or with `onDivergedRow` they overwrite the rows. */
-  #resolveParkedChanges(onDivergedRow: DivergedRowHandler | undefined): void {
-    const change = this.#changeReader;
+  finish(onDivergedRow: DivergedRowHandler | undefined): void {
     for (let first = this.#parked.shift(); first !== undefined; first = this.#parked.shift()) {
+      const change = this.#readParked(first);
       if (onDivergedRow === undefined) {
         throw divergenceError(first, change);
       }
       const writer = this.#writerFor(first.table);
-      change.rereadAt(first.table, first.start);
       for (const row of forceChange(this.#db, this.#requireMatchingTable(first.table), writer, change)) {
         onDivergedRow(row);
       }
-      this.#retryParkedChanges(change);
+      this.#retryParkedChanges();
     }
   }
 
@@ -109,16 +123,15 @@ export class RowApplier {
 
   #park(parked: ParkedChange, onDivergedRow: DivergedRowHandler | undefined): void {
     if (this.#parked.length >= maxParkedChanges) {
-      this.#resolveParkedChanges(onDivergedRow);
+      this.finish(onDivergedRow);
     }
     this.#parked.push(parked);
   }
 
-  #retryParkedChanges(change: RowChangeReader): void {
+  #retryParkedChanges(): void {
     for (let i = 0; i < this.#parked.length; ) {
       const parked = this.#parked[i] as ParkedChange;
-      change.rereadAt(parked.table, parked.start);
-      if (this.#tryApply(parked.table, change) === true) {
+      if (this.#tryApply(parked.table, this.#readParked(parked)) === true) {
         this.#parked.splice(i, 1);
         i = 0;
       } else {
@@ -167,8 +180,7 @@ function formatValue(value: StoredValue): string {
   return typeof value === 'string' ? JSON.stringify(value.slice(0, 64)) : String(value);
 }
 
-function divergenceError({ table, start, cause }: ParkedChange, change: RowChangeReader): QuorateError {
-  change.rereadAt(table, start);
+function divergenceError({ table, cause }: ParkedChange, change: RowChange): QuorateError {
   const key = change.key.map(formatValue).join(', ');
   const why = cause === undefined ? "differs from the primary's" : `cannot be written: ${cause.message}`;
   return new QuorateError('DIVERGED', `row ${key} of table ${table.name} ${why}`, {

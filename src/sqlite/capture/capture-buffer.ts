@@ -1,19 +1,24 @@
 /**
  * Encodes the changes that a primary's triggers capture as the *operations* of a log record (`docs/operations-format.md`); consecutive row
  * changes are the *items* of one rows operation. `CaptureBuffer` holds the bytes of a transaction and can rewind to a mark; `RowEncoder`
- * writes one change into it directly from the arguments of a capture trigger.
+ * writes one change into it directly from the arguments of a capture trigger. Full chunks of a large transaction move to a `ChunkSpool`.
  */
+
 import { assertInvariant } from '../../errors/interface.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { ByteWriter } from '../operations/byte-writer.ts';
+import { chunkOperation } from '../operations/chunks.ts';
 import { changeFlags, operationKinds, rowItems, tableFlags } from '../operations/operation-format.ts';
 import type { ChangedValue } from '../operations/row-changes.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
-import type { SqlValue } from '../types.ts';
+import type { EarlierChunks, SqlValue } from '../types.ts';
 import type { ValueForm } from './capture-triggers.ts';
+import { type ChunkLayout, type ChunkLimits, ChunkSpool, openHeaderBytes, schemaOperationsOf } from './chunk-spool.ts';
 
 /** A state of the buffer to rewind to. */
 export interface CaptureMark {
+  /** Number of full chunks. The other fields are about the one after them. */
+  readonly chunkCount: number;
   readonly length: number;
   readonly rowsStart: number;
   readonly tableCount: number;
@@ -23,15 +28,31 @@ export interface CaptureMark {
 
 const noRows = -1;
 const noTable = -1;
-/**
- * Size of an operation's header while it is open: its kind, and one byte for its length. `closeRowsOperation` makes room for a longer one.
- */
-const openHeaderBytes = 2;
 
 /** What a record says about a table. */
 interface CapturedTable extends Pick<TableShape, 'number' | 'name' | 'keyedByPrimaryKey' | 'kind'> {
   readonly keyColumns: { readonly length: number };
   readonly valueColumns: { readonly length: number };
+}
+
+/** What the buffer needs to continue with a chunk. */
+interface BufferLayout extends ChunkLayout {
+  readonly tables: readonly CapturedTable[];
+}
+
+export interface BufferOptions {
+  /** Default: a transaction is always one record. */
+  readonly chunks?: ChunkLimits | undefined;
+  /** What to do when a record is too large. */
+  readonly limitHint?: string | undefined;
+}
+
+/** A transaction in chunks. */
+interface FinishedChunks {
+  readonly earlier: EarlierChunks;
+  readonly last: Uint8Array;
+  /** Those of all chunks. */
+  readonly schemaOperations: Uint8Array;
 }
 
 /**
@@ -48,32 +69,48 @@ export class CaptureBuffer {
   logsPrimaryKeys = false;
   /** Start of the open rows operation. */
   #rowsStartOffset = noRows;
-  /** Numbers of the tables named in the open rows operation. */
-  #tableNumbers: number[] = [];
+  /** The tables named in the open rows operation. */
+  #tables: CapturedTable[] = [];
   #currentTable = noTable;
   #unfinishedItems = 0;
+  readonly #chunkLimits: ChunkLimits | undefined;
+  #spool: ChunkSpool<BufferLayout> | undefined;
+  /** See `ChunkLayout`. */
+  #repeatedBytes = 0;
 
-  constructor(limitBytes: number) {
-    this.writer = new ByteWriter(limitBytes);
+  /** @param limitBytes maximum size of one record */
+  constructor(limitBytes: number, { chunks, limitHint }: BufferOptions = {}) {
+    this.writer = new ByteWriter(limitBytes, limitHint);
+    this.#chunkLimits = chunks;
+    this.#spool = chunks && new ChunkSpool(chunks);
   }
 
+  /** Size of the present chunk, which without `chunks` is the whole transaction. */
   get length(): number {
     return this.writer.length;
   }
 
+  /** Size of all changes so far, in bytes. */
+  get sizeBytes(): number {
+    return (this.#spool?.sizeBytes ?? 0) + this.writer.length;
+  }
+
   clear(): void {
+    this.#spool?.[Symbol.dispose]();
+    this.#repeatedBytes = 0;
     this.writer.truncate(0);
     this.#rowsStartOffset = noRows;
     this.#currentTable = noTable;
-    this.#tableNumbers.length = 0;
+    this.#tables.length = 0;
     this.#unfinishedItems = 0;
   }
 
   mark(): CaptureMark {
     return {
+      chunkCount: this.#spool?.count ?? 0,
       length: this.writer.length,
       rowsStart: this.#rowsStartOffset,
-      tableCount: this.#tableNumbers.length,
+      tableCount: this.#tables.length,
       currentTable: this.#currentTable,
       unfinishedItems: this.#unfinishedItems,
     };
@@ -81,13 +118,52 @@ export class CaptureBuffer {
 
   /** Drops everything since `mark`. */
   rewind(mark: CaptureMark): void {
+    if (this.#spool !== undefined && mark.chunkCount < this.#spool.count) {
+      const { bytes, layout } = this.#spool.removeFrom(mark.chunkCount);
+      this.writer.truncate(0);
+      this.writer.raw(bytes);
+      this.#rowsStartOffset = layout.openRowsOffset ?? noRows;
+      this.#repeatedBytes = layout.repeatedBytes;
+      this.#tables = [...layout.tables];
+    }
     // Closing a rows operation moves its bytes, so an earlier mark inside it would now cut an item.
     const cutsItem = mark.rowsStart !== noRows && mark.rowsStart !== this.#rowsStartOffset;
     this.writer.truncate(mark.length);
     this.#rowsStartOffset = mark.rowsStart;
-    this.#tableNumbers.length = mark.tableCount;
+    this.#tables.length = mark.tableCount;
     this.#currentTable = mark.currentTable;
     this.#unfinishedItems = mark.unfinishedItems + Number(cutsItem);
+  }
+
+  /**
+   * Call this between two changes. If the chunk is full, it begins the next one, in which the open rows operation continues.
+   * @throws QuorateError TRANSACTION_TOO_LARGE, or an error of SQLite; the buffer is unchanged then
+   */
+  endChunkIfFull(): void {
+    const spool = this.#spool;
+    if (spool === undefined || this.writer.length - this.#repeatedBytes < spool.chunkBytes) {
+      return;
+    }
+    const isOpen = this.#rowsStartOffset !== noRows;
+    const tables = [...this.#tables];
+    const layout = {
+      openRowsOffset: isOpen ? this.#rowsStartOffset : undefined,
+      repeatedBytes: this.#repeatedBytes,
+      tables,
+    };
+    spool.add(this.writer.bytes.subarray(0, this.writer.length), layout);
+    this.writer.truncate(0);
+    this.#repeatedBytes = 0;
+    if (isOpen) {
+      // The tables keep their indexes, so that the chunks can be joined again by leaving out these items.
+      this.#openRowsOperation();
+      this.#tables = [];
+      for (const table of tables) {
+        this.#defineTable(table);
+      }
+      this.#switchTable(tables.findIndex(({ number }) => number === this.#currentTable));
+      this.#repeatedBytes = this.writer.length - openHeaderBytes;
+    }
   }
 
   /** Begins a change of a row in this table. The caller writes its bytes and then calls `endChange`. */
@@ -106,18 +182,27 @@ export class CaptureBuffer {
       return;
     }
     if (this.#rowsStartOffset === noRows) {
-      this.#rowsStartOffset = this.writer.length;
-      this.writer.byte(operationKinds.rows);
-      this.writer.byte(0);
+      this.#openRowsOperation();
     }
-    const index = this.#tableNumbers.indexOf(table.number);
+    const index = this.#tables.findIndex(({ number }) => number === table.number);
     if (index >= 0) {
-      this.writer.byte(rowItems.switchTable);
-      this.writer.varint(index);
+      this.#switchTable(index);
     } else {
       this.#defineTable(table);
     }
     this.#currentTable = table.number;
+  }
+
+  /** `closeRowsOperation` makes room for a length of more than one byte. */
+  #openRowsOperation(): void {
+    this.#rowsStartOffset = this.writer.length;
+    this.writer.byte(operationKinds.rows);
+    this.writer.byte(0);
+  }
+
+  #switchTable(index: number): void {
+    this.writer.byte(rowItems.switchTable);
+    this.writer.varint(index);
   }
 
   /** Records an inserted or deleted row. */
@@ -126,6 +211,7 @@ export class CaptureBuffer {
     item: typeof rowItems.insert | typeof rowItems.delete,
     { key, values }: { readonly key: readonly StoredValue[]; readonly values: readonly StoredValue[] },
   ): void {
+    this.endChunkIfFull();
     this.beginChange(table);
     this.writer.byte(item);
     this.#writeValues(key);
@@ -143,6 +229,7 @@ export class CaptureBuffer {
     changes: readonly ChangedValue[],
     newKey: readonly StoredValue[] = [],
   ): void {
+    this.endChunkIfFull();
     this.beginChange(table);
     this.writer.byte(rowItems.update | (newKey.length > 0 ? changeFlags.keyChanged : 0));
     this.#writeValues(key);
@@ -171,7 +258,7 @@ export class CaptureBuffer {
     }
     this.#rowsStartOffset = noRows;
     this.#currentTable = noTable;
-    this.#tableNumbers.length = 0;
+    this.#tables.length = 0;
   }
 
   /** Appends an operation other than a rows operation. */
@@ -183,8 +270,43 @@ export class CaptureBuffer {
     this.#unfinishedItems--;
   }
 
-  /** Returns all operations and clears the buffer. @throws QuorateError INTERNAL if one of them is incomplete */
+  /**
+   * The number of records before the last one if the transaction ends now; 0 if it fits into one.
+   * @throws QuorateError TRANSACTION_TOO_LARGE
+   */
+  countEarlierChunks(): number {
+    const spool = this.#spool;
+    return spool !== undefined && spool.count > 0 && spool.needsChunks(this.writer.length - this.#repeatedBytes)
+      ? spool.count
+      : 0;
+  }
+
+  /** Returns all operations as one record, and clears the buffer. @throws QuorateError INTERNAL if one of them is incomplete */
   finishOperations(): Uint8Array {
+    const last = this.#finishChunk();
+    if (this.#spool === undefined || this.#spool.count === 0) {
+      return last;
+    }
+    const operations = this.#spool.joinedWith(last, { openRowsOffset: undefined, repeatedBytes: this.#repeatedBytes });
+    this.clear();
+    return operations;
+  }
+
+  /** Like `finishOperations`, if `countEarlierChunks` is not 0. */
+  finishChunks(): FinishedChunks {
+    const earlier = this.#spool;
+    assertInvariant(earlier !== undefined && this.#chunkLimits !== undefined, 'only a buffer with a spool has chunks');
+    const operations = this.#finishChunk();
+    this.#spool = new ChunkSpool(this.#chunkLimits);
+    this.#repeatedBytes = 0;
+    return {
+      earlier,
+      last: Buffer.concat([chunkOperation({ index: earlier.count, count: earlier.count + 1 }), operations]),
+      schemaOperations: Buffer.concat([earlier.schemaOperations, schemaOperationsOf(operations)]),
+    };
+  }
+
+  #finishChunk(): Uint8Array {
     assertInvariant(this.#unfinishedItems === 0, 'the record of a transaction is complete');
     this.closeRowsOperation();
     return this.writer.finish();
@@ -203,7 +325,7 @@ export class CaptureBuffer {
     this.writer.byte(keyed | (table.kind === 'shadow' ? tableFlags.shadow : 0));
     this.writer.varint(table.keyColumns.length);
     this.writer.varint(table.valueColumns.length);
-    this.#tableNumbers.push(table.number);
+    this.#tables.push(table);
   }
 
   #insertLength(payloadStart: number, payloadLength: number): void {
@@ -269,6 +391,7 @@ export class RowEncoder {
     this.#arguments = values;
     this.#form = form;
     this.#nextArgument = firstValueIndex;
+    this.#buffer.endChunkIfFull();
     const mark = this.#buffer.mark();
     this.#buffer.beginChange(table);
     const written =

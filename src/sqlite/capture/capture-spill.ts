@@ -24,6 +24,9 @@ const spillSizeFactor = 4;
 
 const pageBytes = 4096;
 
+/** The highest page count of SQLite, which means no limit. */
+const highestPageCount = 0xfffffffe;
+
 /** https://www.sqlite.org/rescode.html#full */
 const sqliteFull = 13;
 
@@ -44,11 +47,11 @@ interface SpillOptions {
 export class CaptureSpill {
   readonly #db: DatabaseSync;
   readonly #triggers: TriggerInstaller;
-  readonly #limitBytes: number;
+  readonly #limitBytes: number | undefined;
   #isOpen = false;
 
-  /** @param limitBytes maximum size of a record */
-  constructor(db: DatabaseSync, triggers: TriggerInstaller, limitBytes: number) {
+  /** @param limitBytes maximum size of a record; undefined if only the disk limits a statement */
+  constructor(db: DatabaseSync, triggers: TriggerInstaller, limitBytes: number | undefined) {
     this.#db = db;
     this.#triggers = triggers;
     this.#limitBytes = limitBytes;
@@ -66,7 +69,8 @@ export class CaptureSpill {
   run<Result>(tables: readonly TableShape[], { fullRows, replacedTables }: SpillOptions, action: () => Result): Result {
     // The spill table needs one column for each value that a trigger of the widest table passes.
     const columnCount = Math.max(...tables.map((table) => spillColumnCount(table) ?? 0));
-    const maxPages = Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
+    const maxPages =
+      this.#limitBytes === undefined ? highestPageCount : Math.ceil((this.#limitBytes * spillSizeFactor) / pageBytes);
     this.#db.exec(`CREATE TEMP TABLE ${spillTable} (${spillColumns(columnCount).join(', ')})`);
     this.#db.exec(`PRAGMA temp.max_page_count = ${maxPages}`);
     this.#isOpen = true;
@@ -87,11 +91,11 @@ export class CaptureSpill {
       this.#db.exec(`DROP TABLE temp.${spillTable}`);
       return result;
     } catch (error) {
-      throw resultCodeOf(error) === sqliteFull ? this.#tooLargeError(error) : error;
+      const limitBytes = resultCodeOf(error) === sqliteFull ? this.#limitBytes : undefined;
+      throw limitBytes === undefined ? error : tooLargeError(limitBytes, error);
     } finally {
       this.#isOpen = false;
-      // This is SQLite's highest page count, so it lifts the limit.
-      this.#db.exec(`PRAGMA temp.max_page_count = ${0xfffffffe}`);
+      this.#db.exec(`PRAGMA temp.max_page_count = ${highestPageCount}`);
     }
   }
 
@@ -113,12 +117,9 @@ export class CaptureSpill {
     }
     return Number(this.#db.prepare(`DELETE FROM temp.${spillTable}`).run().changes);
   }
+}
 
-  #tooLargeError(cause: unknown): QuorateError {
-    const message = `the changes of the statement exceed ${this.#limitBytes} bytes, or the disk is full`;
-    return new QuorateError('TRANSACTION_TOO_LARGE', message, {
-      cause,
-      details: { limitBytes: this.#limitBytes },
-    });
-  }
+function tooLargeError(limitBytes: number, cause: unknown): QuorateError {
+  const message = `the changes of the statement exceed ${limitBytes} bytes, or the disk is full`;
+  return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, details: { limitBytes } });
 }

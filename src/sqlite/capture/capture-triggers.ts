@@ -21,6 +21,10 @@ export const captureChunksFunctionName = '_quorate_capture_parts';
 /** Whether the running statement may replace rows. */
 export const mayReplaceFunctionName = '_quorate_replacing';
 
+/** Reports progress while rows are spilled to disk, once for this many of them. */
+export const spillProgressFunctionName = '_quorate_spill_progress';
+export const rowsPerProgressReport = 64;
+
 /** SQLite calls this while it counts violations of deferred foreign keys; see `DeferredForeignKeys`. */
 export const deferredProbeFunctionName = '_quorate_deferred';
 
@@ -32,6 +36,7 @@ export const internalFunctionNames: ReadonlySet<string> = new Set([
   storeChunkFunctionName,
   captureChunksFunctionName,
   deferredProbeFunctionName,
+  spillProgressFunctionName,
 ]);
 
 /** SQLite passes at most this many arguments to a function; an update passes up to four for each column. */
@@ -171,7 +176,8 @@ export function spillTriggers(
     const values = [`${table.number}.0`, `${changeKind}.0`, ...row];
     const columns = spillColumns(values.length).join(', ');
     const statement = `INSERT INTO ${target} (${columns}) VALUES (${values.join(', ')})`;
-    return { name, event: `AFTER ${name}`, statements: [statement] };
+    const report = `SELECT ${spillProgressFunctionName}() WHERE last_insert_rowid() % ${rowsPerProgressReport} = 0`;
+    return { name, event: `AFTER ${name}`, statements: [statement, report] };
   });
 }
 

@@ -29,7 +29,7 @@ import { quoteIdentifier } from '../../sql-text/interface.ts';
 import type { KeyBlocks } from '../merge/key-blocks.ts';
 import { hasHiddenRowid } from '../merge/row-identity.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
-import { defaultMaxHeldBytes, defaultMaxTransactionBytes, type PrimaryOptions } from '../primary-options.ts';
+import { allowsChunks, defaultMaxHeldBytes, maxRecordBytesOf, type PrimaryOptions } from '../primary-options.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { rethrowIfTransactionEnded } from '../sqlite-errors.ts';
@@ -37,7 +37,7 @@ import { iterateStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue, StatementResult } from '../types.ts';
 import { AutomaticMerges } from './automatic-merges.ts';
 import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
-import { CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
+import { type BufferOptions, CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
 import { CaptureSpill } from './capture-spill.ts';
 import { internalWriteSet, type ScanOrderStrategy, type WriteSet } from './capture-strategy.ts';
 import {
@@ -48,7 +48,9 @@ import {
   captureRowSql,
   dryRunUpdateTrigger,
   mayReplaceFunctionName,
+  rowsPerProgressReport,
   spillColumnCount,
+  spillProgressFunctionName,
   storeChunkFunctionName,
   type ValueForm,
 } from './capture-triggers.ts';
@@ -86,6 +88,7 @@ export interface CaptureState {
   readonly buffer: CaptureMark;
   /** Identifies the recording of shadow tables that was open; undefined if there was none. */
   readonly recording: object | undefined;
+  readonly capturedRows: number;
 }
 
 /** What the capture needs to know of a statement's result. */
@@ -134,26 +137,32 @@ export class ChangeCapture {
   #watchedTable: TableShape | undefined;
   #hasInserted = false;
   #spilledRows = 0;
+  readonly #onProgress: PrimaryOptions['onProgress'];
+  /** Rows that the transaction has changed, and that number with the rows that are still spilled. */
+  #capturedRows = 0;
+  #changedRows = 0;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
   #argumentMemoryBytes = 0;
   /** Values of the current change, for tables whose values do not fit into one call. */
   readonly #wideRowChunks: (readonly SqlValue[])[] = [];
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, keys: KeyBlocks | undefined, options: PrimaryOptions) {
-    const limitBytes = options.maxTransactionBytes ?? defaultMaxTransactionBytes;
+    const limitBytes = maxRecordBytesOf(options);
+    const bufferOptions = bufferOptionsOf(options, { hasSeveralPrimaries: keys !== undefined });
     this.#db = db;
     this.keyBlocks = keys;
     this.#maxArgumentMemoryBytes = options.maxHeldBytes ?? defaultMaxHeldBytes;
     this.#onUncapturedChanges = options.onShortfall;
+    this.#onProgress = options.onProgress;
     this.#catalogue = catalogue;
-    this.buffer = new CaptureBuffer(limitBytes);
+    this.buffer = new CaptureBuffer(limitBytes, bufferOptions);
     this.buffer.logsPrimaryKeys = keys !== undefined;
     this.#encoder = new RowEncoder(this.buffer);
     this.#netCapture = new NetEffectCapture(db, catalogue, limitBytes);
     this.triggers = new TriggerInstaller(db, catalogue);
     this.shadowTables = new ShadowCapture(db, catalogue, this.buffer);
     this.automaticMerges = new AutomaticMerges(db, catalogue);
-    this.#spill = new CaptureSpill(db, this.triggers, limitBytes);
+    this.#spill = new CaptureSpill(db, this.triggers, bufferOptions.chunks === undefined ? limitBytes : undefined);
     this.#audit = new CaptureAudit(db);
     const functionOptions = { useBigIntArguments: true, varargs: true };
     db.function(captureFunctionName, functionOptions, (...values) =>
@@ -166,6 +175,10 @@ export class ChangeCapture {
     db.function(captureChunksFunctionName, functionOptions, (...values) =>
       this.#captureChunkedRow(values as SqlValue[]),
     );
+    db.function(spillProgressFunctionName, () => {
+      this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows) + rowsPerProgressReport);
+      return null;
+    });
     db.function(mayReplaceFunctionName, (table) => Number(this.#mayReplace(catalogue.shapeByNumber(table as number))));
   }
 
@@ -333,14 +346,15 @@ export class ChangeCapture {
     this.buffer.closeRowsOperation();
   }
 
-  /** Returns the operations of the transaction. @throws QuorateError if they are not complete */
-  finish(): Uint8Array {
+  /** Call this before the buffer is finished. @throws QuorateError if it lacks changes of the transaction */
+  finish(): void {
     if (this.#commitRefusal !== undefined) {
       throw this.#commitRefusal;
     }
     const isFlushed = this.#netCapture.reportedRows === 0 && this.shadowTables.recording === undefined;
     assertInvariant(isFlushed, 'all captured changes are in the record of their transaction');
-    return this.buffer.finishOperations();
+    this.#capturedRows = 0;
+    this.#changedRows = 0;
   }
 
   /** Prevents the commit of the transaction, because a change that SQLite keeps could not be captured. */
@@ -365,12 +379,14 @@ export class ChangeCapture {
 
   /** For `SavepointStack`. */
   state(): CaptureState {
-    return { buffer: this.buffer.mark(), recording: this.shadowTables.recording };
+    return { buffer: this.buffer.mark(), recording: this.shadowTables.recording, capturedRows: this.#capturedRows };
   }
 
   /** For `SavepointStack`: drops what was captured since `state`. A session that was open then follows the rollback by itself. */
   restore(state: CaptureState): void {
     this.buffer.rewind(state.buffer);
+    this.#capturedRows = state.capturedRows;
+    this.#changedRows = state.capturedRows;
     this.#netCapture.clear();
     if (state.recording !== this.shadowTables.recording) {
       this.shadowTables.discard();
@@ -548,7 +564,16 @@ export class ChangeCapture {
     if (this.shadowTables.recording !== undefined) {
       this.#audit.markTableCaptured(table.name);
     }
+    this.#capturedRows += 1;
+    if (this.#capturedRows % rowsPerProgressReport === 0) {
+      this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows));
+    }
     return 0;
+  }
+
+  #reportProgress(rows: number): void {
+    this.#changedRows = rows;
+    this.#onProgress?.({ rows, bytes: this.buffer.sizeBytes });
   }
 
   #usesNetEffect(table: TableShape): boolean {
@@ -562,6 +587,25 @@ export class ChangeCapture {
   #mayReplace(table: TableShape): boolean {
     return this.#statementMayReplace || this.#catalogue.current.hasTriggerUsingReplace || table.replacesOnConflict;
   }
+}
+
+/** Merging takes whole records, and reads the buffer itself. So a database that merges, such as a publication, logs no chunks. */
+function bufferOptionsOf(
+  options: PrimaryOptions,
+  { hasSeveralPrimaries }: { readonly hasSeveralPrimaries: boolean },
+): BufferOptions {
+  const { chunkThresholdBytes: thresholdBytes = 0, maxTransactionBytes = 0, readers: replicas = () => [] } = options;
+  if (!allowsChunks(options)) {
+    return {};
+  }
+  if (hasSeveralPrimaries) {
+    const limitHint =
+      'Multi-primary databases and publications have this lower limit. Split the transaction, or raise chunk-threshold-bytes.';
+    return { limitHint };
+  }
+  const limitHint =
+    'The change of one row must fit into a record. Store smaller values, or raise chunk-threshold-bytes.';
+  return { chunks: { thresholdBytes, maxTransactionBytes, replicas }, limitHint };
 }
 
 function diffTooLargeError({ name }: TableShape, reason: DiffReason, cause: unknown): QuorateError {

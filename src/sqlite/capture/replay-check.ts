@@ -93,9 +93,14 @@ export class ReplayCheck {
     }
   }
 
-  add(record: CapturedTransaction): void {
+  add({ earlier, ...last }: CapturedTransaction): void {
+    if ((earlier?.chunks.sizeBytes ?? 0) > maxCopyBytes) {
+      this.#dropCopy();
+    }
     if (this.#copy !== undefined) {
-      this.#records.push(record);
+      const chunks =
+        earlier && Array.from(earlier.chunks, (operations) => ({ operations, schemaHash: earlier.schemaHash }));
+      this.#records.push(...(chunks ?? []), last);
     }
   }
 
@@ -189,7 +194,7 @@ function applyAll({ db, applier }: Copy, records: readonly CapturedTransaction[]
   db.exec('BEGIN');
   for (const { operations, schemaHash } of records) {
     applier.apply(operations);
-    if (applier.schemaHash !== schemaHash) {
+    if (!applier.isInsideTransaction && applier.schemaHash !== schemaHash) {
       throw new Error('a record gives another schema');
     }
   }

@@ -4,6 +4,7 @@ import type { TermStart } from '../../position/interface.ts';
 import { RowReader } from '../digest/stored-rows.ts';
 import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
+import { endsTransaction } from '../operations/chunks.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { changesSchema } from '../operations/row-changes.ts';
 import { decodeValues, encodeValues } from '../operations/row-image.ts';
@@ -111,7 +112,9 @@ export class ChangeReader implements Disposable {
 
   /** Hash of the schema before a record, if the one before it is no longer in the log. */
   schemaHashBefore({ operations, schemaHash }: CapturedTransaction): bigint {
-    return (changesSchema(operations) ? new SchemaHistory(this.#db).hashBefore(schemaHash) : undefined) ?? schemaHash;
+    // The first chunk of a transaction has that hash itself.
+    const hasOtherHash = changesSchema(operations) && endsTransaction({ operations });
+    return (hasOtherHash ? new SchemaHistory(this.#db).hashBefore(schemaHash) : undefined) ?? schemaHash;
   }
 
   /**

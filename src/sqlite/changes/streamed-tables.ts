@@ -2,9 +2,11 @@
  * Decodes log records for change streams, and replays their schema statements so that each change has the columns that its table had at
  * that time.
  */
+
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
 import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
+import { chunkOf } from '../operations/chunks.ts';
 import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
 import { listOperations, RowChangeReader, rowChanges, type TableReference } from '../operations/row-changes.ts';
 import { encodeValues } from '../operations/row-image.ts';
@@ -178,8 +180,10 @@ export class RecordDecoder {
    * @throws QuorateError PROTOCOL_ERROR, DIVERGED
    */
   *changes(operations: Uint8Array, tables: TablesAtRecord): Generator<RecordChange> {
-    this.#order = 0;
-    this.#tableOrders.clear();
+    if ((chunkOf(operations)?.index ?? 0) === 0) {
+      this.#order = 0;
+      this.#tableOrders.clear();
+    }
     for (const { kind, payload } of listOperations(operations)) {
       if (kind === operationKinds.schema) {
         tables.change(Buffer.from(payload).toString());

@@ -3,11 +3,13 @@
  * applies a snapshot of the hub, it reads two sets of rows from logs: those that the hub has changed (`HubChanges`), and those with local
  * writes that the hub has not merged yet (`PendingRows`). Rows are named by strings made of table name and key (`rowId`).
  */
+
 import { rethrowIfFatal } from '../../errors/interface.ts';
 import { locate, type Position, type VisibleHistory } from '../../position/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { ByteReader } from '../operations/byte-reader.ts';
+import { chunkOf } from '../operations/chunks.ts';
 import { operationKinds, rowItems } from '../operations/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
@@ -102,6 +104,9 @@ export class HubChanges {
     const { hub, snapshot, maxBytes, needsAlterations } = this.#source;
     const { txId: lastTxId, term: lastTerm } = snapshot.position;
     for (const record of start.txId === lastTxId ? [] : hub.records(start.txId + 1, snapshot.position)) {
+      if (chunkOf(record.operations) !== undefined) {
+        throw new Error('comparing the tables takes less memory than the rows of a transaction in chunks');
+      }
       this.alterStatements.push(...(needsAlterations ? alterStatementsIn(record.operations) : []));
       if (this.#sizeBytes < maxBytes) {
         this.#add(record);

@@ -17,9 +17,12 @@ export class ByteWriter {
   length = 0;
   /** Growing past this many bytes throws TRANSACTION_TOO_LARGE. */
   readonly limitBytes: number;
+  readonly #limitHint: string | undefined;
 
-  constructor(limitBytes: number) {
+  /** @param limitHint what to do about TRANSACTION_TOO_LARGE. Default: the remedy of that code */
+  constructor(limitBytes: number, limitHint?: string) {
     this.limitBytes = limitBytes;
+    this.#limitHint = limitHint;
   }
 
   /** Drops everything after `length`. */
@@ -170,7 +173,10 @@ export class ByteWriter {
   #grow(neededBytes: number): void {
     if (neededBytes > this.limitBytes) {
       const message = `the transaction is too large: its changes exceed ${this.limitBytes} bytes`;
-      throw new QuorateError('TRANSACTION_TOO_LARGE', message, { details: { limitBytes: this.limitBytes } });
+      throw new QuorateError('TRANSACTION_TOO_LARGE', message, {
+        hint: this.#limitHint,
+        details: { limitBytes: this.limitBytes },
+      });
     }
     const larger = Buffer.allocUnsafeSlow(Math.min(Math.max(neededBytes, this.bytes.length * 2), this.limitBytes));
     larger.set(this.bytes.subarray(0, this.length));

@@ -13,6 +13,7 @@ export const latestOperation: number = Math.max(...Object.values(operationKinds)
 const versionedFeatures = [
   { name: 'multi-primary replication', firstOperationKind: operationKinds.merge },
   { name: 'strings in double quotes in a schema', firstOperationKind: operationKinds.merge },
+  { name: 'transactions in chunks', firstOperationKind: operationKinds.chunk },
 ] as const;
 
 export type VersionedFeature = (typeof versionedFeatures)[number]['name'];
@@ -53,9 +54,7 @@ export function requireReplicaSupport(
   replicas: readonly ReplicaCapabilities[],
   isUsed: () => boolean = () => true,
 ): void {
-  const firstOperationKind =
-    versionedFeatures.find(({ name }) => name === feature)?.firstOperationKind ?? latestOperation;
-  const names = namesOfOutdatedReplicas(firstOperationKind, replicas).join(', ');
+  const names = replicasWithout(feature, replicas).join(', ');
   if (names !== '' && isUsed()) {
     throw new QuorateError(
       'UNSUPPORTED_STATEMENT',
@@ -65,6 +64,13 @@ export function requireReplicaSupport(
       },
     );
   }
+}
+
+/** The names of the replicas that cannot apply a feature. */
+export function replicasWithout(feature: VersionedFeature, replicas: readonly ReplicaCapabilities[]): string[] {
+  const firstOperationKind =
+    versionedFeatures.find(({ name }) => name === feature)?.firstOperationKind ?? latestOperation;
+  return namesOfOutdatedReplicas(firstOperationKind, replicas);
 }
 
 function namesOfOutdatedReplicas(firstOperationKind: number, replicas: readonly ReplicaCapabilities[]): string[] {

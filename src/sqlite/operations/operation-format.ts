@@ -21,6 +21,8 @@ export const operationKinds = {
   allSequences: 9,
   /** How far the database has merged the log of another primary, in multi-primary replication. */
   merge: 10,
+  /** The first operation of each record of a transaction that has several; see `chunks.ts`. */
+  chunk: 11,
 } as const;
 
 /** First byte of every item of a rows payload: one of these, or a change with its flags. */

@@ -1,4 +1,5 @@
 /** Decodes log records for people: as a list of changes with the names of tables and columns, or as counts for each table. */
+
 import { isQuorateError } from '../../errors/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
 import { compactionMarker, compactionSql } from '../files/compaction.ts';
@@ -8,6 +9,7 @@ import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import type { CapturedTransaction } from '../types.ts';
 import { ByteReader } from './byte-reader.ts';
+import { type Chunk, chunkOf } from './chunks.ts';
 import { operationKinds, rowItems } from './operation-format.ts';
 import { listOperations, type RowChange, RowChangeReader, type TableReference } from './row-changes.ts';
 import { readableValues } from './row-image.ts';
@@ -27,6 +29,7 @@ export type ReadableChange =
     }
   | { readonly kind: 'schema'; readonly sql: string }
   | { readonly kind: 'key'; readonly idempotencyKey: string }
+  | ({ readonly kind: 'chunk' } & Chunk)
   | { readonly kind: 'sequences' | 'pragma' | 'term-start' | 'marker' | 'merge' };
 
 const kindsWithoutDetails = new Map<number, 'pragma' | 'term-start' | 'merge'>([
@@ -76,6 +79,9 @@ export class RecordDescriber implements Disposable {
           yield compactionMarker.every((byte, i) => byte === payload[i])
             ? { kind: 'schema', sql: compactionSql }
             : { kind: 'marker' };
+          break;
+        case operationKinds.chunk:
+          yield { kind: 'chunk', ...(chunkOf(operations) as Chunk) };
           break;
         case operationKinds.key:
           yield {

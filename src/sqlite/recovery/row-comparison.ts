@@ -3,6 +3,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { isSameStoredValue } from '../apply/row-repair.ts';
 import type { StoredValue } from '../operations/byte-reader.ts';
+import { chunkOf } from '../operations/chunks.ts';
 import {
   changesRows,
   RowChangeReader,
@@ -98,9 +99,12 @@ export class RowComparison implements Disposable {
 
   /**
    * Reads the next record of the log since the copy, so that rows are recognized by more than their keys.
-   * @returns false if rows cannot be traced beyond this record, because it may have rebuilt a table with other rowids
+   * @returns false if rows cannot be traced beyond this record, because it is a chunk, or may have rebuilt a table with other rowids
    */
   traceRowIdentities(operations: Uint8Array): boolean {
+    if (chunkOf(operations) !== undefined) {
+      return false;
+    }
     this.#recordCount += 1;
     const context = { record: this.#recordCount, content: () => this.#reader.contentHash() };
     withMappedErrors(() => {
@@ -118,6 +122,9 @@ export class RowComparison implements Disposable {
    * @returns false as `traceRowIdentities` does
    */
   trackConflicts({ txId, operations }: Pick<SourceRecord, 'txId' | 'operations'>, role: 'undone' | 'later'): boolean {
+    if (chunkOf(operations) !== undefined) {
+      return false;
+    }
     const isUndone = role === 'undone';
     const statements = schemaStatements(operations);
     if (isUndone) {

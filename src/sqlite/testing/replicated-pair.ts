@@ -21,6 +21,12 @@ export function statementOf(sql: Sql): Statement {
   return Array.isArray(sql) ? { sql: sql[0], parameters: sql[1] } : (sql as Statement);
 }
 
+/** The records of a transaction, in memory. */
+export function recordsOf({ earlier, ...last }: CapturedTransaction): CapturedTransaction[] {
+  using chunks = earlier?.chunks;
+  return [...Array.from(chunks ?? [], (operations) => ({ operations, schemaHash: earlier?.schemaHash ?? 0n })), last];
+}
+
 /** A primary and a replica in a temporary folder; everything captured on the one is applied to the other. */
 export class ReplicatedPair implements Disposable {
   readonly directory: string;
@@ -58,7 +64,7 @@ export class ReplicatedPair implements Disposable {
   /** The same, with options of the transaction. */
   runWith(options: Parameters<PrimaryConnection['begin']>[0], ...statements: Sql[]): StatementResult {
     const { result, captured } = this.#capture(options, statements);
-    this.apply(captured);
+    this.apply(...recordsOf(captured));
     return result;
   }
 
@@ -83,11 +89,13 @@ export class ReplicatedPair implements Disposable {
     }
   }
 
-  /** Applies one captured transaction to the replica. */
-  apply({ operations, schemaHash }: CapturedTransaction): void {
+  /** Applies the records of one transaction to the replica. */
+  apply(...records: readonly CapturedTransaction[]): void {
     this.replica.begin();
     try {
-      this.replica.apply(operations, schemaHash);
+      for (const { operations, schemaHash } of records) {
+        this.replica.apply(operations, schemaHash);
+      }
       this.replica.commit();
     } catch (error) {
       this.replica.rollback();

@@ -5,13 +5,13 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { identifierOf, tokenize } from '../../sql-text/interface.ts';
 import { findDamage } from '../files/database-file.ts';
-import type { PrimaryOptions } from '../primary-options.ts';
+import { allowsChunks, type PrimaryOptions } from '../primary-options.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import type { CapturedTransaction, Statement, TransactionPragmas } from '../types.ts';
 import { assertLoggedValues } from './logged-values.ts';
 import { contentOf, foreignKeyErrorMessage, noChanges, type Outcome, PlainSqlite } from './plain-sqlite.ts';
-import { ReplicatedPair } from './replicated-pair.ts';
+import { ReplicatedPair, recordsOf } from './replicated-pair.ts';
 
 /** What was compared when a difference was found. */
 export type Check = 'primary' | 'outcome' | 'content' | 'logged values' | 'replay' | 'replica' | 'restore';
@@ -57,8 +57,8 @@ export class SqliteComparison implements Disposable {
   /** Errors with which the primary may refuse what SQLite alone would do. */
   readonly #allowedRefusals: ReadonlySet<ErrorCode | undefined>;
   #plainSqlite: PlainSqlite | undefined;
-  /** The records of the open commit batch. */
-  #batch: CapturedTransaction[] = [];
+  /** The records of each transaction of the open commit batch. */
+  #batch: CapturedTransaction[][] = [];
   #foreignKeys = true;
   #inClient = false;
   #replayDifference: QuorateError | undefined;
@@ -70,7 +70,9 @@ export class SqliteComparison implements Disposable {
     // `replay` makes the primary apply each of its records to a copy in memory, and report where the contents differ.
     this.pair = new ReplicatedPair({ ...limits, replay: { onDifference } }, parent);
     this.#plainSqlite = new PlainSqlite(path.join(this.pair.directory, 'plain.sqlite'));
-    const limitErrorCodes = Object.keys(limits).map((limit) => limitErrors[limit as keyof PrimaryOptions]);
+    // With chunks, `maxTransactionBytes` is far above what a test writes.
+    const reachable = Object.keys(limits).filter((limit) => limit !== 'maxTransactionBytes' || !allowsChunks(limits));
+    const limitErrorCodes = reachable.map((limit) => limitErrors[limit as keyof PrimaryOptions]);
     this.#allowedRefusals = new Set(['UNSUPPORTED_STATEMENT', ...limitErrorCodes]);
   }
 
@@ -183,8 +185,10 @@ export class SqliteComparison implements Disposable {
       this.abortClient();
     } else {
       this.#inClient = false;
-      this.#batch.push(result);
-      runCheck('logged values', () => assertLoggedValues(this.pair.primary, result.operations));
+      const records = recordsOf(result);
+      const operations = Buffer.concat(records.map((record) => record.operations));
+      this.#batch.push(operations.length === 0 ? [] : records);
+      runCheck('logged values', () => assertLoggedValues(this.pair.primary, operations));
     }
     return outcome;
   }
@@ -204,9 +208,9 @@ export class SqliteComparison implements Disposable {
     if (this.inBatch) {
       runCheck('primary', () => this.#commitPrimary());
       this.#plainSqlite?.keepBatch();
-      for (const captured of this.#batch.splice(0).filter(({ operations }) => operations.length > 0)) {
-        this.pair.captured.push(captured);
-        runCheck('replica', () => this.pair.apply(captured));
+      for (const records of this.#batch.splice(0).filter(({ length }) => length > 0)) {
+        this.pair.captured.push(...records);
+        runCheck('replica', () => this.pair.apply(...records));
       }
     }
     if (this.#replayDifference !== undefined) {
@@ -222,7 +226,7 @@ export class SqliteComparison implements Disposable {
         throw error;
       }
       this.stopComparingWithPlainSqlite();
-      this.pair.recover(this.#batch);
+      this.pair.recover(this.#batch.flat());
     }
   }
 

@@ -51,7 +51,7 @@ export interface RunningStatement {
   transaction: number;
   /** Id of the transaction or statement that has the write lock for which it waits; 0 if it does not wait, or that is not known here. */
   waitsFor: number;
-  /** Whether `Stop` can end it. A statement that writes cannot be interrupted. */
+  /** Whether `Stop` can end it. A write that was forwarded can be stopped only on the primary. */
   stoppable: boolean;
   /** Another node has sent it for this user; the address is that of the node. */
   forwarded: boolean;
@@ -141,6 +141,34 @@ export interface SeriesResponse {
   /** Resident memory of this process. */
   memoryBytes: number[];
   freeDiskBytes: number[];
+}
+
+export interface ProgressRequest {
+  /** Only on this database; empty for all. */
+  database: string;
+  /** Whether to ask the other nodes of the cluster, too. */
+  everywhere: boolean;
+}
+
+export interface ProgressResponse {
+  /** At most 1,000 of each node. */
+  transactions: LongTransaction[];
+  /** Why those of other nodes are missing. */
+  missing: string[];
+}
+
+/** A transaction that a primary has been running, or a replica has been applying, for a second or longer. */
+export interface LongTransaction {
+  /** Name of the node. */
+  node: string;
+  database: string;
+  isReplica: boolean;
+  durationMs: number;
+  /** On a primary: the rows that it has changed so far, and their size in the log. */
+  changedRows: number;
+  changedBytes: number;
+  /** On a replica: 0 if that is unknown, as for CREATE INDEX. */
+  appliedPercent: number;
 }
 
 export interface EventsRequest {
@@ -1444,6 +1472,288 @@ export const SeriesResponse: MessageFns<SeriesResponse> = {
   },
 };
 
+function createBaseProgressRequest(): ProgressRequest {
+  return { database: "", everywhere: false };
+}
+
+export const ProgressRequest: MessageFns<ProgressRequest> = {
+  encode(message: ProgressRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    if (message.everywhere !== false) {
+      writer.uint32(16).bool(message.everywhere);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProgressRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProgressRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.everywhere = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ProgressRequest {
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      everywhere: isSet(object.everywhere) ? globalThis.Boolean(object.everywhere) : false,
+    };
+  },
+};
+
+function createBaseProgressResponse(): ProgressResponse {
+  return { transactions: [], missing: [] };
+}
+
+export const ProgressResponse: MessageFns<ProgressResponse> = {
+  encode(message: ProgressResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.transactions) {
+      LongTransaction.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.missing) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProgressResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProgressResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.transactions.push(LongTransaction.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.missing.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ProgressResponse {
+    return {
+      transactions: globalThis.Array.isArray(object?.transactions)
+        ? object.transactions.map((e: any) => LongTransaction.fromJSON(e))
+        : [],
+      missing: globalThis.Array.isArray(object?.missing) ? object.missing.map((e: any) => globalThis.String(e)) : [],
+    };
+  },
+};
+
+function createBaseLongTransaction(): LongTransaction {
+  return {
+    node: "",
+    database: "",
+    isReplica: false,
+    durationMs: 0,
+    changedRows: 0,
+    changedBytes: 0,
+    appliedPercent: 0,
+  };
+}
+
+export const LongTransaction: MessageFns<LongTransaction> = {
+  encode(message: LongTransaction, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.database !== "") {
+      writer.uint32(18).string(message.database);
+    }
+    if (message.isReplica !== false) {
+      writer.uint32(24).bool(message.isReplica);
+    }
+    if (message.durationMs !== 0) {
+      writer.uint32(32).uint64(message.durationMs);
+    }
+    if (message.changedRows !== 0) {
+      writer.uint32(40).uint64(message.changedRows);
+    }
+    if (message.changedBytes !== 0) {
+      writer.uint32(48).uint64(message.changedBytes);
+    }
+    if (message.appliedPercent !== 0) {
+      writer.uint32(56).uint32(message.appliedPercent);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LongTransaction {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLongTransaction();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isReplica = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.durationMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.changedRows = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.changedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.appliedPercent = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): LongTransaction {
+    return {
+      node: isSet(object.node) ? globalThis.String(object.node) : "",
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      isReplica: isSet(object.isReplica)
+        ? globalThis.Boolean(object.isReplica)
+        : isSet(object.is_replica)
+        ? globalThis.Boolean(object.is_replica)
+        : false,
+      durationMs: isSet(object.durationMs)
+        ? globalThis.Number(object.durationMs)
+        : isSet(object.duration_ms)
+        ? globalThis.Number(object.duration_ms)
+        : 0,
+      changedRows: isSet(object.changedRows)
+        ? globalThis.Number(object.changedRows)
+        : isSet(object.changed_rows)
+        ? globalThis.Number(object.changed_rows)
+        : 0,
+      changedBytes: isSet(object.changedBytes)
+        ? globalThis.Number(object.changedBytes)
+        : isSet(object.changed_bytes)
+        ? globalThis.Number(object.changed_bytes)
+        : 0,
+      appliedPercent: isSet(object.appliedPercent)
+        ? globalThis.Number(object.appliedPercent)
+        : isSet(object.applied_percent)
+        ? globalThis.Number(object.applied_percent)
+        : 0,
+    };
+  },
+};
+
 function createBaseEventsRequest(): EventsRequest {
   return { database: "", everywhere: false };
 }
@@ -1995,7 +2305,16 @@ export const ActivityDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Stops a statement that reads. */
+    /** How far primaries and replicas are with long transactions. */
+    progress: {
+      name: "Progress",
+      requestType: ProgressRequest as typeof ProgressRequest,
+      requestStream: false,
+      responseType: ProgressResponse as typeof ProgressResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Stops a statement. If it writes, its transaction is rolled back. */
     stop: {
       name: "Stop",
       requestType: StopStatementRequest as typeof StopStatementRequest,
@@ -2069,7 +2388,17 @@ export const ActivityService = {
     responseSerialize: (value: EventsResponse): Buffer => Buffer.from(EventsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): EventsResponse => EventsResponse.decode(value),
   },
-  /** Stops a statement that reads. */
+  /** How far primaries and replicas are with long transactions. */
+  progress: {
+    path: "/quorate.v1.Activity/Progress" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ProgressRequest): Buffer => Buffer.from(ProgressRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ProgressRequest => ProgressRequest.decode(value),
+    responseSerialize: (value: ProgressResponse): Buffer => Buffer.from(ProgressResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ProgressResponse => ProgressResponse.decode(value),
+  },
+  /** Stops a statement. If it writes, its transaction is rolled back. */
   stop: {
     path: "/quorate.v1.Activity/Stop" as const,
     requestStream: false as const,
@@ -2111,7 +2440,9 @@ export interface ActivityServer extends UntypedServiceImplementation {
   series: handleUnaryCall<SeriesRequest, SeriesResponse>;
   /** What happened: elections, problems, starts and ends of nodes. */
   events: handleUnaryCall<EventsRequest, EventsResponse>;
-  /** Stops a statement that reads. */
+  /** How far primaries and replicas are with long transactions. */
+  progress: handleUnaryCall<ProgressRequest, ProgressResponse>;
+  /** Stops a statement. If it writes, its transaction is rolled back. */
   stop: handleUnaryCall<StopStatementRequest, EndedActivity>;
   /** Rolls back an open transaction, so that others can write. */
   endTransaction: handleUnaryCall<EndTransactionRequest, EndedActivity>;
@@ -2184,7 +2515,23 @@ export interface ActivityClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: EventsResponse) => void,
   ): ClientUnaryCall;
-  /** Stops a statement that reads. */
+  /** How far primaries and replicas are with long transactions. */
+  progress(
+    request: ProgressRequest,
+    callback: (error: ServiceError | null, response: ProgressResponse) => void,
+  ): ClientUnaryCall;
+  progress(
+    request: ProgressRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ProgressResponse) => void,
+  ): ClientUnaryCall;
+  progress(
+    request: ProgressRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ProgressResponse) => void,
+  ): ClientUnaryCall;
+  /** Stops a statement. If it writes, its transaction is rolled back. */
   stop(
     request: StopStatementRequest,
     callback: (error: ServiceError | null, response: EndedActivity) => void,

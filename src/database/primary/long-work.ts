@@ -1,0 +1,24 @@
+/**
+ * Time limits detect failures and careless clients, and should not end a migration of a large table. So the time of long statements is
+ * not counted against them. `write-timeout` is the one limit for such statements.
+ */
+
+/** Milliseconds from which a statement or transaction counts as long. */
+export const longWorkMs = 1_000;
+
+/** Replicas may need this many times as long for a transaction as their primary: they may be slower, or have other work. */
+export const replayTimeFactor = 3;
+
+/** The part of a statement's duration by which the total time limit of its transaction is extended, in milliseconds. */
+export function excusedMsOf(statementMs: number): number {
+  return statementMs >= longWorkMs ? statementMs : 0;
+}
+
+/** How far a writer is with a long transaction; see `LongTransaction` in activity.proto. */
+export interface TransactionProgress {
+  readonly isReplica: boolean;
+  readonly durationMs: number;
+  readonly changedRows: number;
+  readonly changedBytes: number;
+  readonly appliedPercent: number;
+}

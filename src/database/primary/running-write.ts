@@ -1,0 +1,97 @@
+/**
+ * Shows other threads what the writer of a primary runs for a client, and lets them end it. `node:sqlite` cannot interrupt a statement, but
+ * the capture of changed rows calls back into JavaScript, and an error that is thrown there ends it. A statement that changes no rows, such
+ * as CREATE INDEX, is only rolled back when it has finished. Until then, its writer counts as stalled (`writer-watchdog.ts`).
+ */
+import { QuorateError } from '../../errors/interface.ts';
+import type { Clock } from '../../runtime/interface.ts';
+import type { CaptureProgress } from '../../sqlite/interface.ts';
+import type { SharedPositions } from '../writer/shared-positions.ts';
+
+/** The error for a write that was rolled back, or not begun, on request. */
+export function writeStoppedError(): QuorateError {
+  return new QuorateError('QUERY_STOPPED', 'the write was stopped on request; its transaction has no effect', {
+    hint: 'An administrator can do this, and the user who has sent it.',
+  });
+}
+
+function writeTimeoutError(limitMs: number): QuorateError {
+  return new QuorateError('QUERY_TIMEOUT', `the write took longer than ${limitMs} ms; its transaction has no effect`, {
+    hint: 'Change fewer rows at once, or raise write-timeout.',
+    details: { limitMs },
+  });
+}
+
+/** See the top of this file. */
+export class RunningWrite {
+  readonly #positions: SharedPositions;
+  readonly #clock: Clock;
+  readonly #limitMs: number;
+  #interruption: QuorateError | undefined;
+  #hasProgress = true;
+
+  /** @param limitMs time limit of a statement; 0 for none */
+  constructor(positions: SharedPositions, clock: Clock, limitMs: number) {
+    this.#positions = positions;
+    this.#clock = clock;
+    this.#limitMs = limitMs;
+  }
+
+  /** Why the last statement was interrupted, if it was. */
+  get interruption(): QuorateError | undefined {
+    return this.#interruption;
+  }
+
+  /** Call this when a transaction begins. */
+  resetProgress(): void {
+    if (this.#hasProgress) {
+      this.#hasProgress = false;
+      this.#positions.set('writtenRows', 0);
+      this.#positions.set('writtenBytes', 0);
+    }
+  }
+
+  /**
+   * Runs one statement of a client's request, whose id is 0 if it has none.
+   * @throws QuorateError QUERY_STOPPED, QUERY_TIMEOUT, also after the statement has succeeded; the caller must roll back its transaction
+   */
+  run<Result>(request: number, statement: () => Result): Result {
+    this.#positions.set('request', request);
+    if (this.#limitMs > 0) {
+      this.#positions.set('writeDeadlineMs', Math.ceil(this.#clock.monotonicMs() + this.#limitMs));
+    }
+    this.#interruption = undefined;
+    this.#positions.set('isInterruptible', 1);
+    try {
+      this.#check();
+      const result = statement();
+      // The capture tries another way after some errors, which can then succeed.
+      if (this.interruption !== undefined) {
+        throw this.interruption;
+      }
+      this.#check();
+      return result;
+    } catch (error) {
+      throw this.interruption ?? error;
+    } finally {
+      this.#positions.set('isInterruptible', 0);
+    }
+  }
+
+  /** Call this regularly from the capture. @throws QuorateError QUERY_STOPPED, QUERY_TIMEOUT */
+  onProgress({ rows, bytes }: CaptureProgress): void {
+    this.#hasProgress = true;
+    this.#positions.set('writtenRows', rows);
+    this.#positions.set('writtenBytes', bytes);
+    this.#check();
+  }
+
+  #check(): void {
+    if (this.#positions.mustEndWrite(this.#limitMs > 0 ? this.#clock.monotonicMs() : 0)) {
+      this.#interruption = this.#positions.isRequestStopped ? writeStoppedError() : writeTimeoutError(this.#limitMs);
+      // The rollback can take long, and is no reason for a failover.
+      this.#positions.set('isInterruptible', 0);
+      throw this.#interruption;
+    }
+  }
+}
