@@ -1,5 +1,4 @@
 /** What people do to a table that has grown, on three nodes with a backup and a change stream, beside plain SQLite. */
-import { statSync } from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -59,8 +58,11 @@ function runInSqlite(db: DatabaseSync, statements: readonly string[]): void {
 }
 
 /** Waits without a time limit, because the size of the database has none. */
-async function untilStatus(server: ServerProcess, holds: (status: DatabaseStatus) => boolean): Promise<void> {
-  while (!holds(await server.database(database))) {
+async function untilStatuses(
+  servers: readonly ServerProcess[],
+  holds: (statuses: DatabaseStatus[]) => boolean,
+): Promise<void> {
+  while (!holds(await Promise.all(servers.map((server) => server.database(database))))) {
     await sleep(pollMs);
   }
 }
@@ -71,11 +73,9 @@ async function untilSettled(servers: readonly [ServerProcess, ...ServerProcess[]
   const marker = crypto.randomUUID();
   const arrived = tail.waitFor(marker);
   const txId = await primary.execute(database, `INSERT INTO items (name) VALUES ('${marker}')`);
-  await Promise.all([
-    arrived,
-    untilStatus(primary, ({ backups: [backup] }) => (backup?.restorable?.lastTxId ?? 0) >= txId),
-    ...servers.map((server) => untilStatus(server, ({ appliedTxId }) => appliedTxId >= txId)),
-  ]);
+  const isApplied = ({ appliedTxId }: DatabaseStatus) => appliedTxId >= txId;
+  const isUploaded = ({ backups: [backup] }: DatabaseStatus) => (backup?.restorable?.lastTxId ?? 0) >= txId;
+  await Promise.all([arrived, untilStatuses(servers, (all) => all.every(isApplied) && all.some(isUploaded))]);
 }
 
 async function run({ megabytes, directory, phases, report }: BenchmarkOptions): Promise<void> {
@@ -90,7 +90,10 @@ async function run({ megabytes, directory, phases, report }: BenchmarkOptions): 
     for (const [name, statements] of steps) {
       plainSeconds.set(name, await secondsOf(() => runInSqlite(plain, statements)));
       if (name === 'load') {
-        report.print(`the table has ${formatNumber(statSync(file).size / 1e6)} MB`);
+        const size = plain
+          .prepare('SELECT page_count * page_size / 1e6 AS mb FROM pragma_page_count, pragma_page_size')
+          .get();
+        report.print(`the table has ${formatNumber(Number(size?.['mb']))} MB`);
       }
     }
   }
