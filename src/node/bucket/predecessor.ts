@@ -40,12 +40,12 @@ export class Predecessor {
     this.#options = options;
   }
 
-  /** The request that names this node, unless the two have been in contact since. */
+  /** The request that names this node, unless the successor has been able to follow it since. */
   get #request(): HandoverRequest | undefined {
     const { requests, contact } = this.#options;
     const request = requests.live;
     const isNamed = request?.replaced.some(({ nodeId }) => nodeId === this.#context.identity.nodeId) === true;
-    return isNamed && !contact.hasMet(request.successor.nodeId) ? request : undefined;
+    return isNamed && !contact.wasFollowedBy(request.successor.nodeId) ? request : undefined;
   }
 
   /** Whether this node must leave the elections to another one. */
@@ -53,9 +53,11 @@ export class Predecessor {
     return this.#request !== undefined;
   }
 
-  /** Whether that one may be the primary already. */
+  /** Whether that one may be the primary already, and this node has not been able to follow it. */
   get isReplaced(): boolean {
-    return this.#request?.lease.epoch === this.#epoch && this.#answer.kind !== 'leading';
+    const request = this.#request;
+    const hasHandedOver = request?.lease.epoch === this.#epoch && this.#answer.kind !== 'leading';
+    return hasHandedOver && !this.#options.contact.hasFollowed(request.successor.nodeId);
   }
 
   /** Takes the next step of the answer. Call this regularly. */

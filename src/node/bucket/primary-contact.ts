@@ -4,7 +4,6 @@
  */
 import { isInContactWithUpstream } from '../../replication/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
 import { notListeningPort } from '../group/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 
@@ -29,8 +28,10 @@ export class PrimaryContact {
   readonly #context: BucketContext;
   /** By database. */
   #silences: ReadonlyMap<string, Silence> = new Map();
-  /** Ids of the members of `systemdb` that this node has followed, or that have followed it. One that a partition has removed comes back. */
-  readonly #metIds = new BoundedCache<string, true>(maxMetNodes);
+  /** Ids of the nodes that this one has followed. One that a partition has removed from the groups comes back. */
+  readonly #followedIds = new BoundedCache<string, true>(maxMetNodes);
+  /** Ids of the nodes that have followed this one. */
+  readonly #followerIds = new BoundedCache<string, true>(maxMetNodes);
 
   constructor(context: BucketContext) {
     this.#context = context;
@@ -38,7 +39,7 @@ export class PrimaryContact {
 
   /** Records which databases are in contact with their primaries. Call this regularly with the open ones. */
   observe(names: readonly string[]): void {
-    const { memberships, coordination, runtime } = this.#context;
+    const { memberships, runtime } = this.#context;
     const silences = new Map<string, Silence>();
     for (const name of names) {
       const leader = memberships.get(name)?.leader;
@@ -47,13 +48,9 @@ export class PrimaryContact {
         const { term } = leader;
         silences.set(name, known?.term === term ? known : { term, sinceMs: runtime.clock.monotonicMs() });
       }
+      this.#noteConnections(name);
     }
     this.#silences = silences;
-    for (const { nodeId } of coordination.map.group(systemDatabaseName).config?.members ?? []) {
-      if (this.#isConnectedTo(nodeId)) {
-        this.#metIds.set(nodeId, true);
-      }
-    }
   }
 
   #isFollowing(name: string): boolean {
@@ -63,19 +60,27 @@ export class PrimaryContact {
     );
   }
 
-  #isConnectedTo(nodeId: string): boolean {
+  #noteConnections(name: string): void {
     const { memberships, local } = this.#context;
-    const leader = memberships.get(systemDatabaseName)?.leader;
+    const { leader, config } = memberships.get(name) ?? {};
     if (leader?.isSelf) {
-      return local(systemDatabaseName).replicaDurableTxId(nodeId) > 0;
+      for (const { nodeId } of config?.members.filter((one) => local(name).replicaDurableTxId(one.nodeId) > 0) ?? []) {
+        this.#followerIds.set(nodeId, true);
+      }
+    } else if (leader !== undefined && local(name).lastPrimaryContact()?.term === leader.term) {
+      // Directly after an election, the stream can still be that of the former primary, which has another term.
+      this.#followedIds.set(leader.member.nodeId, true);
     }
-    // Directly after an election, the stream can still be that of the former primary.
-    return leader?.member.nodeId === nodeId && local(systemDatabaseName).lastPrimaryContact()?.term === leader.term;
   }
 
-  /** Whether this node and another one have ever been connected. */
-  hasMet(nodeId: string): boolean {
-    return this.#metIds.has(nodeId);
+  /** Whether this node has ever followed another one, and so can reach it. */
+  hasFollowed(nodeId: string): boolean {
+    return this.#followedIds.has(nodeId);
+  }
+
+  /** The same in the other direction. A node that accepts no connections can follow, but cannot be followed. */
+  wasFollowedBy(nodeId: string): boolean {
+    return this.#followerIds.has(nodeId);
   }
 
   /** Whether the primary of a database runs, and this node cannot follow it. */

@@ -108,13 +108,17 @@ export class Successor {
     return this.#context.runtime.clock.monotonicMs();
   }
 
-  /** Nodes that have been in contact, or have a vote beside each other, are permanent machines in a partition. */
+  /**
+   * A primary that this node has followed, or that has a vote beside it, is a permanent machine in a partition. The exception is one that
+   * has got its vote by following this node.
+   */
   #mayReplace(primaryId: string, { members }: GroupConfig): boolean {
     const voterIds = members.filter(countsForAcks).map(({ nodeId }) => nodeId);
     const sharesVote = voterIds.includes(primaryId) && voterIds.includes(this.#context.identity.nodeId);
     const askerId = this.#requests.live?.successor.nodeId;
     const hasNewerAsked = askerId !== undefined && askerId !== this.#context.identity.nodeId && !this.#isOlder(askerId);
-    return this.#isOlder(primaryId) && !this.#contact.hasMet(primaryId) && !sharesVote && !hasNewerAsked;
+    const isPermanent = this.#contact.hasFollowed(primaryId) || (sharesVote && !this.#contact.wasFollowedBy(primaryId));
+    return this.#isOlder(primaryId) && !isPermanent && !hasNewerAsked;
   }
 
   /** Whether another node has started before this one. Earlier versions announce no start. */

@@ -1,0 +1,52 @@
+/**
+ * Instances that live for a moment leave no growing work for their successors. More instances:
+ * QUORATE_SHORT_LIVES=500 npm test -- test/bucket/short-lives.test.ts
+ */
+import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import { after, before, suite, test } from 'node:test';
+import { s3ServerMissing } from '../backup/s3-server.ts';
+import type { TestScope } from '../server-process.ts';
+import { BucketFixture } from './bucket-fixture.ts';
+import { Container } from './container.ts';
+
+const instanceCount = Number(process.env['QUORATE_SHORT_LIVES'] ?? 30);
+const instancesPerTest = 10;
+
+/** A start reads up to 64 unmerged uploads of each of three databases, and the commits of the coordinator since its last checkpoint. */
+const maxStartRequests = 700;
+
+suite('instances that answer one request', { skip: s3ServerMissing }, () => {
+  const cleanups = new AsyncDisposableStack();
+  const scope: TestScope = { after: (cleanup) => cleanups.defer(async () => void (await cleanup())) };
+  let fixture: BucketFixture;
+
+  before(async () => {
+    fixture = await BucketFixture.open(scope);
+  });
+  after(() => cleanups.disposeAsync());
+
+  async function live(number: number): Promise<{ readonly startMs: number; readonly requests: number }> {
+    const { toBucket } = await fixture.links('instance');
+    toBucket.requests.length = 0;
+    const sinceMs = performance.now();
+    const container = await Container.start(scope, fixture, 'instance');
+    const start = { startMs: Math.round(performance.now() - sinceMs), requests: toBucket.requests.length };
+    assert.deepEqual(await container.visit(), { number });
+    await container.stop();
+    rmSync(container.folder, { recursive: true });
+    return start;
+  }
+
+  for (let first = 1; first <= instanceCount; first += instancesPerTest) {
+    test(`the starts from ${first} on send a bounded number of requests`, async (t) => {
+      const starts = [];
+      for (let number = first; number < first + instancesPerTest; number += 1) {
+        starts.push(await live(number));
+      }
+      t.diagnostic(`milliseconds: ${starts.map(({ startMs }) => startMs)}`);
+      t.diagnostic(`requests: ${starts.map(({ requests }) => requests)}; objects: ${(await fixture.keys()).length}`);
+      assert.ok(starts.every(({ requests }) => requests <= maxStartRequests));
+    });
+  }
+});
