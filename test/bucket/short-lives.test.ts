@@ -16,6 +16,11 @@ const instancesPerTest = 10;
 /** A start reads up to 64 unmerged uploads of each of three databases, and the commits of the coordinator since its last checkpoint. */
 const maxStartRequests = 700;
 
+interface Start {
+  readonly startMs: number;
+  readonly requests: number;
+}
+
 suite('instances that answer one request', { skip: s3ServerMissing }, () => {
   const cleanups = new AsyncDisposableStack();
   const scope: TestScope = { after: (cleanup) => cleanups.defer(async () => void (await cleanup())) };
@@ -26,7 +31,7 @@ suite('instances that answer one request', { skip: s3ServerMissing }, () => {
   });
   after(() => cleanups.disposeAsync());
 
-  async function live(number: number): Promise<{ readonly startMs: number; readonly requests: number }> {
+  async function live(number: number): Promise<Start> {
     const { toBucket } = await fixture.links('instance');
     toBucket.requests.length = 0;
     const sinceMs = performance.now();
@@ -40,7 +45,7 @@ suite('instances that answer one request', { skip: s3ServerMissing }, () => {
 
   for (let first = 1; first <= instanceCount; first += instancesPerTest) {
     test(`the starts from ${first} on send a bounded number of requests`, async (t) => {
-      const starts = [];
+      const starts: Start[] = [];
       for (let number = first; number < first + instancesPerTest; number += 1) {
         starts.push(await live(number));
       }
