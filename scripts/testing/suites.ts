@@ -74,7 +74,7 @@ const invariantTests = {
   I1: ['test/bucket/kills.test.ts', 'test/bucket/deployments.test.ts'],
   I2: ['test/bucket/acknowledgements.test.ts'],
   I3: ['test/forged-replicas.test.ts', 'test/forged-upstream.test.ts'],
-  I4: ['test/replication.test.ts'],
+  I4: ['test/replication.test.ts', 'test/large/chunks.test.ts'],
   I5: ['test/failover/failover.test.ts', 'test/failover/node-lease.test.ts'],
   I6: ['test/lost-writes.test.ts', 'test/multi/multi.test.ts'],
   I7: ['test/divergence-docs.test.ts'],

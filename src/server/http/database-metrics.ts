@@ -267,7 +267,7 @@ function writerMetrics(metrics: MetricsText, { node }: HttpContext, database: st
   timingMetrics(metrics, openDatabase.gauges.timings, labels);
   countMetrics(metrics, openDatabase, labels);
   const { writerStallTimeoutMs } = node.options.limits;
-  const silent = 'Time that the writer has spent in the current statement or fsync.';
+  const silent = 'Time for which the writer has made no progress.';
   metrics.gauge(
     'quorate_writer_silent_seconds',
     silent,
