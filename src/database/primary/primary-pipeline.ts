@@ -23,7 +23,7 @@
 import path from 'node:path';
 import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
 import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
-import type { VisibleHistory } from '../../position/interface.ts';
+import type { Position, VisibleHistory } from '../../position/interface.ts';
 import type { Timer } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
@@ -449,7 +449,7 @@ export class PrimaryPipeline {
       this.#log.sync();
     } catch (error) {
       this.#openConnection.rollback();
-      failAll(executed, inDoubt(tip, error));
+      this.#failInDoubt(executed, (position) => inDoubt(position, error));
       this.#enterFailedState(error, { isFatal: true });
       return false;
     }
@@ -507,7 +507,7 @@ export class PrimaryPipeline {
    */
   #awaitRenewal(batch: CommitBatch): void {
     if (this.#lease.remainingGraceMs === 0 && !this.#lease.isValid) {
-      failAll(batch.executed, leaseEnded({ txId: batch.txId, term: this.#term }));
+      this.#failInDoubt(batch.executed, leaseEnded);
       this.#awaitingAcks = { ...batch, executed: [] };
     }
     this.#acks.beginWait();
@@ -530,7 +530,7 @@ export class PrimaryPipeline {
       try {
         this.#reopenAfter(asQuorateError(error));
       } catch (failure) {
-        failAll(executed, inDoubt(tip, failure));
+        this.#failInDoubt(executed, (position) => inDoubt(position, failure));
         return false;
       }
     }
@@ -618,7 +618,7 @@ export class PrimaryPipeline {
     const endMs = this.#acks.replay.overdueSinceMs(limitMs);
     if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
       const errorOf = this.waitsForUpload ? notUploadedError : notAcknowledgedError;
-      failAll(this.#awaitingAcks.executed, errorOf({ txId: this.#awaitingAcks.txId, term: this.#term }, limitMs));
+      this.#failInDoubt(this.#awaitingAcks.executed, (position) => errorOf(position, limitMs));
       this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
     }
     const late = this.#awaitingApply.filter(({ sinceMs }) => sinceMs <= endMs);
@@ -845,8 +845,13 @@ export class PrimaryPipeline {
     ];
     this.#awaitingAcks = undefined;
     this.#awaitingApply = [];
-    for (const { pending, txId, term = this.#term } of waiting) {
-      pending.fail(inDoubt({ txId, term }, cause));
+    this.#failInDoubt(waiting, (position) => inDoubt(position, cause));
+  }
+
+  /** Each client learns its own position, because a failover can keep the first records of a batch without the later ones. */
+  #failInDoubt(executed: readonly ExecutedTransaction[], errorAt: (position: Position) => QuorateError): void {
+    for (const { pending, txId, term = this.#term } of executed) {
+      pending.fail(errorAt({ txId, term }));
     }
   }
 

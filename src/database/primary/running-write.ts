@@ -28,6 +28,7 @@ export class RunningWrite {
   readonly #clock: Clock;
   readonly #limitMs: number;
   #interruption: QuorateError | undefined;
+  #isRunning = false;
   #hasProgress = true;
 
   /** @param limitMs time limit of a statement; 0 for none */
@@ -61,19 +62,17 @@ export class RunningWrite {
       this.#positions.set('writeDeadlineMs', Math.ceil(this.#clock.monotonicMs() + this.#limitMs));
     }
     this.#interruption = undefined;
+    this.#isRunning = true;
     this.#positions.set('isInterruptible', 1);
     try {
       this.#check();
       const result = statement();
-      // The capture tries another way after some errors, which can then succeed.
-      if (this.interruption !== undefined) {
-        throw this.interruption;
-      }
       this.#check();
       return result;
     } catch (error) {
       throw this.interruption ?? error;
     } finally {
+      this.#isRunning = false;
       this.#positions.set('isInterruptible', 0);
     }
   }
@@ -87,6 +86,10 @@ export class RunningWrite {
   }
 
   #check(): void {
+    // The capture tries another way after some errors, which must end, too.
+    if (this.#isRunning && this.#interruption !== undefined) {
+      throw this.#interruption;
+    }
     if (this.#positions.mustEndWrite(this.#limitMs > 0 ? this.#clock.monotonicMs() : 0)) {
       this.#interruption = this.#positions.isRequestStopped ? writeStoppedError() : writeTimeoutError(this.#limitMs);
       // The rollback can take long, and is no reason for a failover.

@@ -7,6 +7,8 @@ import { type ErrorCode, errorCodes, isQuorateError, QuorateError } from '../../
 import { genesisHash, type LogPosition, type LogRecord, type TransactionLog } from '../../log/interface.ts';
 import { type Clock, type FileHandle, type FileSystem, isoTime } from '../../runtime/interface.ts';
 import {
+  chunkOf,
+  lastWholeTxId,
   newerSqliteHint,
   type OverwrittenRow,
   type RecordDescriber,
@@ -70,7 +72,7 @@ export function isUnappliableRecord({
 }
 
 /** Number of log records in memory at once while they are undone. */
-const undoChunkRecords = 256;
+const undoSliceRecords = 256;
 
 /**
  * Takes a replica back to its fork point, the last transaction that it has in common with its upstream. The records after it are
@@ -103,12 +105,17 @@ function undoRecords(connection: ReplicaConnection, log: TransactionLog, forkPoi
   if (applied <= forkPoint.txId) {
     return true;
   }
+  // If the fork point lies among chunks, the content is that from before them.
+  const position = log.positionOf(wholeTxIdAt(log, forkPoint.txId));
+  if (position === undefined) {
+    return false;
+  }
   connection.begin();
   try {
     for (const { operations } of recordsBackwards(log, forkPoint.txId + 1, applied)) {
       connection.undo(operations);
     }
-    connection.writePosition(forkPoint);
+    connection.writePosition(position);
     connection.commit();
     return true;
   } catch (error) {
@@ -121,10 +128,16 @@ function undoRecords(connection: ReplicaConnection, log: TransactionLog, forkPoi
   }
 }
 
+/** The last position up to a record at which a database can be. */
+function wholeTxIdAt(log: TransactionLog, txId: number): number {
+  const [record] = txId < log.firstTxId ? [] : log.records(txId);
+  return record !== undefined && chunkOf(record.operations) !== undefined ? lastWholeTxId(record) : txId;
+}
+
 function* recordsBackwards(log: TransactionLog, firstTxId: number, lastTxId: number): Generator<LogRecord> {
-  for (let end = lastTxId; end >= firstTxId; end -= undoChunkRecords) {
+  for (let end = lastTxId; end >= firstTxId; end -= undoSliceRecords) {
     const slice: LogRecord[] = [];
-    for (const record of log.records(Math.max(firstTxId, end - undoChunkRecords + 1))) {
+    for (const record of log.records(Math.max(firstTxId, end - undoSliceRecords + 1))) {
       if (record.txId > end) {
         break;
       }
@@ -232,11 +245,14 @@ export interface SavedRecords {
  */
 export function saveRecords(context: RecordSaveContext, forkPoint: LogPosition | undefined): SavedRecords {
   const { connection, log, files, clock, name, directory } = context;
-  const first = forkPoint === undefined ? log.firstTxId : forkPoint.txId + 1;
   const last = log.tip.txId;
-  if (first > last) {
+  const firstLost = forkPoint === undefined ? log.firstTxId : forkPoint.txId + 1;
+  if (firstLost > last) {
     return { transactions: 0, file: '' };
   }
+  // A transaction whose later chunks are lost is lost as a whole.
+  const [firstLostRecord] = log.records(firstLost);
+  const first = Math.max(log.firstTxId, firstLost - (chunkOf((firstLostRecord as LogRecord).operations)?.index ?? 0));
   const savedAtMs = Math.floor(clock.nowMs());
   using lines = JsonLinesFile.open(files, directory, `diverged-${first}-${last}-${savedAtMs}.jsonl`);
   lines.add({
@@ -250,11 +266,13 @@ export function saveRecords(context: RecordSaveContext, forkPoint: LogPosition |
   const [previousRecord] = first > log.firstTxId ? log.records(first - 1) : [];
   // The describer turns encoded operations into readable changes; it starts from the schema before the first saved record.
   using describer = connection.createRecordDescriber(previousRecord?.schemaHash);
+  let transactions = 0;
   for (const record of log.records(first)) {
     saveRecord(lines, describer, record);
+    transactions += record.txId === first || (chunkOf(record.operations)?.index ?? 0) === 0 ? 1 : 0;
   }
   lines.sync();
-  return { transactions: last - first + 1, file: lines.path };
+  return { transactions, file: lines.path };
 }
 
 /** Writes one line for each change, so that a large transaction needs no more memory than a small one. */

@@ -11,6 +11,11 @@ import {
   type WriterRequest,
 } from './writer-messages.ts';
 
+interface RunningRequest {
+  stop?: () => void;
+  isWithdrawn?: boolean;
+}
+
 /**
  * A proxy that speaks the message protocol of a database's writer to clients on other threads. It passes their requests to a `Writer` of
  * this thread, which may forward them to another node. SQL functions that the clients have defined are not available there.
@@ -19,8 +24,8 @@ export class ServedWriter {
   readonly #getWriter: () => Writer;
   readonly #port: WriterPort;
   readonly #transactions = new Map<number, InteractiveTransaction>();
-  /** For the requests that have reached a writer, by id. */
-  readonly #stopFunctions = new Map<number, () => void>();
+  /** The unanswered requests, by id. A request can be stopped only once it has reached a writer. */
+  readonly #running = new Map<number, RunningRequest>();
   #lastTransactionId = 0;
   #isClosed = false;
 
@@ -29,11 +34,7 @@ export class ServedWriter {
     this.#getWriter = writer;
     port.onMessage((message) => {
       for (const request of message as readonly WriterRequest[]) {
-        if (request[0] === 'call' && request[2] === 'withdraw') {
-          this.#stopFunctions.get(request[3] as number)?.();
-        } else {
-          void this.#answer(request);
-        }
+        void this.#answer(request);
       }
     });
     port.onClose(() => this.#rollBackAll());
@@ -45,16 +46,17 @@ export class ServedWriter {
   }
 
   async #answer(request: WriterRequest): Promise<void> {
+    this.#running.set(request[1], {});
     const reply = await this.#run(request).then(
       (value): WriterReply => [request[1], null, value],
       (error: unknown): WriterReply => [request[1], asQuorateError(error).serialize()],
     );
-    this.#stopFunctions.delete(request[1]);
+    this.#running.delete(request[1]);
     this.#port.post([reply]);
   }
 
   async #run(request: WriterRequest): Promise<unknown> {
-    const onQueued = (stop: () => void) => void this.#stopFunctions.set(request[1], stop);
+    const onQueued = (stop: () => void) => this.#update(request[1], { stop });
     switch (request[0]) {
       case 'transact': {
         // `extras` has the options that only some transactions use; the trace context is left out.
@@ -85,8 +87,18 @@ export class ServedWriter {
       }
       case 'rollback':
         return await this.#removeTransaction(request[2]).rollback();
+      case 'call':
+        return request[2] === 'withdraw' ? this.#update(request[3] as number, { isWithdrawn: true }) : undefined;
       default:
         return undefined;
+    }
+  }
+
+  #update(id: number, change: RunningRequest): void {
+    const running = this.#running.get(id);
+    if (running !== undefined && Object.assign(running, change).isWithdrawn === true) {
+      // The request may still be on its way into the queue of the writer.
+      queueMicrotask(() => running.stop?.());
     }
   }
 

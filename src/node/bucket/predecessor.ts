@@ -1,6 +1,8 @@
 /** What a node does when a successor has asked for its lease; see `handover-request.ts`. */
+
 import { asQuorateError } from '../../errors/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import { notListeningPort } from '../group/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { handOverAndStay } from './handover.ts';
 import type { HandoverRequest, HandoverRequestStore } from './handover-request.ts';
@@ -31,6 +33,8 @@ export class Predecessor {
   readonly #context: BucketContext;
   readonly #options: PredecessorOptions;
   #epoch = 0;
+  /** The node whose request this one has last answered. */
+  #successorId: string | undefined;
   #answer: Answer = { kind: 'leading' };
   /** When the next step may start, by the monotonic clock; Infinity while one is running. */
   #notBeforeMs = 0;
@@ -40,12 +44,18 @@ export class Predecessor {
     this.#options = options;
   }
 
-  /** The request that names this node, unless the successor has been able to follow it since. */
+  /** The request that names this node, unless it comes from a permanent machine. */
   get #request(): HandoverRequest | undefined {
-    const { requests, contact } = this.#options;
-    const request = requests.live;
+    const request = this.#options.requests.live;
     const isNamed = request?.replaced.some(({ nodeId }) => nodeId === this.#context.identity.nodeId) === true;
-    return isNamed && !contact.wasFollowedBy(request.successor.nodeId) ? request : undefined;
+    return isNamed && !this.#isPermanent(request.successor.nodeId) ? request : undefined;
+  }
+
+  /** That this node has followed another one shows nothing if it has handed over to it, or accepts no connections itself. */
+  #isPermanent(nodeId: string): boolean {
+    const { contact } = this.#options;
+    const mayBeUnreachable = nodeId === this.#successorId || this.#context.self().port === notListeningPort;
+    return contact.wasFollowedBy(nodeId) || (contact.hasFollowed(nodeId) && !mayBeUnreachable);
   }
 
   /** Whether this node must leave the elections to another one. */
@@ -68,6 +78,7 @@ export class Predecessor {
     if (request === undefined || nowMs < this.#notBeforeMs) {
       return;
     }
+    this.#successorId = request.successor.nodeId;
     if (request.lease.epoch !== this.#epoch) {
       this.#epoch = request.lease.epoch;
       this.#answer = { kind: 'leading' };

@@ -1,9 +1,11 @@
 /** How a node asks an older one that it cannot reach for the lease; see `handover-request.ts`. */
+
 import { countsForAcks, type GroupConfig, type LeaseEpoch } from '../../cluster/interface.ts';
 import { unreachableInstancesHint } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import { notListeningPort } from '../group/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { maxPreparedDatabases, prepareTakeOver } from './handover.ts';
 import type { HandoverRequest, HandoverRequestStore } from './handover-request.ts';
@@ -44,6 +46,8 @@ export class Successor {
   readonly #contact: PrimaryContact;
   #asking: Asking = { kind: 'ready' };
   #startRevision: number | undefined;
+  /** The nodes that the last request of this one has named. */
+  #askedIds: ReadonlySet<string> = new Set();
 
   constructor(context: BucketContext, requests: HandoverRequestStore, contact: PrimaryContact) {
     this.#context = context;
@@ -108,17 +112,24 @@ export class Successor {
     return this.#context.runtime.clock.monotonicMs();
   }
 
-  /**
-   * A primary that this node has followed, or that has a vote beside it, is a permanent machine in a partition. The exception is one that
-   * has got its vote by following this node.
-   */
-  #mayReplace(primaryId: string, { members }: GroupConfig): boolean {
-    const voterIds = members.filter(countsForAcks).map(({ nodeId }) => nodeId);
-    const sharesVote = voterIds.includes(primaryId) && voterIds.includes(this.#context.identity.nodeId);
+  #mayReplace(primaryId: string, config: GroupConfig): boolean {
     const askerId = this.#requests.live?.successor.nodeId;
     const hasNewerAsked = askerId !== undefined && askerId !== this.#context.identity.nodeId && !this.#isOlder(askerId);
-    const isPermanent = this.#contact.hasFollowed(primaryId) || (sharesVote && !this.#contact.wasFollowedBy(primaryId));
-    return this.#isOlder(primaryId) && !isPermanent && !hasNewerAsked;
+    return this.#isOlder(primaryId) && !this.#isPermanent(primaryId, config) && !hasNewerAsked;
+  }
+
+  /**
+   * Nodes that have been in contact, or have a vote beside each other, are permanent machines in a partition. The exception is one that
+   * has only followed this node, and accepts no connections or has been asked before.
+   */
+  #isPermanent(primaryId: string, { members }: GroupConfig): boolean {
+    const voterIds = members.filter(countsForAcks).map(({ nodeId }) => nodeId);
+    const sharesVote = voterIds.includes(primaryId) && voterIds.includes(this.#context.identity.nodeId);
+    const acceptsNoConnections = members.some(({ nodeId, port }) => nodeId === primaryId && port === notListeningPort);
+    const isOneWay = this.#contact.wasFollowedBy(primaryId) && (acceptsNoConnections || this.#askedIds.has(primaryId));
+    return (
+      this.#contact.hasFollowed(primaryId) || (!isOneWay && (sharesVote || this.#contact.wasFollowedBy(primaryId)))
+    );
   }
 
   /** Whether another node has started before this one. Earlier versions announce no start. */
@@ -140,10 +151,12 @@ export class Successor {
     await this.#restore();
     // The name in a group can have a suffix, unlike the one that a node has announced.
     const instanceOf = (nodeId: string) => ({ nodeId, name: coordination.map.node(nodeId)?.name ?? '' });
+    const replacedIds = members.map(({ nodeId }) => nodeId).filter((nodeId) => this.#isOlder(nodeId));
+    this.#askedIds = new Set(replacedIds);
     const isStored = await this.#requests.replace(observed, {
       successor: { nodeId: identity.nodeId, name: identity.nodeName },
       lease,
-      replaced: members.filter(({ nodeId }) => this.#isOlder(nodeId)).map(({ nodeId }) => instanceOf(nodeId)),
+      replaced: replacedIds.map(instanceOf),
       hasReplacedFailed: false,
       returns,
       atMs: runtime.clock.nowMs(),

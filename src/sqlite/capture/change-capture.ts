@@ -476,6 +476,8 @@ export class ChangeCapture {
       return true;
     } catch (error) {
       rethrowIfTransactionEnded(this.#db, error);
+      // This throws if the statement was stopped, so that it does not run again in another way.
+      this.#reportProgress(this.#changedRows);
       return false;
     }
   }
