@@ -79,6 +79,7 @@ const ofOneThing: ReadonlySet<string> = new Set([
   ...['max-group-bytes', 'max-group-time', 'max-transaction-bytes', 'max-value-bytes', 'max-result-bytes'],
   'writer-memory-bytes',
   ...['transaction-idle-timeout', 'transaction-total-timeout', 'query-timeout', 'log-segment-bytes'],
+  ...['chunk-threshold-bytes', 'write-timeout'],
   ...['log-retention-age', 'replica-retention-age', 'snapshot-ttl', 'max-apply-records', 'max-apply-bytes'],
   ...['grpc-max-connection-calls', 'group-write-wait'],
   ...['max-message-bytes', 'reader-idle-timeout', 'reader-memory-bytes', 'drain-delay', 'drain-timeout'],

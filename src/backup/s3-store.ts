@@ -303,10 +303,10 @@ const credentialsHint =
 /** Errors that do not go away by themselves, with hints. */
 const hints: Readonly<Record<string, string>> = {
   CredentialsProviderError: credentialsHint,
-  InvalidAccessKeyId: credentialsHint,
-  XAdminUserNotFound: credentialsHint,
-  SignatureDoesNotMatch: credentialsHint,
-  ExpiredToken: credentialsHint,
+  InvalidAccessKeyId: `The store does not know this key. ${credentialsHint}`,
+  XAdminUserNotFound: `The store does not know this key. ${credentialsHint}`,
+  SignatureDoesNotMatch: `The secret does not belong to the key. ${credentialsHint}`,
+  ExpiredToken: `The credentials have expired. ${credentialsHint}`,
   NoSuchBucket: 'Create the bucket, or correct its name.',
   AccessDenied: 'Allow s3:GetObject, s3:PutObject and s3:ListBucket, and s3:DeleteObject to remove old backups.',
   RequestTimeTooSkewed: 'Correct the clock of this machine.',

@@ -13,8 +13,11 @@ import { Container } from './container.ts';
 const instanceCount = Number(process.env['QUORATE_SHORT_LIVES'] ?? 30);
 const instancesPerTest = 10;
 
-/** A start reads up to 64 unmerged uploads of each of three databases, and the commits of the coordinator since its last checkpoint. */
-const maxStartRequests = 700;
+/**
+ * A start reads about 64 unmerged uploads of each of three databases, and up to 128 commits of the coordinator since its checkpoint. Either
+ * can be twice as long if an instance has ended before its merge or checkpoint.
+ */
+const maxStartRequests = 1_000;
 
 interface Start {
   readonly startMs: number;

@@ -85,7 +85,7 @@ test('a multi-primary database has a lower limit, and its error says so', async 
   const server = await new ServerFixture(t).start('server', smallChunks);
   await createItems(server);
   await (await server.client()).multi.create(database);
-  const refused = { code: 'TRANSACTION_TOO_LARGE', hint: /multi-primary/ };
+  const refused = { code: 'TRANSACTION_TOO_LARGE', hint: /^Multi-primary/ };
   await server.execute(database, insertRows(5_000));
   await assert.rejects(server.execute(database, 'UPDATE items SET name = zeroblob(30000)'), refused);
   assert.deepEqual(await server.query(database, 'SELECT max(length(name)) FROM items'), [[200n]]);

@@ -31,7 +31,10 @@ test('what an earlier replica cannot follow is refused until its node is upgrade
   let primary = await fixture.start('one', '--node-name=one');
   const args = [...follow(primary), '--node-name=two'];
   const former = await fixture.startWith('two', { command: released, args });
-  const missing = { replicas: ['two'], refused: ['multi-primary replication', 'strings in double quotes in a schema'] };
+  const missing = {
+    replicas: ['two'],
+    refused: ['multi-primary replication', 'strings in double quotes in a schema', 'transactions in chunks'],
+  };
   assert.deepEqual((await primary.until(name, ({ upgrade }) => upgrade !== undefined)).upgrade, missing);
   assert.match(
     await command(primary, 'status', name),

@@ -165,7 +165,7 @@ async function checkMembership(node: UngroupedNode, { databaseId, members, moved
       'WRONG_DATABASE',
       `this data folder does not belong to the databases in ${backups.bucketTarget}`,
       {
-        hint: 'Check backup-to. To get the databases of this bucket, start with an empty folder.',
+        hint: 'Check backup-to. To get the databases of this bucket, start with an empty folder. With better-sqlite3, move FILE and FILE-quorate away.',
       },
     );
   }
