@@ -274,21 +274,24 @@ async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: Ab
   const cancel = () => gate[Symbol.dispose]();
   signal?.addEventListener('abort', cancel, { once: true });
   try {
-    for (let reportMs: number = waitReportMs.first; !gate.isOpen(systemDatabaseName) && !signal?.aborted; ) {
+    signal?.aborted && cancel();
+    for (let reportMs: number = waitReportMs.first; !gate.isOpen(systemDatabaseName) && !gate.hasEnded; ) {
       const limitMs = isApplication ? applicationWaitMs : reportMs;
       reportMs = waitReportMs.further;
-      await gate.wait(systemDatabaseName, { limitMs, outlastsCopy: true }).catch((thrown: unknown) => {
+      await gate.wait(systemDatabaseName, { limitMs, outlastsCopy: true }).catch(async (thrown: unknown) => {
         const { code, message, hint } = asQuorateError(thrown);
         if (isApplication || code !== 'UNAVAILABLE') {
           throw thrown;
         }
-        signal?.aborted || runtime.logger.warn({ hint }, `waiting: ${message}`);
+        gate.hasEnded || runtime.logger.warn({ hint }, `waiting: ${message}`);
+        // A node that has been replaced meanwhile is refused without a wait.
+        await (gate.refusal(systemDatabaseName) && gate.pause(waitReportMs.first));
       });
     }
   } finally {
     signal?.removeEventListener('abort', cancel);
   }
-  if (signal?.aborted) {
+  if (gate.hasEnded) {
     throw new QuorateError('CANCELLED', 'the node was stopped while it waited for its databases');
   }
   await publishKeys(node, signal);

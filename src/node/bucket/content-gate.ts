@@ -221,6 +221,16 @@ export class ContentGate implements Disposable {
     );
   }
 
+  /** Whether the node is stopping, so that no wait lasts. */
+  get hasEnded(): boolean {
+    return this.#schedule.hasEnded;
+  }
+
+  /** Waits for a time, unless the node stops. */
+  async pause(delayMs: number): Promise<void> {
+    await this.#schedule.pause(delayMs);
+  }
+
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
   }

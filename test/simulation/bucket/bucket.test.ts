@@ -25,6 +25,11 @@ for (const seed of seedRange(seeds)) {
   });
 }
 
+test('a server that is replaced during its start waits without blocking its thread', async () => {
+  const result = await simulation.run(97);
+  assert.deepEqual(result.defects, [], describeBucketFailure(result));
+});
+
 test('the same seed gives the same run with a bucket', async () => {
   const first = await simulation.run(2);
   const second = await simulation.run(2);
