@@ -4,20 +4,25 @@ import { test } from 'node:test';
 import { RandomSource } from '../../test/random-source.ts';
 import { fastPathsVariable } from '../runtime/interface.ts';
 import { BackupFolder, extendedContent, newestContent } from './backup-folder.ts';
+import { BackupReader } from './backup-reader.ts';
 import { BackupUploader } from './backup-uploader.ts';
-import { logKey } from './objects.ts';
+import { logKey, type NewestContent } from './objects.ts';
 import { BackupNode, BackupWorld } from './testing/backup-node.ts';
 import { databaseId, plainSealer } from './testing/simulated-log.ts';
 
 const hourMs = 60 * 60 * 1000;
 
 /** Starts an uploader for which every record is awaited. Returns the last transaction that it has confirmed. */
-function startAcknowledging(node: BackupNode): () => number {
+function startAcknowledging(node: BackupNode, knownContent?: NewestContent): () => number {
   let confirmed = 0;
   const confirm = (txId: number) => {
     confirmed = Math.max(confirmed, txId);
   };
-  node.uploader = new BackupUploader({ ...node.options(), acks: { awaitedTxId: () => node.log.end.txId, confirm } });
+  node.uploader = new BackupUploader({
+    ...node.options(),
+    knownContent,
+    acks: { awaitedTxId: () => node.log.end.txId, confirm },
+  });
   return () => confirmed;
 }
 
@@ -135,6 +140,11 @@ for (const storeClock of ['used', 'absent', 'switched off']) {
     const lastTxId = confirmed();
     const nextKey = logKey(folderOf(suspended).path, [...world.bucket.keys()].filter(isUpload).length + 1);
 
+    const candidate = newNode();
+    candidate.log.follow(suspended.log);
+    await settle(world, newestContent(folderOf(candidate)));
+    const read = await settle(world, BackupReader.open(candidate.store, 'shop', { sealer: plainSealer }));
+
     const suspendedAtMs = world.nowMs;
     for (let term = 2, former = suspended; term < 60; term += 1) {
       const next = newNode();
@@ -150,6 +160,15 @@ for (const storeClock of ['used', 'absent', 'switched off']) {
     await upload(suspended, 2, 1_000);
     assert.equal(confirmed(), lastTxId);
     assert.equal(suspended.uploader?.hasOtherHistory, true);
+
+    // This node was suspended between its election and the first upload of its term.
+    world.bucket.delete(nextKey);
+    candidate.frozenMs = world.nowMs - suspendedAtMs;
+    candidate.log.lead(2, suspendedAtMs + 1);
+    const confirmedByCandidate = startAcknowledging(candidate, read.newest);
+    await upload(candidate, 2, 1_000);
+    assert.ok(world.bucket.has(nextKey));
+    assert.ok(confirmedByCandidate() <= lastTxId);
   });
 }
 

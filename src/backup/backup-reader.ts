@@ -138,8 +138,10 @@ export class BackupReader {
 
   /** Finds what was uploaded, merged or removed since. */
   async refresh(earlier?: NewestContent): Promise<void> {
-    this.newest = (earlier && (await extendedContent(this.folder, earlier))) ?? (await newestContent(this.folder));
-    const { manifest, recent, damaged } = this.newest;
+    const completeAtMs = this.folder.storeClockMs;
+    const content = (earlier && (await extendedContent(this.folder, earlier))) ?? (await newestContent(this.folder));
+    this.newest = { ...content, completeAtMs };
+    const { manifest, recent, damaged } = content;
     const logs = [...(manifest?.logs ?? []), ...recent].filter(({ runs }) => runs.length > 0);
     // The transactions of a damaged upload are a gap.
     const endsWithGap = recent.at(-1)?.runs.length === 0;

@@ -72,6 +72,7 @@ export class LogUploader {
   constructor(options: LogUploaderOptions) {
     this.#options = options;
     this.#knownContent = options.knownContent;
+    this.#completeAtMs = options.knownContent?.completeAtMs;
     this.#timeouts = new RequestTimeouts({ ...options, limitMs: awaitedUploadTimeoutMs });
   }
 

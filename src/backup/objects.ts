@@ -237,4 +237,6 @@ export interface NewestContent {
   readonly recent: readonly StoredLog[];
   /** Manifests and recent uploads. */
   readonly damaged: readonly DamagedObject[];
+  /** A time of the store's clock before the first request for this content, if that is known. */
+  readonly completeAtMs?: number | undefined;
 }

@@ -32,6 +32,12 @@ const maxObjectBytes = 1024 * 1024;
  */
 const maxWritesInRow = 5;
 
+/**
+ * Milliseconds for which a commit on a shared log waits for others to join its object. The elections after a handover commit at nearly the
+ * same time, and one that just misses an object waits for two round trips.
+ */
+const gatheringMs = 15;
+
 /** How long the start of a node waits for a store that does not answer, and how often it checks, in milliseconds. */
 const openPolling = { limitMs: 10_000, tickMs: 5 } as const;
 
@@ -171,6 +177,9 @@ export class BucketCoordinator implements Coordinator {
     while (!this.#schedule.hasEnded && (this.#isPollDue || this.#renewals.size + this.#calls.size > 0)) {
       this.#isPollDue = false;
       await this.#leaveRoomForOthers();
+      if (this.#isShared && this.#calls.values().some(({ changes }) => changes.length > 0)) {
+        await this.#schedule.pause(gatheringMs);
+      }
       const calls = this.#nextCalls();
       try {
         await this.#answer(calls);

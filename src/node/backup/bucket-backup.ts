@@ -116,6 +116,7 @@ export class BucketBackup {
       }
     } finally {
       this.isCatchingUp = false;
+      this.#readAhead = undefined;
     }
   }
 
@@ -134,7 +135,6 @@ export class BucketBackup {
   async #open(name: string, databaseId: string): Promise<BackupReader> {
     const { targetStores, seal, sealer, downloadSignal: signal } = this.#node;
     const earlier = this.#contentIfValid(this.#readAhead, Buffer.from(databaseId, 'hex'));
-    this.#readAhead = undefined;
     this.#known = undefined;
     const store = await targetStores.open(this.#target);
     return await BackupReader.open(store, name, { ...seal, sealer, databaseId, signal, earlier });

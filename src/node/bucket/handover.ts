@@ -36,12 +36,13 @@ export const maxPreparedDatabases = 20;
 /** Hands over for good, because this node stops. Failures are logged: the others then wait for the lease to expire, as after a crash. */
 export async function handOver(context: BucketContext): Promise<void> {
   const { memberships, coordination, peers } = context;
-  if ([...memberships.values()].some(({ isLeading }) => isLeading)) {
-    await Promise.allSettled(
-      (await currentOthers(context)).map((node) => peers.prepareTakeOver(node, preparationLimitMs)),
-    );
-  }
-  await giveUpRoles(context, await uploadAll(context), () => coordination.releaseLeases());
+  const successors = [...memberships.values()].some(({ isLeading }) => isLeading) ? await currentOthers(context) : [];
+  const prepare = () => Promise.allSettled(successors.map((node) => peers.prepareTakeOver(node, preparationLimitMs)));
+  await prepare();
+  const uploaded = await uploadAll(context);
+  // The successors read the last uploads while this node ends its lease, which takes as many round trips.
+  void prepare();
+  await giveUpRoles(context, uploaded, () => coordination.releaseLeases());
   await tellOthers(context);
 }
 
