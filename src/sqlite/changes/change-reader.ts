@@ -7,15 +7,15 @@ import type { StoredValue } from '../operations/byte-reader.ts';
 import { endsTransaction } from '../operations/chunks.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import { changesSchema } from '../operations/row-changes.ts';
-import { decodeValues, encodeValues } from '../operations/row-image.ts';
 import { StateTable } from '../schema/internal-schema.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
 import { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { AppliedPosition, CapturedTransaction, SqlValue } from '../types.ts';
+import type { AppliedPosition, CapturedTransaction } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { ChangeFilter, type ChangeFilterOptions } from './change-filter.ts';
 import { ExistingRows, type ExistingRowsPosition } from './existing-rows.ts';
 import type { RowEvent } from './row-event.ts';
+import { type RowState, RowStates } from './row-states.ts';
 import {
   copyOutOfRecord,
   type RecordChange,
@@ -162,8 +162,7 @@ export class ChangeReader implements Disposable {
    */
   fillMissingValues(): boolean {
     const tables = new Map([...this.#requireTables().current.values()].map((table) => [table.id, table]));
-    const states = this.#rowStates.incomplete();
-    for (const state of states) {
+    return this.#rowStates.completeSome((state) => {
       const table = tables.get(state.table);
       // A *place* is the index of a column that stays the same when other columns are added or dropped. `width` counts all places.
       const isMissing = table?.places.some((place) => state.values[place] === undefined);
@@ -171,9 +170,7 @@ export class ChangeReader implements Disposable {
       if (table !== undefined && row !== undefined) {
         addMissingValues(state, table, undefined, row.values);
       }
-      state.isComplete = true;
-    }
-    return states.length === 0;
+    });
   }
 
   /** The changes that the filter selects, with complete rows. Call this for all records of the range, in order. */
@@ -227,6 +224,9 @@ export class ChangeReader implements Disposable {
 
   #collectOldValues({ table, kind, id, key, changed, before }: RecordChange): void {
     const state = this.#rowStates.get(id);
+    if (state !== undefined && changed !== undefined) {
+      state.pendingUpdates += 1;
+    }
     if (kind === rowItems.insert) {
       if (state !== undefined) {
         // The log may lack the deletion of a row that was replaced.
@@ -237,7 +237,13 @@ export class ChangeReader implements Disposable {
       state.isComplete = changed === undefined;
     } else if (state === undefined && changed !== undefined) {
       const values = new Array<StoredValue | undefined>(table.width).fill(undefined);
-      const added: RowState = { table: table.id, key: key.map(copyOutOfRecord), values, isComplete: false };
+      const added: RowState = {
+        table: table.id,
+        key: key.map(copyOutOfRecord),
+        values,
+        isComplete: false,
+        pendingUpdates: 1,
+      };
       addMissingValues(added, table, changed, before);
       this.#rowStates.add(id, added);
     }
@@ -251,7 +257,12 @@ export class ChangeReader implements Disposable {
       changed.forEach((column, i) => {
         values[column] = after[i];
       });
-      setValues(state, table, changed, after);
+      if (state !== undefined && state.pendingUpdates > 1) {
+        state.pendingUpdates -= 1;
+        setValues(state, table, changed, after);
+      } else {
+        this.#rowStates.release(id);
+      }
       return { table, before: { key, values: old }, after: { key, values }, order, tableOrder };
     }
     const isDeleted = kind === rowItems.delete;
@@ -312,158 +323,4 @@ function setValues(
   for (let i = 0; state !== undefined && i < values.length; i++) {
     state.values[places[changed?.[i] ?? i] as number] = copyOutOfRecord(values[i] as StoredValue);
   }
-}
-
-/** The content of a row that some record of a range updates without all columns. */
-interface RowState {
-  /** `StreamedTable.id`. */
-  readonly table: number;
-  readonly key: readonly StoredValue[];
-  /** By `StreamedTable.places`; undefined if not known. */
-  readonly values: (StoredValue | undefined)[];
-  /** Whether `values` has all that can be known. */
-  isComplete: boolean;
-}
-
-/** Memory of a state besides its values, and of each value, in bytes. */
-const stateOverheadBytes = 200;
-const valueOverheadBytes = 32;
-
-/** Maximum number of incomplete states that are loaded at once. */
-const maxLoadedStates = 200;
-
-/**
- * The states of many rows by their ids. What does not fit into memory is kept in a temporary file, which SQLite creates and removes.
- */
-class RowStates implements Disposable {
-  readonly #limitBytes: number;
-  readonly #inMemory = new Map<string, RowState>();
-  #inMemoryBytes = 0;
-  #file: StateFile | undefined;
-
-  /** @param limitBytes of memory */
-  constructor(limitBytes: number) {
-    this.#limitBytes = limitBytes;
-  }
-
-  /** The state of a row. Modify it before the next call, which may spill it to the file. */
-  get(id: string): RowState | undefined {
-    // The size check avoids hashing each id in a range without updates.
-    const inMemory = this.#inMemory.size === 0 ? undefined : this.#inMemory.get(id);
-    if (inMemory !== undefined || this.#file === undefined) {
-      return inMemory;
-    }
-    const stored = this.#file.read(id);
-    return stored && this.add(id, stored);
-  }
-
-  add(id: string, state: RowState): RowState {
-    if (this.#inMemoryBytes > this.#limitBytes) {
-      this.#file ??= new StateFile();
-      this.#spill(this.#file);
-    }
-    return this.#keepInMemory(id, state);
-  }
-
-  /** Some incomplete states; none if all are complete. The caller completes them before the next call. */
-  incomplete(): RowState[] {
-    if (this.#file === undefined) {
-      return [...this.#inMemory.values()].filter(({ isComplete }) => !isComplete);
-    }
-    this.#spill(this.#file);
-    return this.#file.incomplete().map(([id, state]) => this.#keepInMemory(id, state));
-  }
-
-  #keepInMemory(id: string, state: RowState): RowState {
-    this.#inMemory.set(id, state);
-    this.#inMemoryBytes += estimateBytes(state);
-    return state;
-  }
-
-  #spill(file: StateFile): void {
-    file.write(this.#inMemory);
-    this.#inMemory.clear();
-    this.#inMemoryBytes = 0;
-  }
-
-  clear(): void {
-    this.#inMemory.clear();
-    this.#inMemoryBytes = 0;
-    this.#file?.[Symbol.dispose]();
-    this.#file = undefined;
-  }
-
-  [Symbol.dispose](): void {
-    this.clear();
-  }
-}
-
-/** States in a temporary file. */
-class StateFile implements Disposable {
-  readonly #db: DatabaseSync;
-  readonly #select: StatementSync;
-  readonly #selectIncomplete: StatementSync;
-  readonly #insert: StatementSync;
-
-  constructor() {
-    this.#db = openDatabaseFile('', { readBigInts: true });
-    this.#db.exec(`
-      PRAGMA journal_mode = OFF;
-      CREATE TABLE row (id BLOB PRIMARY KEY, owner, keys, known, content, is_complete) WITHOUT ROWID;
-      CREATE INDEX incomplete ON row (id) WHERE NOT is_complete;`);
-    this.#select = this.#db.prepare('SELECT * FROM row WHERE id = ?');
-    this.#selectIncomplete = this.#db.prepare(`SELECT * FROM row WHERE NOT is_complete LIMIT ${maxLoadedStates}`);
-    this.#insert = this.#db.prepare('REPLACE INTO row VALUES (?, ?, ?, ?, ?, ?)');
-  }
-
-  read(id: string): RowState | undefined {
-    const row = this.#select.get(Buffer.from(id, 'latin1'));
-    return row && decodeState(row);
-  }
-
-  incomplete(): [id: string, state: RowState][] {
-    return this.#selectIncomplete
-      .all()
-      .map((row) => [Buffer.from(row.id as Uint8Array).toString('latin1'), decodeState(row)]);
-  }
-
-  write(states: ReadonlyMap<string, RowState>): void {
-    this.#db.exec('BEGIN');
-    for (const [id, { table, key, values, isComplete }] of states) {
-      // `map` would skip columns that were added later and are not known.
-      const known = Array.from(values, (value) => (value === undefined ? '0' : '1')).join('');
-      const content = encodeValues([...key, ...values.filter((value) => value !== undefined)]);
-      this.#insert.run(Buffer.from(id, 'latin1'), table, key.length, known, content, Number(isComplete));
-    }
-    this.#db.exec('COMMIT');
-  }
-
-  [Symbol.dispose](): void {
-    this.#db.close();
-  }
-}
-
-function decodeState({ owner, keys, known, content, is_complete }: Record<string, SqlValue>): RowState {
-  const presenceFlags = [...(known as string)];
-  const keyCount = Number(keys);
-  const stored = decodeValues(content as Uint8Array, keyCount + presenceFlags.filter((mark) => mark === '1').length);
-  let next = keyCount;
-  return {
-    table: Number(owner),
-    key: stored.slice(0, keyCount),
-    values: presenceFlags.map((mark) => (mark === '1' ? stored[next++] : undefined)),
-    isComplete: is_complete === 1n,
-  };
-}
-
-function estimateBytes({ values }: RowState): number {
-  let bytes = stateOverheadBytes + values.length * valueOverheadBytes;
-  for (const value of values) {
-    if (typeof value === 'string') {
-      bytes += value.length;
-    } else if (typeof value === 'object' && value !== null) {
-      bytes += value instanceof Uint8Array ? value.length : value.bytes.length;
-    }
-  }
-  return bytes;
 }
