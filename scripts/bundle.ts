@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { decode, encode } from '@jridgewell/sourcemap-codec';
 import { type BuildOptions, build, type Plugin } from 'esbuild';
 import { buildDashboard } from './dashboard.ts';
+import { buildExtension } from './extension.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
@@ -166,7 +167,7 @@ export async function bundle(folder: string, target: BuildOptions = forPackage):
   for (const name of target === forPackage ? names.filter((each) => each.endsWith('.js.map')) : []) {
     keepOnlyLines(path.join(folder, name));
   }
-  return [...names, 'dashboard'];
+  return [...names, 'dashboard', ...buildExtension(folder)];
 }
 
 /** Leaves one position for each line of the source in a source map. Those of all tokens would be a quarter of the package. */

@@ -6,10 +6,11 @@ import { parseExposition } from './exposition.ts';
 import { FaultyDisk } from './faults/faulty-disk.ts';
 import { execute, RawHttp } from './hrana/raw-client.ts';
 import { createDatabase, HranaServer, loginToken } from './hrana-server.ts';
+import { uninterruptibleValue } from './large/workloads.ts';
 import { ServerFixture, type ServerProcess } from './server-process.ts';
 import { until } from './until.ts';
 
-const endless = 'WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n';
+const endless = `SELECT ${uninterruptibleValue}`;
 
 async function startWithTwo(fixture: ServerFixture, ...args: string[]): Promise<[ServerProcess, RawHttp]> {
   const server = await fixture.start('server', '--writer-stall-timeout=1s', '--write-timeout=1s', ...args);

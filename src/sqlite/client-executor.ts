@@ -3,17 +3,18 @@
  * replicas apply.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { assertInvariant, QuorateError } from '../errors/interface.ts';
+import { assertInvariant } from '../errors/interface.ts';
 import type { CaptureStrategy, RowByRowStrategy, ScanOrderStrategy, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowidError, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
 import { tableOfEarlyTypeCheck } from './capture/conflict-triggers.ts';
 import { parentWithoutUniqueKey, setsLastRowid } from './capture/foreign-keys.ts';
-import { contentHash, reorderedByTrigger } from './capture/update-order.ts';
+import { rewritesWholeIndex } from './capture/large-virtual-writes.ts';
+import { reorderedByTrigger } from './capture/update-order.ts';
 import type { ClientTransaction } from './client-transaction.ts';
 import type { PrivateSchema } from './merge/private-schema.ts';
 import { operationKinds } from './operations/operation-format.ts';
 import type { PrimaryOptions } from './primary-options.ts';
-import type { Savepoint, SavepointStack } from './savepoint-stack.ts';
+import type { SavepointStack } from './savepoint-stack.ts';
 import { requireReplicasSupportSchema, validateSchemaChange } from './schema/schema-rules.ts';
 import { legacyAlterSql } from './schema/schema-statements.ts';
 import type { SchemaSnapshot, TableCatalogue } from './schema/table-catalogue.ts';
@@ -25,7 +26,7 @@ import { countersAfterFailure } from './statements/connection-counters.ts';
 import type { ClientStatement, StatementPreparer } from './statements/statement-preparer.ts';
 import type { BoundParameters } from './statements/value-binding.ts';
 import { WriterCounters } from './statements/writer-counters.ts';
-import type { IntegerType, Statement, StatementDescription, StatementResult } from './types.ts';
+import type { IntegerType, SqlValue, Statement, StatementDescription, StatementResult } from './types.ts';
 
 interface ExecutorDependencies {
   readonly db: DatabaseSync;
@@ -42,7 +43,19 @@ interface ExecutorDependencies {
 /** A client's statement with its parameters. It can run several times, if a first attempt is undone. */
 interface Execution {
   readonly statement: ClientStatement;
+  readonly parameters: Statement['parameters'];
   readonly execute: () => StatementResult;
+}
+
+/** Ends the attempt of a statement whose changes a session cannot hold in memory. The statement then runs without one. */
+class TooLargeForSessionError extends Error {
+  readonly virtualTables: WriteSet['virtualTables'];
+
+  constructor(writes: WriteSet, { statement }: Execution) {
+    super('the changes of the statement do not fit into a session');
+    // `optimize()` does not reveal its table, so it may write to all of them.
+    this.virtualTables = statement.effects.callsFtsOptimize ? [] : writes.virtualTables;
+  }
 }
 
 export const emptyResult: StatementResult = { columns: [], columnTypes: [], rows: [], changes: 0, lastInsertRowid: 0n };
@@ -103,7 +116,7 @@ export class ClientExecutor {
     }
     this.#hasStatementStarted = false;
     try {
-      const result = this.#runWithCaptureFallback(client, request, integerType);
+      const result = this.#runWithBoundedSession(client, request, integerType);
       const counters = this.#hasStatementStarted
         ? this.#counters.countersAfterStatement(client.counters, result)
         : client.counters;
@@ -115,6 +128,23 @@ export class ClientExecutor {
         ? countersAfterFailure(client.counters, request.sql)
         : client.counters;
       throw error;
+    }
+  }
+
+  /** A session cannot be flushed inside a savepoint that may be rolled back, so this fallback is outside of all others. */
+  #runWithBoundedSession(client: ClientTransaction, request: Statement, integerType: IntegerType): StatementResult {
+    if (!client.isMerging) {
+      this.#capture.flushIfLarge();
+    }
+    try {
+      return this.#runWithCaptureFallback(client, request, integerType);
+    } catch (error) {
+      if (!(error instanceof TooLargeForSessionError)) {
+        throw error;
+      }
+      this.#capture.flush();
+      const retry = () => this.#runWithCaptureFallback(client, request, integerType);
+      return this.#savepoints.atomically(() => this.#capture.withShadowDiff(error.virtualTables, retry));
     }
   }
 
@@ -146,7 +176,7 @@ export class ClientExecutor {
         // Both ways run without the table's triggers. One reads the new row by its rowid, the other compares all rows of the table.
         setsLastRowid(parent, request.sql)
           ? this.#capture.withReadBack(parent, insert)
-          : this.#capture.withTableDiff(parent, 'unkeyed parent', insert),
+          : this.#capture.withTableDiff(parent, insert),
       );
     }
     throw error;
@@ -165,12 +195,18 @@ export class ClientExecutor {
       client.markForLogging(this.#db, finalState);
     }
     const run = () =>
-      statement.returnsRows ? this.#fetchRows(statement, bound, integerType) : statement.execute(bound);
+      this.#capture.interruptibly(() =>
+        statement.returnsRows ? this.#fetchRows(statement, bound, integerType) : statement.execute(bound),
+      );
     const execute = () => {
       this.#hasStatementStarted = true;
       return this.#counters.runWithClientCounters(statement.counterUse, client.counters, run);
     };
-    const result = this.#runWithStrategy(statement.strategy, client, { statement, execute });
+    const result = this.#runWithStrategy(statement.strategy, client, {
+      statement,
+      parameters: request.parameters,
+      execute,
+    });
     client.usesTemp ||= effects.createsTemp;
     return result;
   }
@@ -236,20 +272,35 @@ export class ClientExecutor {
   #retryWrite(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
     const capture = this.#capture;
     const retry = () => this.#writeRows(writes, execution);
-    const spillable = capture.exceedsMemoryLimit ? capture.spillableTables(writes.tables) : [];
-    if (spillable.length > 0) {
-      return this.#savepoints.atomically(() => capture.withSpill(spillable, retry));
+    if (capture.exceedsMemoryLimit) {
+      return this.#retryOnDisk(error, writes, execution);
     }
     const schema = this.#catalogue.current;
     // Capture triggers can cause an error by changing the order of updates, or by making SQLite check the types of a skipped row.
-    const reorderedTable = reorderedByTrigger(error, execution.statement.effects, schema);
-    const table = reorderedTable ?? tableOfEarlyTypeCheck(error, schema);
+    const table =
+      reorderedByTrigger(error, execution.statement.effects, schema) ?? tableOfEarlyTypeCheck(error, schema);
     if (table === undefined || capture.isDiffed(table)) {
       throw error;
     }
     this.#tryWithoutTriggers(table, execution);
-    const reason = reorderedTable === undefined ? 'unused value' : 'trigger order';
-    return this.#savepoints.atomically(() => capture.withTableDiff(table, reason, retry));
+    return this.#savepoints.atomically(() => capture.withTableDiff(table, retry));
+  }
+
+  /** Runs a statement again whose changes have exceeded the memory. A spill is preferred, because a diff reads the whole table. */
+  #retryOnDisk(error: unknown, writes: WriteSet, execution: Execution): StatementResult {
+    const capture = this.#capture;
+    const retry = () => this.#writeRows(writes, execution);
+    if (capture.shadowTables.recording !== undefined) {
+      throw new TooLargeForSessionError(writes, execution);
+    }
+    const table = capture.overflowingTable;
+    if (table === undefined || capture.isDiffed(table)) {
+      throw error;
+    }
+    const spillable = capture.spillableTables(writes.tables);
+    return this.#savepoints.atomically(() =>
+      spillable.includes(table) ? capture.withSpill(spillable, retry) : capture.withTableDiff(table, retry),
+    );
   }
 
   /** Runs a statement without the capture triggers of a table, and undoes it. @throws the error that it has in SQLite alone */
@@ -264,8 +315,15 @@ export class ClientExecutor {
 
   /** Runs a write to a virtual table, and logs tables that it creates: FTS3 adds its `…_stat` table without a schema statement. */
   #writeVirtualTable(writes: WriteSet, client: ClientTransaction, execution: Execution): StatementResult {
+    const { sql, effects } = execution.statement;
+    const parameters = Object.values(execution.parameters ?? []) as SqlValue[];
+    const isWholeIndex = effects.callsFtsOptimize || rewritesWholeIndex(sql, parameters);
+    if (isWholeIndex && !this.#capture.shadowTables.isSuspended && !this.#capture.fitsInMemory) {
+      throw new TooLargeForSessionError(writes, execution);
+    }
     const version = this.#readSchemaVersion.get()?.schema_version;
     const result = this.#writeRows(writes, execution);
+    this.#capture.chargeVirtualWrite(parameters);
     try {
       if (this.#readSchemaVersion.get()?.schema_version !== version) {
         this.#logImplicitTables(client);
@@ -306,22 +364,10 @@ export class ClientExecutor {
       if (result !== undefined) {
         return result;
       }
-      if (this.#capture.exceedsMemoryLimit) {
-        return this.#repeatInRowidOrder(strategy, start, execution);
-      }
       this.#savepoints.rollbackTo(start);
-      return this.#writeRows(writes, execution);
+      const update = () => this.#writeRows(writes, execution);
+      return this.#capture.exceedsMemoryLimit ? this.#capture.withTableDiff(strategy.table, update) : update();
     });
-  }
-
-  /** Undoes an UPDATE that has succeeded in SQLite's own order but was too large to capture, and refuses it if the order matters. */
-  #repeatInRowidOrder(strategy: ScanOrderStrategy, start: Savepoint, execution: Execution): StatementResult {
-    const { writes, table, isRepeatable } = strategy;
-    const hashContent = () => (isRepeatable ? contentHash(this.#db, table) : undefined);
-    const expected = hashContent();
-    this.#savepoints.rollbackTo(start);
-    const result = this.#runUnlessConstraintFails(() => this.#writeRows(writes, execution));
-    return result !== undefined && hashContent() === expected ? result : refuseLargeUpdate(table.name);
   }
 
   /**
@@ -444,15 +490,4 @@ export class ClientExecutor {
     }
     return emptyResult;
   }
-}
-
-function refuseLargeUpdate(table: string): never {
-  throw new QuorateError(
-    'TRANSACTION_TOO_LARGE',
-    `the result of the statement depends on the order in which it updates ${table}, and it changes too many rows`,
-    {
-      hint: 'Split it into several statements, each with fewer rows.',
-      details: { table },
-    },
-  );
 }

@@ -15,7 +15,7 @@ import { KeyBlocks } from './merge/key-blocks.ts';
 import { readMultiPart } from './merge/part.ts';
 import { PrivateSchema } from './merge/private-schema.ts';
 import { markerOperations, operationKinds } from './operations/operation-format.ts';
-import type { PrimaryOptions } from './primary-options.ts';
+import { maxHeldBytesOf, type PrimaryOptions } from './primary-options.ts';
 import { SavepointStack } from './savepoint-stack.ts';
 import { isDatabaseEmptySql } from './schema/internal-schema.ts';
 import { SchemaHistory } from './schema/schema-history.ts';
@@ -72,7 +72,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly #savepoints: SavepointStack;
   /** For tests: applies each record to a copy in memory, and compares the contents. */
   readonly #replayCheck: ReplayCheck | undefined;
-  readonly #knownReplicas: PrimaryOptions['readers'];
+  readonly #options: PrimaryOptions;
   readonly #functions: WriterFunctions;
   /** Whether the optimization is on by which a client transaction with `mayUndoBatch` runs without a savepoint. */
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
@@ -91,7 +91,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#catalogue = new TableCatalogue(db);
     const { multi = readMultiPart(db, options.identity) } = options;
     this.multiPrimaryRole = multi;
-    this.#knownReplicas = options.readers;
+    this.#options = options;
     // Each primary assigns automatic keys from its own blocks, which its `slot` number selects, so that the keys do not collide.
     const keyBlocks = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keyBlocks, options);
@@ -152,6 +152,7 @@ export class PrimaryConnection extends WritingConnection {
   useFunctions(functions: readonly ProgramFunction[]): void {
     if (functions !== this.#functions.current) {
       withMappedErrors(() => this.#functions.switchTo(functions));
+      this.#capture.maxHeldBytes = maxHeldBytesOf(this.#options, { hasProgramFunctions: functions.length > 0 });
       this.#preparer.clear();
     }
   }
@@ -178,7 +179,7 @@ export class PrimaryConnection extends WritingConnection {
       capture: this.#capture,
       savepoints: this.#savepoints,
       // Only replicas with an earlier version of Quorate do not report their versions.
-      hasEarlierReplicas: () => this.#knownReplicas?.().some(({ versions }) => versions === undefined) === true,
+      hasEarlierReplicas: () => this.#options.readers?.().some(({ versions }) => versions === undefined) === true,
       write: (writes, statement) =>
         this.#runDetectingRollback(() => this.#executor.runCapturedWrite(writes, statement)),
       run: (statement) => this.#run(this.#requireClientForMerge(), statement, 'number'),
@@ -404,7 +405,7 @@ export class PrimaryConnection extends WritingConnection {
     withMappedErrors(() => {
       this.#privateSchema.remove();
       try {
-        compactFile(this.#db);
+        compactFile(this.#db, (vacuum) => this.#capture.interruptibly(vacuum));
       } finally {
         this.#catalogue.refresh();
       }

@@ -30,16 +30,13 @@ export interface PrimaryOptions {
   readonly maxTransactionBytes?: number | undefined;
   /** Size above which a transaction is logged in chunks, in bytes, if `maxTransactionBytes` exceeds that of any record. Default: never. */
   readonly chunkThresholdBytes?: number | undefined;
-  /**
-   * Maximum memory for captured values of one statement before it uses the disk (`CaptureSpill`), in bytes. Default: 1/16 of the
-   * JavaScript heap limit.
-   */
+  /** Maximum memory for captured values of one statement before it uses the disk, in bytes. Default: see `maxHeldBytesOf`. */
   readonly maxHeldBytes?: number | undefined;
   /** Maximum size of one text, blob or row, in bytes. Default: SQLite's limit, 1 GB. */
   readonly maxValueBytes?: number | undefined;
   /** Maximum memory for the texts, blobs and rows that one statement holds at the same time, in bytes. Default: no limit. */
   readonly writerMemoryBytes?: number | undefined;
-  /** Called regularly while a statement changes many rows. If it throws, the statement fails. */
+  /** Called regularly during a long statement. If it throws, the statement fails. */
   readonly onProgress?: ((progress: CaptureProgress) => void) | undefined;
   /** Called when a statement fails because of `writerMemoryBytes`. */
   readonly onTooLarge?: (() => void) | undefined;
@@ -76,7 +73,16 @@ export function maxRecordBytesOf(options: PrimaryOptions): number {
   return allowsChunks(options) ? Math.max(chunkThresholdBytes, recordLimitBytes.usual) : maxTransactionBytes;
 }
 
-/** At least 32 MiB, because small machines have a smaller heap, but values may be large there, too. */
-export const defaultMaxHeldBytes = Math.max(32 * 1024 * 1024, getHeapStatistics().heap_size_limit / 16);
+const defaultMaxHeldBytes = 32 * 1024 * 1024;
+const heapShareBytes = getHeapStatistics().heap_size_limit / 16;
+
+/** A statement that exceeds this runs again, which functions of a program can notice. So these get 1/16 of the heap if that is more. */
+export function maxHeldBytesOf(
+  { maxHeldBytes }: PrimaryOptions,
+  { hasProgramFunctions }: { readonly hasProgramFunctions: boolean },
+): number {
+  return maxHeldBytes ?? Math.max(defaultMaxHeldBytes, hasProgramFunctions ? heapShareBytes : 0);
+}
+
 export const defaultMaxCachedStatements = 500;
 export const defaultBusyTimeoutMs = 5000;

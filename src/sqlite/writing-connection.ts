@@ -22,6 +22,7 @@ import { type LogRetentionNeeds, LogRetentionNeedsReader } from './log-needs.ts'
 import { defaultBusyTimeoutMs } from './primary-options.ts';
 import { createInternalTables, requireUtf8, StateTable } from './schema/internal-schema.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
+import { hasProgressHandler, installProgressHandler } from './statements/progress-handler.ts';
 import type { AppliedPosition } from './types.ts';
 
 interface WritingOptions {
@@ -43,7 +44,9 @@ const walSizeLimitBytes = 64 * 1024 * 1024;
 
 /** Opens a file for writing and creates its internal tables. */
 export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueBytes }: WritingOptions): DatabaseSync {
+  const allowExtension = primary && hasProgressHandler();
   const file = openDatabaseFile(path, {
+    allowExtension,
     // Replication writes to shadow tables of virtual tables, which defensive mode forbids.
     defensive: false,
     enableForeignKeyConstraints: primary,
@@ -53,12 +56,19 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     ...valueSizeLimitOption(maxValueBytes),
   });
   return initializeOrClose(file, (db) => {
+    if (allowExtension) {
+      installProgressHandler(db);
+    }
     requireUtf8(db);
     // A replica does not repeat the primary's CHECK constraints.
     db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA ignore_check_constraints = ${!primary}`);
     db.exec(
       `PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${checkpointThresholdPages}`,
     );
+    if (primary) {
+      // Otherwise the temporary file would keep the size of the largest statement for as long as the database is open.
+      db.exec('PRAGMA temp.auto_vacuum = FULL');
+    }
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);
     // An interrupted VACUUM can leave the temporary indexes that keep it from renumbering rows.

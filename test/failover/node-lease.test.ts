@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
+import { uninterruptibleValue } from '../large/workloads.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { until } from '../until.ts';
 import { command, GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
@@ -91,8 +92,7 @@ test('open groups cause no calls to the coordinator, and a stalled writer gives 
   }
 
   const before = await groupOf(two, 'second');
-  const endless = 'WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n';
-  const stalled = one.execute('first', `INSERT INTO t ${endless}`).catch(() => 'failed');
+  const stalled = one.execute('first', `INSERT INTO t SELECT ${uninterruptibleValue}`).catch(() => 'failed');
   await untilGroup(two, ({ leader }) => leader !== '' && leader !== one.ready.nodeId, 'first');
   await two.execute('first', 'INSERT INTO t VALUES (1)');
   await two.execute('second', 'INSERT INTO t VALUES (1)');

@@ -18,7 +18,7 @@ import {
 import { FaultyDisk, faultyDiskMissing } from '../faults/faulty-disk.ts';
 import { adminPassword, ServerFixture } from '../server-process.ts';
 import { eventually } from '../until.ts';
-import { endlessCount, insertRowsForIndex, runawayUpdate, slowIndex } from './workloads.ts';
+import { insertRowsForIndex, runawayUpdate, slowIndex, uninterruptibleValue } from './workloads.ts';
 
 const leaseMs = 3_000;
 const names = ['one', 'two', 'three'] as const;
@@ -84,7 +84,7 @@ test('a statement that exceeds write-timeout and cannot be interrupted causes a 
   assert.ok(one);
   await createItems(one);
   await formGroup(servers, database, [], leaseMs);
-  one.execute(database, endlessCount).catch(() => {});
+  one.execute(database, `INSERT INTO items (name) SELECT ${uninterruptibleValue}`).catch(() => {});
   const successor = await untilLeader(others);
   await successor.execute(database, "INSERT INTO items (name) VALUES ('later')");
   assert.deepEqual(await successor.query(database, 'SELECT name FROM items'), [['later']]);

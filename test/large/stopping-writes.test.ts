@@ -1,5 +1,6 @@
 /** A write that runs away is seen with its progress, can be ended in three ways, and leaves nothing behind. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { after, before, describe, test } from 'node:test';
 import { Quorate } from 'quorate';
 import { connect } from 'quorate/client';
@@ -8,7 +9,9 @@ import type { RunningStatement } from '../../src/proto/interface.ts';
 import { command, createItems, database } from '../failover/group-fixture.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
-import { insertRows, manyRows, runawayUpdate, smallChunks } from './workloads.ts';
+import { endlessCount, insertRows, manyRows, runawayUpdate, slowIndex, smallChunks } from './workloads.ts';
+
+const compilerMissing = spawnSync('cc', ['--version']).status !== 0 && 'cc is not installed';
 
 describe('on a server', () => {
   const fixture = new ServerFixture({ after });
@@ -61,6 +64,30 @@ describe('on a server', () => {
     await stopped;
     await assertNothingIsLeft();
   });
+
+  for (const [name, sql] of Object.entries({
+    'an index': slowIndex,
+    'the query of an insert': endlessCount,
+    'the search of a delete':
+      'DELETE FROM items WHERE 0 > (SELECT count(*) FROM items AS other WHERE other.name < items.name)',
+  })) {
+    test(`${name} is stopped although it changes no rows, and the next write succeeds`, {
+      skip: compilerMissing,
+    }, async () => {
+      const stopped = assert.rejects(server.execute(database, "INSERT INTO items VALUES (-1, 'first')", sql), {
+        code: 'QUERY_STOPPED',
+      });
+      const { activity } = await server.client();
+      await eventually(
+        () => activity.progress(database),
+        (running) => running.length > 0,
+      );
+      const [running] = (await activity.list(database)).statements;
+      await command(server, 'top', '--end', String(running?.id));
+      await stopped;
+      await assertNothingIsLeft();
+    });
+  }
 
   test('the signal of a client stops its write, also one that still waits', async () => {
     await using db = await connected();

@@ -19,6 +19,9 @@ export const manyRows = 50_000;
 /** Never gets to its first row. */
 export const endlessCount = `${numbers} INSERT INTO items (name) SELECT count(*) FROM n`;
 
+/** Takes hours in one call of a function, where not even a progress handler can interrupt it. */
+export const uninterruptibleValue = "instr(hex(zeroblob(20000000)), hex(zeroblob(5000000)) || '1')";
+
 /** Inserts rows with 200 random characters each. */
 export function insertRows(count: number): string {
   return `${numbers} INSERT INTO items (name) SELECT hex(randomblob(100)) FROM n LIMIT ${count}`;

@@ -1,7 +1,7 @@
 /**
- * Shows other threads what the writer of a primary runs for a client, and lets them end it. `node:sqlite` cannot interrupt a statement, but
- * the capture of changed rows calls back into JavaScript, and an error that is thrown there ends it. A statement that changes no rows, such
- * as CREATE INDEX, is only rolled back when it has finished. Until then, its writer counts as stalled (`writer-watchdog.ts`).
+ * Shows other threads what the writer of a primary runs for a client, and lets them end it. The capture of changed rows and the progress
+ * handler (`progress-handler.ts`) call back into JavaScript, and an error that is thrown there ends the statement. If neither is reached, the
+ * statement is only rolled back when it has finished. Until then, its writer counts as stalled (`writer-watchdog.ts`).
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';

@@ -1,6 +1,6 @@
 /**
- * Tells a busy writer from a stalled one, from another thread. Nothing can interrupt work inside SQLite or on the disk, and the writer
- * answers no requests meanwhile, so the duration alone shows nothing: an index on a large table takes minutes.
+ * Tells a busy writer from a stalled one, from another thread. While it works inside SQLite or on the disk, the writer
+ * answers no requests, so the duration alone shows nothing: an index on a large table takes minutes.
  *
  * A writer is *busy* while it is in one critical section. It is *stalled* if its thread has meanwhile stopped to use the processor and to
  * complete reads and writes, as with a hung disk, or if it goes on with a statement that it should have ended (`running-write.ts`).

@@ -45,7 +45,8 @@ const maximumArguments = 1000;
 /** Whole rows are also read with type marks in between, and a SELECT returns at most 2000 columns. */
 const maximumColumns = 1900;
 
-const triggerEvents = [
+/** The kinds of change, with the rows that a trigger sees of each. */
+export const triggerEvents = [
   { name: 'insert', changeKind: rowItems.insert, images: ['new'] },
   { name: 'update', changeKind: rowItems.update, images: ['old', 'new'] },
   { name: 'delete', changeKind: rowItems.delete, images: ['old'] },
@@ -64,19 +65,25 @@ function rawValueSql(reference: string): string[] {
   return [isText, `iif(${isText}, CAST(${reference} AS BLOB), ${reference})`];
 }
 
-function columnArguments(column: ColumnShape, images: readonly string[], form: ValueForm): string[] {
+/** Where the values of a row are: the qualifier of its columns, such as `old` or `new`, or a function that gives the SQL of each. */
+type RowImage = string | ((column: ColumnShape) => string);
+
+function referenceSql(image: RowImage, column: ColumnShape): string {
+  return typeof image === 'string' ? `${image}.${quoteIdentifier(column.name)}` : image(column);
+}
+
+function columnArguments(column: ColumnShape, images: readonly RowImage[], form: ValueForm): string[] {
   return images.flatMap((image) => {
-    const reference = `${image}.${quoteIdentifier(column.name)}`;
+    const reference = referenceSql(image, column);
     return form === 'raw' ? rawValueSql(reference) : plainValueSql(column, reference);
   });
 }
 
-/** `images`: the qualifiers of the columns (`old`, `new`). */
-function valueArguments(table: TableShape, images: readonly string[], form: ValueForm): string[] {
+function valueArguments(table: TableShape, images: readonly RowImage[], form: ValueForm): string[] {
   // Unless the primary key identifies the rows, the only key column is the rowid, which is never a text.
   const keys = table.keyedByPrimaryKey
     ? table.keyColumns.flatMap((column) => columnArguments(column, images, form))
-    : table.keyColumns.flatMap((column) => images.map((image) => `${image}.${quoteIdentifier(column.name)}`));
+    : table.keyColumns.flatMap((column) => images.map((image) => referenceSql(image, column)));
   const values = table.valueColumns.flatMap((column) => columnArguments(column, images, form));
   return [...keys, ...values];
 }
@@ -98,7 +105,7 @@ export interface CapturedRows {
 export function captureSql(
   table: TableShape,
   changeKind: number,
-  images: readonly string[],
+  images: readonly RowImage[],
   { source, condition = 'true' }: CapturedRows = { source: '' },
 ): string {
   // Each call begins with the number of the table in the connection's catalogue, and the code for insert, update or delete.
@@ -138,69 +145,17 @@ export function requireCapturable({ name, keyColumns, valueColumns }: TableShape
   }
 }
 
-/** Whether two values are identical in every byte; never true for reals, because 0.0 and -0.0 count as equal. */
-function identicalValuesSql(one: string, other: string): string {
-  return `typeof(${one}) = typeof(${other}) AND typeof(${one}) <> 'real' AND ${one} IS ${other} COLLATE BINARY`;
+/** Whether a column has the same type and value in the rows `old` and `new`. */
+export function equalColumnSql(column: ColumnShape): string {
+  const before = referenceSql('old', column);
+  const after = referenceSql('new', column);
+  return `+${before} IS +${after} COLLATE BINARY AND typeof(${before}) = typeof(${after})`;
 }
 
-function unchangedColumnSql({ name }: ColumnShape): string {
-  return identicalValuesSql(`old.${quoteIdentifier(name)}`, `new.${quoteIdentifier(name)}`);
-}
-
-/** The raw form of a change, with NULL for large unchanged values, unless the key changed: then the record needs all values. */
-function argumentsWithoutUnchangedValues(table: TableShape, images: readonly string[]): string[] {
-  const all = valueArguments(table, images, 'raw');
-  if (images.length === 1) {
-    return all;
-  }
-  const isSameKey = table.keyColumns.map(unchangedColumnSql).join(' AND ');
-  const values = table.valueColumns.flatMap((column) => {
-    const raw = columnArguments(column, images, 'raw');
-    const mayBeLarge = (column.affinity === 'TEXT' || column.affinity === 'BLOB') && !column.inPrimaryKey;
-    return mayBeLarge ? raw.map((value) => `iif(${isSameKey} AND ${unchangedColumnSql(column)}, NULL, ${value})`) : raw;
-  });
-  return [...all.slice(0, all.length - values.length), ...values];
-}
-
-/**
- * Triggers that write the raw form of each change into the columns `c0`, `c1` … of a table of the temp schema.
- * @param logsAllColumns whether updates need unchanged values, too
- */
-export function spillTriggers(
-  table: TableShape,
-  target: string,
-  { logsAllColumns }: { readonly logsAllColumns: boolean },
-): CaptureTrigger[] {
-  return triggerEvents.map(({ name, changeKind, images }) => {
-    const row = logsAllColumns ? valueArguments(table, images, 'raw') : argumentsWithoutUnchangedValues(table, images);
-    const values = [`${table.number}.0`, `${changeKind}.0`, ...row];
-    const columns = spillColumns(values.length).join(', ');
-    const statement = `INSERT INTO ${target} (${columns}) VALUES (${values.join(', ')})`;
-    const report = `SELECT ${spillProgressFunctionName}() WHERE last_insert_rowid() % ${rowsPerProgressReport} = 0`;
-    return { name, event: `AFTER ${name}`, statements: [statement, report] };
-  });
-}
-
-/** A statement that spills rows which REPLACE deletes without a trigger into the table `target`. */
-export function spillDeletedSql(
-  table: TableShape,
-  target: string,
-  image: string,
-  rows: Required<CapturedRows>,
-): string {
-  const values = [`${table.number}.0`, `${rowItems.delete}.0`, ...valueArguments(table, [image], 'raw')];
-  const columns = spillColumns(values.length).join(', ');
-  return `INSERT INTO ${target} (${columns}) SELECT ${values.join(', ')} ${rows.source} WHERE ${rows.condition}`;
-}
-
-/** Number of columns that `spillTriggers` needs for a table; undefined if they exceed the limit. */
-export function spillColumnCount(table: TableShape): number | undefined {
-  const width = 2 + valueArguments(table, ['old', 'new'], 'raw').length;
-  return width > maximumArguments ? undefined : width;
-}
-
-export function spillColumns(count: number): string[] {
-  return Array.from({ length: count }, (_, i) => `c${i}`);
+/** Whether it is identical in every byte. That is never certain for a real zero, because 0.0 and -0.0 count as equal. */
+export function unchangedColumnSql(column: ColumnShape): string {
+  const before = referenceSql('old', column);
+  return `${equalColumnSql(column)} AND (+${before} IS NOT 0 OR typeof(${before}) <> 'real')`;
 }
 
 /** A TEMP trigger that captures changes, without the name of its table. */
@@ -248,9 +203,9 @@ export function captureRowSql(table: TableShape, rowid: bigint): string {
   return captureSql(table, rowItems.insert, ['t'], { source, condition });
 }
 
-/** A query that captures all rows of a table, in key order, as if they were being inserted or deleted. */
-export function captureAllRowsSql(table: TableShape, changeKind: number): string {
-  return `SELECT (${captureSql(table, changeKind, ['t'])}) FROM main.${quoteIdentifier(table.name)} AS t`;
+/** A query that captures all rows of a table, in key order, as if they were being inserted. */
+export function captureAllRowsSql(table: TableShape): string {
+  return `SELECT (${captureSql(table, rowItems.insert, ['t'])}) FROM main.${quoteIdentifier(table.name)} AS t`;
 }
 
 /** Captures the rows that an UPDATE would change, and prevents the changes. */

@@ -15,6 +15,7 @@
  * - The shadow tables of virtual tables cannot have triggers, so a session records them (`shadow-capture.ts`).
  * - node:sqlite keeps the arguments of all function calls until a statement ends. A statement that needs too much memory for them is
  *   undone, and runs again with triggers that spill its changes to disk (`capture-spill.ts`).
+ *   If that is not possible, as for net effects and shadow tables, the table is compared with a copy on disk (`table-copy.ts`).
  * - Where a trigger would change the result of a statement, `ClientExecutor` runs it without the triggers of that table, and its rows are
  *   read separately: see `updateInScanOrder`, `insertRowByRow`, `withReadBack` and `withTableDiff`.
  *
@@ -24,21 +25,23 @@
  * the log (I8). `../DESIGN.md` has the details of each case.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { asQuorateError, assertInvariant, QuorateError } from '../../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
+import { contentSizeSql } from '../files/database-file.ts';
 import type { KeyBlocks } from '../merge/key-blocks.ts';
 import { hasHiddenRowid } from '../merge/row-identity.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
-import { allowsChunks, defaultMaxHeldBytes, maxRecordBytesOf, type PrimaryOptions } from '../primary-options.ts';
+import { allowsChunks, maxHeldBytesOf, maxRecordBytesOf, type PrimaryOptions } from '../primary-options.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { rethrowIfTransactionEnded } from '../sqlite-errors.ts';
+import { runInterruptibly } from '../statements/progress-handler.ts';
 import { iterateStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue, StatementResult } from '../types.ts';
 import { AutomaticMerges } from './automatic-merges.ts';
 import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
 import { type BufferOptions, CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
-import { CaptureSpill } from './capture-spill.ts';
+import { CaptureSpill, canSpill } from './capture-spill.ts';
 import { internalWriteSet, type ScanOrderStrategy, type WriteSet } from './capture-strategy.ts';
 import {
   captureAllRowsSql,
@@ -49,14 +52,15 @@ import {
   dryRunUpdateTrigger,
   mayReplaceFunctionName,
   rowsPerProgressReport,
-  spillColumnCount,
   spillProgressFunctionName,
   storeChunkFunctionName,
   type ValueForm,
 } from './capture-triggers.ts';
+import { virtualRowFunctionName } from './large-virtual-writes.ts';
 import { NetEffectCapture } from './net-capture.ts';
 import { ReplacedRows } from './replaced-rows.ts';
 import { ShadowCapture } from './shadow-capture.ts';
+import { TableCopy } from './table-copy.ts';
 import { TriggerInstaller } from './trigger-installer.ts';
 
 /** Memory that node:sqlite needs for a value passed to a function, besides its text, and the extra for a blob, in bytes. */
@@ -64,24 +68,8 @@ const valueOverheadBytes = 32;
 const blobOverheadBytes = 256;
 /** Memory for the net effect of a row after the statement has ended and its values are released, in bytes. */
 const netEffectRowBytes = 128;
-
-/** The reasons for which a table can be captured only by a diff of all its rows, with the texts of the error if it is too large. */
-const diffReasons = {
-  'trigger order': {
-    problem: 'a trigger moves unique values between rows',
-    hint: 'Update these rows with a statement of its own instead of a trigger.',
-  },
-  'unused value': {
-    problem: 'a value that is not stored has the wrong type for a column',
-    hint: 'Pass values with the types of their columns, also for rows that conflict with existing ones.',
-  },
-  'unkeyed parent': {
-    problem: 'a foreign key refers to no unique key',
-    hint: 'Create a unique index on the columns that the foreign key refers to, or correct the foreign key.',
-  },
-} as const;
-
-type DiffReason = keyof typeof diffReasons;
+/** An estimate of the memory that a session needs for one changed row of a virtual table, in bytes. */
+const virtualRowBytes = 1024;
 
 /** What was captured up to a savepoint. */
 export interface CaptureState {
@@ -121,7 +109,8 @@ export class ChangeCapture {
   readonly #netCapture: NetEffectCapture;
   readonly #spill: CaptureSpill;
   readonly #audit: CaptureAudit;
-  readonly #maxArgumentMemoryBytes: number;
+  /** See `PrimaryOptions.maxHeldBytes`. */
+  maxHeldBytes: number;
   readonly #onUncapturedChanges: PrimaryOptions['onShortfall'];
   /** Why the transaction must not commit: SQLite has changes that the buffer lacks. */
   #commitRefusal: QuorateError | undefined;
@@ -130,7 +119,11 @@ export class ChangeCapture {
   /** The table of a running `updateInScanOrder`. */
   #scannedTable: TableShape | undefined;
   /** The tables that `withTableDiff` is capturing. */
-  readonly #diffedTables = new Map<TableShape, DiffReason>();
+  readonly #diffedTables = new Set<TableShape>();
+  /** Whether a query of `#captureQuery` is running. Its rows are final, and it holds only one at a time. */
+  #isQuerying = false;
+  /** The table of the change at which the last statement has exceeded its memory. */
+  #overflowingTable: TableShape | undefined;
   /** The table of a running `withReadBack`. */
   #readBackTable: TableShape | undefined;
   /** The table for which `#hasInserted` tells whether the running statement has inserted a row. */
@@ -151,7 +144,7 @@ export class ChangeCapture {
     const bufferOptions = bufferOptionsOf(options, { hasSeveralPrimaries: keys !== undefined });
     this.#db = db;
     this.keyBlocks = keys;
-    this.#maxArgumentMemoryBytes = options.maxHeldBytes ?? defaultMaxHeldBytes;
+    this.maxHeldBytes = maxHeldBytesOf(options, { hasProgramFunctions: false });
     this.#onUncapturedChanges = options.onShortfall;
     this.#onProgress = options.onProgress;
     this.#catalogue = catalogue;
@@ -179,6 +172,10 @@ export class ChangeCapture {
       this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows) + rowsPerProgressReport);
       return null;
     });
+    db.function(virtualRowFunctionName, () => {
+      this.#chargeMemory(virtualRowBytes);
+      return 1;
+    });
     db.function(mayReplaceFunctionName, (table) => Number(this.#mayReplace(catalogue.shapeByNumber(table as number))));
   }
 
@@ -192,19 +189,21 @@ export class ChangeCapture {
     this.#statementMayReplace = writes.mayReplaceRows;
     const replaced =
       writes.tablesWithUnpredictableReplace.length > 0
-        ? new ReplacedRows(this.#db, writes.tablesWithUnpredictableReplace)
+        ? new ReplacedRows(
+            this.#db,
+            writes.tablesWithUnpredictableReplace.filter((table) => !this.isDiffed(table)),
+          )
         : undefined;
     try {
-      this.#readDiffedRows(rowItems.delete);
-      this.#audit.begin(this.#usableCounter(writes.auditCounter), writes.tables);
+      this.#audit.begin(this.#usableCounter(writes), writes.tables);
       const result = statement();
       this.#audit.end(result.changes);
-      this.#spilledRows = this.#spill.drain((values) => this.#captureChange(values, 'raw'));
+      this.#spilledRows = this.#spill.drain((query) => this.#captureQuery(query));
       this.#audit.subtractSpilledRows(this.#spilledRows);
       this.#readBackInsertedRow(result);
-      this.#readDiffedRows(rowItems.insert);
       this.#netCapture.writeNetEffect(this.buffer, replaced?.read());
       this.#failIfUncaptured(this.#audit.checkRows());
+      this.shadowTables.addRecordedBytes(this.#argumentMemoryBytes);
       return result;
     } catch (error) {
       // A session may have recorded the row at which the statement has failed, before any trigger saw it.
@@ -219,6 +218,7 @@ export class ChangeCapture {
 
   #beginStatement(): void {
     this.#argumentMemoryBytes = 0;
+    this.#overflowingTable = undefined;
     this.#spilledRows = 0;
     this.#audit.resetStatement();
     this.keyBlocks?.beginStatement();
@@ -258,29 +258,29 @@ export class ChangeCapture {
   }
 
   /**
-   * The counter that the audit can rely on. A table diff reports a row once however often it has changed, so no counter matches it. While a
-   * session records shadow tables, `total_changes()` includes their rows, so only the statement's own rows are checked.
+   * The counter that the audit can rely on. `total_changes()` includes the rows of shadow tables and of diffed tables, which no trigger
+   * reports. Then only the statement's own rows are checked, unless their table is diffed.
    */
-  #usableCounter(counter: ChangeCounter): ChangeCounter {
-    if (this.#diffedTables.size > 0) {
-      return 'none';
-    }
-    if (this.shadowTables.recording === undefined) {
+  #usableCounter({ auditCounter: counter, tables: [ownTable] }: WriteSet): ChangeCounter {
+    if (this.#diffedTables.size === 0 && this.shadowTables.recording === undefined) {
       return counter;
+    }
+    if (this.#diffedTables.values().some(({ name }) => name === ownTable)) {
+      return 'none';
     }
     return counter === 'own' || counter === 'total' ? 'own' : 'none';
   }
 
   #readBackInsertedRow({ changes, lastInsertRowid }: WriteResult): void {
     if (this.#readBackTable !== undefined && changes > 0) {
-      this.#db.exec(captureRowSql(this.#readBackTable, lastInsertRowid));
+      this.#captureQuery(captureRowSql(this.#readBackTable, lastInsertRowid));
     }
   }
 
   /** Captures all rows of a new table as if they had just been inserted. @param condition for the rows `t`, if only some are new */
   captureAllRows(table: TableShape, condition = 'true'): void {
     this.run(internalWriteSet(this.#catalogue.current, table, []), () => {
-      this.#readAllRows(table, rowItems.insert, condition);
+      this.#captureQuery(`${captureAllRowsSql(table)} WHERE ${condition}`);
       return { changes: this.#countRows(table, condition), lastInsertRowid: 0n };
     });
   }
@@ -312,24 +312,33 @@ export class ChangeCapture {
     return result;
   }
 
-  #readAllRows(table: TableShape, changeKind: number, condition = 'true'): void {
-    for (const _ of iterateStatement(
-      this.#db.prepare(`${captureAllRowsSql(table, changeKind)} WHERE ${condition}`),
-      [],
-    )) {
-      // SQLite releases the values of each row.
-      this.#argumentMemoryBytes = this.#netCapture.reportedRows * netEffectRowBytes;
+  /** Runs a query that calls the capture functions. It must return a row for each change, because only that releases their arguments. */
+  #captureQuery(sql: string): void {
+    this.#isQuerying = true;
+    try {
+      for (const _ of iterateStatement(this.#db.prepare(sql, { returnArrays: true }), [])) {
+        // The capture functions do the work.
+      }
+    } finally {
+      this.#isQuerying = false;
     }
   }
 
-  #readDiffedRows(changeKind: number): void {
-    for (const [table, reason] of this.#diffedTables) {
-      try {
-        this.#readAllRows(table, changeKind);
-      } catch (error) {
-        throw asQuorateError(error).code === 'TRANSACTION_TOO_LARGE' ? diffTooLargeError(table, reason, error) : error;
-      }
+  /** Call this between two statements of a client, so that many small ones do not fill the memory with one session. */
+  flushIfLarge(): void {
+    if (this.shadowTables.recordedBytes > this.maxHeldBytes) {
+      this.flush();
     }
+  }
+
+  /** Counts a write to a virtual table, with these parameters, towards the limit of `flushIfLarge`. */
+  chargeVirtualWrite(parameters: readonly SqlValue[]): void {
+    this.shadowTables.addRecordedBytes(virtualRowBytes + memoryBytesOf(parameters));
+  }
+
+  /** Whether the database is so small that a session may hold a whole index of it. */
+  get fitsInMemory(): boolean {
+    return Number(this.#db.prepare(contentSizeSql).get()?.bytes) <= this.maxHeldBytes;
   }
 
   /**
@@ -409,22 +418,26 @@ export class ChangeCapture {
 
   /** Whether the last statement failed because the arguments of its capture triggers exceeded `maxHeldBytes`. */
   get exceedsMemoryLimit(): boolean {
-    return this.#argumentMemoryBytes > this.#maxArgumentMemoryBytes;
+    return this.#argumentMemoryBytes > this.maxHeldBytes;
+  }
+
+  /** The table whose change has caused `exceedsMemoryLimit`; undefined for a virtual table. */
+  get overflowingTable(): TableShape | undefined {
+    return this.#overflowingTable;
   }
 
   /** The tables among `names` whose changes `withSpill` can capture; none if a spill is already running. */
   spillableTables(names: readonly string[]): TableShape[] {
     // `netTables` are the tables that are captured as the net effect of each statement.
     const { tables, netTables } = this.#catalogue.current;
-    const hasTriggers = (table: TableShape) => table !== this.#readBackTable && !this.isDiffed(table);
     const isSupported = (table: TableShape) =>
-      !netTables.has(table.name) && hasTriggers(table) && spillColumnCount(table) !== undefined;
+      !netTables.has(table.name) && this.#reportsEachChange(table) && canSpill(table);
     return this.#spill.isOpen ? [] : names.flatMap((name) => tables.get(name) ?? []).filter(isSupported);
   }
 
   /**
    * Runs a statement while its changes of these tables are spilled to disk instead of held in memory. Call this in a savepoint.
-   * @throws QuorateError TRANSACTION_TOO_LARGE when the other tables still need too much memory, or the changes exceed the size of a record
+   * @throws QuorateError TRANSACTION_TOO_LARGE
    */
   withSpill<Result>(tables: readonly TableShape[], statement: () => Result): Result {
     // `replacedTables` have an extra trigger for the rows that REPLACE deletes. Updates of `fullRowTables` are logged with all columns.
@@ -439,7 +452,7 @@ export class ChangeCapture {
    * This is its audit: the second run must not change more rows than were reported. If it can find other rows than the first one, each row
    * that it has changed must be among the reported rows that differ now.
    *
-   * @returns undefined when it may have changed rows that were not reported; the caller must then undo it
+   * @returns undefined when it may have changed rows that were not reported, or `exceedsMemoryLimit`; the caller must then undo it
    */
   updateInScanOrder(
     { table, isRepeatable }: ScanOrderStrategy,
@@ -451,6 +464,9 @@ export class ChangeCapture {
       const isComplete = this.triggers.withSwappedTriggers(table, [dryRunUpdateTrigger(table)], () =>
         this.#succeeds(update),
       );
+      if (this.exceedsMemoryLimit) {
+        return undefined;
+      }
       const { reportedRows } = this.#netCapture;
       // If the first run failed, this one fails, too, with SQLite's original error.
       const result = this.triggers.withSwappedTriggers(table, [], update);
@@ -482,16 +498,45 @@ export class ChangeCapture {
     }
   }
 
+  /** Runs a statement without the capture triggers of a table, which is compared with a copy instead. Call this in a savepoint. */
+  withTableDiff<Result>(table: TableShape, statement: () => Result): Result {
+    return this.#withCopies([table], () => this.triggers.withSwappedTriggers(table, [], statement));
+  }
+
   /**
-   * Runs a statement without the capture triggers of a table. All rows of the table are read before and after it instead. Call this in a
-   * savepoint.
+   * Runs a statement without a session. The shadow tables that it may write to are compared with copies instead. Call this in a savepoint,
+   * after `flush`.
    */
-  withTableDiff<Result>(table: TableShape, reason: DiffReason, statement: () => Result): Result {
-    this.#diffedTables.set(table, reason);
+  withShadowDiff<Result>(virtualTables: WriteSet['virtualTables'], statement: () => Result): Result {
+    const tables = this.shadowTables.tablesOf(virtualTables);
+    const result = this.#withCopies(tables, () => this.shadowTables.withoutRecording(statement));
+    // FTS3 creates one of its shadow tables only when a statement needs it.
+    for (const table of this.shadowTables.tablesOf(virtualTables)) {
+      if (!tables.some(({ name }) => name === table.name)) {
+        this.#captureQuery(captureAllRowsSql(table));
+      }
+    }
+    return result;
+  }
+
+  #withCopies<Result>(tables: readonly TableShape[], statement: () => Result): Result {
     try {
-      return this.triggers.withSwappedTriggers(table, [], statement);
+      const copies = tables.map((table) => {
+        this.#diffedTables.add(table);
+        return this.interruptibly(() => TableCopy.create(this.#db, table));
+      });
+      const result = statement();
+      for (const copy of copies) {
+        for (const query of this.interruptibly(() => copy.differenceQueries())) {
+          this.interruptibly(() => this.#captureQuery(query));
+        }
+        copy.drop();
+      }
+      return result;
     } finally {
-      this.#diffedTables.delete(table);
+      for (const table of tables) {
+        this.#diffedTables.delete(table);
+      }
     }
   }
 
@@ -501,30 +546,25 @@ export class ChangeCapture {
   }
 
   #chargeAndCapture(values: readonly SqlValue[], form: ValueForm): 0 | 1 {
-    this.#chargeMemory(values);
+    if (!this.#isQuerying) {
+      this.#chargeMemory(memoryBytesOf(values), values[0] as number);
+    }
     return this.#captureChange(values, form);
   }
 
-  /** Adds the arguments of a trigger's call to the memory that the statement holds. @throws QuorateError TRANSACTION_TOO_LARGE */
-  #chargeMemory(values: readonly SqlValue[]): void {
-    let bytes = this.#argumentMemoryBytes;
-    for (const value of values) {
-      bytes += typeof value === 'string' ? value.length + valueOverheadBytes : valueOverheadBytes;
-      if (typeof value === 'object' && value !== null) {
-        bytes += value.byteLength + blobOverheadBytes;
-      }
-    }
-    this.#argumentMemoryBytes = bytes;
-    if (bytes > this.#maxArgumentMemoryBytes) {
+  /** Adds to the memory that the statement holds. @throws QuorateError TRANSACTION_TOO_LARGE */
+  #chargeMemory(bytes: number, tableNumber?: number): void {
+    this.#argumentMemoryBytes += bytes;
+    if (this.exceedsMemoryLimit) {
+      this.#overflowingTable = tableNumber === undefined ? undefined : this.#catalogue.shapeByNumber(tableNumber);
       throw new QuorateError('TRANSACTION_TOO_LARGE', 'the statement changes too much data at once', {
         hint: 'Split it into several statements, each with fewer rows.',
-        details: { limitBytes: this.#maxArgumentMemoryBytes },
+        details: { limitBytes: this.maxHeldBytes },
       });
     }
   }
 
   #storeChunk([index, ...values]: readonly SqlValue[]): number {
-    this.#chargeMemory(values);
     this.#wideRowChunks[index as number] = values;
     return 0;
   }
@@ -533,14 +573,14 @@ export class ChangeCapture {
   #captureChunkedRow([table = null, changeKind = null, ...parts]: readonly SqlValue[]): 0 | 1 {
     const values = this.#wideRowChunks.slice(0, parts.length).flat();
     this.#wideRowChunks.length = 0;
-    return this.#captureChange([table, changeKind, ...values], 'raw');
+    return this.#chargeAndCapture([table, changeKind, ...values], 'raw');
   }
 
   /** Called for every changed row. Returns 1 to be called again with the raw form. */
   #captureChange(values: readonly SqlValue[], form: ValueForm): 0 | 1 {
     const table = this.#catalogue.shapeByNumber(values[0] as number);
     const changeKind = values[1] as number;
-    if (this.keyBlocks !== undefined && !table.keyedByPrimaryKey) {
+    if (this.keyBlocks !== undefined && !table.keyedByPrimaryKey && table.kind === 'ordinary') {
       trackRowid(this.keyBlocks, table, changeKind, values);
     }
     this.#hasInserted ||= changeKind === rowItems.insert && table === this.#watchedTable;
@@ -551,11 +591,14 @@ export class ChangeCapture {
       changeKind === rowItems.insert &&
       !table.keyedByPrimaryKey &&
       // The third argument of a capture trigger is the rowid.
-      values[2] === -1n
+      values[2] === -1n &&
+      this.#reportsEachChange(table)
     ) {
       throw new AmbiguousRowidError(table);
     }
-    this.#argumentMemoryBytes += usesNetEffect ? netEffectRowBytes : 0;
+    if (usesNetEffect) {
+      this.#chargeMemory(netEffectRowBytes, table.number);
+    }
     const encoded = usesNetEffect
       ? this.#netCapture.report(table, changeKind, values, form)
       : this.#encoder.encode(table, changeKind, values, form, this.#changeFlagsOf(table, changeKind));
@@ -573,17 +616,27 @@ export class ChangeCapture {
     return 0;
   }
 
+  /** Runs statements that may take long, so that `PrimaryOptions.onProgress` can end them even while they change no rows. */
+  interruptibly<Result>(statements: () => Result): Result {
+    return runInterruptibly({ db: this.#db, onProgress: () => this.#reportProgress(this.#changedRows) }, statements);
+  }
+
   #reportProgress(rows: number): void {
     this.#changedRows = rows;
     this.#onProgress?.({ rows, bytes: this.buffer.sizeBytes });
   }
 
   #usesNetEffect(table: TableShape): boolean {
-    return table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name) || this.isDiffed(table);
+    return !this.#isQuerying && (table === this.#scannedTable || this.#catalogue.current.netTables.has(table.name));
+  }
+
+  /** Whether triggers report the changes of a table, at once or through the spill table. */
+  #reportsEachChange(table: TableShape): boolean {
+    return table !== this.#readBackTable && !this.isDiffed(table);
   }
 
   #changeFlagsOf(table: TableShape, changeKind: number): number {
-    return changeKind !== rowItems.delete && this.#mayReplace(table) ? changeFlags.replace : 0;
+    return changeKind !== rowItems.delete && this.#mayReplace(table) && !this.isDiffed(table) ? changeFlags.replace : 0;
   }
 
   #mayReplace(table: TableShape): boolean {
@@ -610,10 +663,16 @@ function bufferOptionsOf(
   return { chunks: { thresholdBytes, maxTransactionBytes, replicas }, limitHint };
 }
 
-function diffTooLargeError({ name }: TableShape, reason: DiffReason, cause: unknown): QuorateError {
-  const { problem, hint } = diffReasons[reason];
-  const message = `${problem} of ${name}, and the table is too large to find all changed rows`;
-  return new QuorateError('TRANSACTION_TOO_LARGE', message, { cause, hint, details: { table: name } });
+/** The memory that node:sqlite needs for values that it passes to a function, in bytes. */
+function memoryBytesOf(values: readonly SqlValue[]): number {
+  let bytes = 0;
+  for (const value of values) {
+    bytes += typeof value === 'string' ? value.length + valueOverheadBytes : valueOverheadBytes;
+    if (typeof value === 'object' && value !== null) {
+      bytes += value.byteLength + blobOverheadBytes;
+    }
+  }
+  return bytes;
 }
 
 /**

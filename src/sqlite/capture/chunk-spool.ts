@@ -1,6 +1,6 @@
 /**
  * Keeps the full chunks of the open transaction (`operations/chunks.ts`) until it commits, because a rollback can still take them back. They
- * are in memory while the transaction fits into one record, and in a temporary file after that.
+ * are in memory while the transaction is small, and in a temporary file after that.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
@@ -14,6 +14,9 @@ import type { EarlierChunks } from '../types.ts';
 
 /** Size of the changes in a chunk, in bytes, unless the threshold is lower. */
 const maxChunkBytes = 1024 * 1024;
+
+/** Size of the chunks that stay in memory, in bytes, unless the threshold is lower. */
+const maxMemoryBytes = 16 * 1024 * 1024;
 
 /** A transaction has at least so many chunks. */
 const minChunkCount = 4;
@@ -41,6 +44,16 @@ interface SpooledChunk<Layout> {
   /** Undefined once they are in the file. */
   bytes: Uint8Array | undefined;
 }
+
+interface OperationPart {
+  readonly kind: number;
+  readonly payload: Uint8Array;
+  /** Whether it continues the operation of the part before it. */
+  readonly isContinuation: boolean;
+}
+
+/** The kind of an operation, and the longest varint. */
+const maxHeaderBytes = 9;
 
 /** An open rows operation has its kind, and one byte for its length. */
 export const openHeaderBytes = 2;
@@ -87,7 +100,7 @@ export class ChunkSpool<Layout extends ChunkLayout> implements EarlierChunks {
   /** Copies a full chunk. @throws QuorateError TRANSACTION_TOO_LARGE, or an error of SQLite; the spool is unchanged then */
   add(bytes: Uint8Array, layout: Layout): void {
     const sizeBytes = bytes.length - (layout.repeatedBytes > 0 ? openHeaderBytes + layout.repeatedBytes : 0);
-    const isForFile = this.needsChunks(sizeBytes);
+    const isForFile = this.needsChunks(sizeBytes) || this.sizeBytes > maxMemoryBytes;
     if (isForFile) {
       this.#moveToFile();
       this.#write(this.count, bytes);
@@ -108,7 +121,7 @@ export class ChunkSpool<Layout extends ChunkLayout> implements EarlierChunks {
 
   #write(index: number, bytes: Uint8Array): void {
     this.#file ??= openDatabaseFile('', {});
-    this.#file.exec('CREATE TABLE IF NOT EXISTS chunk (number INTEGER PRIMARY KEY, bytes)');
+    this.#file.exec('PRAGMA page_size = 65536; CREATE TABLE IF NOT EXISTS chunk (number INTEGER PRIMARY KEY, bytes)');
     this.#file.prepare('REPLACE INTO chunk VALUES (?, ?)').run(index, bytes);
   }
 
@@ -133,21 +146,33 @@ export class ChunkSpool<Layout extends ChunkLayout> implements EarlierChunks {
 
   /** The operations of one record that has all chunks and a last one. They are the same as if the transaction had never been split. */
   joinedWith(last: Uint8Array, lastLayout: ChunkLayout): Uint8Array {
-    const chunks = this.#chunks.map(({ layout }, index) => ({
-      bytes: this.#closed(index),
-      layout: layout as ChunkLayout,
-    }));
-    const operations: { readonly kind: number; readonly parts: Uint8Array[] }[] = [];
-    for (const { bytes, layout } of [...chunks, { bytes: last, layout: lastLayout }]) {
-      for (const [i, { kind, payload }] of [...listOperations(bytes)].entries()) {
-        if (i === 0 && layout.repeatedBytes > 0) {
-          operations.at(-1)?.parts.push(payload.subarray(layout.repeatedBytes));
-        } else {
-          operations.push({ kind, parts: [payload] });
-        }
+    // The chunks are read twice, so that only the result is in memory as a whole.
+    const lengths: number[] = [];
+    for (const { payload, isContinuation } of this.#operationParts(last, lastLayout)) {
+      lengths.push(payload.length + (isContinuation ? (lengths.pop() as number) : 0));
+    }
+    const joined = new ByteWriter(Number.POSITIVE_INFINITY);
+    joined.reserve(lengths.reduce((sum, length) => sum + maxHeaderBytes + length, 0));
+    let index = 0;
+    for (const { kind, payload, isContinuation } of this.#operationParts(last, lastLayout)) {
+      if (!isContinuation) {
+        joined.byte(kind);
+        joined.varint(lengths[index++] as number);
+      }
+      joined.raw(payload);
+    }
+    return joined.finish();
+  }
+
+  /** The operations of all chunks and a last one, without the items that a chunk repeats. */
+  *#operationParts(last: Uint8Array, lastLayout: ChunkLayout): Generator<OperationPart> {
+    for (let index = 0; index <= this.count; index += 1) {
+      let { repeatedBytes } = this.#chunks[index]?.layout ?? lastLayout;
+      for (const { kind, payload } of listOperations(index < this.count ? this.#closed(index) : last)) {
+        yield { kind, payload: payload.subarray(repeatedBytes), isContinuation: repeatedBytes > 0 };
+        repeatedBytes = 0;
       }
     }
-    return Buffer.concat(operations.flatMap(({ kind, parts }) => operationParts(kind, parts)));
   }
 
   /** The operations of a chunk, with the length of the last one. */
@@ -157,7 +182,7 @@ export class ChunkSpool<Layout extends ChunkLayout> implements EarlierChunks {
     if (offset === undefined) {
       return bytes;
     }
-    const rows = operationParts(operationKinds.rows, [bytes.subarray(offset + openHeaderBytes)]);
+    const rows = withHeader(operationKinds.rows, bytes.subarray(offset + openHeaderBytes));
     return Buffer.concat([bytes.subarray(0, offset), ...rows]);
   }
 
@@ -181,18 +206,18 @@ export class ChunkSpool<Layout extends ChunkLayout> implements EarlierChunks {
   }
 }
 
-/** The header of an operation, and the parts of its payload. */
-function operationParts(kind: number, parts: readonly Uint8Array[]): Uint8Array[] {
+/** The header of an operation, and its payload. */
+function withHeader(kind: number, payload: Uint8Array): Uint8Array[] {
   const header = new ByteWriter(Number.POSITIVE_INFINITY);
   header.byte(kind);
-  header.varint(parts.reduce((sum, { length }) => sum + length, 0));
-  return [header.finish(), ...parts];
+  header.varint(payload.length);
+  return [header.finish(), payload];
 }
 
 /** A copy of the schema operations among others. */
 export function schemaOperationsOf(operations: Uint8Array): Uint8Array {
   const statements = [...listOperations(operations)].filter(({ kind }) => kind === operationKinds.schema);
-  return Buffer.concat(statements.flatMap(({ kind, payload }) => operationParts(kind, [payload])));
+  return Buffer.concat(statements.flatMap(({ kind, payload }) => withHeader(kind, payload)));
 }
 
 function tooLargeError(limitBytes: number, reason = '', hint?: string): QuorateError {

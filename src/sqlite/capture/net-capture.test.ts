@@ -246,7 +246,7 @@ test('a statement on such a table that fails leaves no trace in the transaction'
   assert.deepEqual(pair.queryReplica('SELECT n FROM t ORDER BY id'), [{ n: 'a' }, { n: 'd' }]);
 });
 
-test('a trigger that reorders a table is refused if comparing all of its rows needs too much memory', () => {
+test('a trigger that reorders a table works although its rows do not fit into memory', () => {
   using pair = new ReplicatedPair({ maxHeldBytes: 100_000 });
   pair.run(
     'CREATE TABLE item (id INTEGER PRIMARY KEY, name TEXT UNIQUE, position INTEGER UNIQUE)',
@@ -259,9 +259,8 @@ test('a trigger that reorders a table is refused if comparing all of its rows ne
   add(1, 100);
   pair.run('DELETE FROM item WHERE id = 9');
   add(101, 2000);
-  const tooLarge = { code: 'TRANSACTION_TOO_LARGE', message: /^a trigger moves unique values between rows of item/ };
-  assert.throws(() => pair.run('DELETE FROM item WHERE id = 10'), tooLarge);
-  assert.equal(pair.queryPrimary('SELECT 1 FROM item').length, 1999);
+  pair.run('DELETE FROM item WHERE id = 10');
+  assert.equal(pair.queryPrimary('SELECT 1 FROM item').length, 1998);
   pair.assertEqual();
 });
 
@@ -293,15 +292,14 @@ test('collecting statistics and compacting change nothing about how rows are cap
   pair.assertEqual();
 });
 
-test('an update that is too large to capture in the order of its index reports that, and no violation', () => {
+test('an update that is too large for memory violates no constraint that holds in the order of its index', () => {
   using comparison = new SqliteComparison({ limits: { maxHeldBytes: 600 } });
   comparison.runAndCompare('CREATE TABLE t (k BLOB PRIMARY KEY, next TEXT UNIQUE)');
   comparison.runAndCompare('INSERT INTO t VALUES (1, 1)', "INSERT INTO t VALUES ('1', -1)");
-  assert.throws(() => comparison.pair.run('UPDATE t SET k = next WHERE next < 2'), { code: 'TRANSACTION_TOO_LARGE' });
-  comparison.assertEqual();
+  comparison.runAndCompare('UPDATE t SET k = next WHERE next < 2');
 });
 
-test('an update that is too large to capture in the order of its index runs only if that order does not matter', () => {
+test('an update that is too large for memory keeps the order of its index', () => {
   using comparison = new SqliteComparison({ limits: { maxHeldBytes: 600 } });
   comparison.runAndCompare('CREATE TABLE t (k UNIQUE, position UNIQUE, total)');
   comparison.runAndCompare(...[3, 2, 1].map((i) => `INSERT INTO t VALUES (${i}, ${i}, ${i})`));
@@ -309,7 +307,7 @@ test('an update that is too large to capture in the order of its index runs only
     'UPDATE OR IGNORE t SET k = 9 WHERE position < 9',
     'UPDATE t SET total = (SELECT sum(total) FROM t AS o WHERE o.k <= t.k) WHERE position < 9',
   ]) {
-    assert.throws(() => comparison.pair.run(sql), { code: 'TRANSACTION_TOO_LARGE', message: /order/ }, sql);
+    comparison.runAndCompare(sql);
   }
   comparison.runAndCompare('UPDATE OR IGNORE t SET k = k + 10 WHERE position < 9');
 });

@@ -1,5 +1,6 @@
 import type { DatabaseSync, Session } from 'node:sqlite';
 import { assertInvariant } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
@@ -16,6 +17,8 @@ export class ShadowCapture {
   readonly #catalogue: TableCatalogue;
   readonly #buffer: CaptureBuffer;
   #sessions: readonly Session[] | undefined;
+  #recordedBytes = 0;
+  #isSuspended = false;
 
   constructor(db: DatabaseSync, catalogue: TableCatalogue, buffer: CaptureBuffer) {
     this.#db = db;
@@ -28,9 +31,48 @@ export class ShadowCapture {
     return this.#sessions;
   }
 
+  /** An estimate of the memory that the recording holds, in bytes. */
+  get recordedBytes(): number {
+    return this.#recordedBytes;
+  }
+
+  addRecordedBytes(bytes: number): void {
+    if (this.#sessions !== undefined) {
+      this.#recordedBytes += bytes;
+    }
+  }
+
+  /** Whether this runs inside `withoutRecording`. */
+  get isSuspended(): boolean {
+    return this.#isSuspended;
+  }
+
+  /** Runs a statement whose caller captures the shadow tables in another way. They have all its changes when this returns. */
+  withoutRecording<Result>(statement: () => Result): Result {
+    assertInvariant(this.#sessions === undefined, 'no change of a shadow table is captured twice');
+    this.#isSuspended = true;
+    try {
+      const result = statement();
+      this.#writePendingTerms();
+      return result;
+    } finally {
+      this.#isSuspended = false;
+    }
+  }
+
+  /** The shadow tables that a statement may write to; see `WriteSet.virtualTables`. SQLite names them after their virtual table. */
+  tablesOf(virtualTables: readonly string[] | undefined): TableShape[] {
+    const owners = virtualTables?.map((name) => foldCase(name));
+    const isWritten = ({ foldedName }: TableShape) =>
+      owners?.length === 0 || owners?.includes(foldedName.slice(0, foldedName.lastIndexOf('_')));
+    return [...this.#catalogue.current.tables.values()].filter((table) => table.kind === 'shadow' && isWritten(table));
+  }
+
   /** Starts recording if necessary. */
   open(): void {
-    this.#sessions ??= [this.#db.createSession({ db: 'main' })];
+    if (!this.#isSuspended) {
+      this.#sessions ??= [this.#db.createSession({ db: 'main' })];
+    }
   }
 
   /**
@@ -38,9 +80,10 @@ export class ShadowCapture {
    * dropped.
    */
   openFor(ordinaryTables: readonly string[]): void {
-    const shadows = [...this.#catalogue.current.tables.values()].filter(({ kind }) => kind === 'shadow');
-    const names = [...shadows.map(({ name }) => name), ...ordinaryTables];
-    this.#sessions ??= names.map((table) => this.#db.createSession({ db: 'main', table }));
+    if (!this.#isSuspended) {
+      const names = [...this.tablesOf([]).map(({ name }) => name), ...ordinaryTables];
+      this.#sessions ??= names.map((table) => this.#db.createSession({ db: 'main', table }));
+    }
   }
 
   /**
@@ -49,8 +92,7 @@ export class ShadowCapture {
    * @throws QuorateError TRANSACTION_TOO_LARGE
    */
   flush(): ReadonlySet<TableShape> {
-    // A savepoint makes full-text tables write their pending changes from memory.
-    this.#db.exec('SAVEPOINT _quorate_flush; RELEASE _quorate_flush');
+    this.#writePendingTerms();
     const changesets = (this.#sessions ?? []).map((session) => session.changeset());
     const mark = this.#buffer.mark();
     try {
@@ -69,6 +111,12 @@ export class ShadowCapture {
       session.close();
     }
     this.#sessions = undefined;
+    this.#recordedBytes = 0;
+  }
+
+  /** A savepoint makes full-text tables write their pending changes from memory. */
+  #writePendingTerms(): void {
+    this.#db.exec('SAVEPOINT _quorate_flush; RELEASE _quorate_flush');
   }
 
   #encodeAll(changesets: readonly Uint8Array[]): ReadonlySet<TableShape> {

@@ -2,11 +2,8 @@
  * Detects updates whose result may depend on the order of their rows. The *capture triggers*, which record changed rows for the log, would
  * change that order. So `ClientExecutor` runs such updates without them, and clients get the result of plain SQLite.
  */
-import { createHash } from 'node:crypto';
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, tokenize } from '../../sql-text/interface.ts';
-import { readRows } from '../digest/stored-rows.ts';
-import { encodeValues } from '../operations/row-image.ts';
 import { parseTableDefinition } from '../schema/schema-statements.ts';
 import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
 import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
@@ -61,15 +58,6 @@ export function reorderedTable(
 function isUpdateOrReplace(sql: string): boolean {
   const words = tokenize(sql).map(({ text }) => text);
   return words.some((word, i) => word === 'UPDATE' && words[i + 1] === 'OR' && words[i + 2] === 'REPLACE');
-}
-
-/** A hash of all rows of a table, to compare the results of two orders. */
-export function contentHash(db: DatabaseSync, table: TableShape): string {
-  const hash = createHash('sha256');
-  for (const { key, values } of readRows(db, table)) {
-    hash.update(encodeValues([...key, ...values]));
-  }
-  return hash.digest('hex');
 }
 
 const columnViolationPattern = /^(?:UNIQUE|NOT NULL) constraint failed: (.*)$/s;

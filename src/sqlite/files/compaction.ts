@@ -60,8 +60,9 @@ export function vacuumRefusal(sql: string): QuorateError {
  * (https://www.sqlite.org/lang_vacuum.html), but replication identifies rows by their rowids. So each of these tables gets a
  * temporary empty index. After a failure, the next compaction or reopening the file drops it. Schema rows get new rowids, so the
  * schema must be read again afterwards.
+ * @param interruptibly runs the part that may be interrupted
  */
-export function compactFile(db: DatabaseSync): void {
+export function compactFile(db: DatabaseSync, interruptibly = (vacuum: () => void): void => vacuum()): void {
   db.exec('BEGIN IMMEDIATE');
   try {
     dropRowidPreservingIndexes(db);
@@ -69,7 +70,7 @@ export function compactFile(db: DatabaseSync): void {
       db.exec(`CREATE INDEX main.${rowidIndexPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
     }
     db.exec('COMMIT');
-    db.exec('VACUUM');
+    interruptibly(() => db.exec('VACUUM'));
   } finally {
     if (db.isTransaction) {
       db.exec('ROLLBACK');

@@ -9,6 +9,7 @@ import {
 } from '../capture/capture-strategy.ts';
 import type { ChangeCapture } from '../capture/change-capture.ts';
 import { canPredictReplacedRows } from '../capture/conflict-triggers.ts';
+import { withCountedRows } from '../capture/large-virtual-writes.ts';
 import { vacuumRefusal } from '../files/compaction.ts';
 import { defaultMaxCachedStatements, type PrimaryOptions } from '../primary-options.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
@@ -63,7 +64,12 @@ export class StatementPreparer {
    * @throws QuorateError INVALID_ARGUMENT, UNSUPPORTED_STATEMENT, or an error of SQLite
    */
   prepare(text: string): ClientStatement {
-    return this.#cache.get(text) ?? this.#prepare(text, 'run');
+    return (this.#usesSession ? this.#cache.get(text) : undefined) ?? this.#prepare(text, 'run');
+  }
+
+  /** Cached statements count their rows of virtual tables. Without a session that is not needed, and each call would hold memory. */
+  get #usesSession(): boolean {
+    return !this.#capture.shadowTables.isSuspended;
   }
 
   /** Like `prepare`, for a statement that is only described. A pragma then does not change the connection. */
@@ -110,7 +116,9 @@ export class StatementPreparer {
       withTotalRewritten === rewritten
         ? undefined
         : this.authorizer.prepare(rewritten, { appliesPragmas: false }).statement;
-    const { sql, statement, effects } = this.#compileWithStableRowid(withTotalRewritten, kind, purpose);
+    const compiled = this.#compileWithStableRowid(withTotalRewritten, kind, purpose);
+    const { sql, effects } = compiled;
+    const statement = (kind === 'write' && this.#compileCountingRows(sql, effects)) || compiled.statement;
     if (kind === 'write' || (kind === 'schema' && effects.firesTriggers)) {
       this.#chooseReplaceCapture(sql, effects);
     }
@@ -119,7 +127,7 @@ export class StatementPreparer {
     const runLimited = this.#memoryLimit.createLimitedRunner(sql, kind, effects);
     const prepared = new ClientStatement(this.#db, schema, { sql, statement, kind, effects, original }, runLimited);
     // Some pragmas take effect when they are prepared, and schema statements run only once.
-    if (kind === 'read' || kind === 'write') {
+    if ((kind === 'read' || kind === 'write') && this.#usesSession) {
       this.#cache.set(text, prepared);
     }
     return prepared;
@@ -141,6 +149,13 @@ export class StatementPreparer {
         return withLimitAsSubquery(this.#db, withInternalTablesHidden(withColumnsQuoted, { suspendedTriggers: false }));
       }
     }
+  }
+
+  /** The statement in a form that counts its rows, if its own table is a virtual one. */
+  #compileCountingRows(sql: string, effects: StatementEffects): StatementSync | undefined {
+    const table = writtenTables(this.#catalogue.current, effects).find(({ kind }) => kind !== 'shadow');
+    const counting = table?.kind === 'virtual' && this.#usesSession ? withCountedRows(sql) : sql;
+    return counting === sql ? undefined : this.#db.prepare(counting);
   }
 
   /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */

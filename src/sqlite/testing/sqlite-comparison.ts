@@ -43,7 +43,6 @@ const sqliteErrors: readonly ErrorCode[] = ['SQL_ERROR', 'CONSTRAINT_VIOLATION',
 
 const limitErrors: Partial<Record<keyof PrimaryOptions, ErrorCode>> = {
   maxTransactionBytes: 'TRANSACTION_TOO_LARGE',
-  maxHeldBytes: 'TRANSACTION_TOO_LARGE',
   maxResultBytes: 'RESULT_TOO_LARGE',
   maxDatabaseBytes: 'DATABASE_FULL',
 };
