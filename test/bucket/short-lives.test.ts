@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { after, before, suite, test } from 'node:test';
+import { median } from '../../bench/measuring/median.ts';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import type { TestScope } from '../server-process.ts';
 import { BucketFixture } from './bucket-fixture.ts';
@@ -34,11 +35,11 @@ suite('instances that answer one request', { skip: s3ServerMissing }, () => {
   });
   after(() => cleanups.disposeAsync());
 
-  async function live(number: number): Promise<Start> {
-    const { toBucket } = await fixture.links('instance');
+  async function live(number: number, bucket = fixture): Promise<Start> {
+    const { toBucket } = await bucket.links('instance');
     toBucket.requests.length = 0;
     const sinceMs = performance.now();
-    const container = await Container.start(scope, fixture, 'instance');
+    const container = await Container.start(scope, bucket, 'instance');
     const start = { startMs: Math.round(performance.now() - sinceMs), requests: toBucket.requests.length };
     assert.deepEqual(await container.visit(), { number });
     await container.stop();
@@ -57,4 +58,17 @@ suite('instances that answer one request', { skip: s3ServerMissing }, () => {
       assert.ok(starts.every(({ requests }) => requests <= maxStartRequests));
     });
   }
+
+  test('a start then takes at most twice as long as after one instance', async (t) => {
+    const ratios: number[] = [];
+    for (let round = 1; round <= 5; round += 1) {
+      const fresh = await BucketFixture.open(t);
+      await live(1, fresh);
+      const afterOne = await live(2, fresh);
+      const afterMany = await live(Math.ceil(instanceCount / instancesPerTest) * instancesPerTest + round);
+      ratios.push(afterMany.startMs / afterOne.startMs);
+    }
+    t.diagnostic(`ratios: ${ratios.map((ratio) => ratio.toFixed(2))}`);
+    assert.ok(median(ratios) <= 2);
+  });
 });
