@@ -1,4 +1,5 @@
 /** What people do to a table that has grown, on three nodes with a backup and a change stream, beside plain SQLite. */
+import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,7 +11,7 @@ import type { ServerProcess } from '../test/server-process.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
 import { formatNumber } from './measuring/rounds.ts';
 import { ChangeTail } from './nodes/change-tail.ts';
-import { peakMemoryMb } from './nodes/process-memory.ts';
+import { takePeakMemoryMb } from './nodes/process-memory.ts';
 
 /** Size of a row in the file, in bytes. */
 const rowBytes = 315;
@@ -97,6 +98,7 @@ async function run({ megabytes, directory, phases, report }: BenchmarkOptions): 
       }
     }
   }
+  rmSync(file);
 
   await using closing = new AsyncDisposableStack();
   const scope = { after: (action: () => unknown) => closing.defer(async () => void (await action())) };
@@ -108,19 +110,21 @@ async function run({ megabytes, directory, phases, report }: BenchmarkOptions): 
   const [primary] = servers;
   const { term } = await untilGroup(primary, () => true);
   using tail = await ChangeTail.open(`${primary.httpUrl}/v1/changes/${database}`, await loginToken(primary));
-  const peaksMb = () => servers.map(({ processId }) => peakMemoryMb(processId));
+  let peakMb = 0;
   for (const [name, statements] of steps) {
     const seconds = await secondsOf(() => primary.execute(database, ...statements));
     const settling = await secondsOf(() => untilSettled(servers, tail));
+    const peaksMb = servers.map(({ processId }) => takePeakMemoryMb(processId));
+    peakMb = Math.max(peakMb, ...peaksMb);
     const inSqlite = plainSeconds.get(name) as number;
     const times = `${formatNumber(seconds)} s, SQLite ${formatNumber(inSqlite)} s; everywhere after ${formatNumber(settling)} s more`;
-    report.print(`${name}: ${times}; highest memory so far ${peaksMb().map(Math.round).join(', ')} MB`);
+    report.print(`${name}: ${times}; highest memory ${peaksMb.map(Math.round).join(', ')} MB`);
     report.figure(`large.vs_sqlite.${name}`, seconds / inSqlite);
     if ((await untilGroup(primary, () => true)).term !== term) {
       throw new Error(`there was an election during the step ${name}: ${servers.map(({ log }) => log).join('')}`);
     }
   }
-  report.figure('large.peak_rss_mb', Math.max(...peaksMb()));
+  report.figure('large.peak_rss_mb', peakMb);
 }
 
 export const benchmark: Benchmark = {

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 
 const bytesPerMegabyte = 1_000_000;
 
@@ -88,9 +88,12 @@ export function processTree(pid: number): number[] {
   return [pid, ...children.flatMap(processTree)];
 }
 
-/** The highest resident memory that a process has had, in megabytes. */
-export function peakMemoryMb(pid: number): number {
-  return megabytesOf(readFileSync(`/proc/${pid}/status`, 'utf8'), 'VmHWM');
+/** The highest resident memory that a process has had since the last call, in megabytes. */
+export function takePeakMemoryMb(pid: number): number {
+  const peakMb = megabytesOf(readFileSync(`/proc/${pid}/status`, 'utf8'), 'VmHWM');
+  // https://man7.org/linux/man-pages/man5/proc_pid_clear_refs.5.html
+  writeFileSync(`/proc/${pid}/clear_refs`, '5');
+  return peakMb;
 }
 
 function megabytesOf(status: string, field: string): number {
