@@ -47,6 +47,7 @@ const otherUnitTests = [
   'src/node/idle/idle.test.ts',
   'src/node/node.test.ts',
   'src/node/placement/planner/placement-plan.test.ts',
+  'src/sqlite/capture/table-copy.test.ts',
   'src/sqlite/many-tables.test.ts',
   'src/sqlite/merge/convergence.test.ts',
   'src/sqlite/merge/row-identity.test.ts',

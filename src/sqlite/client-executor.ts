@@ -3,7 +3,7 @@
  * replicas apply.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { assertInvariant } from '../errors/interface.ts';
+import { assertInvariant, type ErrorCode } from '../errors/interface.ts';
 import type { CaptureStrategy, RowByRowStrategy, ScanOrderStrategy, WriteSet } from './capture/capture-strategy.ts';
 import { AmbiguousRowidError, type ChangeCapture, type WriteResult } from './capture/change-capture.ts';
 import { tableOfEarlyTypeCheck } from './capture/conflict-triggers.ts';
@@ -57,6 +57,8 @@ class TooLargeForSessionError extends Error {
     this.virtualTables = statement.effects.callsFtsOptimize ? [] : writes.virtualTables;
   }
 }
+
+const rowSizeErrors: ReadonlySet<ErrorCode> = new Set(['MESSAGE_TOO_LARGE', 'QUERY_TOO_LARGE']);
 
 export const emptyResult: StatementResult = { columns: [], columnTypes: [], rows: [], changes: 0, lastInsertRowid: 0n };
 
@@ -298,9 +300,18 @@ export class ClientExecutor {
       throw error;
     }
     const spillable = capture.spillableTables(writes.tables);
-    return this.#savepoints.atomically(() =>
-      spillable.includes(table) ? capture.withSpill(spillable, retry) : capture.withTableDiff(table, retry),
-    );
+    if (spillable.includes(table)) {
+      try {
+        return this.#savepoints.atomically(() => capture.withSpill(spillable, retry));
+      } catch (spillError) {
+        rethrowIfTransactionEnded(this.#db, spillError);
+        // A spilled update has the old and the new values in one row, which can exceed the limit for a row.
+        if (!rowSizeErrors.has(mapSqliteError(spillError).code)) {
+          throw spillError;
+        }
+      }
+    }
+    return this.#savepoints.atomically(() => capture.withTableDiff(table, retry));
   }
 
   /** Runs a statement without the capture triggers of a table, and undoes it. @throws the error that it has in SQLite alone */
@@ -308,6 +319,12 @@ export class ClientExecutor {
     const savepoint = this.#savepoints.push();
     try {
       this.#capture.dryRunWithoutTriggers(table, execute);
+    } catch (error) {
+      rethrowIfTransactionEnded(this.#db, error);
+      // The triggers of other tables have ended it, so only the next attempt can tell.
+      if (!this.#capture.exceedsMemoryLimit) {
+        throw error;
+      }
     } finally {
       this.#savepoints.rollbackAndRelease(savepoint);
     }

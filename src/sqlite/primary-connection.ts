@@ -15,7 +15,7 @@ import { KeyBlocks } from './merge/key-blocks.ts';
 import { readMultiPart } from './merge/part.ts';
 import { PrivateSchema } from './merge/private-schema.ts';
 import { markerOperations, operationKinds } from './operations/operation-format.ts';
-import { maxHeldBytesOf, type PrimaryOptions } from './primary-options.ts';
+import type { PrimaryOptions } from './primary-options.ts';
 import { SavepointStack } from './savepoint-stack.ts';
 import { isDatabaseEmptySql } from './schema/internal-schema.ts';
 import { SchemaHistory } from './schema/schema-history.ts';
@@ -72,7 +72,7 @@ export class PrimaryConnection extends WritingConnection {
   readonly #savepoints: SavepointStack;
   /** For tests: applies each record to a copy in memory, and compares the contents. */
   readonly #replayCheck: ReplayCheck | undefined;
-  readonly #options: PrimaryOptions;
+  readonly #knownReplicas: PrimaryOptions['readers'];
   readonly #functions: WriterFunctions;
   /** Whether the optimization is on by which a client transaction with `mayUndoBatch` runs without a savepoint. */
   readonly #skipsFirstSavepoint = isFastPathOn('no-first-savepoint');
@@ -91,7 +91,7 @@ export class PrimaryConnection extends WritingConnection {
     this.#catalogue = new TableCatalogue(db);
     const { multi = readMultiPart(db, options.identity) } = options;
     this.multiPrimaryRole = multi;
-    this.#options = options;
+    this.#knownReplicas = options.readers;
     // Each primary assigns automatic keys from its own blocks, which its `slot` number selects, so that the keys do not collide.
     const keyBlocks = multi && new KeyBlocks(db, this.#catalogue, 'slot' in multi ? multi.slot : 0);
     this.#capture = new ChangeCapture(db, this.#catalogue, keyBlocks, options);
@@ -152,7 +152,6 @@ export class PrimaryConnection extends WritingConnection {
   useFunctions(functions: readonly ProgramFunction[]): void {
     if (functions !== this.#functions.current) {
       withMappedErrors(() => this.#functions.switchTo(functions));
-      this.#capture.maxHeldBytes = maxHeldBytesOf(this.#options, { hasProgramFunctions: functions.length > 0 });
       this.#preparer.clear();
     }
   }
@@ -179,9 +178,11 @@ export class PrimaryConnection extends WritingConnection {
       capture: this.#capture,
       savepoints: this.#savepoints,
       // Only replicas with an earlier version of Quorate do not report their versions.
-      hasEarlierReplicas: () => this.#options.readers?.().some(({ versions }) => versions === undefined) === true,
-      write: (writes, statement) =>
-        this.#runDetectingRollback(() => this.#executor.runCapturedWrite(writes, statement)),
+      hasEarlierReplicas: () => this.#knownReplicas?.().some(({ versions }) => versions === undefined) === true,
+      write: (writes, statement) => {
+        this.#capture.mayRunAgain = false;
+        return this.#runDetectingRollback(() => this.#executor.runCapturedWrite(writes, statement));
+      },
       run: (statement) => this.#run(this.#requireClientForMerge(), statement, 'number'),
       asReplication: (action) => this.#requireClientForMerge() && this.runWithoutSchemaTriggers(action),
       markSequenceChanged: (table) => this.#requireClient().touchedSequences.add(table),
@@ -271,6 +272,8 @@ export class PrimaryConnection extends WritingConnection {
   }
 
   #run(client: ClientTransaction, statement: Statement, integerType: IntegerType): StatementResult {
+    // The functions of a program would notice a second run.
+    this.#capture.mayRunAgain = this.#functions.current.length === 0;
     return this.#runDetectingRollback(() => this.#executor.run(client, statement, integerType));
   }
 

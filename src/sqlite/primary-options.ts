@@ -30,7 +30,7 @@ export interface PrimaryOptions {
   readonly maxTransactionBytes?: number | undefined;
   /** Size above which a transaction is logged in chunks, in bytes, if `maxTransactionBytes` exceeds that of any record. Default: never. */
   readonly chunkThresholdBytes?: number | undefined;
-  /** Maximum memory for captured values of one statement before it uses the disk, in bytes. Default: see `maxHeldBytesOf`. */
+  /** Maximum memory for captured values of one statement before it uses the disk, in bytes. Default: see `heldBytesLimitsOf`. */
   readonly maxHeldBytes?: number | undefined;
   /** Maximum size of one text, blob or row, in bytes. Default: SQLite's limit, 1 GB. */
   readonly maxValueBytes?: number | undefined;
@@ -73,15 +73,19 @@ export function maxRecordBytesOf(options: PrimaryOptions): number {
   return allowsChunks(options) ? Math.max(chunkThresholdBytes, recordLimitBytes.usual) : maxTransactionBytes;
 }
 
-const defaultMaxHeldBytes = 32 * 1024 * 1024;
-const heapShareBytes = getHeapStatistics().heap_size_limit / 16;
+/** The memory for the captured values of one statement, in bytes. */
+export interface HeldBytesLimits {
+  /** Beyond this, a statement runs again and uses the disk. */
+  readonly usual: number;
+  /** For statements that cannot or should not run again. */
+  readonly highest: number;
+}
 
-/** A statement that exceeds this runs again, which functions of a program can notice. So these get 1/16 of the heap if that is more. */
-export function maxHeldBytesOf(
-  { maxHeldBytes }: PrimaryOptions,
-  { hasProgramFunctions }: { readonly hasProgramFunctions: boolean },
-): number {
-  return maxHeldBytes ?? Math.max(defaultMaxHeldBytes, hasProgramFunctions ? heapShareBytes : 0);
+const usualHeldBytes = 32 * 1024 * 1024;
+const highestHeldBytes = Math.max(usualHeldBytes, getHeapStatistics().heap_size_limit / 16);
+
+export function heldBytesLimitsOf({ maxHeldBytes }: PrimaryOptions): HeldBytesLimits {
+  return { usual: maxHeldBytes ?? usualHeldBytes, highest: maxHeldBytes ?? highestHeldBytes };
 }
 
 export const defaultMaxCachedStatements = 500;

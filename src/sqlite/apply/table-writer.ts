@@ -4,7 +4,7 @@ import type { StoredRow } from '../digest/stored-rows.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
-import { type ColumnShape, collateClause, type TableShape } from '../schema/table-shape.ts';
+import { type ColumnShape, collateClause, type TableShape, withKeyCollations } from '../schema/table-shape.ts';
 import { StatementCache } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
 
@@ -131,7 +131,7 @@ export class TableWriter {
   }
 
   #whereSql(change: RowChange, columns: readonly ColumnShape[], nextPlaceholder: () => string): string {
-    const keys = this.#table.keyColumns.map((column) => {
+    const keys = withKeyCollations(this.#db, this.#table, this.#table.keyColumns).map((column) => {
       const parameter = nextPlaceholder();
       const keyMatches = `${quoteIdentifier(column.name)} = ${parameter}${collateClause(column)}`;
       return this.#table.keyedByPrimaryKey ? `${keyMatches} AND ${exactMatchSql(column, parameter)}` : keyMatches;

@@ -31,7 +31,13 @@ import { contentSizeSql } from '../files/database-file.ts';
 import type { KeyBlocks } from '../merge/key-blocks.ts';
 import { hasHiddenRowid } from '../merge/row-identity.ts';
 import { changeFlags, rowItems } from '../operations/operation-format.ts';
-import { allowsChunks, maxHeldBytesOf, maxRecordBytesOf, type PrimaryOptions } from '../primary-options.ts';
+import {
+  allowsChunks,
+  type HeldBytesLimits,
+  heldBytesLimitsOf,
+  maxRecordBytesOf,
+  type PrimaryOptions,
+} from '../primary-options.ts';
 import type { TableCatalogue } from '../schema/table-catalogue.ts';
 import type { TableShape } from '../schema/table-shape.ts';
 import { rethrowIfTransactionEnded } from '../sqlite-errors.ts';
@@ -71,6 +77,9 @@ const netEffectRowBytes = 128;
 /** An estimate of the memory that a session needs for one changed row of a virtual table, in bytes. */
 const virtualRowBytes = 1024;
 
+/** One row is reported up to this many times. The disk would save no memory for a statement that changes only one large row. */
+const maxChargesOfOneRow = 8;
+
 /** What was captured up to a savepoint. */
 export interface CaptureState {
   readonly buffer: CaptureMark;
@@ -109,8 +118,9 @@ export class ChangeCapture {
   readonly #netCapture: NetEffectCapture;
   readonly #spill: CaptureSpill;
   readonly #audit: CaptureAudit;
-  /** See `PrimaryOptions.maxHeldBytes`. */
-  maxHeldBytes: number;
+  readonly #heldBytesLimits: HeldBytesLimits;
+  /** Whether it is harmless to run the next statements a second time. Otherwise they get more memory. */
+  mayRunAgain = true;
   readonly #onUncapturedChanges: PrimaryOptions['onShortfall'];
   /** Why the transaction must not commit: SQLite has changes that the buffer lacks. */
   #commitRefusal: QuorateError | undefined;
@@ -136,6 +146,7 @@ export class ChangeCapture {
   #changedRows = 0;
   /** Memory held by trigger arguments since the statement started; SQLite releases it when the statement ends. */
   #argumentMemoryBytes = 0;
+  #chargeCount = 0;
   /** Values of the current change, for tables whose values do not fit into one call. */
   readonly #wideRowChunks: (readonly SqlValue[])[] = [];
 
@@ -144,7 +155,7 @@ export class ChangeCapture {
     const bufferOptions = bufferOptionsOf(options, { hasSeveralPrimaries: keys !== undefined });
     this.#db = db;
     this.keyBlocks = keys;
-    this.maxHeldBytes = maxHeldBytesOf(options, { hasProgramFunctions: false });
+    this.#heldBytesLimits = heldBytesLimitsOf(options);
     this.#onUncapturedChanges = options.onShortfall;
     this.#onProgress = options.onProgress;
     this.#catalogue = catalogue;
@@ -172,7 +183,7 @@ export class ChangeCapture {
       this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows) + rowsPerProgressReport);
       return null;
     });
-    db.function(virtualRowFunctionName, () => {
+    db.function(virtualRowFunctionName, functionOptions, () => {
       this.#chargeMemory(virtualRowBytes);
       return 1;
     });
@@ -218,6 +229,7 @@ export class ChangeCapture {
 
   #beginStatement(): void {
     this.#argumentMemoryBytes = 0;
+    this.#chargeCount = 0;
     this.#overflowingTable = undefined;
     this.#spilledRows = 0;
     this.#audit.resetStatement();
@@ -326,7 +338,7 @@ export class ChangeCapture {
 
   /** Call this between two statements of a client, so that many small ones do not fill the memory with one session. */
   flushIfLarge(): void {
-    if (this.shadowTables.recordedBytes > this.maxHeldBytes) {
+    if (this.shadowTables.recordedBytes > this.#heldBytesLimits.usual) {
       this.flush();
     }
   }
@@ -338,7 +350,7 @@ export class ChangeCapture {
 
   /** Whether the database is so small that a session may hold a whole index of it. */
   get fitsInMemory(): boolean {
-    return Number(this.#db.prepare(contentSizeSql).get()?.bytes) <= this.maxHeldBytes;
+    return Number(this.#db.prepare(contentSizeSql).get()?.bytes) <= this.#heldBytesLimits.usual;
   }
 
   /**
@@ -418,7 +430,12 @@ export class ChangeCapture {
 
   /** Whether the last statement failed because the arguments of its capture triggers exceeded `maxHeldBytes`. */
   get exceedsMemoryLimit(): boolean {
-    return this.#argumentMemoryBytes > this.maxHeldBytes;
+    return this.#argumentMemoryBytes > this.#maxArgumentMemoryBytes;
+  }
+
+  get #maxArgumentMemoryBytes(): number {
+    const { usual, highest } = this.#heldBytesLimits;
+    return this.mayRunAgain && this.#chargeCount > maxChargesOfOneRow ? usual : highest;
   }
 
   /** The table whose change has caused `exceedsMemoryLimit`; undefined for a virtual table. */
@@ -555,11 +572,12 @@ export class ChangeCapture {
   /** Adds to the memory that the statement holds. @throws QuorateError TRANSACTION_TOO_LARGE */
   #chargeMemory(bytes: number, tableNumber?: number): void {
     this.#argumentMemoryBytes += bytes;
+    this.#chargeCount += 1;
     if (this.exceedsMemoryLimit) {
       this.#overflowingTable = tableNumber === undefined ? undefined : this.#catalogue.shapeByNumber(tableNumber);
       throw new QuorateError('TRANSACTION_TOO_LARGE', 'the statement changes too much data at once', {
         hint: 'Split it into several statements, each with fewer rows.',
-        details: { limitBytes: this.maxHeldBytes },
+        details: { limitBytes: this.#maxArgumentMemoryBytes },
       });
     }
   }

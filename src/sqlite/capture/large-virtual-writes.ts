@@ -14,10 +14,13 @@ export function withCountedRows(sql: string): string {
   const find = (...words: string[]) => outer.find(({ kind, text }) => kind === 'word' && words.includes(text));
   const end = find('RETURNING')?.start ?? tokens.at(-1)?.end ?? 0;
   const surround = (start: number, before: string, after: string) =>
-    withEdits(sql, [{ start, end, text: ` ${before}${sql.slice(start, end)}${after} ${virtualRowFunctionName}() ` }]);
+    withEdits(sql, [{ start, end, text: ` ${before}${sql.slice(start, end)}${after} ` }]);
   if (find('INTO') === undefined) {
     const where = find('WHERE');
-    return where === undefined ? surround(end, '', 'WHERE') : surround(where.end, '(', ') AND');
+    const target = outer.find((_, i) => outer[i + 1]?.text === 'SET');
+    // SQLite evaluates a subquery that depends on the row after all other conditions, and inside the loop of its table.
+    const count = `(SELECT ${virtualRowFunctionName}(${target ? `${sql.slice(target.start, target.end)}.` : ''}rowid))`;
+    return where === undefined ? surround(end, '', `WHERE ${count}`) : surround(where.end, '(', `) AND ${count}`);
   }
   const select = find('SELECT');
   // As a subquery, a compound SELECT could convert the values of one part to the types of another.
@@ -25,7 +28,7 @@ export function withCountedRows(sql: string): string {
     return sql;
   }
   // The LIMIT keeps SQLite from moving the call into the outer loop of a join.
-  return surround(select.start, 'SELECT * FROM (SELECT * FROM (', ') LIMIT -1) WHERE');
+  return surround(select.start, 'SELECT * FROM (SELECT * FROM (', `) LIMIT -1) WHERE ${virtualRowFunctionName}()`);
 }
 
 /** https://www.sqlite.org/fts5.html#special_insert_commands */
@@ -41,5 +44,6 @@ export function rewritesWholeIndex(sql: string, parameters: readonly unknown[]):
   }
   const names = tokenize(sql).map((token) => foldCase(identifierOf(sql, token)));
   const open = names.indexOf('(', names.indexOf('into'));
-  return names[open - 1] === names[open + 1] && names[open + 2] === ')';
+  const columns = names.slice(open + 1, names.indexOf(')', open)).join('');
+  return columns === names[open - 1] || columns === `${names[open - 1]},rank`;
 }

@@ -4,6 +4,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
 import { SqliteComparison } from '../testing/sqlite-comparison.ts';
+import { internalWriteSet } from './capture-strategy.ts';
+import { TableCopy } from './table-copy.ts';
 
 const limits = { maxHeldBytes: 20_000, chunkThresholdBytes: 50_000, maxTransactionBytes: Number.MAX_SAFE_INTEGER };
 
@@ -73,7 +75,7 @@ test('a table that is too wide for the spill table is compared', () => {
 function watchChangesets(t: TestContext): () => number[] {
   using db = new DatabaseSync(':memory:');
   const { mock } = t.mock.method(Object.getPrototypeOf(db.createSession()), 'changeset');
-  return () => mock.calls.map(({ result }) => (result as Uint8Array).length);
+  return () => mock.calls.map(({ result }: { result: Uint8Array }) => result.length);
 }
 
 const rows = `${numbers(1000)} INSERT INTO doc SELECT i, 'word' || i || ' ' || hex(randomblob(50)) FROM n`;
@@ -84,6 +86,7 @@ const directWrites = [
   rows,
   'INSERT INTO v (rowid, body) SELECT id, body FROM doc ORDER BY id -- all of them',
   "UPDATE v SET body = body || ' more' WHERE rowid % 2 OR rowid > 900",
+  'UPDATE v AS other SET body = other.body || doc.id || 0 FROM doc WHERE doc.id = 1 AND other.rowid > 500',
   "INSERT INTO v (v) VALUES ('optimize')",
   "DELETE FROM v WHERE v MATCH 'more'",
   'DELETE FROM v',
@@ -121,4 +124,55 @@ test('no session holds many small writes of one transaction, or a large write to
   pair.assertEqual();
   const totalBytes = sizes().reduce((sum, size) => sum + size);
   assert.ok(Math.max(...sizes()) < totalBytes / 5, String(sizes()));
+});
+
+test('rows that a statement only searches do not make it copy an index', (t) => {
+  using pair = new ReplicatedPair(limits);
+  pair.run('CREATE TABLE doc (id INTEGER PRIMARY KEY, body)', 'CREATE VIRTUAL TABLE v USING fts5(body)', indexTrigger);
+  pair.run(rows, 'DELETE FROM doc WHERE id = 7');
+  const { mock } = t.mock.method(TableCopy, 'create');
+  assert.equal(pair.run('DELETE FROM v WHERE NOT EXISTS (SELECT 1 FROM doc WHERE id = v.rowid)').changes, 1);
+  assert.equal(mock.callCount(), 0);
+});
+
+test('rows can be updated whose old and new values together exceed the limit for a row', () => {
+  using pair = new ReplicatedPair({ ...limits, maxValueBytes: 10_000 });
+  pair.run('CREATE TABLE t (b)', `${numbers(20)} INSERT INTO t SELECT randomblob(6000) FROM n`);
+  pair.run('UPDATE t SET b = randomblob(6000)');
+  pair.assertEqual();
+});
+
+test('a large statement can have a trigger whose update needs the order of an index', () => {
+  using comparison = new SqliteComparison({ limits });
+  comparison.runAndCompare(
+    'CREATE TABLE item (name UNIQUE, position UNIQUE)',
+    'INSERT INTO item VALUES (3, 1), (2, 2), (1, 3)',
+    'CREATE TABLE t (n)',
+    `CREATE TRIGGER shifts AFTER INSERT ON t WHEN new.n = 1 BEGIN
+       UPDATE item SET position = position + 1 WHERE name > 0; END`,
+  );
+  comparison.runAndCompare(`${numbers(500)} INSERT INTO t SELECT i FROM n`);
+});
+
+test('merges and imports, which cannot run again, are not held to the memory of a client', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE t (n, b)', `${numbers(20)} INSERT INTO t SELECT 0, zeroblob(1000000) FROM n`);
+  const { db, catalogue, write } = pair.primary.mergeConnection;
+  const table = catalogue.current.tables.get('t');
+  assert.ok(table);
+  pair.primary.begin();
+  pair.primary.beginClient();
+  const update = () => ({ changes: Number(db.prepare('UPDATE t SET n = 1').run().changes), lastInsertRowid: 0n });
+  assert.equal(write(internalWriteSet(catalogue.current, table, []), update).changes, 20);
+  pair.primary.rollback();
+});
+
+test('a replica finds rows by a key whose collation is not that of its column', (t) => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE t (k, v, PRIMARY KEY (k COLLATE NOCASE)) WITHOUT ROWID', "INSERT INTO t VALUES ('a', 1)");
+  const { captured } = pair.capture('UPDATE t SET v = 2');
+  const { mock } = t.mock.method(DatabaseSync.prototype, 'prepare');
+  pair.apply(captured);
+  const update = mock.calls.map((call) => call.arguments[0]).find((sql) => sql.startsWith('UPDATE'));
+  assert.match(String(pair.inspectReplica(`EXPLAIN QUERY PLAN ${update}`)[0]?.['detail']), /^SEARCH/);
 });

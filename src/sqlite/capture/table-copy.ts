@@ -5,7 +5,14 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
 import { rowItems } from '../operations/operation-format.ts';
-import { type ColumnShape, columnNames, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
+import {
+  type ColumnShape,
+  collateClause,
+  columnNames,
+  type TableShape,
+  uniqueColumns,
+  withKeyCollations,
+} from '../schema/table-shape.ts';
 import { captureSql, equalColumnSql, unchangedColumnSql } from './capture-triggers.ts';
 
 /** The rows of a table before a statement. A rollback removes the copy, too. */
@@ -60,13 +67,13 @@ export class TableCopy {
 
   /** Each key column is compared in two forms, because an index is only used with its own collation and affinity. */
   #sameKeySql(): string {
-    const select = `SELECT x.name, x.coll FROM pragma_index_list(?, 'main') l, pragma_index_xinfo(l.name, 'main') x
-      WHERE l.origin = 'pk' AND x.key`;
-    const keyIndex = this.#db.prepare(select).all(this.#table.name);
-    const terms = this.#table.keyColumns.flatMap((column) => {
+    const terms = withKeyCollations(this.#db, this.#table, this.#table.keyColumns).flatMap((column) => {
       const name = quoteIdentifier(column.name);
-      const collation = quoteIdentifier(String(keyIndex.find((row) => row.name === column.name)?.coll ?? 'BINARY'));
-      return [`new.${name} = +old.${name} COLLATE ${collation}`, `old.${name} = +new.${name}`, equalColumnSql(column)];
+      return [
+        `new.${name} = +old.${name}${collateClause(column)}`,
+        `old.${name} = +new.${name}`,
+        equalColumnSql(column),
+      ];
     });
     return terms.join(' AND ');
   }

@@ -232,7 +232,12 @@ function deriveTableShape(db: DatabaseSync, declaration: TableDeclaration, numbe
   };
 }
 
-function withKeyCollations(db: DatabaseSync, { name, sql }: TableDeclaration, columns: ColumnShape[]): ColumnShape[] {
+/** Adds the collations that the index of the primary key has for these columns. */
+export function withKeyCollations(
+  db: DatabaseSync,
+  { name, sql }: TableDeclaration,
+  columns: readonly ColumnShape[],
+): ColumnShape[] {
   const select = `SELECT x.name, x.coll FROM pragma_index_list(?, 'main') l, pragma_index_xinfo(l.name, 'main') x
     WHERE l.origin = 'pk' AND x.key`;
   const rows = /collate/i.test(sql) ? db.prepare(select).all(name) : [];

@@ -155,7 +155,12 @@ export class StatementPreparer {
   #compileCountingRows(sql: string, effects: StatementEffects): StatementSync | undefined {
     const table = writtenTables(this.#catalogue.current, effects).find(({ kind }) => kind !== 'shadow');
     const counting = table?.kind === 'virtual' && this.#usesSession ? withCountedRows(sql) : sql;
-    return counting === sql ? undefined : this.#db.prepare(counting);
+    try {
+      return counting === sql ? undefined : this.#db.prepare(counting);
+    } catch {
+      // Its target has no rowid, such as a view whose trigger writes to the virtual table.
+      return undefined;
+    }
   }
 
   /** The search for replaced rows needs the final rowid, so an INSERT must not evaluate a function such as `random()` twice. */
