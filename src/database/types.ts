@@ -148,7 +148,7 @@ export interface TransactOptions {
    */
   readonly lockTimeoutMs?: number | undefined;
   /**
-   * Called with a function that asks to stop the write, unless it is forwarded to another node. Its transaction then fails with
+   * Called with a function that asks to stop the write, also on another node. Its transaction then fails with
    * QUERY_STOPPED, unless it is already committing.
    */
   readonly onQueued?: ((stop: () => void) => void) | undefined;

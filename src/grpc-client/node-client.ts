@@ -109,7 +109,7 @@ export interface ExecuteOptions {
 
 interface ForwardOptions
   extends Pick<ExecuteOptions, 'acks' | 'key' | 'pragmas' | 'signal'>,
-    Pick<ExecuteRequest, 'lockTimeoutMs' | 'integersAsReals'> {
+    Pick<ExecuteRequest, 'lockTimeoutMs' | 'integersAsReals' | 'stopToken'> {
   /** The user whose write this is. Default: the user of this connection. */
   readonly user?: string | undefined;
   /** Whether a repeated write gets the same results again, if they are small. Default false. */
@@ -338,11 +338,21 @@ export class NodeClient implements Disposable {
   async transact(
     database: string,
     statements: readonly Statement[],
-    { acks, key, keepsResults = false, pragmas, signal, user, lockTimeoutMs, integersAsReals }: ForwardOptions,
+    {
+      acks,
+      key,
+      keepsResults = false,
+      pragmas,
+      signal,
+      user,
+      lockTimeoutMs,
+      integersAsReals,
+      stopToken,
+    }: ForwardOptions,
   ): Promise<ExecuteResponse> {
     const wire = statements.map(toWireStatement);
     const request = { database, statements: wire, waitForTxId: 0n, timeoutMs: 0, acks, keepResults: keepsResults };
-    const keyed = { ...request, idempotencyKey: key ?? '', lockTimeoutMs, integersAsReals };
+    const keyed = { ...request, idempotencyKey: key ?? '', lockTimeoutMs, integersAsReals, stopToken };
     return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, signal, this.#forwarding(user));
   }
 

@@ -54,6 +54,11 @@ export class RemoteActivity {
     }
   }
 
+  /** Asks to stop the statement that was sent with this token. A server of an earlier version finds none. */
+  async stop(stopToken: string): Promise<void> {
+    await unary<EndedActivity>((callback) => this.#client.stop({ statement: 0, stopToken }, this.#metadata, callback));
+  }
+
   /** Rolls back a transaction or stops a statement; they have different ids. Returns what became of it, see `EndedActivity`. */
   async end(id: number): Promise<string> {
     const transaction = await unary<EndedActivity>((callback) =>

@@ -36,6 +36,8 @@ export interface RemoteBeginOptions extends BeginOptions {
   readonly deferred?: boolean | undefined;
   /** Pin a snapshot, and never write. Only for nodes of the same cluster. */
   readonly snapshot?: ProxiedRead | undefined;
+  /** For `RemoteActivity.stop`. */
+  readonly stopToken?: string | undefined;
 }
 
 /** An interactive transaction on another node. Answers arrive in the order of the requests. */
@@ -62,10 +64,10 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
   static async begin(
     connection: TransactionConnection,
     database: string,
-    { deferred = false, user, lockTimeoutMs, staysOpen, snapshot, ...pragmas }: RemoteBeginOptions = {},
+    { deferred = false, user, lockTimeoutMs, staysOpen, snapshot, stopToken, ...pragmas }: RemoteBeginOptions = {},
   ): Promise<RemoteTransaction> {
     const transaction = new RemoteTransaction(connection, user);
-    const begin = { database, deferred, lockTimeoutMs, staysOpen, snapshot, ...toWirePragmas(pragmas) };
+    const begin = { database, deferred, lockTimeoutMs, staysOpen, snapshot, stopToken, ...toWirePragmas(pragmas) };
     try {
       transaction.position = positionOf(await transaction.#ask({ request: { $case: 'begin', value: begin } }));
       await (begin.legacyAlterTable ? transaction.#requireLegacyAlterTable() : undefined);

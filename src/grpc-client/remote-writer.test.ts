@@ -14,9 +14,10 @@ test('a write to a primary that is replaced before there was a connection is not
   const { port } = silent.address() as AddressInfo;
   const client = new NodeClient({ host: '127.0.0.1', port });
   const gone = new AbortController();
-  const { timers } = createNodeRuntime();
+  const { timers, random } = createNodeRuntime();
   const writer = new RemoteWriter(async () => ({ client, database: 'shop', tokenRefused: () => {} }), {
     timers,
+    random,
     waitMs: patienceMs,
     gone: gone.signal,
   });

@@ -8,7 +8,7 @@ import type {
 } from '../database/interface.ts';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { AckLevel as WireAckLevel } from '../proto/interface.ts';
-import type { Timers } from '../runtime/interface.ts';
+import type { Random, Timers } from '../runtime/interface.ts';
 import {
   classifyStatement,
   type SqlValue,
@@ -38,10 +38,13 @@ const noWrite: Statement = { sql: 'DROP TABLE IF EXISTS "no such table"' };
 /** How long a connection may take even for a write that must not wait for a lock, in milliseconds. */
 const minConnectMs = 2_000;
 
+const stopTokenBytes = 12;
+
 type Connect = () => Promise<WriterConnection>;
 
 export interface RemoteWriterOptions {
   readonly timers: Timers;
+  readonly random: Random;
   /** Milliseconds that a write waits for a connection: a machine that is gone does not even refuse one. */
   readonly waitMs: number;
   /** Aborted when the primary can no longer answer; the outcome of pending writes is then unknown. */
@@ -64,7 +67,7 @@ export class RemoteWriter implements Writer {
 
   transact(
     statements: readonly Statement[],
-    { bigint = false, acks, key, keepsResults, pragmas, user, lockTimeoutMs }: TransactOptions = {},
+    { bigint = false, acks, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued }: TransactOptions = {},
   ): Promise<TransactResult> {
     return this.authenticated(lockTimeoutMs, async ({ client: connected, database }) => {
       using client = connected;
@@ -78,6 +81,8 @@ export class RemoteWriter implements Writer {
         await probe.rollback();
       }
       const isLookup = key !== undefined && statements.every(({ sql }) => classifyStatement(sql) === 'read');
+      const { stopToken, stop } = this.#newStopToken(client);
+      onQueued?.(stop);
       const answer = await client.transact(database, isLookup ? [...statements, noWrite] : statements, {
         acks: wireLevel(acks),
         key: key && splitKeyAndOwner(key)[0],
@@ -86,6 +91,7 @@ export class RemoteWriter implements Writer {
         user,
         lockTimeoutMs,
         integersAsReals: !bigint,
+        stopToken,
         signal: this.#options.gone,
       });
       const position = { txId: Number(answer.txId), term: Number(answer.term) };
@@ -98,12 +104,19 @@ export class RemoteWriter implements Writer {
     return this.authenticated(options.lockTimeoutMs, async ({ client, database }) => {
       const { gone } = this.#options;
       const connection = { client, gone, onEnd: () => client[Symbol.dispose]() };
+      const { stopToken, stop } = this.#newStopToken(client);
       try {
-        return withRequestedIntegers(await RemoteTransaction.begin(connection, database, options));
+        return withRunOptions(await RemoteTransaction.begin(connection, database, { ...options, stopToken }), stop);
       } catch (error) {
         throw gone?.aborted === true ? unreachable(error) : error;
       }
     });
+  }
+
+  #newStopToken(client: NodeClient): { readonly stopToken: string; readonly stop: () => void } {
+    const stopToken = Buffer.from(this.#options.random.bytes(stopTokenBytes)).toString('base64url');
+    // Only the answer to the write tells what became of it.
+    return { stopToken, stop: () => void client.activity.stop(stopToken).catch(() => {}) };
   }
 
   /** A server that rejects a token has not started the request, so it is safe to retry once with a new token. */
@@ -153,11 +166,12 @@ export class RemoteWriter implements Writer {
   }
 }
 
-/** Like every `Writer`, this one returns integers as numbers by default. */
-function withRequestedIntegers(transaction: RemoteTransaction): InteractiveTransaction {
+/** Like every `Writer`, this one returns integers as numbers by default, and lets its caller stop a statement. */
+function withRunOptions(transaction: RemoteTransaction, stop: () => void): InteractiveTransaction {
   return {
     position: transaction.position,
-    run: async (statement, { bigint = false } = {}) => {
+    run: async (statement, { bigint = false, onQueued } = {}) => {
+      onQueued?.(stop);
       const result = await transaction.run(statement, { bigint });
       return bigint ? result : withNumbers(result);
     },

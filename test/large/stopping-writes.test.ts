@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { after, before, describe, test } from 'node:test';
+import { createClient } from '@libsql/client';
 import { Quorate } from 'quorate';
 import { connect } from 'quorate/client';
 import { temporaryFolder } from '../../examples/temporary-folder.ts';
 import type { RunningStatement } from '../../src/proto/interface.ts';
-import { command, createItems, database } from '../failover/group-fixture.ts';
+import { command, createItems, database, GroupFixture } from '../failover/group-fixture.ts';
+import { loginToken } from '../hrana-server.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { endlessCount, insertRows, manyRows, runawayUpdate, slowIndex, smallChunks } from './workloads.ts';
@@ -108,6 +110,32 @@ describe('on a server', () => {
     await Promise.all([stopped, withdrawn]);
     await assertNothingIsLeft();
   });
+});
+
+test('a write is stopped through the replica that has forwarded it, also inside a transaction', async (t) => {
+  const [primary, replica] = await new GroupFixture(t).group(['one', 'two']);
+  await primary.execute(database, insertRows(manyRows));
+  const client = createClient({ url: `${replica.httpUrl}/${database}/`, authToken: await loginToken(replica) });
+  t.after(() => client.close());
+  const { activity } = await replica.client();
+  for (const write of [
+    () => replica.execute(database, runawayUpdate),
+    async () => {
+      const transaction = await client.transaction('write');
+      await transaction.execute("INSERT INTO items VALUES (-1, 'first')");
+      await transaction.execute(runawayUpdate);
+    },
+  ]) {
+    const stopped = assert.rejects(write, /stopped on request/);
+    const isUpdate = ({ sql }: RunningStatement) => sql.startsWith('UPDATE');
+    await eventually(
+      async () => (await primary.client()).activity.list(database),
+      ({ statements }) => statements.some(isUpdate),
+    );
+    await command(replica, 'top', '--end', String((await activity.list(database)).statements.find(isUpdate)?.id));
+    await stopped;
+  }
+  assert.deepEqual(await primary.query(database, 'SELECT min(length(name)) FROM items'), [[200n]]);
 });
 
 test('in the library, a signal and write-timeout end a write', async () => {

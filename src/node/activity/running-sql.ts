@@ -10,6 +10,8 @@ export interface SqlSource {
   readonly name: string;
   readonly identity: Pick<Identity, 'user' | 'isNode'>;
   readonly client: ConnectionAddresses;
+  /** The text by which its sender can stop it, such as a replica that has forwarded it. */
+  readonly stopToken?: string | undefined;
 }
 
 /** The transaction of a running statement. */
@@ -32,7 +34,7 @@ export interface RunningSql {
   /** Whether it is a transaction by itself that needs the write lock. */
   readonly writes: boolean;
   readonly transaction: SurroundingTransaction | undefined;
-  /** Interrupts the statement. Set only if a reader process or the writer of this node has it. */
+  /** Interrupts the statement. Set once a reader process or a writer has it. */
   stop: StopRead | undefined;
 }
 

@@ -179,16 +179,18 @@ export class VisibleActivity {
   }
 
   /** @throws QuorateError INVALID_ARGUMENT if it is not on this node; PERMISSION_DENIED */
-  stopStatement(id: number): EndOutcome {
-    const running = this.#node.activity.statements.find((one) => one.id === id);
+  stopStatement(id: number, stopToken?: string): EndOutcome {
+    const running = this.#node.activity.statements.find((one) =>
+      stopToken ? one.source.stopToken === stopToken : one.id === id,
+    );
     if (running === undefined) {
       return 'gone';
     }
     this.#requireMayEnd(running.source);
     const stop = stopFunctionOf(running);
     if (stop === undefined) {
-      throw new QuorateError('INVALID_ARGUMENT', `statement ${id} cannot be interrupted on this node`, {
-        hint: 'If it was forwarded, stop it on the primary, which lists it under another id.',
+      throw new QuorateError('INVALID_ARGUMENT', `statement ${running.id} cannot be interrupted on this node`, {
+        hint: 'Try again in a moment. If it runs on another node, that one lists it under another id.',
       });
     }
     stop(stoppedOnRequestError());

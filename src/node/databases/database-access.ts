@@ -130,6 +130,8 @@ export class DatabaseAccess {
   readonly client: ConnectionAddresses;
   /** The position that the current request has waited for. Its read may run on another node than that wait, and must show it there, too. */
   #awaitedPosition: Position | undefined;
+  /** See `SqlSource`. */
+  stopToken: string | undefined;
 
   /** @param client of the request, or of the first one of a session */
   constructor(endpoint: SqlEndpoint, name: string, identity: Identity, client: ConnectionAddresses = {}) {

@@ -14,7 +14,7 @@ import { type NodeAddress, resolveUpstream } from './follow-settings.ts';
 export interface UpstreamClientsOptions {
   /** Provides the node's tokens. */
   readonly transport: GrpcReplicationTransport;
-  readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
+  readonly runtime: Pick<Runtime, 'clock' | 'timers' | 'random'>;
   /** Milliseconds that a write waits for a connection. */
   readonly connectTimeoutMs: number;
   /** The address of this node; undefined while it does not listen. */
@@ -69,13 +69,18 @@ export class UpstreamClients {
   writer(database: Replica, upstreamGone?: AbortSignal): Writer {
     const { runtime, connectTimeoutMs } = this.#options;
     const connect = async () => await this.#connect(this.#upstreamOf(database), this.#connections);
-    return new RemoteWriter(connect, { timers: runtime.timers, waitMs: connectTimeoutMs, gone: upstreamGone });
+    return new RemoteWriter(connect, {
+      timers: runtime.timers,
+      random: runtime.random,
+      waitMs: connectTimeoutMs,
+      gone: upstreamGone,
+    });
   }
 
   /** Returns a database of another node, of which this node need not have a replica. */
-  remoteDatabase(upstream: Upstream, options: Omit<RemoteWriterOptions, 'timers'>): RemoteDatabase {
-    const { timers } = this.#options.runtime;
-    return new RemoteDatabase(() => this.#connect(upstream, this.#connections), { ...options, timers });
+  remoteDatabase(upstream: Upstream, options: Omit<RemoteWriterOptions, 'timers' | 'random'>): RemoteDatabase {
+    const { timers, random } = this.#options.runtime;
+    return new RemoteDatabase(() => this.#connect(upstream, this.#connections), { ...options, timers, random });
   }
 
   /** Returns the writer of a database's primary, which is here or its upstream. */

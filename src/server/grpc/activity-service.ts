@@ -26,7 +26,9 @@ export function activityService(context: RpcContext): Methods<ActivityServer> {
     stop: {
       may: anyUser,
       audit: 'activity.stop',
-      run: ({ statement }, { identity }) => ({ outcome: visibleTo(identity).stopStatement(statement) }),
+      run: ({ statement, stopToken }, { identity }) => ({
+        outcome: visibleTo(identity).stopStatement(statement, stopToken),
+      }),
     },
     endTransaction: {
       may: anyUser,

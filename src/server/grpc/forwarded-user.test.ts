@@ -47,7 +47,7 @@ async function primary(t: TestContext) {
     const { token } = await loggedIn(user, secret);
     const connect = () => new NodeClient({ host: '127.0.0.1', port: server.address.port, token });
     const connection = async () => ({ client: connect(), database, tokenRefused: () => {} });
-    return new RemoteWriter(connection, { timers: node.runtime.timers, waitMs: patienceMs });
+    return new RemoteWriter(connection, { ...node.runtime, waitMs: patienceMs });
   };
   return { node, loggedIn, forwarder };
 }

@@ -23,7 +23,9 @@ export function queryService(context: RpcContext): Methods<QueryServer> {
           const access = proxiedAccess(context, request.database, { identity, client }, request.read);
           return await answerProxiedRead(access, request, signal);
         }
-        const answer = await executeSql(new DatabaseAccess(context.sql, request.database, identity, client), {
+        const access = new DatabaseAccess(context.sql, request.database, identity, client);
+        access.stopToken = request.stopToken;
+        const answer = await executeSql(access, {
           statements: request.statements.map(fromWireStatement),
           waitFor: { txId: Number(request.waitForTxId), term: Number(request.waitForTerm ?? 0) },
           timeoutMs: request.timeoutMs,
@@ -138,6 +140,7 @@ class TransactionStream {
     lockTimeoutMs,
     staysOpen,
     snapshot,
+    stopToken,
     ...wire
   }: TransactionBegin): Promise<Position | undefined> {
     if (this.#transaction !== undefined) {
@@ -149,6 +152,7 @@ class TransactionStream {
       return pinned.position;
     }
     const access = new DatabaseAccess(this.#context.sql, database, this.#channel.identity, this.#channel.client);
+    access.stopToken = stopToken;
     const options = { ...fromWirePragmas(wire), lockTimeoutMs, staysOpen };
     if (deferred) {
       this.#transaction = access.beginDeferred(options);

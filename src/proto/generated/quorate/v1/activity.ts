@@ -206,6 +206,8 @@ export interface Event {
 
 export interface StopStatementRequest {
   statement: number;
+  /** Names the statement by the token of its request instead; see ExecuteRequest. */
+  stopToken?: string | undefined;
 }
 
 export interface EndTransactionRequest {
@@ -2064,13 +2066,16 @@ export const Event: MessageFns<Event> = {
 };
 
 function createBaseStopStatementRequest(): StopStatementRequest {
-  return { statement: 0 };
+  return { statement: 0, stopToken: undefined };
 }
 
 export const StopStatementRequest: MessageFns<StopStatementRequest> = {
   encode(message: StopStatementRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.statement !== 0) {
       writer.uint32(8).uint64(message.statement);
+    }
+    if (message.stopToken !== undefined) {
+      writer.uint32(18).string(message.stopToken);
     }
     return writer;
   },
@@ -2096,6 +2101,14 @@ export const StopStatementRequest: MessageFns<StopStatementRequest> = {
             message.statement = longToNumber(reader.uint64());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.stopToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2109,7 +2122,14 @@ export const StopStatementRequest: MessageFns<StopStatementRequest> = {
   },
 
   fromJSON(object: any): StopStatementRequest {
-    return { statement: isSet(object.statement) ? globalThis.Number(object.statement) : 0 };
+    return {
+      statement: isSet(object.statement) ? globalThis.Number(object.statement) : 0,
+      stopToken: isSet(object.stopToken)
+        ? globalThis.String(object.stopToken)
+        : isSet(object.stop_token)
+        ? globalThis.String(object.stop_token)
+        : undefined,
+    };
   },
 };
 

@@ -99,7 +99,11 @@ export interface ExecuteRequest {
     | boolean
     | undefined;
   /** Only read: a statement that writes fails with READ_ONLY_QUERY. Without statements, only wait for wait_for_tx_id. */
-  read?: ProxiedRead | undefined;
+  read?:
+    | ProxiedRead
+    | undefined;
+  /** A random text with which Activity.Stop can stop this write. Unlike cancelling the call, that tells whether it has committed. */
+  stopToken?: string | undefined;
 }
 
 /** A read that a node of the cluster passes on because it has no copy of the database. Other callers must not send it. */
@@ -184,7 +188,11 @@ export interface TransactionBegin {
     | boolean
     | undefined;
   /** Pin a snapshot at once, answer with its position, and never write. Only max_result_bytes applies. */
-  snapshot?: ProxiedRead | undefined;
+  snapshot?:
+    | ProxiedRead
+    | undefined;
+  /** As in ExecuteRequest, for each statement of the transaction. */
+  stopToken?: string | undefined;
 }
 
 export interface TransactionResponse {
@@ -661,6 +669,7 @@ function createBaseExecuteRequest(): ExecuteRequest {
     lockTimeoutMs: undefined,
     integersAsReals: undefined,
     read: undefined,
+    stopToken: undefined,
   };
 }
 
@@ -713,6 +722,9 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
     }
     if (message.read !== undefined) {
       ProxiedRead.encode(message.read, writer.uint32(114).fork()).join();
+    }
+    if (message.stopToken !== undefined) {
+      writer.uint32(122).string(message.stopToken);
     }
     return writer;
   },
@@ -842,6 +854,14 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
             message.read = ProxiedRead.decode(reader, reader.uint32());
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.stopToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -912,6 +932,11 @@ export const ExecuteRequest: MessageFns<ExecuteRequest> = {
         ? globalThis.Boolean(object.integers_as_reals)
         : undefined,
       read: isSet(object.read) ? ProxiedRead.fromJSON(object.read) : undefined,
+      stopToken: isSet(object.stopToken)
+        ? globalThis.String(object.stopToken)
+        : isSet(object.stop_token)
+        ? globalThis.String(object.stop_token)
+        : undefined,
     };
   },
 };
@@ -1453,6 +1478,7 @@ function createBaseTransactionBegin(): TransactionBegin {
     lockTimeoutMs: undefined,
     staysOpen: undefined,
     snapshot: undefined,
+    stopToken: undefined,
   };
 }
 
@@ -1481,6 +1507,9 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
     }
     if (message.snapshot !== undefined) {
       ProxiedRead.encode(message.snapshot, writer.uint32(66).fork()).join();
+    }
+    if (message.stopToken !== undefined) {
+      writer.uint32(74).string(message.stopToken);
     }
     return writer;
   },
@@ -1562,6 +1591,14 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
             message.snapshot = ProxiedRead.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.stopToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1604,6 +1641,11 @@ export const TransactionBegin: MessageFns<TransactionBegin> = {
         ? globalThis.Boolean(object.stays_open)
         : undefined,
       snapshot: isSet(object.snapshot) ? ProxiedRead.fromJSON(object.snapshot) : undefined,
+      stopToken: isSet(object.stopToken)
+        ? globalThis.String(object.stopToken)
+        : isSet(object.stop_token)
+        ? globalThis.String(object.stop_token)
+        : undefined,
     };
   },
 };
