@@ -48,13 +48,13 @@ suite('instances that answer one request', { skip: s3ServerMissing }, () => {
   }
 
   for (let first = 1; first <= instanceCount; first += instancesPerTest) {
-    test(`the starts from ${first} on send a bounded number of requests`, async (t) => {
+    test(`the starts from ${first} on send a bounded number of requests`, async () => {
       const starts: Start[] = [];
       for (let number = first; number < first + instancesPerTest; number += 1) {
         starts.push(await live(number));
       }
-      t.diagnostic(`milliseconds: ${starts.map(({ startMs }) => startMs)}`);
-      t.diagnostic(`requests: ${starts.map(({ requests }) => requests)}; objects: ${(await fixture.keys()).length}`);
+      console.log(`milliseconds: ${starts.map(({ startMs }) => startMs)}`);
+      console.log(`requests: ${starts.map(({ requests }) => requests)}; objects: ${(await fixture.keys()).length}`);
       assert.ok(starts.every(({ requests }) => requests <= maxStartRequests));
     });
   }
@@ -68,7 +68,7 @@ suite('instances that answer one request', { skip: s3ServerMissing }, () => {
       const afterMany = await live(Math.ceil(instanceCount / instancesPerTest) * instancesPerTest + round);
       ratios.push(afterMany.startMs / afterOne.startMs);
     }
-    t.diagnostic(`ratios: ${ratios.map((ratio) => ratio.toFixed(2))}`);
+    console.log(`ratios: ${ratios.map((ratio) => ratio.toFixed(2))}`);
     assert.ok(median(ratios) <= 2);
   });
 });
