@@ -110,19 +110,22 @@ async function run({ megabytes, directory, phases, report }: BenchmarkOptions): 
   const [primary] = servers;
   const { term } = await untilGroup(primary, () => true);
   using tail = await ChangeTail.open(`${primary.httpUrl}/v1/changes/${database}`, await loginToken(primary));
+  const requireSameTerm = async (step: string) => {
+    if ((await untilGroup(primary, () => true)).term !== term) {
+      throw new Error(`there was an election during the step ${step}: ${servers.map(({ log }) => log).join('')}`);
+    }
+  };
   let peakMb = 0;
   for (const [name, statements] of steps) {
     const seconds = await secondsOf(() => primary.execute(database, ...statements));
-    const settling = await secondsOf(() => untilSettled(servers, tail));
+    // An election also ends the change stream, whose error would hide the cause.
+    const settling = await secondsOf(() => untilSettled(servers, tail)).finally(() => requireSameTerm(name));
     const peaksMb = servers.map(({ processId }) => takePeakMemoryMb(processId));
     peakMb = Math.max(peakMb, ...peaksMb);
     const inSqlite = plainSeconds.get(name) as number;
     const times = `${formatNumber(seconds)} s, SQLite ${formatNumber(inSqlite)} s; everywhere after ${formatNumber(settling)} s more`;
     report.print(`${name}: ${times}; highest memory ${peaksMb.map(Math.round).join(', ')} MB`);
     report.figure(`large.vs_sqlite.${name}`, seconds / inSqlite);
-    if ((await untilGroup(primary, () => true)).term !== term) {
-      throw new Error(`there was an election during the step ${name}: ${servers.map(({ log }) => log).join('')}`);
-    }
   }
   report.figure('large.peak_rss_mb', peakMb);
 }

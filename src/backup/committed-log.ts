@@ -5,8 +5,9 @@ import {
   type LogPosition,
   offsetAfterTxId,
   type TxId,
-  verifyBatch,
+  verifyBatchInSteps,
 } from '../log/interface.ts';
+import type { Timers } from '../runtime/interface.ts';
 import { type BackupContent, currentHistory, endOf, type HistoryPiece, isSamePosition } from './backup-content.ts';
 import type { BackupFolder } from './backup-folder.ts';
 import type { RecordedRun } from './objects.ts';
@@ -65,6 +66,7 @@ export async function readCommitted(
   source: BackupSource,
   after: LogPosition,
   maxBytes: number,
+  timers: Timers,
 ): Promise<LogSection | undefined> {
   const throughTxId = committedTxId(source);
   const pieces: Uint8Array[] = [];
@@ -73,7 +75,7 @@ export async function readCommitted(
   while (end.txId < throughTxId && sizeBytes < maxBytes) {
     const { bytes, lastTxId } = await source.read(end.txId + 1, Math.min(pieceBytes, maxBytes - sizeBytes));
     const piece = lastTxId <= throughTxId ? bytes : bytes.subarray(0, offsetAfterTxId(bytes, throughTxId));
-    end = verifyBatch(piece, end).end;
+    end = (await verifyBatchInSteps(piece, end, timers)).end;
     pieces.push(piece);
     sizeBytes += piece.length;
   }

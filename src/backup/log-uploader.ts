@@ -200,7 +200,7 @@ export class LogUploader {
   async #upload(chain: BackupChain, next: NextUpload): Promise<void> {
     const { source, runtime, store, signal } = this.#options;
     using share = await limitsOf(store).log.acquire(maxUploadBytes, signal);
-    const section = await readCommitted(source, next.after, maxUploadBytes);
+    const section = await readCommitted(source, next.after, maxUploadBytes, runtime.timers);
     if (section === undefined) {
       return;
     }

@@ -1,4 +1,5 @@
 import { createHmac, randomBytes, webcrypto } from 'node:crypto';
+import { finished } from 'node:stream/promises';
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import { QuorateError } from '../errors/interface.ts';
@@ -28,7 +29,6 @@ const contentOffset = preambleBytes + 4;
 /** Limit for the content of an object, so that a forged one cannot exhaust memory: the largest transaction, and a header. */
 const maxContentBytes = 1024 ** 3 + 1024 ** 2;
 
-const compress = promisify(zlib.zstdCompress);
 const decompress = promisify(zlib.zstdDecompress);
 
 /**
@@ -45,7 +45,7 @@ export async function seal(path: string, header: object, body: Uint8Array, { key
       `a backup can contain transactions of up to ${maxContentBytes} bytes`,
     );
   }
-  const compressed = await compress(Buffer.concat([uint32(json.length), json, body], size), { chunkSize: size + 64 });
+  const compressed = await compress(Buffer.concat([uint32(json.length), json]), body);
   const preamble = Buffer.alloc(preambleBytes);
   preamble.set(magic);
   preamble.writeUInt8(version, 4);
@@ -55,8 +55,24 @@ export async function seal(path: string, header: object, body: Uint8Array, { key
     preamble.set(keyId(key), 12);
     preamble.set(randomBytes(12), 20);
   }
-  const content = key === undefined ? compressed : await crypt('encrypt', key, { path, preamble, content: compressed });
-  return Buffer.concat([preamble, uint32(checksum(path, preamble, content)), content]);
+  const content =
+    key === undefined
+      ? compressed
+      : [await crypt('encrypt', key, { path, preamble, content: Buffer.concat(compressed) })];
+  const object = Buffer.concat([preamble, uint32(0), ...content]);
+  object.writeUInt32LE(checksum(path, preamble, object.subarray(contentOffset)), preambleBytes);
+  return object;
+}
+
+/** Returns the pieces of one zstd frame with both parts. Joining these first would copy a body that can have a gigabyte. */
+async function compress(head: Uint8Array, body: Uint8Array): Promise<Buffer[]> {
+  const size = head.length + body.length;
+  const pieces: Buffer[] = [];
+  const stream = zlib.createZstdCompress({ chunkSize: size + 64, pledgedSrcSize: size });
+  stream.on('data', (piece: Buffer) => pieces.push(piece));
+  stream.write(head);
+  await finished(stream.end(body));
+  return pieces;
 }
 
 /**

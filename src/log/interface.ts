@@ -5,7 +5,7 @@
  */
 export { LogReader } from './log-reader.ts';
 export { databaseIdBytes, decodeRecord, genesisHash, hashSizeBytes, offsetAfterTxId, RecordEncoder } from './record.ts';
-export { removeHashes, restoreHashes, verifyBatch } from './record-chain.ts';
+export { removeHashes, restoreHashes, verifyBatch, verifyBatchInSteps } from './record-chain.ts';
 export { firstUndatedCounter, isFromUnsetClock, isUndated } from './record-time.ts';
 export type { SizedSegment } from './recovery.ts';
 export { decodeRecords, readLogRange, readLogRecords, splitRecords } from './segment-scanner.ts';

@@ -5,8 +5,8 @@ import path from 'node:path';
 import { describe, it } from 'node:test';
 import { fc } from '../../test/fast-check.ts';
 import { isQuorateError } from '../errors/interface.ts';
-import { type FileSystem, nodeFileSystem } from '../runtime/interface.ts';
-import { decodeRecords, genesisHash, LogReader, TransactionLog, verifyBatch } from './interface.ts';
+import { createNodeRuntime, type FileSystem, nodeFileSystem } from '../runtime/interface.ts';
+import { decodeRecords, genesisHash, LogReader, TransactionLog, verifyBatch, verifyBatchInSteps } from './interface.ts';
 import { appendFrame, databaseId, directory, hashesOf, hashOf, readAll, simulatedFiles } from './testing/sample-log.ts';
 
 const smallSegments = { segmentSizeBytes: 8192 };
@@ -49,6 +49,31 @@ function logWith(frames: readonly (readonly number[])[], segmentSizeBytes = 8192
   }
   return { files, log };
 }
+
+describe('a large record', () => {
+  const sizeBytes = 9 * 1024 * 1024;
+
+  it('is read once for all replicas that ask for it together', async () => {
+    const written = logWith([[10]]);
+    const { files, counts } = observed(written.files);
+    using reader = LogReader.open(files, directory);
+    const { end } = await reader.read(1, 1, 1000);
+    appendFrame(written.log, [sizeBytes]);
+    const batches = await Promise.all([1, 2, 3].map(() => reader.read(2, 2, 1000)));
+    assert.ok(counts.bytes < 2 * sizeBytes);
+    assert.ok(batches.every(({ bytes }) => verifyBatch(bytes, end).lastTxId === 2));
+  });
+
+  it('is verified over several ticks, with the same result', async (t) => {
+    using reader = LogReader.open(logWith([[sizeBytes, 10]]).files, directory);
+    const { bytes } = await reader.read(1, 2, 2 * sizeBytes);
+    const { timers } = createNodeRuntime();
+    const { mock } = t.mock.method(timers, 'sleep');
+    assert.deepEqual((await verifyBatchInSteps(bytes, start, timers)).end, verifyBatch(bytes, start).end);
+    assert.ok(mock.callCount() > 1);
+    await assert.rejects(verifyBatchInSteps(bytes.with(sizeBytes, 9), start, timers), { code: 'DIVERGED' });
+  });
+});
 
 describe('a log reader', () => {
   it('gives every record once and in order, whatever the sizes of frames, reads and segments', async () => {

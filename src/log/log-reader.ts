@@ -38,6 +38,8 @@ export class LogReader {
   #segmentList: ReturnType<typeof requireSegments> | undefined;
   /** An LRU cache of open segments, by their first txId. */
   readonly #openSegments = new BoundedCache<TxId, SegmentReader>(maxOpenSegments, (reader) => reader.closeWhenIdle());
+  /** These outlast `invalidateCache`, which each caller runs when a large frame has begun a new segment. */
+  readonly #largeReads: LargeReads = new Map();
   #closed = false;
 
   private constructor(files: FileSystem, directory: string) {
@@ -151,7 +153,7 @@ export class LogReader {
       throw new QuorateError('CANCELLED', 'the log reader was closed');
     }
     const entry = this.#entryFor(txId);
-    const reader = this.#openSegments.get(entry.firstTxId) ?? new SegmentReader(this.#files, entry);
+    const reader = this.#openSegments.get(entry.firstTxId) ?? new SegmentReader(this.#files, entry, this.#largeReads);
     this.#openSegments.setNewest(entry.firstTxId, reader);
     return reader;
   }
@@ -229,7 +231,10 @@ const minReadBytes = 4 * 1024;
 /** How much larger each further read is than the one before. */
 const readGrowthFactor = 4;
 
-/** An intact frame; the caller owns its bytes. */
+/** From this size on, callers that read a frame at the same time get the same bytes. Each replica would otherwise need a copy. */
+const minSharedFrameBytes = 8 * 1024 * 1024;
+
+/** An intact frame. Callers must not change its bytes. */
 interface LoadedFrame extends FrameHeader {
   readonly records: Buffer;
 }
@@ -240,16 +245,21 @@ interface ReadWindow {
   readonly offset: number;
 }
 
+/** Running reads by the header of their frame, whose checksum depends on its segment, offset and content. */
+type LargeReads = Map<string, Promise<ReadWindow>>;
+
 /** Reads frames of one segment file without blocking the thread. Calls may run concurrently. */
 class SegmentReader {
   readonly #entry: SegmentEntry;
   readonly #handle: FileHandle;
   readonly #index = new SparseIndex();
   #header: SegmentHeader | undefined;
+  readonly #largeReads: LargeReads;
   #refCount = 0;
   #isCloseRequested = false;
 
-  constructor(files: FileSystem, entry: SegmentEntry) {
+  constructor(files: FileSystem, entry: SegmentEntry, largeReads: LargeReads) {
+    this.#largeReads = largeReads;
     this.#handle = files.openSync(entry.path, 'read');
     this.#entry = entry;
   }
@@ -302,7 +312,9 @@ class SegmentReader {
       }
       const sizeBytes = frameHeaderBytes + header.payloadBytes;
       if (header.firstTxId + header.recordCount > fromTxId) {
-        window = await this.#windowCovering(window, offset, sizeBytes);
+        window = await (sizeBytes < minSharedFrameBytes
+          ? this.#windowCovering(window, offset, sizeBytes)
+          : this.#readLargeFrame(window, offset, sizeBytes));
         const frame = viewInto(window, offset, sizeBytes);
         if (frame.length < sizeBytes || !isFrameIntact(frame, checksumSeed(checksum, offset))) {
           return;
@@ -322,6 +334,15 @@ class SegmentReader {
     const isCovered = offset >= window.offset && offset + length <= window.offset + window.bytes.length;
     const nextBytes = Math.min(maxReadBytes, window.bytes.length * readGrowthFactor);
     return isCovered ? window : this.#readWindow(offset, Math.max(length, nextBytes));
+  }
+
+  /** The header of a large frame is written last, so every read that begins after it was seen finds the whole frame. */
+  #readLargeFrame(withHeader: ReadWindow, offset: number, sizeBytes: number): Promise<ReadWindow> {
+    const key = viewInto(withHeader, offset, frameHeaderBytes).toString('latin1');
+    const reading =
+      this.#largeReads.get(key) ?? this.#readWindow(offset, sizeBytes).finally(() => this.#largeReads.delete(key));
+    this.#largeReads.set(key, reading);
+    return reading;
   }
 
   async #readWindow(offset: number, length: number): Promise<ReadWindow> {

@@ -2,7 +2,9 @@
  * Verifies the hash chain of consecutive log records, and removes and restores their hashes for compression. Each record ends with a
  * SHA-256 over the previous hash and its own bytes, so a valid chain proves that the records continue a given history.
  */
+import { createHash } from 'node:crypto';
 import { QuorateError } from '../errors/interface.ts';
+import type { Timers } from '../runtime/interface.ts';
 import {
   asBuffer,
   chainDigest,
@@ -28,8 +30,9 @@ type ChainResult =
  *
  * The hash of a record covers the previous hash, which lies directly before it in memory; only for the first record they must be
  * joined.
+ * @param firstDigest the computed hash of the first record, if the caller has it
  */
-export function verifyChain(records: Uint8Array, previous: LogPosition): ChainResult {
+export function verifyChain(records: Uint8Array, previous: LogPosition, firstDigest?: string): ChainResult {
   const bytes = asBuffer(records);
   const view = viewOf(bytes);
   let { txId, term }: { txId: TxId; term: Term } = previous;
@@ -44,7 +47,7 @@ export function verifyChain(records: Uint8Array, previous: LogPosition): ChainRe
     const hashOffset = offset + sizeBytes - hashSizeBytes;
     const expected =
       offset === 0
-        ? chainDigestOfParts(previous.hash, bytes.subarray(0, hashOffset))
+        ? (firstDigest ?? chainDigestOfParts(previous.hash, bytes.subarray(0, hashOffset)))
         : chainDigest(bytes.subarray(offset - hashSizeBytes, hashOffset));
     if (bytes.toString('latin1', hashOffset, hashOffset + hashSizeBytes) !== expected) {
       return { kind: 'broken-chain', offset, txId };
@@ -87,7 +90,34 @@ function lastHash(bytes: Buffer, previous: LogPosition): Uint8Array {
  * @throws QuorateError PROTOCOL_ERROR when the bytes are not complete, consecutive records
  */
 export function verifyBatch(bytes: Uint8Array, previous: LogPosition): RecordBatch {
-  const result = bytes.length === 0 ? emptyBatchResult : verifyChain(bytes, previous);
+  return toBatch(bytes, previous, bytes.length === 0 ? emptyBatchResult : verifyChain(bytes, previous));
+}
+
+/** Bytes that are hashed in one tick. */
+const hashStepBytes = 4 * 1024 * 1024;
+
+/**
+ * Like `verifyBatch`, for the thread that renews leases. Hashing a record of 128 MiB can take half a second, so a large first record is
+ * hashed over several ticks. A `LogReader` returns such a record alone.
+ */
+export async function verifyBatchInSteps(
+  bytes: Uint8Array,
+  previous: LogPosition,
+  timers: Timers,
+): Promise<RecordBatch> {
+  const hashedBytes = recordSizeAt(viewOf(bytes), 0) - hashSizeBytes;
+  if (hashedBytes <= hashStepBytes) {
+    return verifyBatch(bytes, previous);
+  }
+  const hash = createHash('sha256').update(previous.hash);
+  for (let offset = 0; offset < hashedBytes; offset += hashStepBytes) {
+    hash.update(bytes.subarray(offset, Math.min(hashedBytes, offset + hashStepBytes)));
+    await timers.sleep(0);
+  }
+  return toBatch(bytes, previous, verifyChain(bytes, previous, hash.digest('binary')));
+}
+
+function toBatch(bytes: Uint8Array, previous: LogPosition, result: ChainResult): RecordBatch {
   if (result.kind === 'malformed') {
     throw new QuorateError('PROTOCOL_ERROR', `invalid log record at byte ${result.offset}: ${result.reason}`, {
       hint: 'Nothing was applied. Send the records again from the position that this node reports.',
