@@ -118,8 +118,13 @@ async function run({ megabytes, directory, phases, report }: BenchmarkOptions): 
   let peakMb = 0;
   for (const [name, statements] of steps) {
     const seconds = await secondsOf(() => primary.execute(database, ...statements));
-    // An election also ends the change stream, whose error would hide the cause.
-    const settling = await secondsOf(() => untilSettled(servers, tail)).finally(() => requireSameTerm(name));
+    let settling: number;
+    try {
+      settling = await secondsOf(() => untilSettled(servers, tail));
+    } finally {
+      // An election also ends the change stream, whose error would hide the cause.
+      await requireSameTerm(name);
+    }
     const peaksMb = servers.map(({ processId }) => takePeakMemoryMb(processId));
     peakMb = Math.max(peakMb, ...peaksMb);
     const inSqlite = plainSeconds.get(name) as number;
