@@ -202,7 +202,7 @@ test('the package holds what was built, its documents and nothing of the develop
   const listed = run(here, 'tar', '-tzf', archive).trim().split('\n');
   const files = listed.map((name) => name.replace('package/', ''));
   const belongs =
-    /^(bin\/|dist\/.*(\.js|\.js\.map|\.d\.ts)$|dist\/dashboard\/.*\.br$|docs\/|deploy\/|proto\/.*\.proto$|package\.json$|(README|CHANGELOG)\.md$|LICENSE$)/;
+    /^(bin\/|dist\/.*(\.js|\.js\.map|\.d\.ts)$|dist\/progress-handler\.[\w-]+\.so$|dist\/dashboard\/.*\.br$|docs\/|deploy\/|proto\/.*\.proto$|package\.json$|(README|CHANGELOG)\.md$|LICENSE$)/;
   assert.deepEqual(
     files.filter(
       (name) => !belongs.test(name) || /\.test\.|\/testing\/|^dist\/demo\/|^dist\/.*(?<!\.d)\.ts$/.test(name),
