@@ -57,6 +57,8 @@ export abstract class SimulatedHost<Process extends HostedProcess> {
   #plannedEnd: StopCountdown | undefined;
   #clockErrorMs = 0;
   /** The last period in which the clocks stood still, and the length of those before it. */
+  /** Timers that were due during a pause fire at its planned end, even if it was cut short. This is the latest such time. */
+  postponedUntilMs = 0;
   #freeze = { fromMs: 0, untilMs: 0, earlierMs: 0 };
   /** The last process with a failed fsync. */
   #failedSync: Process | undefined;
@@ -101,6 +103,7 @@ export abstract class SimulatedHost<Process extends HostedProcess> {
 
   pause(durationMs: number): void {
     const until = this.#world.time.nowMs + durationMs;
+    this.postponedUntilMs = Math.max(this.postponedUntilMs, until);
     this.#freeze.untilMs = Math.min(this.#freeze.untilMs, this.#world.time.nowMs);
     for (const life of [this.#process?.life, this.#process?.thread]) {
       if (life !== undefined) {

@@ -109,6 +109,11 @@ export class BucketSimulation {
 
   /** At the level `quorum`, only a stop in order makes the bucket complete. */
   async #replaceAllMachines(): Promise<void> {
+    if (this.#site.plan.level === 'quorum') {
+      // A machine whose request to the bucket is still paused cannot record that.
+      const resumedAtMs = Math.max(...this.#faults.machines.map(({ postponedUntilMs }) => postponedUntilMs));
+      await until(this.#site.world, () => this.#testbed.time.nowMs >= resumedAtMs);
+    }
     for (const node of this.#faults.machines) {
       this.#faults.destroy(node, this.#site.plan.level === 'bucket' ? 'kill' : 'stop');
     }
