@@ -189,3 +189,31 @@ test('slow deletions delay no merge', async () => {
   assert.ok(deletions > 1, 'several deletions are sent at the same time');
   assert.ok(recent.length <= 70, `${recent.length} uploads are not merged`);
 });
+
+test('a reader that caches uploads gives the same records with fewer requests', async () => {
+  const world = new BackupWorld();
+  const node = new BackupNode(world);
+  const random = new RandomSource(1);
+  startAcknowledging(node);
+  node.write();
+  await world.advance(1_000);
+  const after = node.log.end;
+  const read = async (options: { readonly cachesUploads: boolean }) => {
+    const before = node.store.requests;
+    const reader = await BackupReader.open(node.store, 'shop', { ...options, sealer: plainSealer });
+    const records = await Array.fromAsync(reader.records(after, node.log.end));
+    return { records, requests: node.store.requests - before };
+  };
+  let savedRequests = 0;
+  for (let round = 0; round < 10; round += 1) {
+    for (let uploads = random.int(1, 30); uploads > 0; uploads -= 1) {
+      node.write();
+      await world.advance(1_000);
+    }
+    const plain = await settle(world, read({ cachesUploads: false }));
+    const cached = await settle(world, read({ cachesUploads: true }));
+    assert.deepEqual(cached.records, plain.records);
+    savedRequests += plain.requests - cached.requests;
+  }
+  assert.ok(savedRequests > 100, String(savedRequests));
+});

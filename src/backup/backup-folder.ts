@@ -25,7 +25,12 @@ interface BackupFolderOptions {
   readonly seal: SealOptions;
   readonly sealer?: Sealer | undefined;
   readonly signal?: AbortSignal | undefined;
+  /** See `ReaderOptions`. */
+  readonly cachesUploads?: boolean | undefined;
 }
+
+/** Size of the records that a folder with `cachesUploads` keeps, in bytes. */
+const maxCachedBytes = 1024 * 1024;
 
 /** An object with its records. */
 interface RecordedLog {
@@ -47,6 +52,8 @@ export class MissingObject extends QuorateError {
 export class BackupFolder {
   readonly path: string;
   readonly #options: BackupFolderOptions;
+  readonly #cachedLogs = new Map<string, RecordedLog>();
+  #cachedBytes = 0;
 
   constructor(options: BackupFolderOptions) {
     this.#options = options;
@@ -113,9 +120,18 @@ export class BackupFolder {
 
   /** @throws MissingObject */
   async readLog(key: string): Promise<RecordedLog> {
+    const cached = this.#cachedLogs.get(key);
+    if (cached !== undefined) {
+      return cached;
+    }
     const object = await this.read(key);
     const runs = decodeRuns(key, object);
-    return { log: storedLog(key, object.sizeBytes, runs), runs };
+    const recorded = { log: storedLog(key, object.sizeBytes, runs), runs };
+    if (this.#options.cachesUploads && this.#cachedBytes + object.body.length <= maxCachedBytes) {
+      this.#cachedLogs.set(key, recorded);
+      this.#cachedBytes += object.body.length;
+    }
+    return recorded;
   }
 
   async createManifest(manifest: Manifest): Promise<boolean> {

@@ -55,6 +55,8 @@ export interface ReaderOptions extends SealOptions {
   readonly sealer?: Sealer | undefined;
   /** With `databaseId`: what another reader has found a moment ago. Those objects are not read again. */
   readonly earlier?: NewestContent | undefined;
+  /** Keeps the first small uploads that are read, because opening a backup reads the recent ones, too. Default false. */
+  readonly cachesUploads?: boolean | undefined;
 }
 
 /** A position, and the time of its transaction in milliseconds since 1970. */
@@ -88,10 +90,18 @@ export class BackupReader {
    * @throws QuorateError BACKUP_NOT_FOUND, BACKUP_KEY_REQUIRED, FORMAT_VERSION, and those of the methods
    */
   static async openAll(store: ObjectStore, database: string, options: ReaderOptions): Promise<BackupReader[]> {
-    const { databaseId, signal, earlier, sealer, ...seal } = options;
+    const { databaseId, signal, earlier, sealer, cachesUploads, ...seal } = options;
     const ids = databaseId === undefined ? await store.folders(`${database}/`, signal) : [databaseId];
     const readers = ids.map((id) => {
-      const folder = new BackupFolder({ store, database, databaseId: Buffer.from(id, 'hex'), seal, sealer, signal });
+      const folder = new BackupFolder({
+        store,
+        database,
+        databaseId: Buffer.from(id, 'hex'),
+        seal,
+        sealer,
+        signal,
+        cachesUploads,
+      });
       return new BackupReader(folder);
     });
     await Promise.all(readers.map((reader) => reader.refresh(earlier)));

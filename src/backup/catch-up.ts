@@ -17,6 +17,9 @@ import type { RestorePlan } from './types.ts';
 /** How long the replica may take to apply one piece of the log, in milliseconds. */
 const applyTimeoutMs = 10 * 60_000;
 
+/** Uploads are joined up to this size in bytes. Many have only one transaction, and each piece costs an fsync. */
+const minPieceBytes = 1024 * 1024;
+
 interface CatchUpOptions {
   /** A replica that follows nobody meanwhile. */
   readonly database: Database;
@@ -90,9 +93,18 @@ async function appendRecords({ database, backup, signal }: CatchUpOptions, end: 
       txId > sink.positions().applied ? decodeRecord((await database.source.read(txId, 1)).bytes) : undefined;
     await database.waitFor(record === undefined ? txId : lastWholeTxId(record), applyTimeoutMs, signal);
   };
+  const waiting: Uint8Array[] = [];
+  let waitingBytes = 0;
   for await (const { bytes, lastTxId } of backup.records((await sink.logEnds()).durable, end)) {
+    waiting.push(bytes);
+    waitingBytes += bytes.length;
+    if (waitingBytes < minPieceBytes && lastTxId < end.txId) {
+      continue;
+    }
     const previousTxId = sink.positions().commit;
-    await sink.append(bytes, lastTxId, term);
+    await sink.append(waiting.length === 1 ? bytes : Buffer.concat(waiting), lastTxId, term);
+    waiting.length = 0;
+    waitingBytes = 0;
     // Waiting for the piece before this one bounds the memory, and keeps the writer busy during the next download.
     await waitForCommitted(previousTxId);
   }

@@ -137,7 +137,7 @@ export class BucketBackup {
     const earlier = this.#contentIfValid(this.#readAhead, Buffer.from(databaseId, 'hex'));
     this.#known = undefined;
     const store = await targetStores.open(this.#target);
-    return await BackupReader.open(store, name, { ...seal, sealer, databaseId, signal, earlier });
+    return await BackupReader.open(store, name, { ...seal, sealer, databaseId, signal, earlier, cachesUploads: true });
   }
 
   /** What the last `catchUp` has read, once, so that a new primary need not read it again. */
