@@ -11,13 +11,13 @@ import type { SharedPositions } from '../writer/shared-positions.ts';
 /** The error for a write that was rolled back, or not begun, on request. */
 export function writeStoppedError(): QuorateError {
   return new QuorateError('QUERY_STOPPED', 'the write was stopped on request; its transaction has no effect', {
-    hint: 'An administrator can do this, and the user who has sent it.',
+    hint: 'Its signal, its user or an administrator has stopped it. Run it again if it is still needed.',
   });
 }
 
 function writeTimeoutError(limitMs: number): QuorateError {
   return new QuorateError('QUERY_TIMEOUT', `the write took longer than ${limitMs} ms; its transaction has no effect`, {
-    hint: 'Change fewer rows at once, or raise write-timeout.',
+    hint: 'Raise write-timeout, or split the work into shorter statements.',
     details: { limitMs },
   });
 }
