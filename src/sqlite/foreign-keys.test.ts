@@ -474,7 +474,7 @@ test('single rows can be written to a parent that lacks the key of its children,
   comparison.runAndCompare('REPLACE INTO heap VALUES (1, 1)');
 });
 
-test('a row that is too large for a parent without the key of its children is reported as too large', () => {
+test('a parent without the key of its children takes a row that exceeds the memory of a statement', () => {
   using pair = new ReplicatedPair({ maxHeldBytes: 1000 });
   pair.run(
     'CREATE TABLE keyed (k PRIMARY KEY) WITHOUT ROWID',
@@ -482,6 +482,7 @@ test('a row that is too large for a parent without the key of its children is re
     'CREATE TABLE child (a REFERENCES keyed (missing), b REFERENCES heap (k))',
   );
   for (const table of ['keyed', 'heap']) {
-    assert.throws(() => pair.run(`INSERT INTO ${table} VALUES (zeroblob(2000))`), { code: 'TRANSACTION_TOO_LARGE' });
+    pair.run(`INSERT INTO ${table} VALUES (zeroblob(2000))`);
+    assert.deepEqual(pair.queryReplica(`SELECT length(k) AS bytes FROM ${table}`), [{ bytes: 2000 }]);
   }
 });
