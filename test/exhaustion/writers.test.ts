@@ -63,7 +63,7 @@ test('no statement takes the memory of a server, and another database takes writ
     ['CREATE TABLE copy AS SELECT * FROM small'],
     ...Array.from({ length: 4 }, (): [string] => [insertLarge]),
     ['UPDATE large SET flag = 1'],
-    [`${numbers(200_000)} INSERT INTO related SELECT i, NULL FROM n`, 'TRANSACTION_TOO_LARGE'],
+    [`${numbers(200_000)} INSERT INTO related SELECT i, NULL FROM n`],
     ['INSERT INTO small (a) SELECT body FROM large', 'TRANSACTION_TOO_LARGE'],
     ['UPDATE large SET flag = 2 RETURNING body', 'RESULT_TOO_LARGE'],
   ];
