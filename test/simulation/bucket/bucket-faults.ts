@@ -86,6 +86,7 @@ export class BucketFaults {
       'pause with an overlapping instance': () => this.#overlap(victim, () => victim.pause(durationMs)),
       suspension: () => victim.suspend(2 * durationMs),
       'suspension with an overlapping instance': () => this.#overlap(victim, () => victim.suspend(2 * durationMs)),
+      'suspension that ends after a takeover': () => this.#resumeBesideSuccessor(victim),
       'deployment whose new instance dies': () => this.#abortedDeployment(),
       'isolation with an overlapping instance': () =>
         this.#overlap(victim, () => this.#isolate(victim, durationMs, { fromBucket: true })),
@@ -117,16 +118,23 @@ export class BucketFaults {
   }
 
   /** Starts a further machine, and removes the victim later, as a rolling deployment does. */
-  async #overlap(victim: BucketNode, meanwhile: () => void): Promise<void> {
+  async #overlap(victim: BucketNode, meanwhile: () => void, minOverlapMs = 0): Promise<void> {
     const { site, chance } = this.#options;
     meanwhile();
     if (this.#hasSpareMachine && this.machines.length <= site.plan.machines) {
       this.addMachine();
-      await sleep(site.world, chance.between(0.1, 3) * site.plan.leaseMs);
+      await sleep(site.world, minOverlapMs + chance.between(0.1, 3) * site.plan.leaseMs);
       if (!this.#isOver && this.#mayLose(victim)) {
         this.destroy(victim, chance.pick(['stop', 'stop', 'kill']));
       }
     }
+  }
+
+  /** The victim resumes with a lease that looks valid to it, after another machine has had time to answer as the primary. */
+  async #resumeBesideSuccessor(victim: BucketNode): Promise<void> {
+    const { site, chance } = this.#options;
+    const durationMs = chance.between(1.5, 2.5) * site.plan.leaseMs;
+    await this.#overlap(victim, () => victim.suspend(durationMs), durationMs);
   }
 
   async #abortedDeployment(): Promise<void> {
