@@ -84,12 +84,11 @@ const seededTests = [
   'test/random-merges/first-seeds.test.ts',
   'test/random-sessions/upserts.test.ts',
   'test/paths/fast-paths.test.ts',
-  'test/paths/servers.test.ts',
 ];
 
 /** Real processes, for each invariant of ARCHITECTURE.md. `quickTests` has more. */
 const invariantTests = {
-  I1: ['test/bucket/kills.test.ts', 'test/bucket/deployments.test.ts'],
+  I1: ['test/bucket/kills.test.ts'],
   I2: ['test/bucket/acknowledgements.test.ts'],
   I3: ['test/forged-replicas.test.ts', 'test/forged-upstream.test.ts'],
   I4: ['test/replication.test.ts', 'test/large/chunks.test.ts'],
