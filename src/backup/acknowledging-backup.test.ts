@@ -217,3 +217,22 @@ test('a reader that caches uploads gives the same records with fewer requests', 
   }
   assert.ok(savedRequests > 100, String(savedRequests));
 });
+
+test('the number of objects is bounded although each of 500 primaries is killed after two seconds', async () => {
+  const world = new BackupWorld();
+  const node = new BackupNode(world);
+  const counts: number[] = [];
+  for (let term = 2; term < 502; term += 1) {
+    node.log.lead(term, world.nowMs);
+    const confirmed = startAcknowledging(node);
+    await world.advance(1_000);
+    node.write();
+    await world.advance(1_000);
+    assert.equal(confirmed(), node.log.end.txId);
+    node.crash();
+    counts.push(world.bucket.size);
+    await world.advance(hourMs / 30);
+  }
+  // Of 1,000 uploads, those since the last but one manifest remain, which are about 130, and 20 fences.
+  assert.ok(Math.max(...counts) <= 200, counts.join());
+});
