@@ -484,6 +484,11 @@ export class Database implements AsyncDisposable {
     return this.#context.runtime.clock.monotonicMs() < this.#positions.get('replayUntilMs');
   }
 
+  /** Like `isReplayExpected`, but also for replicas that no write waits for. */
+  get mayAnyReplicaBeReplaying(): boolean {
+    return this.#context.runtime.clock.monotonicMs() < this.#positions.get('slowestReplayUntilMs');
+  }
+
   /** Whether writes are delayed because this writer or the replicas work on a long transaction, as opposed to a failure. */
   get isAtLongWork(): boolean {
     return (this.#watchdog.busyMs() >= longWorkMs || this.isReplayExpected) && this.writerStalledMs() < longWorkMs;

@@ -4,6 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { connect } from 'quorate/client';
+import { pingIntervalMs, pingTimeoutMs } from '../../src/server/grpc/keepalive.ts';
 import {
   command,
   createItems,
@@ -45,6 +46,17 @@ test('a statement that outlasts the lease and the time limits of writes causes n
   const group = await untilGroup(one, () => true);
   assert.deepEqual([group.term, group.leader], [term, one.ready.nodeId]);
   assert.doesNotMatch(one.log + two.log + three.log, /stuck|stalled/);
+});
+
+test('a replica keeps its connection although it answers no pings while it applies a statement', async (t) => {
+  const servers = await new GroupFixture(t).group(['one', 'two']);
+  const [one, two] = servers;
+  await one.execute(database, insertRowsForIndex(1.2 * (pingIntervalMs + pingTimeoutMs)));
+  const logLength = two.log.length;
+  await one.execute(database, slowIndex);
+  await one.execute(database, "INSERT INTO items (name) VALUES ('after')");
+  await untilEqual(servers);
+  assert.doesNotMatch(two.log.slice(logLength), /backing-off/);
 });
 
 test('quorate migrate shows how far the primary of a long migration is, also through another node', async (t) => {

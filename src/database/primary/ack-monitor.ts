@@ -92,7 +92,7 @@ export class AckMonitor {
    */
   refusal(rule: AckRule, sinceMs?: number): QuorateError | undefined {
     const { timeoutMs } = this.#settings;
-    // A replica answers no pings while it applies a long transaction, so it may have lost its connection.
+    // A replica that has lost its connection cannot connect again while it applies a long transaction.
     const isRefusable = this.lacksReplicas(rule) && this.replay.overdueSinceMs(timeoutMs) > Number.NEGATIVE_INFINITY;
     return isRefusable ? this.#gate.refusal(rule.durable, timeoutMs, sinceMs) : undefined;
   }

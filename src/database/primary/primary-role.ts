@@ -91,7 +91,11 @@ export class PrimaryRole implements WriterRole {
       settings: settings.acks,
       onStatus: (status) => services.outbox.emit(['ack-status', status]),
       directTxId: () => services.directReplicas.durableTxId,
-      onReplayExpected: (untilMs) => services.positions.set('replayUntilMs', untilMs),
+      onReplayExpected: (untilMs) => {
+        const { positions } = services;
+        positions.set('replayUntilMs', untilMs);
+        positions.set('slowestReplayUntilMs', Math.max(untilMs, positions.get('slowestReplayUntilMs')));
+      },
     });
     this.#queue = new WriterQueue(this.#acks);
     this.#lease = new Lease(services.positions, services.runtime.clock);

@@ -206,6 +206,8 @@ const slot = {
   attachedClients: 38,
   /** How much of a transaction in chunks this replica has applied, while it does. */
   appliedPercent: 39,
+  /** Like `replayUntilMs`, but it does not end early when enough replicas have applied the transaction. */
+  slowestReplayUntilMs: 40,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =

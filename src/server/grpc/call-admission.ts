@@ -5,7 +5,6 @@ import {
   type IncomingHttpHeaders,
   type ServerHttp2Stream,
 } from 'node:http2';
-import type { Server } from '@grpc/grpc-js';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { forwardedUserHeader } from '../../grpc-client/interface.ts';
 import type { ReceivedRequest } from '../../node/interface.ts';
@@ -28,20 +27,14 @@ const requestStreams: ReadonlySet<string> = new Set(
 
 type Serve = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, ...more: unknown[]) => void;
 
-/** Private field of the gRPC server: the HTTP/2 server that handles injected connections. */
-interface GrpcParts {
-  readonly http2Servers: ReadonlyMap<Http2Server, unknown>;
-}
-
 /**
  * Checks the token of a call as soon as its headers arrive. gRPC would first read a whole message, for as many calls as a
  * connection may have. Only logins are read without a token. They are counted here, because HTTP/2 would close the whole
  * connection for exceeding the limit, even if the client was only slightly early.
  */
-export function admitCalls(context: RpcContext, grpc: Server): void {
-  const [server] = (grpc as unknown as GrpcParts).http2Servers.keys();
-  const [serve] = (server?.listeners('stream') ?? []) as Serve[];
-  assertInvariant(server !== undefined && serve !== undefined, 'gRPC has a server that takes calls');
+export function admitCalls(context: RpcContext, server: Http2Server): void {
+  const [serve] = server.listeners('stream') as Serve[];
+  assertInvariant(serve !== undefined, 'gRPC has a server that takes calls');
   server.removeAllListeners('stream');
   const logins = new WeakMap<Http2Session, Set<ServerHttp2Stream>>();
   const admit: Serve = (stream, headers, ...more) => {

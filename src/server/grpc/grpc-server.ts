@@ -1,6 +1,7 @@
+import type { Http2Server } from 'node:http2';
 import { type AddressInfo, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import { type ChannelOptions, experimental, Server, ServerCredentials } from '@grpc/grpc-js';
-import { QuorateError } from '../../errors/interface.ts';
+import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import {
   type NodeAddress,
   type NodeLimits,
@@ -26,10 +27,15 @@ function channelOptions({ maxMessageBytes, grpcMaxConnectionCalls }: NodeLimits)
     'grpc.max_receive_message_length': maxMessageBytes,
     'grpc.max_send_message_length': -1,
     'grpc.max_concurrent_streams': grpcMaxConnectionCalls,
-    'grpc.keepalive_time_ms': 20_000,
-    'grpc.keepalive_timeout_ms': 10_000,
     'grpc-node.flow_control_window': 4 * 1024 * 1024,
   };
+}
+
+/** The HTTP/2 server that handles injected connections, which gRPC keeps in a private field. */
+function http2ServerOf(grpc: Server): Http2Server {
+  const [server] = (grpc as unknown as { http2Servers: ReadonlyMap<Http2Server, unknown> }).http2Servers.keys();
+  assertInvariant(server !== undefined, 'gRPC has an HTTP/2 server');
+  return server;
 }
 
 interface GrpcParts {
@@ -70,7 +76,9 @@ export class GrpcServer {
     const connections = server.createConnectionInjector(
       serverCredentials(certificate, options.tls.tlsClientAuth !== 'none'),
     );
-    admitCalls(context, server);
+    const http2Server = http2ServerOf(server);
+    admitCalls(context, http2Server);
+    http2Server.on('session', (session) => context.keepalive.watch(session));
     const listener = await GrpcListener.listen(address, options.limits.grpcMaxConnections, context.peers, (socket) => {
       context.unread.connections.add(socket, 'grpc');
       connections.injectConnection(socket);

@@ -64,6 +64,8 @@ function exportTx(context: RpcContext): ReplicationServer['exportTx'] {
       const { database, replicaId } = message.value;
       channel.require(database, 'replication');
       const managed = followedDatabase(context, channel.identity, database);
+      const mayBeReplaying = () => managed.openDatabase?.mayAnyReplicaBeReplaying === true;
+      call.once('close', context.keepalive.exempt(channel.client, mayBeReplaying));
       const accept = () => {
         // The members of an idle group are not known before its database is open.
         const user = replicaUser(context, channel.identity, message.value);

@@ -16,6 +16,7 @@ import {
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { errorToGrpc } from '../../replication/interface.ts';
 import { inSpan, type SpanStart, tracing } from '../../tracing/interface.ts';
+import { Keepalive } from './keepalive.ts';
 
 /** Dependencies of all RPCs. */
 export interface RpcContext {
@@ -23,6 +24,7 @@ export interface RpcContext {
   /** Errors returned since the start, by code. */
   readonly errors: Map<ErrorCode, number>;
   readonly peers: UnauthenticatedPeers;
+  readonly keepalive: Keepalive;
   readonly unread: UnreadAnswers;
   /** For `DatabaseAccess`, which runs the SQL of all clients. */
   readonly sql: SqlEndpoint;
@@ -40,6 +42,7 @@ export function rpcContext(node: Node): RpcContext {
     node,
     errors: new Map(),
     peers: new UnauthenticatedPeers(runtime, maxUnauthenticatedPeers),
+    keepalive: new Keepalive(runtime.timers),
     unread,
     sql: { node, admit: (user) => unread.admit(user), positionWaitMs: options.databaseLimits.queryTimeoutMs },
     longWork: new CooperativeScheduler(runtime.timers),
