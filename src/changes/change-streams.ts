@@ -20,6 +20,9 @@ export interface ThreadStart {
 
 const entry = siblingModule('change-thread', import.meta.url);
 
+/** During a large transaction, the young generation would grow to 96 MB. */
+const resourceLimits = { maxYoungGenerationSizeMb: 48 };
+
 /** The change streams of a node. One thread reads and encodes for all of them; it runs while there are streams. */
 export class ChangeStreams implements AsyncDisposable {
   readonly #start: ThreadStart;
@@ -64,7 +67,7 @@ export class ChangeStreams implements AsyncDisposable {
   }
 
   #startWorker(): Worker {
-    const worker = new Worker(entry, { workerData: this.#start, name: 'quorate changes' });
+    const worker = new Worker(entry, { workerData: this.#start, name: 'quorate changes', resourceLimits });
     worker.on('message', (report: StreamReport) => this.#receive(report));
     worker.on('error', (cause: Error) => {
       const message = `the thread of the change streams has failed: ${cause.message}`;

@@ -4,7 +4,15 @@
  * `docs/log-format.md` documents the format byte by byte.
  */
 export { LogReader } from './log-reader.ts';
-export { databaseIdBytes, decodeRecord, genesisHash, hashSizeBytes, offsetAfterTxId, RecordEncoder } from './record.ts';
+export {
+  databaseIdBytes,
+  decodeRecord,
+  genesisHash,
+  hashSizeBytes,
+  offsetAfterTxId,
+  RecordEncoder,
+  statedRecordSize,
+} from './record.ts';
 export { removeHashes, restoreHashes, verifyBatch, verifyBatchInSteps } from './record-chain.ts';
 export { firstUndatedCounter, isFromUnsetClock, isUndated } from './record-time.ts';
 export type { SizedSegment } from './recovery.ts';

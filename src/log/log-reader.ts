@@ -1,5 +1,5 @@
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import { BoundedCache, type FileHandle, type FileSystem } from '../runtime/interface.ts';
+import { allocateBuffer, BoundedCache, type FileHandle, type FileSystem } from '../runtime/interface.ts';
 import { decodeRecord, offsetAfterTxId, recordSizeAt, viewOf } from './record.ts';
 import {
   checksumSeed,
@@ -346,7 +346,7 @@ class SegmentReader {
   }
 
   async #readWindow(offset: number, length: number): Promise<ReadWindow> {
-    const target = Buffer.allocUnsafeSlow(length);
+    const target = allocateBuffer(length);
     let filledBytes = 0;
     while (filledBytes < length) {
       const count = await this.#handle.read(target.subarray(filledBytes), offset + filledBytes);

@@ -5,6 +5,7 @@
  */
 import { createHash, hash as digest } from 'node:crypto';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
+import { allocateBuffer } from '../runtime/interface.ts';
 import type { LogPosition, LogRecord, RecordFields } from './types.ts';
 
 export const hashSizeBytes = 32;
@@ -111,6 +112,11 @@ function assertFields(fields: RecordFields): void {
 
 function isUint64(value: bigint): boolean {
   return value >= 0n && value <= 0xffff_ffff_ffff_ffffn;
+}
+
+/** The size that the beginning of a record states for the whole, in bytes; 0 if it is too short for that. */
+export function statedRecordSize(beginning: Uint8Array): number {
+  return beginning.length < offsets.txId ? 0 : viewOf(beginning).getUint32(offsets.size, true);
 }
 
 /** Size of the record at `offset`, in bytes; 0 if it is malformed. Does not check its hash. */
@@ -265,7 +271,7 @@ export class RecordEncoder {
     if (sizeBytes <= this.#buffer.length) {
       return;
     }
-    const larger = Buffer.allocUnsafeSlow(Math.max(sizeBytes, this.#buffer.length * 2));
+    const larger = allocateBuffer(Math.max(sizeBytes, this.#buffer.length * 2));
     this.#buffer.copy(larger, 0, 0, this.#lengthBytes);
     this.#buffer = larger;
     this.#view = viewOf(larger);

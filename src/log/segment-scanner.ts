@@ -3,7 +3,7 @@
  * encoded records. A segment consists of frames, each of which holds the records of one commit batch under one checksum.
  */
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import type { FileHandle, FileSystem } from '../runtime/interface.ts';
+import { allocateBuffer, type FileHandle, type FileSystem } from '../runtime/interface.ts';
 import { decodeRecord, invalidRecordError, offsetAfterTxId, recordSizeAt, recordTxIdAt, viewOf } from './record.ts';
 import {
   checksumSeed,
@@ -36,7 +36,7 @@ export interface Frame extends FrameHeader {
   readonly offset: number;
   /** Offset of the first byte after it. */
   readonly endOffset: number;
-  /** Its records; the next call on the scanner overwrites this view. */
+  /** Its records. The next call on the scanner overwrites this view, unless it is longer than `maxWindowBytes`. */
   readonly records: Buffer;
 }
 
@@ -135,6 +135,10 @@ export class SegmentScanner {
   /** `length` bytes at `offset`, fewer at the end of the file. */
   #readBytes(offset: number, length: number): Buffer {
     assertInvariant(offset >= 0 && length >= 0, 'the scanner stays inside its file');
+    if (length > maxWindowBytes) {
+      const target = allocateBuffer(length);
+      return target.subarray(0, this.#handle.readSync(target, offset));
+    }
     if (offset < this.#windowOffset || offset + length > this.#windowOffset + this.#window.length) {
       const size = Math.min(Math.max(length, this.#nextWindowBytes), Math.max(this.sizeBytes - offset, 0));
       this.#nextWindowBytes = Math.min(maxWindowBytes, this.#nextWindowBytes * windowGrowthFactor);
@@ -234,7 +238,8 @@ function* readSegmentRecords(
         'the frame was intact when the log was opened, but is damaged now',
       );
     }
-    for (const record of decodeRecords(Buffer.from(frame.records))) {
+    const records = frame.records.length > maxWindowBytes ? frame.records : Buffer.from(frame.records);
+    for (const record of decodeRecords(records)) {
       if (record.txId >= txId && record.txId <= throughTxId) {
         yield record;
       }

@@ -306,7 +306,8 @@ export class TransactionLog {
     }
     if (txId >= this.firstTxId && txId < this.#tip.txId) {
       for (const record of this.records(txId)) {
-        return { txId, term: record.term, hash: record.hash };
+        // A view of the hash would keep the whole frame in memory.
+        return { txId, term: record.term, hash: Buffer.from(record.hash) };
       }
     }
     return txId === this.firstTxId - 1 ? this.#startPosition() : undefined;

@@ -471,7 +471,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
 
   /** Sends new records, and the commit position when it moves without them. */
   async #runSendLoop(): Promise<void> {
-    const { source, limits, runtime } = this.#options;
+    const { source } = this.#options;
     while (!this.#endIfTruncated()) {
       if (this.#directPath !== undefined) {
         await this.#manageDirectConnection(this.#directPath);
@@ -485,20 +485,26 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
           await this.#waitForChange(delayMs);
           continue;
         }
-        this.#recordsDueAtMs = undefined;
-        this.#sentAtMs = runtime.clock.monotonicMs();
-        const unsentBytes = Math.max(1, source.tipBytes() - this.#sentBytes);
-        const batch = await source.read(this.#sentTxId + 1, Math.min(limits.exportBatchBytes, unsentBytes));
-        checkReplicaCanApply(this.#startMessage, batch.bytes, runtime.logger);
-        await this.#sendRecords(batch);
-        this.#sentTxId = batch.lastTxId;
-        this.#sentBytes += batch.bytes.length;
+        await this.#sendNextBatch();
       } else if (this.#sentCommitTxId < Math.min(source.positions().commit, this.#sentTxId)) {
         await this.#sendCommit();
       } else {
         await this.#waitForChange();
       }
     }
+  }
+
+  /** The send loop must not have the batch in a variable of its own, which would keep it in memory while the loop waits. */
+  async #sendNextBatch(): Promise<void> {
+    const { source, limits, runtime } = this.#options;
+    this.#recordsDueAtMs = undefined;
+    this.#sentAtMs = runtime.clock.monotonicMs();
+    const unsentBytes = Math.max(1, source.tipBytes() - this.#sentBytes);
+    const batch = await source.read(this.#sentTxId + 1, Math.min(limits.exportBatchBytes, unsentBytes));
+    checkReplicaCanApply(this.#startMessage, batch.bytes, runtime.logger);
+    await this.#sendRecords(batch);
+    this.#sentTxId = batch.lastTxId;
+    this.#sentBytes += batch.bytes.length;
   }
 
   /**

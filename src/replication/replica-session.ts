@@ -15,7 +15,7 @@ import {
   sanitizeVersions,
 } from '../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../errors/interface.ts';
-import { databaseIdBytes, hashSizeBytes, type LogPosition } from '../log/interface.ts';
+import { databaseIdBytes, type LogPosition } from '../log/interface.ts';
 import type {
   DirectOffer,
   ExportStarted,
@@ -30,11 +30,11 @@ import type {
 import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { latestOperation } from '../sqlite/interface.ts';
 import { parseTraceparent } from '../tracing/interface.ts';
-import { decompressRecords } from './compression.ts';
 import { DirectConnection, RecordDeduplicator } from './direct/direct-connection.ts';
 import { checkNoReplicationLoop, latestTermOf, negotiateProtocolVersion, protocolVersions } from './handshake.ts';
 import { type LagMeter, newLagMeter } from './lag-meter.ts';
 import { maxMessageTraces, unawaitedAckDelayMs } from './limits.ts';
+import { RecordAssembler } from './record-assembler.ts';
 import type { ChannelListener, CoalescedStream, ExportStream } from './types.ts';
 
 export interface ReplicaIdentity {
@@ -520,61 +520,4 @@ function tracesOf({ traces }: Pick<Records, 'traces'>): RecordTrace[] | undefine
 
 function positionMessage(position: LogPosition): Position {
   return { txId: position.txId, term: position.term, hash: Buffer.from(position.hash) };
-}
-
-/** Largest batch of small records that an upstream can send, in bytes. */
-const maxBatchBytes = 64 * 1024 * 1024;
-
-/** Joins the parts of a record that was too large for one message, up to the maximum record size, and decompresses records. */
-export class RecordAssembler {
-  readonly #maxRecordBytes: number;
-  #parts: Uint8Array[] = [];
-  #sizeBytes = 0;
-  /** Chain hash of the last record. */
-  #hash = new Uint8Array();
-
-  constructor(maxRecordBytes: number) {
-    this.#maxRecordBytes = maxRecordBytes;
-  }
-
-  /** Sets the chain hash before the next records. */
-  continueAfter(hash: Uint8Array): void {
-    this.#hash = Uint8Array.from(hash);
-  }
-
-  /** Returns the complete records after the last part. @throws QuorateError MESSAGE_TOO_LARGE, PROTOCOL_ERROR */
-  add({ records: part, more, compressed }: Pick<Records, 'records' | 'more' | 'compressed'>): Uint8Array | undefined {
-    const joined = this.#join(part, more);
-    if (joined === undefined || compressed !== true) {
-      return joined;
-    }
-    const records = decompressRecords(joined, this.#hash, this.#maxRecordBytes + maxBatchBytes);
-    this.continueAfter(records.subarray(-hashSizeBytes));
-    return records;
-  }
-
-  #join(part: Uint8Array, more: boolean): Uint8Array | undefined {
-    if (!more && this.#parts.length === 0) {
-      return part;
-    }
-    this.#sizeBytes += part.length;
-    if (this.#sizeBytes > this.#maxRecordBytes) {
-      throw new QuorateError('MESSAGE_TOO_LARGE', `a log record exceeds the limit of ${this.#maxRecordBytes} bytes`, {
-        hint: 'On the replica, set max-record-bytes higher than chunk-threshold-bytes of its upstream, or than its max-transaction-bytes if that is at most 1GiB.',
-      });
-    }
-    this.#parts.push(part);
-    if (more) {
-      return undefined;
-    }
-    const joined = Buffer.allocUnsafeSlow(this.#sizeBytes);
-    let offset = 0;
-    for (const piece of this.#parts) {
-      joined.set(piece, offset);
-      offset += piece.length;
-    }
-    this.#parts = [];
-    this.#sizeBytes = 0;
-    return joined;
-  }
 }

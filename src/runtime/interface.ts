@@ -10,6 +10,7 @@ export { BoundedCache } from './bounded-cache.ts';
 export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts';
 export { FoldingLogger } from './folding-logger.ts';
 export { durationBounds, Histogram, type HistogramCounts } from './histogram.ts';
+export { allocateBuffer } from './large-buffers.ts';
 export {
   allocatedBytes,
   lowerThreadPriority,

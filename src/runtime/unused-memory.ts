@@ -1,4 +1,4 @@
-/** Returns the memory of closed databases to the operating system. */
+/** Returns unused memory, such as that of closed databases, to the operating system. */
 import process from 'node:process';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

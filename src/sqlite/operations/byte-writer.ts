@@ -1,5 +1,6 @@
 /** Encodes the bytes of log records: varints, names and SQL values (`docs/operations-format.md`). */
 import { QuorateError } from '../../errors/interface.ts';
+import { allocateBuffer } from '../../runtime/interface.ts';
 import type { SqlValue } from '../types.ts';
 import { RawText, type StoredValue } from './byte-reader.ts';
 import { valueTags } from './operation-format.ts';
@@ -178,7 +179,7 @@ export class ByteWriter {
         details: { limitBytes: this.limitBytes },
       });
     }
-    const larger = Buffer.allocUnsafeSlow(Math.min(Math.max(neededBytes, this.bytes.length * 2), this.limitBytes));
+    const larger = allocateBuffer(Math.min(Math.max(neededBytes, this.bytes.length * 2), this.limitBytes));
     larger.set(this.bytes.subarray(0, this.length));
     this.bytes = larger;
   }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { databaseIdBytes, genesisHash, RecordEncoder } from '../log/interface.ts';
 import { compressRecords } from './compression.ts';
-import { RecordAssembler } from './replica-session.ts';
+import { RecordAssembler } from './record-assembler.ts';
 
 const part = (bytes: Iterable<number>, more = false) => ({ records: Buffer.from([...bytes]), more });
 
@@ -38,4 +38,17 @@ test('compressed records of several messages are the records of the upstream', a
     assert.deepEqual(records && Buffer.from(records), Buffer.from(encoder.bytes));
   }
   assert.throws(() => assembler.add({ ...part([1, 2, 3]), compressed: true }), { code: 'PROTOCOL_ERROR' });
+});
+
+test('parts are joined whatever size their first bytes state, and a true size needs no further memory', () => {
+  const assembler = new RecordAssembler(100);
+  for (const statedBytes of [0, 5, 59, 60, 61, 2 ** 32 - 1]) {
+    const whole = Buffer.from(Array.from({ length: 60 }, (_, index) => index));
+    whole.writeUInt32LE(statedBytes);
+    assembler.add(part(whole.subarray(0, 20), true));
+    assembler.add(part(whole.subarray(20, 40), true));
+    const joined = assembler.add(part(whole.subarray(40)));
+    assert.deepEqual(joined, whole);
+    assert.ok(joined.buffer.byteLength <= (statedBytes === whole.length ? whole.length : 100));
+  }
 });
