@@ -13,7 +13,9 @@ export type FastPath =
   /** The first transaction of a commit batch runs without a savepoint. */
   | 'no-first-savepoint'
   /** The clock of a store shows that an upload has continued its backup, which otherwise takes a further request. */
-  | 'store-clock';
+  | 'store-clock'
+  /** A node that restores itself from a bucket keeps recent uploads in memory, instead of downloading them twice. */
+  | 'upload-cache';
 
 /** Names the fast paths that are switched off, separated by commas, or `all`. Threads and child processes inherit it. */
 export const fastPathsVariable = 'QUORATE_FAST_PATHS_OFF';

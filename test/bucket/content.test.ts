@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import { test } from 'node:test';
+import { fastPathsVariable } from '../../src/runtime/interface.ts';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import { attempt, command, createItems, database } from '../failover/group-fixture.ts';
 import { BucketFixture, destroy, insertItem, itemIds, untilVoters } from './bucket-fixture.ts';
@@ -17,6 +18,8 @@ test('a database that has only its snapshot yet is not exported, copied or publi
   await command(first, 'publication', 'create', database, 'old', '--table=items');
   await destroy(first, 'SIGTERM');
 
+  // Without the cache, the log is downloaded after the snapshot, so the restore can be held between the two.
+  t.mock.property(process, 'env', { ...process.env, [fastPathsVariable]: 'upload-cache' });
   const { toBucket } = await fixture.links('second');
   const held = Promise.withResolvers<void>();
   const released = Promise.withResolvers<void>();

@@ -41,8 +41,8 @@ async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): P
   return statements.filter((sql) => pattern.test(sql)).length;
 }
 
-/** SQL cannot show `store-clock`, which `src/backup/acknowledging-backup.test.ts` and the simulation of a bucket compare. */
-type SqlFastPath = Exclude<FastPath, 'store-clock'>;
+/** SQL cannot show the fast paths of backups, which `src/backup/acknowledging-backup.test.ts` compares. */
+type SqlFastPath = Exclude<FastPath, 'store-clock' | 'upload-cache'>;
 
 /** Each runs the program, and counts the uses of its fast path. */
 const measures: Readonly<Record<SqlFastPath, (t: TestContext, sites: Sites) => Promise<number>>> = {

@@ -1,6 +1,7 @@
 import { BackupReader, BackupUploader, catchUpWithBackup, type NewestContent } from '../../backup/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { asQuorateError, assertInvariant, type ErrorCode, QuorateError } from '../../errors/interface.ts';
+import { isFastPathOn } from '../../runtime/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 /** How long the first upload of a database may fail before its group is not created, in milliseconds. */
@@ -137,7 +138,8 @@ export class BucketBackup {
     const earlier = this.#contentIfValid(this.#readAhead, Buffer.from(databaseId, 'hex'));
     this.#known = undefined;
     const store = await targetStores.open(this.#target);
-    return await BackupReader.open(store, name, { ...seal, sealer, databaseId, signal, earlier, cachesUploads: true });
+    const cachesUploads = isFastPathOn('upload-cache');
+    return await BackupReader.open(store, name, { ...seal, sealer, databaseId, signal, earlier, cachesUploads });
   }
 
   /** What the last `catchUp` has read, once, so that a new primary need not read it again. */
