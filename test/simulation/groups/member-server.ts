@@ -1,6 +1,7 @@
 import { DatabaseAccess } from '../../../src/node/databases/database-access.ts';
 import type { Identity, Node, UnreadAnswers } from '../../../src/node/interface.ts';
 import { groupsService, membershipService } from '../../../src/server/grpc/groups-service.ts';
+import { Keepalive } from '../../../src/server/grpc/keepalive.ts';
 import { replicationService } from '../../../src/server/grpc/replication-service.ts';
 import type { Caller, RpcContext } from '../../../src/server/grpc/rpc.ts';
 import { verificationService } from '../../../src/server/grpc/verification-service.ts';
@@ -40,6 +41,7 @@ export class MemberServer {
       node,
       host: node.identity.nodeName,
       errors: new Map(),
+      keepalive: new Keepalive(node.runtime.timers),
       unread: partial<UnreadAnswers>({ setOwner: () => {} }),
       sql: { node, admit: () => {}, positionWaitMs: node.options.databaseLimits.queryTimeoutMs },
     });
