@@ -16,6 +16,10 @@ const maxHeapBytes = 128 * 1024 * 1024;
 const firstDelayMs = 100;
 const lastDelayMs = 600_000;
 
+/** After a collection, buffers below `bytesPerCollection` cause no further one for this many times its duration. */
+const restFactor = 20;
+
+let restsUntilMs = 0;
 let bytesSinceCollection = 0;
 let uncollectedCount = 0;
 let timer: NodeJS.Timeout | undefined;
@@ -25,8 +29,12 @@ const registry = new FinalizationRegistry<undefined>(() => {
 
 /** Like `Buffer.allocUnsafeSlow`, but unused large buffers do not accumulate, even if the thread becomes idle. */
 export function allocateBuffer(sizeBytes: number): Buffer<ArrayBuffer> {
-  bytesSinceCollection += sizeBytes < minLargeBytes ? 0 : sizeBytes;
-  if (bytesSinceCollection < bytesPerCollection) {
+  if (sizeBytes < minLargeBytes) {
+    return Buffer.allocUnsafeSlow(sizeBytes);
+  }
+  bytesSinceCollection += sizeBytes;
+  const isDue = bytesSinceCollection >= bytesPerCollection && performance.now() >= restsUntilMs;
+  if (!isDue && sizeBytes < bytesPerCollection) {
     return Buffer.allocUnsafeSlow(sizeBytes);
   }
   bytesSinceCollection = 0;
@@ -50,6 +58,8 @@ function collectAfter(delayMs: number): void {
 
 function collectIfCheap(): void {
   if (getHeapStatistics().used_heap_size <= maxHeapBytes) {
+    const startMs = performance.now();
     freeUnusedMemory('regular');
+    restsUntilMs = startMs + restFactor * (performance.now() - startMs);
   }
 }

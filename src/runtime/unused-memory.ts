@@ -18,6 +18,9 @@ const maxClosed = 2_000;
  */
 const busyShare = 0.1;
 
+/** It is defined from the start if the program runs with `--expose-gc`, whose value must then stay. */
+let collectGarbage = globalThis.gc;
+
 let closed = 0;
 /** The processor time of the process when the timer was last set. */
 let usageAtStart = process.cpuUsage();
@@ -61,13 +64,18 @@ function freeAfterClosing(): void {
 
 /** @param flavor `last-resort` collects several times, and compacts the heap */
 export function freeUnusedMemory(flavor: 'regular' | 'last-resort' = 'last-resort'): void {
-  // The flag belongs to the process. With another value, Node would not use compiled code that it has cached.
-  setFlagsFromString('--expose-gc');
-  const collectGarbage = runInNewContext('globalThis.gc') as NodeJS.GCFunction | undefined;
-  setFlagsFromString('--no-expose-gc');
-  // Undefined if another thread has done the same at this moment.
+  collectGarbage ??= exposeCollector();
   collectGarbage?.({ type: 'major', execution: 'sync', flavor });
   trimAllocator();
+}
+
+/** Returns undefined if another thread has done the same at this moment. */
+function exposeCollector(): NodeJS.GCFunction | undefined {
+  // The flag belongs to the process. With another value, Node would not use compiled code that it has cached.
+  setFlagsFromString('--expose-gc');
+  const collector = runInNewContext('globalThis.gc') as NodeJS.GCFunction | undefined;
+  setFlagsFromString('--no-expose-gc');
+  return collector;
 }
 
 /** The part of https://nodejs.org/api/ffi.html that is used here. */
