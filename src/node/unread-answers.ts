@@ -21,6 +21,8 @@ export interface Peer {
   readonly owner: string;
   /** Bytes sent so far, which grow as the peer reads. Absent for data that waits until the peer asks for it, which has no time limit. */
   readonly sentBytes?: () => number;
+  /** Whether the peer has a known reason not to read, which suspends the time limit. The limits of memory still apply. */
+  readonly mayBeBusy?: () => boolean;
   readonly disconnect: () => void;
 }
 
@@ -172,7 +174,8 @@ export class UnreadAnswers {
         unread.sentBytesAtProgress = sentBytes;
       }
       unread.sentBytesAtProgress ??= sentBytes;
-      if (sentBytes !== undefined && nowMs - unread.progressAtMs >= this.#limits.unreadTimeoutMs) {
+      const isOverdue = sentBytes !== undefined && nowMs - unread.progressAtMs >= this.#limits.unreadTimeoutMs;
+      if (isOverdue && !unread.peer.mayBeBusy?.()) {
         this.#disconnect(unread.peer, 'the client does not read its responses');
       }
     }

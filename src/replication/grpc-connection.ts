@@ -22,8 +22,6 @@ import { type ConnectionSecurity, channelSecurity } from '../tls/interface.ts';
 
 /** Options for connections to upstreams. */
 const channelOptions: ChannelOptions = {
-  'grpc.keepalive_time_ms': 10_000,
-  'grpc.keepalive_timeout_ms': 5_000,
   'grpc.max_receive_message_length': 16 * 1024 * 1024,
   'grpc-node.flow_control_window': 4 * 1024 * 1024,
   'grpc.enable_retries': 0,
@@ -31,6 +29,8 @@ const channelOptions: ChannelOptions = {
   // Each channel has its own connection, so that the backoff of one does not delay others.
   'grpc.use_local_subchannel_pool': 1,
 };
+
+const pingOptions: ChannelOptions = { 'grpc.keepalive_time_ms': 10_000, 'grpc.keepalive_timeout_ms': 5_000 };
 
 export function bearerMetadata(token: string): Metadata {
   const metadata = new Metadata();
@@ -46,9 +46,10 @@ export function addressOf({ host, port }: Pick<Upstream, 'host' | 'port'>): stri
 export function upstreamChannelArguments(
   upstream: Pick<Upstream, 'host' | 'port'>,
   security: ConnectionSecurity | undefined,
+  { sendsPings }: { readonly sendsPings: boolean } = { sendsPings: true },
 ): [address: string, credentials: ChannelCredentials, options: ChannelOptions] {
   const { credentials, options } = channelSecurity(upstream.host, security);
-  return [addressOf(upstream), credentials, { ...channelOptions, ...options }];
+  return [addressOf(upstream), credentials, { ...channelOptions, ...(sendsPings && pingOptions), ...options }];
 }
 
 /** The trailer that carries code, message, hint and details as JSON; plain gRPC clients still get status and message. */

@@ -49,6 +49,8 @@ interface GrpcTransportOptions {
   readonly tokens?: TokenSource | undefined;
   /** Connections for streams. Default: each stream has its own. */
   readonly connections?: ConnectionPool | undefined;
+  /** Whether the connections of streams detect a dead upstream by pings. Default: true. */
+  readonly sendsPings?: boolean | undefined;
 }
 
 /**
@@ -60,8 +62,10 @@ export class GrpcReplicationTransport implements ReplicationTransport, SnapshotT
   readonly security: ConnectionSecurity | undefined;
   readonly tokens: TokenSource;
   readonly connections: ConnectionPool | undefined;
+  readonly sendsPings: boolean;
 
-  constructor({ clock, security, refusedRetryMs, tokens, connections }: GrpcTransportOptions) {
+  constructor({ clock, security, refusedRetryMs, tokens, connections, sendsPings = true }: GrpcTransportOptions) {
+    this.sendsPings = sendsPings;
     this.connections = connections;
     this.#clock = clock;
     this.security = security;
@@ -213,8 +217,8 @@ class GrpcStream<Out, In> implements MessageChannel<Out> {
   }
 
   #acquireConnection(): PooledConnection {
-    const { connections, security } = this.#transport;
-    const settings = () => upstreamChannelArguments(this.#upstream, security);
+    const { connections, security, sendsPings } = this.#transport;
+    const settings = () => upstreamChannelArguments(this.#upstream, security, { sendsPings });
     if (connections !== undefined) {
       return connections.acquire(addressOf(this.#upstream), settings);
     }

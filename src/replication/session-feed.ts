@@ -53,6 +53,8 @@ export function createFeedRunner(): FeedRunner {
       const { security, limits } = settings;
       const transport = new GrpcReplicationTransport({
         clock,
+        // A ping would time out while this thread applies a long transaction. The session notices missing heartbeats instead.
+        sendsPings: false,
         security,
         refusedRetryMs: limits.refusedRetryMs,
         tokens,

@@ -48,13 +48,17 @@ test('a statement that outlasts the lease and the time limits of writes causes n
   assert.doesNotMatch(one.log + two.log + three.log, /stuck|stalled/);
 });
 
-test('a replica keeps its connection although it answers no pings while it applies a statement', async (t) => {
-  const servers = await new GroupFixture(t).group(['one', 'two']);
+test('a replica keeps its connection although it reads nothing while it applies a statement', async (t) => {
+  const servers = await new GroupFixture(t, undefined, () => ({ args: ['--unread-timeout=10s'] })).group([
+    'one',
+    'two',
+  ]);
   const [one, two] = servers;
   await one.execute(database, insertRowsForIndex(1.2 * (pingIntervalMs + pingTimeoutMs)));
   const logLength = two.log.length;
   await one.execute(database, slowIndex);
-  await one.execute(database, "INSERT INTO items (name) VALUES ('after')");
+  // This is more than the window of the connection.
+  await one.execute(database, 'INSERT INTO items (name) VALUES (randomblob(12000000))');
   await untilEqual(servers);
   assert.doesNotMatch(two.log.slice(logLength), /backing-off/);
 });

@@ -36,7 +36,7 @@ export class Keepalive {
     const { remoteAddress, remotePort } = session.socket;
     const schedule = new Schedule(this.#timers);
     const onSilence = () => {
-      if (this.#isExempt({ remoteAddress, remotePort })) {
+      if (this.isExempt({ remoteAddress, remotePort })) {
         schedule.after(pingTimeoutMs, onSilence);
       } else {
         session.destroy();
@@ -52,7 +52,8 @@ export class Keepalive {
     session.once('close', () => schedule[Symbol.dispose]());
   }
 
-  #isExempt({ remoteAddress, remotePort }: ConnectionAddresses): boolean {
+  /** Whether a peer may be silent at present. */
+  isExempt({ remoteAddress, remotePort }: ConnectionAddresses): boolean {
     return this.#exemptions
       .values()
       .some(

@@ -9,6 +9,7 @@ import {
 import { QuorateError } from '../../errors/interface.ts';
 import type { Peer, UnreadAnswers } from '../../node/interface.ts';
 import { ReplicationService } from '../../proto/interface.ts';
+import type { Keepalive } from './keepalive.ts';
 import { failure, handlerOf, type RpcContext } from './rpc.ts';
 
 /** Replaces a request that cannot be parsed; gRPC itself would report an internal error to the caller. */
@@ -59,7 +60,7 @@ export class ServedCalls {
    */
   readonly interceptor: ServerInterceptor = ({ path }, call) => {
     let isOpen = false;
-    const sent = new SentMessages(this.#context.unread, call, path);
+    const sent = new SentMessages(this.#context, call, path);
     return new CountedCall(call, sent, {
       start: (next) =>
         next({
@@ -146,6 +147,7 @@ function measured(serialize: (message: never) => Buffer): (message: never) => Bu
 /** The message of a call that its caller has not read yet; gRPC sends one at a time. */
 class SentMessages {
   readonly #unread: UnreadAnswers;
+  readonly #keepalive: Keepalive;
   readonly #call: InterceptedCall;
   readonly #path: string;
   #peer: Peer | undefined;
@@ -153,7 +155,8 @@ class SentMessages {
   /** Metadata of the request. */
   request: Metadata | undefined;
 
-  constructor(unread: UnreadAnswers, call: InterceptedCall, path: string) {
+  constructor({ unread, keepalive }: RpcContext, call: InterceptedCall, path: string) {
+    this.#keepalive = keepalive;
     this.#unread = unread;
     this.#call = call;
     this.#path = path;
@@ -173,8 +176,11 @@ class SentMessages {
     const connection = this.#call.getConnectionInfo();
     const { remoteAddress = '' } = connection;
     const user = (this.request && this.#unread.ownerOf(this.request)) ?? remoteAddress;
-    const owner = replicationPaths.has(this.#path) ? `${user} at ${remoteAddress} (replication)` : user;
-    return this.#unread.peerOf(owner, connection);
+    if (!replicationPaths.has(this.#path)) {
+      return this.#unread.peerOf(user, connection);
+    }
+    const peer = this.#unread.peerOf(`${user} at ${remoteAddress} (replication)`, connection);
+    return { ...peer, mayBeBusy: () => this.#keepalive.isExempt(connection) };
   }
 }
 
