@@ -70,13 +70,15 @@ async function untilStatuses(
 
 /** Writes a row, and waits until the replicas, the backup and the change stream have it. */
 async function untilSettled(servers: readonly [ServerProcess, ...ServerProcess[]], tail: ChangeTail): Promise<void> {
-  const [primary] = servers;
   const marker = crypto.randomUUID();
-  const arrived = tail.waitFor(marker);
-  const txId = await primary.execute(database, `INSERT INTO items (name) VALUES ('${marker}')`);
+  await Promise.all([tail.waitFor(marker), writeEverywhere(servers, marker)]);
+}
+
+async function writeEverywhere(servers: readonly [ServerProcess, ...ServerProcess[]], marker: string): Promise<void> {
+  const txId = await servers[0].execute(database, `INSERT INTO items (name) VALUES ('${marker}')`);
   const isApplied = ({ appliedTxId }: DatabaseStatus) => appliedTxId >= txId;
   const isUploaded = ({ backups: [backup] }: DatabaseStatus) => (backup?.restorable?.lastTxId ?? 0) >= txId;
-  await Promise.all([arrived, untilStatuses(servers, (all) => all.every(isApplied) && all.some(isUploaded))]);
+  await untilStatuses(servers, (all) => all.every(isApplied) && all.some(isUploaded));
 }
 
 async function run({ megabytes, directory, phases, report }: BenchmarkOptions): Promise<void> {
