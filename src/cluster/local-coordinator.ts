@@ -80,7 +80,7 @@ export class LocalCoordinator implements Coordinator {
   }
 
   renew(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): Promise<CommitAnswer> {
-    return this.commit(conditions, changes);
+    return this.#change((store) => store.renew(conditions, changes));
   }
 
   mirror(prefix: string, listener: MirrorListener): Disposable {

@@ -195,6 +195,14 @@ export class LocalStore implements Disposable {
     });
   }
 
+  /**
+   * Like `commit`, without an fsync, which can take longer than a lease while a large transaction is written to the same disk. A power
+   * failure ends all nodes of this coordinator with their leases, so it does not matter whether their last renewals survive.
+   */
+  renew(conditions: readonly CoordinatorCondition[], changes: readonly CoordinatorChange[]): CommitAnswer {
+    return this.#file.withoutFsync(() => this.commit(conditions, changes));
+  }
+
   [Symbol.dispose](): void {
     this.#file[Symbol.dispose]();
   }

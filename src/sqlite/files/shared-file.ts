@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
-import { QuorateError } from '../../errors/interface.ts';
+import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage } from '../../runtime/interface.ts';
 import type { SqlValue } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
@@ -11,6 +11,11 @@ import { initializeOrClose, useFullFsync } from './database-file.ts';
 
 /** Number of pages in the WAL (4 KiB each) at which a commit runs a checkpoint, which costs two fsyncs. */
 const checkpointPages = 100;
+
+/** The same for commits without an fsync, which should rarely wait for the disk. */
+const unsyncedCheckpointPages = 4000;
+
+const syncedSettings = `PRAGMA synchronous = FULL; PRAGMA wal_autocheckpoint = ${checkpointPages}`;
 
 /**
  * A small SQLite file that several processes read and write concurrently, only with Quorate's own SQL. Nothing waits: a lock of
@@ -35,7 +40,7 @@ export class SharedFile implements Disposable {
     return withMappedErrors(() =>
       initializeOrClose(new DatabaseSync(filePath, { timeout: 0 }), (db) => {
         useFullFsync(db);
-        db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA wal_autocheckpoint = ${checkpointPages}`);
+        db.exec(`PRAGMA journal_mode = WAL; ${syncedSettings}`);
         const file = new SharedFile(db);
         if (schema !== undefined) {
           file.write(() => db.exec(schema));
@@ -58,6 +63,24 @@ export class SharedFile implements Disposable {
   /** Runs `action` in an exclusive write transaction with an fsync, and rolls back if it throws. */
   write<Result>(action: () => Result): Result {
     return this.#transaction('BEGIN IMMEDIATE', action);
+  }
+
+  /** Runs a transaction whose commit a power failure may undo, until the next ordinary one. It may run twice. */
+  withoutFsync<Result>(transaction: () => Result): Result {
+    const exec = (sql: string) => withMappedErrors(() => this.#db.exec(sql));
+    exec(`PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = ${unsyncedCheckpointPages}`);
+    try {
+      return transaction();
+    } catch (error) {
+      if (!isQuorateError(error) || error.code !== 'DISK_FULL') {
+        throw error;
+      }
+      // After a checkpoint, the WAL reuses its space.
+      exec('PRAGMA wal_checkpoint');
+      return transaction();
+    } finally {
+      exec(syncedSettings);
+    }
   }
 
   /** Returns the rows of a statement, and caches it. */
