@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -6,8 +6,8 @@ import { findFreePorts } from '../demo/free-port.ts';
 import { encodePosition } from '../src/database/interface.ts';
 import Replicated from '../src/embedded/better-sqlite3/entry.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
-import { medianRatio } from './measuring/median.ts';
-import { type Contestant, runRounds, valuesOf } from './measuring/rounds.ts';
+import { median, medianRatio } from './measuring/median.ts';
+import { type Contestant, formatNumber, runRounds, valuesOf } from './measuring/rounds.ts';
 import { insertItem, itemTableStatements, itemValues, scatter, selectItem } from './nodes/item-table.ts';
 import { adminPassword, databaseName } from './nodes/primary.ts';
 import { Replica } from './nodes/replica.ts';
@@ -15,6 +15,8 @@ import { pgbenchRate } from './peers/pgbench.ts';
 import { PostgresCluster } from './peers/postgres-cluster.ts';
 
 const batchRows = 100;
+const reopenCount = 500;
+const openFileCount = 200;
 const readRows = 100_000;
 
 /** Reads between two looks at the clock. */
@@ -34,18 +36,19 @@ const names = {
   read: ['quorate read', 'better-sqlite3 read'],
 } as const;
 
-async function run({ rounds, seconds, keys, directory, report }: BenchmarkOptions): Promise<void> {
+async function measureRates({ rounds, seconds, keys, directory, report }: BenchmarkOptions): Promise<void> {
   const file = path.join(directory, `${databaseName}.db`);
   const [port = 0] = await findFreePorts('127.0.0.1', [0]);
   writeFileSync(`${file}-quorate.json`, JSON.stringify({ port, 'admin-password': adminPassword }));
   const ours = new Replicated(file);
+  ours.pragma('journal_mode = WAL');
   ours.exec('CREATE TABLE item (id)');
   await using replica = await Replica.start(path.join(directory, 'replica'), port);
   const bare = new Original(path.join(directory, 'bare.db'));
   bare.pragma('journal_mode = WAL');
   bare.pragma('synchronous = FULL');
   await using postgres = await PostgresCluster.start(`${directory}/postgres`);
-  const position = () => positionOf(`${file}-quorate`);
+  const position = () => positionOf(file);
   const caughtUp = async () => void (await replica.waitFor(position()));
   const contestants = [
     ...[writeContestant, batchContestant].flatMap((contestant) => [contestant(0, ours, caughtUp), contestant(1, bare)]),
@@ -79,11 +82,53 @@ async function run({ rounds, seconds, keys, directory, report }: BenchmarkOption
   bare.close();
 }
 
-/** Up to where the replica must be before the next contestant begins. */
-function positionOf(folder: string): string {
-  using db = new DatabaseSync(path.join(folder, 'databases', databaseName, 'content-1', 'data.sqlite'), {
-    readOnly: true,
+/** Milliseconds to open a file, read a row and close it. */
+function reopenMs(Package: typeof Replicated, file: string): number {
+  new Package(file).exec(['PRAGMA journal_mode = WAL', ...itemTableStatements].join(';')).close();
+  const times = Array.from({ length: reopenCount }, () => {
+    const startMs = performance.now();
+    const db = new Package(file);
+    db.prepare(selectItem).get(1);
+    db.close();
+    return performance.now() - startMs;
   });
+  return median(times);
+}
+
+/** The memory of each further file under a root that is open, and was written and read. */
+function megabytesPerFile(Package: typeof Replicated, root: string): number {
+  mkdirSync(root);
+  writeFileSync(path.join(root, 'quorate-files.json'), '{}');
+  const open = (name: number | string) => {
+    const db = new Package(path.join(root, `${name}.db`));
+    db.exec(['PRAGMA journal_mode = WAL', ...itemTableStatements].join(';'));
+    db.prepare(insertItem).run(...itemValues(1));
+    db.prepare(selectItem).get(1);
+    return db;
+  };
+  const first = open('first');
+  const bytesBefore = process.memoryUsage.rss();
+  const others = Array.from({ length: openFileCount }, (_, index) => open(index));
+  const addedBytes = process.memoryUsage.rss() - bytesBefore;
+  for (const db of [first, ...others]) {
+    db.close();
+  }
+  return addedBytes / 1e6 / openFileCount;
+}
+
+async function run(options: BenchmarkOptions): Promise<void> {
+  const { directory, report } = options;
+  // Memory comes first, because it would otherwise reuse what the other parts have freed.
+  for (const [name, measure] of Object.entries({ mb_per_open_file: megabytesPerFile, reopen_ms: reopenMs })) {
+    report.print(`${name} of better-sqlite3: ${formatNumber(measure(Original, path.join(directory, `bare-${name}`)))}`);
+    report.figure(`sync.${name}`, measure(Replicated, path.join(directory, name)));
+  }
+  await measureRates(options);
+}
+
+/** Up to where the replica must be before the next contestant begins. */
+function positionOf(file: string): string {
+  using db = new DatabaseSync(file, { readOnly: true });
   const state = db.prepare('SELECT tx_id, term FROM _quorate_state').get();
   return encodePosition({ txId: Number(state?.['tx_id']), term: Number(state?.['term']) });
 }

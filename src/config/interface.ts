@@ -7,6 +7,15 @@
 
 export { addFlags, choicesOf, placeholderOf, readFlags } from './command-flags.ts';
 export { type ConfigEntries, configEntries, type GivenOptions } from './config-entries.ts';
+export {
+  isRootDirectory,
+  ownDatabaseName,
+  ownDirectorySuffix,
+  ownFileOf,
+  reservedDatabaseNames,
+  rootDatabaseName,
+  rootDirectoryName,
+} from './file-names.ts';
 export { followingOptions } from './following-options.ts';
 export { limitValues } from './given-limits.ts';
 export {

@@ -11,12 +11,22 @@ import type { DataThreadStart } from './writer/data-thread-messages.ts';
 import type { WriterClient } from './writer/writer-client.ts';
 import type { WriterEvent, WriterStart } from './writer/writer-messages.ts';
 
+/** Where the SQLite file of a database is, if not in its folder; see `application-file/DESIGN.md`. */
+export interface ApplicationFile {
+  /** Absolute, and without symbolic links. */
+  readonly path: string;
+  /** Where other files are kept that were found at this path. */
+  readonly replacedDirectory: string;
+}
+
 /** What a node provides to each of its databases. */
 export interface DatabaseContext {
   readonly runtime: Runtime;
   readonly name: string;
   /** Folder of this database; docs/snapshots.md describes its content. */
   readonly directory: string;
+  /** Present if the SQLite file belongs at a path that an application has chosen. */
+  readonly applicationFile?: ApplicationFile | undefined;
   /** Id of the node, written into every record that is created here. */
   readonly origin: bigint;
   readonly limits: DatabaseLimits;

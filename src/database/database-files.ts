@@ -3,11 +3,14 @@
  * with a SQLite file and its log. The settings name the current content, so one atomic write replaces it, and a crash leaves either the old
  * or the new one (I10). A *group* is a failover group: the copies of a database that elect a primary.
  */
+
 import path from 'node:path';
 import * as v from 'valibot';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { type LogPosition, type Term, TransactionLog } from '../log/interface.ts';
 import { type FileSystem, latestVersion, type StoredFormat, upgradeStored } from '../runtime/interface.ts';
+import { innerFilePath, linkedFile, moveWithWal } from './application-file/file-link.ts';
+import { hasApplicationFile, placeFile, prepareContent } from './application-file/file-placement.ts';
 import type { DatabaseContext } from './database-context.ts';
 import { ensureSavedFolder } from './replica/repair.ts';
 import type { DatabaseSettings, RepairPoint, Upstream } from './types.ts';
@@ -31,7 +34,11 @@ export function databaseExists({ runtime, directory }: DatabaseLocation): boolea
 export function setContentAside({ runtime, directory }: DatabaseLocation): string {
   const { files } = runtime;
   const { settings, content, promise } = readSettings(files, directory);
+  const applicationFile = linkedFile(contentPath(directory, content));
   const target = moveToSaved({ runtime, directory }, content);
+  if (applicationFile !== undefined && files.existsSync(path.dirname(applicationFile))) {
+    moveWithWal(applicationFile, innerFilePath(target));
+  }
   files.makeDirectorySync(contentPath(directory, content + 1));
   files.syncDirectorySync(directory);
   const isGroupMember = settings.group !== undefined;
@@ -157,6 +164,16 @@ export class DatabaseFiles {
     this.#awaitedRepair = stored.awaitedRepair;
     this.#contentNumber = content;
     this.#sqlitePath = sqlitePath(this.contentDirectory);
+    if (this.hasApplicationFile && context.applicationFile === undefined) {
+      // The link may lead to the file of another directory now.
+      throw new QuorateError(
+        'DATABASE_CORRUPT',
+        `${context.directory} has only the log of ${path.basename(this.#sqlitePath)}`,
+        {
+          hint: 'Put the data directory beside that file again, under its original name.',
+        },
+      );
+    }
     this.#replaceThrough = replaceThrough;
     this.#removeOldContent();
   }
@@ -203,6 +220,10 @@ export class DatabaseFiles {
 
   get sqlitePath(): string {
     return this.#sqlitePath;
+  }
+
+  get hasApplicationFile(): boolean {
+    return this.#sqlitePath !== innerFilePath(this.contentDirectory);
   }
 
   get logPath(): string {
@@ -266,7 +287,18 @@ export class DatabaseFiles {
   switchToContent(content: number, txId: number): void {
     const generation = this.#awaitedRepair;
     const repair = generation === undefined ? this.#repair : { generation, txId };
+    const context = this.#context;
+    const { contentDirectory: previous } = this;
+    const next = contentPath(context.directory, content);
+    const isPlaced = this.hasApplicationFile && hasApplicationFile(context);
+    if (isPlaced) {
+      prepareContent(context, next);
+    }
     this.#write({ settings: this.#settings, content, promise: this.#promise, repair });
+    if (isPlaced) {
+      placeFile(context, next, { txId, previous });
+      this.#sqlitePath = sqlitePath(next);
+    }
   }
 
   /** Durably marks the current content, so that it is moved to `saved` instead of being deleted when a snapshot has replaced it. */
@@ -386,7 +418,7 @@ function isContentName(name: string): boolean {
 
 /** The SQLite file of a content. */
 export function sqlitePath(contentDirectory: string): string {
-  return path.join(contentDirectory, 'data.sqlite');
+  return linkedFile(contentDirectory) ?? innerFilePath(contentDirectory);
 }
 
 /** The folder of the log of a content. */

@@ -3,6 +3,9 @@ import { MessageChannel } from 'node:worker_threads';
 import { QuorateError } from '../errors/interface.ts';
 import type { Statement } from '../sqlite/interface.ts';
 import { tracing } from '../tracing/interface.ts';
+import { FileControl } from './application-file/file-control.ts';
+import { prepareFile } from './application-file/file-opening.ts';
+import { hasApplicationFile } from './application-file/file-placement.ts';
 import type { DatabaseContext, StartedWriter } from './database-context.ts';
 import { DatabaseFiles, databaseExists, makeDatabase, readSettings, settingsAtOpening } from './database-files.ts';
 import { type DatabaseComponents, DatabaseGauges } from './database-gauges.ts';
@@ -109,7 +112,11 @@ export class Database implements AsyncDisposable {
 
   /** Opens and recovers a database. @throws QuorateError DATABASE_NOT_FOUND, LOG_CORRUPT, DATABASE_CORRUPT, IO_ERROR … */
   static async open(context: DatabaseContext): Promise<Database> {
-    const database = new Database(context);
+    const isReset = hasApplicationFile(context) && prepareFile(context);
+    const database = new Database(isReset ? { ...context, resumes: undefined } : context);
+    if (isReset) {
+      database.differences.clearOwnReport();
+    }
     await database.#start();
     return database;
   }
@@ -160,6 +167,7 @@ export class Database implements AsyncDisposable {
       ...context,
       directory: path.join(context.directory, 'snapshots'),
       filePath: () => this.filePath,
+      applicationFile: () => this.applicationFile,
       source: this.#source,
       client,
     });
@@ -377,6 +385,11 @@ export class Database implements AsyncDisposable {
     return this.#files.sqlitePath;
   }
 
+  /** Undefined if the SQLite file is in the folder of the database. */
+  get applicationFile(): FileControl | undefined {
+    return this.#files.hasApplicationFile ? new FileControl(this.#components()) : undefined;
+  }
+
   get writer(): Writer {
     return this.#client;
   }
@@ -407,6 +420,7 @@ export class Database implements AsyncDisposable {
     // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
     this.#positions.set('partial', 1);
     this.#files.switchToContent(content, txId);
+    this.#snapshots.markFileReplaced();
     const { contentDirectory: directory, role } = this.#files;
     await this.#client.call('setContent', { directory, content, role });
     this.#source.reopen();

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../errors/interface.ts';
 import { type FileHandle, siblingModule } from '../runtime/interface.ts';
-import { type AdoptedFile, checkSnapshot, copySnapshot } from '../sqlite/interface.ts';
+import { type AdoptedFile, checkSnapshot, copySnapshot, type InPlaceAdoption } from '../sqlite/interface.ts';
 
 /** SHA-256 of a file while others read or write it. */
 export interface Hasher extends AsyncDisposable {
@@ -37,7 +37,7 @@ export const threadedFileWork: FileWork = {
 };
 
 /** Files up to this size are checked and hashed on the thread of the node, within a few milliseconds. */
-const smallFileBytes = 1024 * 1024;
+export const smallFileBytes = 1024 * 1024;
 
 /** A `Hasher` that starts the thread of a `FileHasher` only for files that are not small. */
 class LazyHasher implements AsyncDisposable {
@@ -154,6 +154,7 @@ export type ThreadTask =
   | { readonly task: 'export'; readonly file: string; readonly target: string }
   /** Turns a copy of a plain SQLite file into the content of a new database. */
   | ({ readonly task: 'adopt' } & AdoptedFile)
+  | ({ readonly task: 'adopt in place' } & InPlaceAdoption)
   | { readonly task: 'check'; readonly file: string; readonly sizeBytes?: number }
   | { readonly task: 'integrity'; readonly file: string }
   | { readonly task: 'compact'; readonly file: string }

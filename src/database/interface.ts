@@ -4,6 +4,7 @@
  */
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
+export { createInPlace, takeOverFile } from './application-file/takeover.ts';
 export {
   adoptContent,
   type ContentFilling,
@@ -13,7 +14,7 @@ export {
   fillContent,
 } from './content-filling.ts';
 export { Database } from './database.ts';
-export type { DatabaseContext } from './database-context.ts';
+export type { ApplicationFile, DatabaseContext } from './database-context.ts';
 export {
   contentPath,
   lastSettings,

@@ -7,6 +7,7 @@ import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interfac
 import { decodeRecords, type LogRecord } from '../log/interface.ts';
 import {
   adoptFile,
+  adoptInPlace,
   checkIntegrity,
   checkpointFile,
   checkSnapshot,
@@ -32,6 +33,8 @@ async function run(task: ThreadTask): Promise<unknown> {
     case 'adopt':
       // Turns a copy of a plain SQLite file into the content of a new database.
       return await adoptFile(task);
+    case 'adopt in place':
+      return adoptInPlace(task);
     case 'check':
       return checkSnapshot(task.file);
     case 'integrity':

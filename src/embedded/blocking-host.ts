@@ -1,11 +1,17 @@
-import { MessageChannel, type MessagePort, type Transferable } from 'node:worker_threads';
+import { MessageChannel, type MessagePort, SHARE_ENV, type Transferable } from 'node:worker_threads';
 import { BlockingPort, ThreadSignals, writeLogEntry } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { Clock } from '../runtime/interface.ts';
 import { alertLogger } from './alert-logger.ts';
 import { HostClient } from './host-client.ts';
-import { aliveMessage, type HostCall, type HostCalls, type HostMessage } from './host-messages.ts';
-import type { HostOptions } from './node-options.ts';
+import {
+  aliveMessage,
+  type FileThreadCall,
+  type FileThreadCalls,
+  type HostCall,
+  type HostCalls,
+  type HostMessage,
+} from './host-messages.ts';
 
 /**
  * Of the node's thread. It sends what the program writes, and must free those buffers soon: otherwise it marks all of its memory several
@@ -16,8 +22,19 @@ const resourceLimits = { maxYoungGenerationSizeMb: 3 };
 /** The node's thread shows every second that it is alive while something waits for it, but not while it loads its code. */
 const maxSilenceMs = 120_000;
 
+/** One of the nodes of a `BlockingHost`. */
+export interface BlockingNode {
+  readonly directory: string;
+  request<K extends FileThreadCall>(
+    kind: K,
+    request: FileThreadCalls[K]['request'],
+    transfer?: readonly Transferable[],
+  ): FileThreadCalls[K]['answer'];
+  requestAsync<K extends HostCall>(kind: K, request: HostCalls[K]['request']): Promise<HostCalls[K]['answer']>;
+}
+
 /**
- * The application's end of the thread on which its node runs, for a program that expects each answer at once: `request` blocks this
+ * The application's end of the thread on which its nodes run, for a program that expects each answer at once: `request` blocks this
  * thread.
  */
 export class BlockingHost {
@@ -38,46 +55,38 @@ export class BlockingHost {
     this.#clock = clock;
   }
 
-  /** Starts the thread and returns when the node is open. @throws QuorateError when the node fails to open */
-  static open(options: HostOptions, clock: Clock): BlockingHost {
+  /** Starts the thread. @throws QuorateError IO_ERROR if its file is missing */
+  static start(clock: Clock): BlockingHost {
     const { port1, port2 } = new MessageChannel();
     const signals = new ThreadSignals();
-    const start = { options, blocking: { port: port2, signals: signals.buffer } };
-    const client = HostClient.spawn(start, alertLogger, { transferList: [port2], resourceLimits });
-    const host = new BlockingHost(client, port1, signals, clock);
-    try {
-      host.#await(({ kind }) => kind === 'ready' || kind === 'refused');
-      return host;
-    } catch (error) {
-      host.#end();
-      throw error;
-    }
+    const start = { blocking: { port: port2, signals: signals.buffer } };
+    // Nodes that start later need the variables of that time, such as credentials.
+    const client = HostClient.spawn(start, alertLogger, { transferList: [port2], resourceLimits, env: SHARE_ENV });
+    return new BlockingHost(client, port1, signals, clock);
   }
 
-  request<K extends HostCall>(
+  /** Addresses the node of a data directory. */
+  nodeOf(directory: string): BlockingNode {
+    return {
+      directory,
+      request: (kind, request, transfer) => this.request(kind, request, { directory, transfer }),
+      requestAsync: (kind, request) => this.client.request(kind, request, directory),
+    };
+  }
+
+  request<K extends FileThreadCall>(
     kind: K,
-    request: HostCalls[K]['request'],
-    transfer: readonly Transferable[] = [],
-  ): HostCalls[K]['answer'] {
+    request: FileThreadCalls[K]['request'],
+    {
+      directory,
+      transfer,
+    }: { readonly directory?: string; readonly transfer?: readonly Transferable[] | undefined } = {},
+  ): FileThreadCalls[K]['answer'] {
     this.#lastId += 1;
     const id = this.#lastId;
-    this.#port.post({ id, kind, request }, transfer);
+    this.#port.post({ id, kind, request, directory }, transfer);
     const message = this.#await((received) => 'id' in received && received.id === id);
-    return (message as { readonly answer: unknown }).answer as HostCalls[K]['answer'];
-  }
-
-  /** Closes the node. */
-  close(): void {
-    try {
-      this.request('close', undefined);
-    } finally {
-      this.#end();
-    }
-  }
-
-  #end(): void {
-    this.#port.close();
-    this.client.end().catch(() => {});
+    return (message as { readonly answer: unknown }).answer as FileThreadCalls[K]['answer'];
   }
 
   /**

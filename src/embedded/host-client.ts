@@ -5,7 +5,15 @@ import { writeLogEntry } from '../database/interface.ts';
 import { asQuorateError, QuorateError, withCaller } from '../errors/interface.ts';
 import type { RoleEvent } from '../node/interface.ts';
 import { type Logger, nodeFileSystem, siblingModule } from '../runtime/interface.ts';
-import type { ExitNotice, HostCall, HostCalls, HostMessage, HostReady, HostStart } from './host-messages.ts';
+import {
+  type ExitNotice,
+  exitWaitMs,
+  type HostCall,
+  type HostCalls,
+  type HostMessage,
+  type HostReady,
+  type HostStart,
+} from './host-messages.ts';
 import { Liveness } from './liveness.ts';
 import type { HostOptions } from './node-options.ts';
 
@@ -14,11 +22,8 @@ interface Waiting {
   readonly reject: (error: QuorateError) => void;
 }
 
-/** How long a process that ends waits for the last uploads to its bucket, in milliseconds. */
-const exitWaitMs = 10_000;
-
 /** Success, and what programs commonly report after SIGINT and SIGTERM. */
-const orderlyExitCodes: ReadonlySet<number> = new Set([0, 130, 143]);
+export const orderlyExitCodes: ReadonlySet<number> = new Set([0, 130, 143]);
 
 const entry = siblingModule('host-thread', import.meta.url);
 
@@ -79,7 +84,7 @@ export class HostClient {
   static spawn(
     start: HostStart,
     logger: Logger,
-    more: Pick<WorkerOptions, 'transferList' | 'resourceLimits'> = {},
+    more: Pick<WorkerOptions, 'transferList' | 'resourceLimits' | 'env'> = {},
   ): HostClient {
     if (!nodeFileSystem.existsSync(fileURLToPath(entry))) {
       throw new QuorateError('IO_ERROR', `a file of the package quorate is missing: ${fileURLToPath(entry)}`, {
@@ -88,26 +93,25 @@ export class HostClient {
     }
     const options = { workerData: start, name: 'quorate node', ...inherited(), ...more };
     const client = new HostClient(new Worker(entry, options), logger);
-    if (start.options.bucket !== undefined) {
-      client.#uploadAtExit({ canWriteAtExit: start.blocking !== undefined });
+    if (start.options?.backup?.backupTo !== undefined) {
+      client.#uploadAtExit();
     }
     return client;
   }
 
-  /** Lets the node hand over when the process ends without closing it, for example after an uncaught error. */
-  #uploadAtExit({ canWriteAtExit }: { readonly canWriteAtExit: boolean }): void {
+  /** Lets the node upload the rest when the process ends without closing it, for example after an uncaught error. */
+  #uploadAtExit(): void {
     const onExit = (code: number) => {
       if (this.#removeExitListener === undefined) {
         // An earlier listener of the same event has closed the node.
         return;
       }
       const done = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-      const mayWriteLater = canWriteAtExit && process.listeners('exit').at(-1) !== onExit;
       this.#worker.postMessage({
         kind: 'exit',
         done,
         hasFailed: !orderlyExitCodes.has(code),
-        mayWriteLater,
+        mayWriteLater: false,
       } satisfies ExitNotice);
       Atomics.wait(done, 0, 0, exitWaitMs);
     };
@@ -123,7 +127,12 @@ export class HostClient {
     return this.#exited.promise;
   }
 
-  async request<K extends HostCall>(kind: K, request: HostCalls[K]['request']): Promise<HostCalls[K]['answer']> {
+  /** @param directory see `FileThreadRequest` */
+  async request<K extends HostCall>(
+    kind: K,
+    request: HostCalls[K]['request'],
+    directory?: string,
+  ): Promise<HostCalls[K]['answer']> {
     if (this.#failure !== undefined) {
       throw this.#failure;
     }
@@ -131,7 +140,7 @@ export class HostClient {
     this.#nextId += 1;
     const { promise, resolve, reject } = Promise.withResolvers<HostCalls[K]['answer']>();
     this.#waiting.set(id, { resolve: resolve as (answer: never) => void, reject });
-    this.#worker.postMessage({ id, kind, request });
+    this.#worker.postMessage({ id, kind, request, directory });
     return await withCaller(this.liveness.during(promise));
   }
 

@@ -31,6 +31,29 @@ export interface Attachment {
   readonly isJoined?: boolean | undefined;
 }
 
+/** An application file that a program opens. */
+export interface FileRequest {
+  /** See `FileLocation`. */
+  readonly file: string;
+  readonly relativePath: string;
+  /** Undefined for a primary. */
+  readonly upstream: UpstreamOptions | undefined;
+  /** Whether a missing file is an error instead of a new database. */
+  readonly mustExist: boolean;
+  /** Whether files with other data directories get the same backup target from the environment. */
+  readonly sharesBackupTarget: boolean;
+  /** Whether the file is open, and a statement has failed because another program has changed it. */
+  readonly isKnownChanged?: boolean;
+}
+
+export interface OpenedFile {
+  /** The name of its database. */
+  readonly name: string;
+  /** False if the database is in the data directory instead; see `AdoptedFile`. */
+  readonly isInPlace: boolean;
+  readonly warnings: readonly string[];
+}
+
 /** Requests from the application's thread to the node's thread, with their answers. */
 export interface HostCalls {
   /**
@@ -47,7 +70,7 @@ export interface HostCalls {
   };
   /** Moves the writer to the application's thread; see `Database.lendWriter`. */
   lend: {
-    readonly request: { readonly name: string; readonly to?: DataThreadStart; readonly limitMs: number };
+    readonly request: { readonly name: string; readonly to?: DataThreadStart | undefined; readonly limitMs: number };
     readonly answer: WriterPlace;
   };
   /** Ends the use of an attachment: the database may then be closed while nothing else uses it. */
@@ -56,10 +79,10 @@ export interface HostCalls {
     readonly request: { readonly name: string; readonly template?: string | undefined };
     readonly answer: undefined;
   };
-  /** Warnings for a database that is about to be created, if the backups have an earlier one with its name. */
-  unrestored: { readonly request: { readonly name: string }; readonly answer: readonly string[] };
-  /** Waits until a database of the bucket is on this node, if that is its coordinator. */
-  awaitRestored: { readonly request: { readonly name: string }; readonly answer: undefined };
+  /** See `ApplicationFiles`. */
+  openFile: { readonly request: FileRequest; readonly answer: OpenedFile };
+  checkpointFile: { readonly request: { readonly name: string }; readonly answer: boolean };
+  closeFile: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates an empty primary unless the database exists. */
   ensure: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates a replica of `upstream`, or makes the existing replica follow it. */
@@ -129,6 +152,39 @@ export type HostRequest = {
   [K in HostCall]: { readonly id: number; readonly kind: K; readonly request: HostCalls[K]['request'] };
 }[HostCall];
 
+/** Answers the requests to one node. */
+export interface HostHandler {
+  handle<K extends HostCall>(kind: K, request: HostCalls[K]['request']): Promise<HostCalls[K]['answer']>;
+}
+
+/** Requests to the thread that runs the nodes of all application files; see `FileNodes`. */
+export interface FileThreadCalls extends HostCalls {
+  /** Sent before the first file of a data directory is opened. Answers whether its node had to be started. */
+  useNode: {
+    readonly request: { readonly options: HostOptions; readonly isReplica: boolean };
+    readonly answer: boolean;
+  };
+  /** Sent when the last one was closed. */
+  leaveNode: { readonly request: undefined; readonly answer: undefined };
+  /** Answers with warnings. */
+  prepareExit: { readonly request: ProcessExit; readonly answer: readonly string[] };
+}
+
+export type FileThreadCall = keyof FileThreadCalls;
+
+/** `directory` is the data directory of the node that is meant. */
+export type FileThreadRequest = {
+  [K in FileThreadCall]: {
+    readonly id: number;
+    readonly kind: K;
+    readonly request: FileThreadCalls[K]['request'];
+    readonly directory?: string | undefined;
+  };
+}[FileThreadCall];
+
+/** How long a process that ends waits for its nodes, in milliseconds. */
+export const exitWaitMs = 10_000;
+
 /** What a node reports once it is open. */
 export interface HostReady {
   readonly nodeId: string;
@@ -152,11 +208,13 @@ export type HostMessage =
   | { readonly kind: 'role'; readonly event: RoleEvent }
   | { readonly kind: 'log'; readonly entry: LogEntry };
 
-export interface HostStart {
-  readonly options: HostOptions;
-  /** A second channel, for requests of an application that blocks while it waits. */
-  readonly blocking?: { readonly port: MessagePort; readonly signals: SharedArrayBuffer } | undefined;
-}
+/** The thread runs one node for the library, or those of application files, whose program blocks while it waits on a second channel. */
+export type HostStart =
+  | { readonly options: HostOptions; readonly blocking?: undefined }
+  | {
+      readonly options?: undefined;
+      readonly blocking: { readonly port: MessagePort; readonly signals: SharedArrayBuffer };
+    };
 
 /** Sent through the second channel while a request takes long. */
 export const aliveMessage = 'alive';

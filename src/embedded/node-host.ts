@@ -29,13 +29,13 @@ import {
   sourceDatabaseOf,
   standalonePrimary,
   statusJson,
-  unrestoredDatabaseWarnings,
   visibleClusterStatus,
   writerOf,
 } from '../node/interface.ts';
 import { holdsInTime } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Statement } from '../sqlite/interface.ts';
+import { ApplicationFiles } from './files/application-files.ts';
 import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
 import { awaitRestored, PendingPins, pinCopy } from './pinned-copy.ts';
@@ -78,6 +78,7 @@ const application: Identity = {
 
 /** Handles the requests that the application's thread sends to its node. */
 export class NodeHost {
+  readonly files: ApplicationFiles;
   readonly #node: Node;
   readonly #collections: CollectionAdministration;
   readonly #sql: SqlEndpoint;
@@ -98,7 +99,9 @@ export class NodeHost {
     this.#collections = new CollectionAdministration(node);
     this.#sql = { node, admit: () => {}, maxTimeoutMs: Infinity, positionWaitMs: Infinity };
     this.#pendingPins = new PendingPins(node);
+    this.files = new ApplicationFiles(node, this);
     this.#close = () => {
+      this.files[Symbol.dispose]();
       this.#pendingPins[Symbol.dispose]();
       return close();
     };
@@ -110,8 +113,9 @@ export class NodeHost {
         return undefined;
       },
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
-      unrestored: ({ name }) => unrestoredDatabaseWarnings(node.backups, name, node.options.directory),
-      awaitRestored: ({ name }) => awaitRestored(node, name).then(() => undefined),
+      openFile: (request) => this.files.open(request),
+      checkpointFile: ({ name }) => this.files.checkpoint(name),
+      closeFile: ({ name }) => this.files.close(name).then(() => undefined),
       ensure: ({ name }) => this.#ensure(name),
       follow: ({ name, upstream }) => this.#follow(name, upstream),
       update: (request) => this.#update(request),

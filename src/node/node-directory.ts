@@ -2,6 +2,7 @@
  * The layout of the data folder of a node: its lock, the identity of the node, one folder for each database, and the markers that make
  * creating and deleting a database safe against crashes. An idle database is one that was closed because nobody used it.
  */
+
 import os from 'node:os';
 import path from 'node:path';
 import * as v from 'valibot';
@@ -15,6 +16,7 @@ import {
   upgradeStored,
 } from '../runtime/interface.ts';
 import { FileLock } from '../sqlite/interface.ts';
+import { FileRegistry, formatWithFiles } from './files/file-registry.ts';
 
 /**
  * The format of the data folder as a whole. Its upgrade steps get the folder's path; files with a version of their own are upgraded
@@ -63,6 +65,9 @@ export interface NodeIdentity {
  *     released/         the files of databases that have moved to other nodes, for a day
  *     placed            marks a node whose cluster spreads its databases
  *     creating/NAME     marks a database whose creation is not complete
+ *     files/NAME        marks a database whose SQLite file is an application file
+ *     replaced/         files that were in the place of an application file
+ *     unused            marks a node that stops when another process needs the folder
  *     work/             unfinished imports, exports and deletions; emptied at each start
  *     processes/        the socket for other processes that use the folder
  */
@@ -71,6 +76,7 @@ export class NodeDirectory implements Disposable {
   readonly #runtime: Runtime;
   readonly #lock: FileLock;
   readonly creations: CreationMarks;
+  readonly applicationFiles: FileRegistry;
   #nextWorkNumber = 1;
   #freeSpaceCache = { bytes: 0, untilMs: Number.NEGATIVE_INFINITY };
 
@@ -79,6 +85,7 @@ export class NodeDirectory implements Disposable {
     this.#runtime = runtime;
     this.#lock = lock;
     this.creations = new CreationMarks(path.join(root, 'creating'), runtime.files);
+    this.applicationFiles = new FileRegistry(root, runtime.files);
   }
 
   /**
@@ -112,6 +119,9 @@ export class NodeDirectory implements Disposable {
     const version = files.existsSync(file)
       ? Number(Buffer.from(files.readFileSync(file)).toString())
       : dataFolderFormat.first;
+    if (version === formatWithFiles && this.applicationFiles.exists) {
+      return;
+    }
     upgradeStored(dataFolderFormat, { version, place: this.#root, target: this.#root, save });
   }
 

@@ -2,6 +2,7 @@
  * The options of a node, and the replication options of a new database. To follow a database is to be its replica; the followed database is
  * the upstream. `systemdb` is the built-in database that holds the users.
  */
+
 import type { CoordinatorSettings } from '../cluster/interface.ts';
 import type {
   backupOptions,
@@ -13,6 +14,7 @@ import type {
   OptionValues,
   ReplicationLimits,
 } from '../config/interface.ts';
+import type { DataThreads } from '../database/interface.ts';
 import type { AckSettings } from '../proto/interface.ts';
 import type { TlsSettings } from '../tls/interface.ts';
 import type { SecurityLimits } from './auth/security.ts';
@@ -59,6 +61,8 @@ export interface NodeOptions {
   readonly cluster?: ClusterSettings | undefined;
   /** Called when the role of this node in a failover group has changed, or the group has another primary. */
   readonly onRole?: ((event: RoleEvent) => void) | undefined;
+  /** Data threads that it shares with other nodes of its thread. Default: its own. */
+  readonly threads?: DataThreads | undefined;
   /** With a bucket: a database without which the node refuses to start, before it has changed anything. */
   readonly requiredDatabase?: string | undefined;
   /** Continuous backups; none if absent. */

@@ -45,6 +45,8 @@ import { databaseStatus } from './databases/database-status.ts';
 import type { ManagedDatabase } from './databases/managed-database.ts';
 import { SqlProxy } from './databases/sql-proxy.ts';
 import { WriterWatch } from './databases/writer-watch.ts';
+import type { FileRegistry } from './files/file-registry.ts';
+import { lockAfterUnusedNode } from './files/unused-mark.ts';
 import { type NodeAddress, resolveUpstream } from './following/follow-settings.ts';
 import { checkReplicationFlags, ensureBuiltInDatabase, warnOfUnusedFlags } from './following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from './following/server-follower.ts';
@@ -68,6 +70,9 @@ import { version, versions } from './version.ts';
 
 /** Default interval of polling a followed server for new databases, in milliseconds. */
 const defaultDiscoveryIntervalMs = 2_000;
+
+/** How long a process that ends waits for its backups, in milliseconds. */
+const lastUploadMs = 8_000;
 
 /** What is opened before a node is built. */
 interface OpenedParts {
@@ -158,7 +163,7 @@ export class Node implements AsyncDisposable {
     this.timeSeries = new NodeSeries(runtime, () => this.#sampleState());
     this.history = new NodeHistory(runtime, directory.historyPath);
     this.#problemRecorder = new ProblemRecorder(runtime, this.history, () => this.findProblems());
-    this.threads = new DataThreads(runtime, limits.dataThreads);
+    this.threads = options.threads ?? new DataThreads(runtime, limits.dataThreads);
     this.backups = parts.backups;
     this.certificate = openCertificate(runtime, options.tls, certificateNames(options));
     this.#transport = new GrpcReplicationTransport({
@@ -211,7 +216,8 @@ export class Node implements AsyncDisposable {
    */
   static async open(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
     await using opening = new AsyncDisposableStack();
-    const directory = opening.use(NodeDirectory.open(options.directory, runtime));
+    const lock = () => NodeDirectory.open(options.directory, runtime);
+    const directory = opening.use(await lockAfterUnusedNode(options.directory, runtime, lock));
     await renewCertificate(runtime, options.tls, certificateNames(options));
     let node: Node | undefined;
     const backups = new NodeBackups(runtime, options.backup, () => node?.databases.find(systemDatabaseName));
@@ -364,6 +370,10 @@ export class Node implements AsyncDisposable {
   /** Whether this node waits to join its cluster. Its databases accept no writes, because those of the cluster replace them. */
   get isJoining(): boolean {
     return this.#isJoining;
+  }
+
+  get applicationFiles(): FileRegistry {
+    return this.#directory.applicationFiles;
   }
 
   /** Returns a new path for temporary files; the caller removes them. */
@@ -675,10 +685,18 @@ export class Node implements AsyncDisposable {
     }
   }
 
-  /** With a bucket, uploads what is left and hands over. Call this when the process is about to end without closing the node. */
-  async prepareExit(exit: ProcessExit): Promise<void> {
-    this.backups.cancelDownloads();
-    await this.#groups?.bucket?.prepareExit(exit);
+  /**
+   * Uploads what is left, and with a bucket hands over. Call this when the process is about to end without closing the node. Returns a
+   * warning for each backup that lacks transactions.
+   */
+  async prepareExit(exit: ProcessExit): Promise<readonly string[]> {
+    const bucket = this.#groups?.bucket;
+    if (this.#bucketCoordinator !== undefined) {
+      this.backups.cancelDownloads();
+      await bucket?.prepareExit(exit);
+      return [];
+    }
+    return (await Promise.all(this.databases.list().map(({ backup }) => backup.flush(lastUploadMs)))).flat();
   }
 
   /** Ends the streams of replicas and of changes, so that the endpoints can close. */

@@ -20,14 +20,19 @@ export {
 } from './machine.ts';
 export { tryMeasuring } from './measurement.ts';
 export {
+  copyPermissions,
+  type FileState,
   fileError,
   fileState,
   isReadableByOthers,
   isReadOnlyStorage,
+  isWritable,
+  makeSharedDirectory,
   nodeFileSystem,
   readDescriptorSync,
   realFilePath,
   refusesWrites,
+  resolveLinks,
   ScratchFolder,
 } from './node-file-system.ts';
 export { createNodeRuntime, siblingModule } from './node-runtime.ts';

@@ -260,10 +260,63 @@ export class ScratchFolder implements Disposable {
   }
 }
 
-/** The size of a file and when it was last modified, in milliseconds since 1970; undefined if there is none. */
-export function fileState(path: string): { readonly sizeBytes: number; readonly modifiedMs: number } | undefined {
+/** The metadata of a file. Times are in milliseconds since 1970. */
+export interface FileState {
+  readonly device: number;
+  readonly inode: number;
+  readonly owner: number;
+  readonly sizeBytes: number;
+  readonly modifiedMs: number;
+  /** The last change of its content or metadata. */
+  readonly changedMs: number;
+}
+
+/** Undefined if there is no such file. */
+export function fileState(path: string): FileState | undefined {
   const found = attempt('read', path, () => fs.statSync(path, { throwIfNoEntry: false }));
-  return found && { sizeBytes: found.size, modifiedMs: found.mtimeMs };
+  return (
+    found && {
+      device: found.dev,
+      inode: found.ino,
+      owner: found.uid,
+      sizeBytes: found.size,
+      modifiedMs: found.mtimeMs,
+      changedMs: found.ctimeMs,
+    }
+  );
+}
+
+/** Whether this process may write to an existing file or folder. */
+export function isWritable(filePath: string): boolean {
+  try {
+    fs.accessSync(filePath, fs.constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Gives a file the permissions of another one, if that exists. @throws QuorateError IO_ERROR */
+export function copyPermissions(from: string, to: string): void {
+  if (fs.existsSync(from)) {
+    attempt('write', to, () => fs.chmodSync(to, fs.statSync(from).mode | fs.constants.S_IWUSR));
+  }
+}
+
+/** Creates a folder of the application, with the usual permissions. @throws QuorateError IO_ERROR, DISK_FULL */
+export function makeSharedDirectory(directory: string): void {
+  attempt('create', directory, () => fs.mkdirSync(directory, { recursive: true }));
+}
+
+/** Resolves the symbolic links in an absolute path, whose last parts need not exist. @throws QuorateError IO_ERROR */
+export function resolveLinks(filePath: string): string {
+  if (fileState(filePath) !== undefined) {
+    return attempt('open', filePath, () => fs.realpathSync.native(filePath));
+  }
+  const parent = resolveLinks(path.dirname(filePath));
+  return fs.lstatSync(filePath, { throwIfNoEntry: false })?.isSymbolicLink()
+    ? resolveLinks(path.resolve(parent, fs.readlinkSync(filePath)))
+    : path.join(parent, path.basename(filePath));
 }
 
 /**

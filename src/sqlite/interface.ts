@@ -33,6 +33,13 @@ export {
   restartStreamHint,
   type StreamedTable,
 } from './changes/streamed-tables.ts';
+export {
+  adoptInPlace,
+  type InPlaceAdoption,
+  positionWithoutWal,
+  prepareApplicationFile,
+  removeWal,
+} from './files/application-file.ts';
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
 export { checkpointFile, contentSizeSql, holdWalOpen, requireNodeFeatures } from './files/database-file.ts';
@@ -61,6 +68,7 @@ export {
   exportDatabase,
   FrozenFile,
 } from './files/snapshot.ts';
+export { type LastWriter, WalObserver } from './files/wal-observer.ts';
 export {
   idempotencyWindowMs,
   type KeyedTransaction,
@@ -193,9 +201,11 @@ export {
 } from './recovery/row-comparison.ts';
 export { rowWrites, triggerPause } from './recovery/row-writes.ts';
 export { ReplicaConnection } from './replica-connection.ts';
+export { lacksInternalTables } from './schema/hidden-tables.ts';
 export { isDatabaseEmptySql, suspendedTriggersTable } from './schema/internal-schema.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
 export { ConnectionSettings, enforcesForeignKeys, isClientScopedPragma } from './sql/pragmas.ts';
+export { sqlLiteral } from './sql/sql-literal.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {

@@ -212,6 +212,12 @@ export class PrimaryConnection extends WritingConnection {
         this.#preparer.clear();
       }
       this.#savepoints.begin();
+      try {
+        this.beforeWrites();
+      } catch (error) {
+        this.#savepoints.rollback();
+        throw error;
+      }
       this.#replayCheck?.onBegin();
     });
   }
@@ -222,6 +228,7 @@ export class PrimaryConnection extends WritingConnection {
       this.#clientTransaction === undefined,
       'a group commits only changes that were returned for the log',
     );
+    withMappedErrors(() => this.beforeCommit());
     // FTS3 and FTS4 must not merge index segments during COMMIT, because the log would lack these writes.
     withMappedErrors(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#hasJustCompacted = false;
@@ -406,6 +413,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   compact(): void {
     withMappedErrors(() => {
+      this.beforeWrites();
       this.#privateSchema.remove();
       try {
         compactFile(this.#db, (vacuum) => this.#capture.interruptibly(vacuum));

@@ -5,9 +5,10 @@ import type { DivergedRowHandler } from './apply/row-applier.ts';
 import type { RepairOutcome, RowCorrection } from './apply/row-repair.ts';
 import { restoreTriggers, suspendTriggers } from './apply/suspended-triggers.ts';
 import { compactFile } from './files/compaction.ts';
-import { initializeOrClose } from './files/database-file.ts';
+import { initializeOrClose, inTransaction } from './files/database-file.ts';
 import { prepareIsCopyingQuery } from './merge/hub-change-applier.ts';
 import type { RecordDescriber } from './operations/readable-operations.ts';
+import { markOwnCommit } from './schema/hidden-tables.ts';
 import { openForWriting, WritingConnection, withMappedErrors } from './writing-connection.ts';
 
 /**
@@ -68,12 +69,23 @@ export class ReplicaConnection extends WritingConnection {
   }
 
   begin(): void {
-    withMappedErrors(() => this.#begin.run());
+    withMappedErrors(() => {
+      this.#begin.run();
+      try {
+        this.beforeWrites();
+      } catch (error) {
+        this.#db.exec('ROLLBACK');
+        throw error;
+      }
+    });
   }
 
   commit(): void {
     assertInvariant(!this.#applier.isInsideTransaction, 'I2: all chunks of a transaction commit together');
-    withMappedErrors(() => this.#commit.run());
+    withMappedErrors(() => {
+      this.beforeCommit();
+      this.#commit.run();
+    });
   }
 
   rollback(): void {
@@ -115,6 +127,7 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Overwrites rows inside the open transaction, without logging. @throws QuorateError SCHEMA_MISMATCH, or an error of SQLite */
   repair(table: string, corrections: readonly RowCorrection[]): RepairOutcome {
+    withMappedErrors(() => markOwnCommit(this.#db));
     return withMappedErrors(() => this.#applier.repair(table, corrections));
   }
 
@@ -128,6 +141,16 @@ export class ReplicaConnection extends WritingConnection {
     withMappedErrors(() => restoreTriggers(this.#db));
   }
 
+  /** Restores the triggers for other programs that will use the file. Nothing may be applied afterwards. */
+  restoreTriggersBeforeClose(): void {
+    withMappedErrors(() =>
+      inTransaction(this.#db, () => {
+        this.beforeWrites();
+        restoreTriggers(this.#db);
+      }),
+    );
+  }
+
   /** Whether an applied record says that the primary has compacted its file, so that this replica should, too. Resets the flag. */
   consumeCompactionRequest(): boolean {
     return this.#applier.consumeCompactionRequest();
@@ -137,6 +160,7 @@ export class ReplicaConnection extends WritingConnection {
   compact(): void {
     withMappedErrors(() => {
       try {
+        this.beforeWrites();
         compactFile(this.#db);
       } finally {
         this.#applier.reset();

@@ -2,6 +2,7 @@
  * Opens a database file for writing, and has what the connections of primaries and replicas share: the position in the log, and
  * checkpoints.
  */
+
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant } from '../errors/interface.ts';
 import type { TermStart } from '../position/interface.ts';
@@ -13,6 +14,7 @@ import {
   clearAuthorizerAndClose,
   contentSizeSql,
   initializeOrClose,
+  inTransaction,
   openDatabaseFile,
   runCheckpoint,
   truncateUnusedWal,
@@ -20,6 +22,7 @@ import {
 } from './files/database-file.ts';
 import { type LogRetentionNeeds, LogRetentionNeedsReader } from './log-needs.ts';
 import { defaultBusyTimeoutMs } from './primary-options.ts';
+import { hasHiddenTables, hideInternalTables, markOwnCommit } from './schema/hidden-tables.ts';
 import { createInternalTables, requireUtf8, StateTable } from './schema/internal-schema.ts';
 import { mapSqliteError } from './sqlite-errors.ts';
 import { hasProgressHandler, installProgressHandler } from './statements/progress-handler.ts';
@@ -62,9 +65,9 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     requireUtf8(db);
     // A replica does not repeat the primary's CHECK constraints.
     db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA ignore_check_constraints = ${!primary}`);
-    db.exec(
-      `PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${checkpointThresholdPages}`,
-    );
+    // Each checkpoint of an application file must be recorded, so SQLite runs none by itself.
+    const autoCheckpointPages = hasHiddenTables(db) ? 0 : checkpointThresholdPages;
+    db.exec(`PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${autoCheckpointPages}`);
     if (primary) {
       // Otherwise the temporary file would keep the size of the largest statement for as long as the database is open.
       db.exec('PRAGMA temp.auto_vacuum = FULL');
@@ -99,6 +102,9 @@ export abstract class WritingConnection implements Disposable {
   readonly #retentionNeeds: LogRetentionNeedsReader;
   readonly #readWalState: StatementSync;
   readonly #readContentSize: StatementSync;
+  /** Present for an application file; see `guardWrites`. */
+  #checkFile: (() => void) | undefined;
+  #hasWrittenPosition = false;
 
   protected constructor(db: DatabaseSync) {
     this.#db = db;
@@ -136,6 +142,35 @@ export abstract class WritingConnection implements Disposable {
   writePosition(position: AppliedPosition): void {
     assertInvariant(this.#db.isTransaction, 'the position changes in the transaction that it belongs to');
     withMappedErrors(() => this.#stateTable.write(position));
+    this.#hasWrittenPosition = true;
+  }
+
+  /** Makes this a connection to an application file. @param check runs at the start of each transaction, and throws to refuse it */
+  guardWrites(check: (state: { readonly mayOthersHaveCommitted: boolean }) => void): void {
+    const db = this.#db;
+    const readDataVersion = db.prepare('PRAGMA data_version');
+    let checkedVersion: unknown;
+    this.#checkFile = () => {
+      const version = readDataVersion.get()?.['data_version'];
+      check({ mayOthersHaveCommitted: version !== checkedVersion });
+      checkedVersion = version;
+    };
+    if (!hasHiddenTables(db)) {
+      // A VACUUM was interrupted.
+      withMappedErrors(() => inTransaction(db, () => hideInternalTables(db)));
+    }
+  }
+
+  /** Call this before the first write of a transaction. If it throws, the transaction must be rolled back. */
+  protected beforeWrites(): void {
+    this.#hasWrittenPosition = false;
+    this.#checkFile?.();
+  }
+
+  protected beforeCommit(): void {
+    if (this.#checkFile !== undefined && !this.#hasWrittenPosition) {
+      markOwnCommit(this.#db);
+    }
   }
 
   /** Size of the used pages, in bytes. */

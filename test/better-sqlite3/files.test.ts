@@ -1,7 +1,7 @@
 /** Files that `quorate/better-sqlite3` takes over, and their nodes. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -25,9 +25,9 @@ function insertWithSqlite(file: string, name: string): void {
   db.prepare('INSERT INTO product VALUES (?)').run(name);
 }
 
-test('an existing file is taken over, left as it is, and given back by a backup', async () => {
+test('an existing file is taken over in its place, and given back by a backup', async () => {
   const file = makeFile('taken.db');
-  const before = readFileSync(file);
+  const { ino } = statSync(file);
   const db = new Database(file);
   assert.equal(db.prepare("INSERT INTO product VALUES ('Cup')").run().changes, 1);
   const other = new Database(file, { readonly: true });
@@ -35,7 +35,7 @@ test('an existing file is taken over, left as it is, and given back by a backup'
   assert.throws(() => other.exec('DELETE FROM product'), { code: 'SQLITE_READONLY' });
   db.close();
   other.close();
-  assert.deepEqual(readFileSync(file), before);
+  assert.equal(statSync(file).ino, ino);
 
   const again = new Database(file);
   assert.deepEqual(names(again), ['Teapot', 'Cup']);
@@ -49,8 +49,12 @@ test('an existing file is taken over, left as it is, and given back by a backup'
   assert.equal(exported.prepare('SELECT count(*) AS count FROM product').get()?.count, 2);
 });
 
-test('what another program writes to the file later is noticed before the next write', () => {
+test('what another program writes to a file on another volume than its database is noticed before the next write', (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
   const file = makeFile('shared.db');
+  const volume = path.join(folder, 'volume', 'data');
+  mkdirSync(volume, { recursive: true });
+  symlinkSync(volume, `${file}-quorate`);
   const db = new Database(file);
   db.exec("INSERT INTO product VALUES ('Cup')");
   using reader = new DatabaseSync(file);
@@ -135,7 +139,7 @@ test('a replica follows its primary while the program computes, and sends it its
 test('writes after many reads leave the WAL short, also in one turn of the event loop', () => {
   const file = path.join(folder, 'long.db');
   const db = new Database(file);
-  db.exec('CREATE TABLE product (picture BLOB)');
+  db.exec('PRAGMA journal_mode = WAL; CREATE TABLE product (picture BLOB)');
   const count = db.prepare('SELECT count(*) FROM product').pluck();
   for (let read = 0; read < 20; read += 1) {
     assert.equal(count.get(), 0);
@@ -144,7 +148,7 @@ test('writes after many reads leave the WAL short, also in one turn of the event
   for (let row = 0; row < 20; row += 1) {
     insert.run();
   }
-  const wal = path.join(`${file}-quorate`, 'databases', 'long', 'content-1', 'data.sqlite-wal');
+  const wal = `${file}-wal`;
   assert.ok(statSync(wal).size < 40_000_000);
   assert.equal(count.get(), 20);
   db.close();

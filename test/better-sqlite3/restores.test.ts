@@ -96,7 +96,10 @@ test('writes before the first snapshot of such a database do not make it a desce
   addProduct(file, 'The backup');
   writeFileSync(`${file}-quorate.json`, JSON.stringify({ 'backup-to': from }));
   addProduct(file, 'After');
-  assert.match((await restore(machine('next'))).stderr, /does not continue.*--database-id.*up to transaction 21/s);
+  assert.match(
+    (await restore(machine('next'))).stderr,
+    /(does not continue|unrelated databases).*--database-id.*up to transaction 21/s,
+  );
 });
 
 /** Runs each line of its input as a statement, and prints the products. */

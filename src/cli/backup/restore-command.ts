@@ -14,7 +14,14 @@ import {
 } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { BackupRestorer } from '../../grpc-client/interface.ts';
-import { bytesText, LocalArchive, LocalRestorer, Node, noReplication } from '../../node/interface.ts';
+import {
+  bytesText,
+  LocalArchive,
+  LocalRestorer,
+  Node,
+  noReplication,
+  placeRestoredFiles,
+} from '../../node/interface.ts';
 import type { RestoredDatabase, RestorePlan, RestoreProgress, RestoreRequest } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { clientOptions } from '../client-options.ts';
@@ -119,13 +126,26 @@ async function restoreOffline(
   request: RestoreRequest,
   directory: string,
 ): Promise<void> {
-  const { json, backupKeyFile } = values;
   if (request.target === '') {
     throw new QuorateError('INVALID_ARGUMENT', 'without a server, a restore needs the place of the backup', {
       hint: 'Add --from s3://BUCKET/PREFIX or --from file:///FOLDER.',
     });
   }
-  await using node = await openOffline(context, directory, backupKeyFile);
+  await using node = await openOffline(context, directory, values.backupKeyFile);
+  await restoreInto(context, values, request, node);
+  if (!request.dryRun) {
+    await placeRestoredFiles(node, { isWholeNode: request.database === '' });
+  }
+}
+
+async function restoreInto(
+  context: CommandContext,
+  values: Values,
+  request: RestoreRequest,
+  node: Node,
+): Promise<void> {
+  const { json } = values;
+  const { directory } = node.options;
   if (request.database !== '') {
     const restorer = new LocalRestorer({ archive: new LocalArchive(node.backups), node });
     return await restore(context, values, restorer, request);

@@ -128,7 +128,19 @@ export class PrimaryPipeline {
     this.#encoder = new RecordEncoder(log.tip);
     this.history = new BatchHistory(log, this.#encoder);
     this.running = new RunningWrite(services.positions, services.runtime.clock, services.start.limits.writeTimeoutMs);
-    this.#openAtAnyEnd();
+    if (!this.#isFileReleased) {
+      this.#openAtAnyEnd();
+    }
+  }
+
+  get #isFileReleased(): boolean {
+    return this.#services.fileGuard?.()?.isReleased === true;
+  }
+
+  /** Closes the idle connection of an application file until the next write. */
+  closeConnection(): void {
+    this.#connection?.close();
+    this.#connection = undefined;
   }
 
   /**
@@ -668,9 +680,9 @@ export class PrimaryPipeline {
     return this.#tailAwaitsAcks || this.#awaitingAcks !== undefined;
   }
 
-  /** Whether SQLite is open and has not failed. */
+  /** Whether SQLite is open, or will be for the next write, and has not failed. */
   get isHealthy(): boolean {
-    return this.#connection !== undefined && this.#failure === undefined;
+    return (this.#connection !== undefined || this.#isFileReleased) && this.#failure === undefined;
   }
 
   get connection(): PrimaryConnection | undefined {
@@ -718,6 +730,7 @@ export class PrimaryPipeline {
     }
     connection.disableAutoCheckpoints();
     this.#connection = connection;
+    this.#services.fileGuard?.()?.watch(connection);
     positions.set('term', this.#term);
     positions.set('commit', log.tip.txId);
     positions.publishOpened(log.tip.txId, connection);
@@ -802,7 +815,11 @@ export class PrimaryPipeline {
 
   /** Returns the open connection. A failed database refuses writes, and tries to reopen periodically. */
   ensureOpen(): PrimaryConnection {
-    const { runtime, onFailure } = this.#services;
+    const { runtime, onFailure, fileGuard } = this.#services;
+    if (this.#isFileReleased) {
+      fileGuard?.()?.open();
+      this.#reopen();
+    }
     if (this.#failure !== undefined) {
       if (this.#isFatal || runtime.clock.monotonicMs() < this.#nextReopenAtMs) {
         throw this.#failure;
@@ -858,8 +875,7 @@ export class PrimaryPipeline {
   close(): void {
     this.#reopenTimer?.cancel();
     this.#services.positions.set('alone', 0);
-    this.#connection?.close();
-    this.#connection = undefined;
+    this.closeConnection();
   }
 }
 

@@ -492,6 +492,16 @@ export class PrimaryRole implements WriterRole {
     return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
   }
 
+  /** Closes the connection to an application file until the next write. Returns false if there is work that needs it. */
+  closeConnection(): boolean {
+    const mayClose =
+      this.mayMove && this.#queue.first === undefined && this.idleConnection?.multiPrimaryRole === undefined;
+    if (mayClose) {
+      this.#pipeline.closeConnection();
+    }
+    return mayClose;
+  }
+
   get idleConnection(): PrimaryConnection | undefined {
     return this.#pipeline.isHealthy && this.#pipeline.connection?.inTransaction === false
       ? this.#pipeline.connection

@@ -157,16 +157,17 @@ export class ReaderPool implements AsyncDisposable {
   /** Closes all connections to a file and fails the queries that wait for it; call this before removing the file. */
   release(filePath: string): void {
     this.#queue.fail(new QuorateError('DATABASE_UNLOADED', 'the database was closed before the query ran'), filePath);
-    this.#closeConnections(filePath);
+    this.closeConnections(filePath);
   }
 
   /** Redirects waiting queries to the file that replaces this one, and closes all connections to the old file. */
   replace(oldPath: string, newPath: string): void {
     this.#queue.redirect(oldPath, newPath);
-    this.#closeConnections(oldPath);
+    this.closeConnections(oldPath);
   }
 
-  #closeConnections(filePath: string): void {
+  /** Closes the connections to a file until its next query. */
+  closeConnections(filePath: string): void {
     for (const reader of this.#readers) {
       reader.process.release(filePath);
     }

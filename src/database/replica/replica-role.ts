@@ -84,6 +84,7 @@ export class ReplicaRole implements WriterRole {
     this.#connection = ReplicaConnection.open(services.file());
     try {
       this.#connection.disableAutoCheckpoints();
+      services.fileGuard?.()?.watch(this.#connection);
       if (log !== undefined) {
         this.useLog(log, { isCommitted: settings.isWholeLogCommitted === true });
       }

@@ -21,6 +21,8 @@ interface SnapshotStoreOptions {
   >;
   /** The SQLite file. */
   readonly filePath: () => string;
+  /** Present if other programs can change that file. The check throws if they have. */
+  readonly applicationFile?: () => { checkIfTouched(): Promise<void> } | undefined;
   readonly source: Pick<ReplicationSource, 'databaseBytes' | 'databaseId' | 'firstTxId' | 'isPartial' | 'positions'>;
   readonly client: () => WriterClient;
 }
@@ -54,10 +56,11 @@ export class SnapshotStore implements SnapshotSource {
   /** Oldest first. */
   readonly #entries = new Map<string, SnapshotEntry>();
   /**
-   * Open handles of database files, by path. Closing one would release the locks that SQLite holds on the same file anywhere in
-   * this process (https://www.sqlite.org/howtocorrupt.html, 2.2), so they stay open until SQLite has closed the file.
+   * The open handle of the database file. Closing it would release the locks that SQLite holds on the same file anywhere in
+   * this process (https://www.sqlite.org/howtocorrupt.html, 2.2), so it stays open until SQLite has closed the file.
    */
-  readonly #databaseFiles = new Map<string, FileHandle>();
+  #fileHandle: FileHandle | undefined;
+  readonly #replacedHandles: FileHandle[] = [];
   /** Snapshots that are being removed. */
   #pendingRemovals: Promise<unknown> = Promise.resolve();
   #isClosed = false;
@@ -132,20 +135,33 @@ export class SnapshotStore implements SnapshotSource {
    */
   async #closeReplaced(): Promise<void> {
     await this.#pendingRemovals;
-    for (const [filePath, handle] of this.#databaseFiles) {
-      if (filePath !== this.#options.filePath() && !this.isFreezing) {
-        this.#databaseFiles.delete(filePath);
-        handle.closeSync();
-      }
+    for (const handle of this.isFreezing ? [] : this.#replacedHandles.splice(0)) {
+      handle.closeSync();
+    }
+  }
+
+  /** Call this when another SQLite file has taken the place of the present one, which may have had the same path. */
+  markFileReplaced(): void {
+    if (this.#fileHandle !== undefined) {
+      this.#replacedHandles.push(this.#fileHandle);
+      this.#fileHandle = undefined;
     }
   }
 
   /** Call this after `end`, when SQLite has closed the database. */
   closeFiles(): void {
-    for (const handle of this.#databaseFiles.values()) {
+    this.markFileReplaced();
+    for (const handle of this.#replacedHandles.splice(0)) {
       handle.closeSync();
     }
-    this.#databaseFiles.clear();
+  }
+
+  /** Waits for the snapshots that are being made, whose read transactions prevent a complete checkpoint. */
+  async awaitCopies({ onlySmall }: { readonly onlySmall: boolean }): Promise<void> {
+    const { source, limits } = this.#options;
+    if (this.size > 0 && (!onlySmall || source.databaseBytes() <= limits.snapshotCopyBytes)) {
+      await Promise.allSettled([...this.#entries.values()].map(({ ready }) => ready));
+    }
   }
 
   /** A snapshot is useless if the log no longer has the record after it. */
@@ -198,7 +214,10 @@ export class SnapshotStore implements SnapshotSource {
     const isPartial = source.isPartial();
     // A partial database is always copied, whatever its size, because the copy is compacted to remove traces of deleted rows.
     const isSmall = source.databaseBytes() <= limits.snapshotCopyBytes;
-    const frozen = isSmall || isPartial ? undefined : await this.#freeze(snapshotId, copyPath);
+    // So is an application file, which must stay free for checkpoints.
+    const applicationFile = this.#options.applicationFile?.();
+    const frozen =
+      isSmall || isPartial || applicationFile !== undefined ? undefined : await this.#freeze(snapshotId, copyPath);
     if (frozen !== undefined) {
       return frozen;
     }
@@ -209,6 +228,7 @@ export class SnapshotStore implements SnapshotSource {
       databasePath: filePath(),
       copyPath,
       isPartial,
+      checkFile: applicationFile && (() => applicationFile.checkIfTouched()),
     });
   }
 
@@ -235,9 +255,8 @@ export class SnapshotStore implements SnapshotSource {
   }
 
   #databaseFile(filePath: string): FileHandle {
-    const handle = this.#databaseFiles.get(filePath) ?? this.#options.runtime.files.openSync(filePath, 'read');
-    this.#databaseFiles.set(filePath, handle);
-    return handle;
+    this.#fileHandle ??= this.#options.runtime.files.openSync(filePath, 'read');
+    return this.#fileHandle;
   }
 
   #evictIfFull(): void {
@@ -356,6 +375,8 @@ interface CopyOptions {
   readonly copyPath: string;
   /** Whether the copy must contain nothing that was deleted. */
   readonly isPartial: boolean;
+  /** Called before and after the copy. Throws if the file is not the content of the database. */
+  readonly checkFile: (() => Promise<void>) | undefined;
 }
 
 /** A copy of the database in a separate file, which is removed on disposal. */
@@ -371,7 +392,9 @@ class CopiedContent implements SnapshotContent {
   static async make(options: CopyOptions): Promise<CopiedContent> {
     const { runtime, fileWork, databasePath: file, copyPath: target, isPartial } = options;
     try {
+      await options.checkFile?.();
       const position = await fileWork.run<AppliedPosition>({ task: 'snapshot', file, target });
+      await options.checkFile?.();
       if (isPartial) {
         await fileWork.run({ task: 'compact', file: target });
       }

@@ -208,6 +208,8 @@ const slot = {
   appliedPercent: 39,
   /** Like `replayUntilMs`, but it does not end early when enough replicas have applied the transaction. */
   slowestReplayUntilMs: 40,
+  /** 1 while the writer has closed its application file until the next write. */
+  isFileReleased: 41,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =

@@ -107,7 +107,9 @@ export class WalCheckpoints {
       if (isWalTorn) {
         rewriteAndSyncWal(runtime.files, file());
       }
-      return connection.checkpoint('passive').complete ? positions.get('applied') : undefined;
+      const run = () => (connection.checkpoint('passive').complete ? positions.get('applied') : undefined);
+      const guard = this.#services.fileGuard?.();
+      return guard === undefined ? run() : guard.checkpoint(run);
     } catch (error) {
       positions.set('walIsTorn', 1);
       throw error;

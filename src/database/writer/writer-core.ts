@@ -3,7 +3,6 @@ import { asQuorateError, type QuorateError, rethrowIfFatal } from '../../errors/
 import type { TransactionLog } from '../../log/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { holdWalOpen, type ProgramFunction, type Statement, type StatementResult } from '../../sqlite/interface.ts';
-import { sqlitePath } from '../database-files.ts';
 import { LogRetention, retentionIntervalMs } from '../export/log-retention.ts';
 import { FreeSpaceGuard } from '../free-space-guard.ts';
 import { promiseTerm, type WriterPosition } from '../leadership/terms.ts';
@@ -21,6 +20,7 @@ import { repairFile } from './recovery.ts';
 import { SharedPositions } from './shared-positions.ts';
 import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
+import { WriterFile } from './writer-file.ts';
 import { WriterLock } from './writer-lock.ts';
 import { createLog, Handover, openLog, publishLogState, requireSameDatabase } from './writer-log.ts';
 import {
@@ -95,13 +95,17 @@ export class WriterCore {
   readonly #checkpoints: WalCheckpoints;
   readonly #storageWait: StorageWait;
   readonly #lock: WriterLock;
+  #file: WriterFile;
   /** The handlers of all requests that are not part of a client transaction. `WriterCalls` describes each. */
   readonly #callHandlers: CallHandlers = {
     attach: (port) => {
       this.listen(portChannel(port));
       return this.#nodePort.signals;
     },
-    setRole: (settings) => this.#openContent(settings),
+    setRole: (settings) => {
+      this.#services.positions.set('isFileReleased', 0);
+      this.#openContent(settings);
+    },
     setContent: ({ directory, content, role }) => this.#setContent(directory, content, role),
     initialize: (databaseId) => this.#initialize(databaseId),
     streamRecords: (isOn) => {
@@ -119,6 +123,8 @@ export class WriterCore {
     freeze: () => (call) => this.#fileFreeze.freeze(call),
     thaw: () => this.#fileFreeze.thaw(),
     checkpoint: () => this.#checkpoints.checkpoint(),
+    checkFile: () => this.#file.guard?.check(),
+    releaseFile: (options) => (this.#fileFreeze.isIdle ? this.#file.release(this.#role, options) : undefined),
     resumeCheckpoints: () => this.#checkpoints.resume(),
     openFeed: (request) => (call) => this.#feeds.open(request, call),
     closeFeed: (feed) => this.#feeds.close(feed),
@@ -229,7 +235,8 @@ export class WriterCore {
     this.#services = {
       runtime: { ...runtime, timers },
       start,
-      file: () => sqlitePath(this.#handover.directory),
+      file: () => this.#file.path,
+      fileGuard: () => this.#file.guard,
       positions,
       hybridClock: new HybridClock(clock),
       markers: new MarkerWatch({
@@ -250,6 +257,16 @@ export class WriterCore {
     this.#storageWait = new StorageWait(this.#services);
     this.#checkpoints = new WalCheckpoints(this.#services, () => this.#role);
     this.#fileFreeze = new FileFreeze(this.#services, this.#checkpoints);
+    this.#file = this.#locateFile();
+  }
+
+  #locateFile(): WriterFile {
+    return new WriterFile({
+      services: this.#services,
+      contentDirectory: this.#handover.directory,
+      checkpoints: this.#checkpoints,
+      log: () => this.#log,
+    });
   }
 
   #createDirectReplicas(runtime: Runtime, positions: SharedPositions): DirectReplicas {
@@ -337,7 +354,9 @@ export class WriterCore {
     this.#fileFreeze.close();
     this.#log?.close();
     this.#log = undefined;
+    this.#file.guard?.close();
     this.#handover.directory = directory;
+    this.#file = this.#locateFile();
     // Before the positions change: a reader that sees the new ones must read the new file.
     this.#services.positions.set('content', content);
     this.#openContent(role);
@@ -377,6 +396,9 @@ export class WriterCore {
     this.#feeds.setFailure(undefined);
     this.#outbox.expectNoAcks();
     this.#outbox.isPrimary = settings.role === 'primary';
+    if (this.#file.guard?.isReleased === false) {
+      this.#file.guard.open();
+    }
     if (settings.role === 'primary') {
       const log = this.#log ?? this.#createLog(this.#services.runtime.random.bytes(16));
       this.#role = new PrimaryRole(this.#services, log, settings);
@@ -389,6 +411,7 @@ export class WriterCore {
   #keepWal(): void {
     if (
       this.#role !== undefined &&
+      this.#file.guard === undefined &&
       this.#log !== undefined &&
       !this.#freeSpace.isNearMinimum &&
       !this.#checkpoints.isWalTorn
@@ -407,6 +430,7 @@ export class WriterCore {
   #repairPrimary(request: RepairRequest): RepairReport {
     const { runtime, start, file } = this.#services;
     const role = this.#requireRole(PrimaryRole);
+    this.#file.guard?.open();
     this.#checkpoints.checkpointIfTorn();
     this.#directReplicas.close();
     this.#releaseWal();
@@ -593,7 +617,11 @@ export class WriterCore {
     this.#directReplicas.close();
     this.#releaseWal();
     this.#fileFreeze.close();
-    this.#role?.close();
+    if (isFenced) {
+      this.#file.abandon(this.#role);
+    } else {
+      this.#file.close(this.#role);
+    }
     this.#log?.close({ isFenced });
   }
 

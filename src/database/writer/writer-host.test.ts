@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
+import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { hasCode, TestFolder } from '../../../test/test-database.ts';
@@ -25,6 +26,11 @@ class Writers implements Disposable {
 
   constructor({ isOfProgram = false } = {}) {
     this.host = new WriterHost({ port: this.#channel.port1, signals: new ThreadSignals().buffer }, { isOfProgram });
+  }
+
+  /** The folder above the content of each writer. */
+  get directory(): string {
+    return path.dirname(this.#folder.context('database').directory);
   }
 
   open(id: number): void {
@@ -120,6 +126,7 @@ test('a write of a program is in doubt, and is not sent again, when its writer e
   using writers = new Writers({ isOfProgram: true });
   writers.open(1);
   const channel = writers.host.connect({
+    directory: writers.directory,
     claimWriter: () => assert.fail('the write was sent again'),
     functions: () => [],
   });

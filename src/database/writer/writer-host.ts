@@ -5,6 +5,7 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import path from 'node:path';
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
 import {
@@ -40,6 +41,8 @@ const runsBeforeBlocking = 16;
 
 /** A client on the thread of its writer. */
 export interface SameThreadClient {
+  /** The folder of the database. */
+  readonly directory: string;
   /** Moves the writer to this thread. @throws QuorateError when that fails */
   readonly claimWriter: () => void;
   /** The functions that its statements may call now. */
@@ -55,6 +58,8 @@ export class WriterHost {
   /** Whether this is the thread of a program, which calls its writer directly. */
   readonly #isProgramThread: boolean;
   readonly #writers = new Map<number, HostedWriter>();
+  /** The latest writer of each database, by the folder of the database. */
+  readonly #writersByDirectory = new Map<string, HostedWriter>();
   /** Messages that arrived while a writer waited for one of its own. */
   readonly #postponedMessages: ToDataThread[] = [];
   /** The writer that worked last, and how many times in a row it has. */
@@ -78,9 +83,9 @@ export class WriterHost {
     });
   }
 
-  /** On the thread of a program: its writer, unless that has ended or moved to another thread. */
-  get activeWriter(): HostedWriter | undefined {
-    const writer = this.#lastActiveWriter;
+  /** The writer of the database in a folder, unless that has ended or moved to another thread. */
+  activeWriter(directory: string): HostedWriter | undefined {
+    const writer = this.#writersByDirectory.get(directory);
     return writer?.isActive === true ? writer : undefined;
   }
 
@@ -110,23 +115,39 @@ export class WriterHost {
     }
   }
 
-  #dispatch([id, kind, content]: ToDataThread): void {
+  #dispatch(message: ToDataThread): void {
+    const [id, kind, content] = message;
     if (kind === 'open') {
-      const created = new HostedWriter(this.#contextOf(id));
+      const created = new HostedWriter(this.#contextOf(id), path.dirname(content.start.directory));
+      this.#writersByDirectory.set(created.directory, created);
       this.#writers.set(id, created);
       created.run(() => created.open(content));
       return;
     }
     const writer = this.#writers.get(id);
+    if (this.#isProgramThread && writer?.core?.isBusy === true) {
+      // A statement of this writer has called a function of the program, which uses another database.
+      this.#postponedMessages.push(message);
+      setImmediate(() => this.#dispatchPostponed());
+      return;
+    }
     if (kind === 'requests') {
       writer?.run(() => writer.deliver(content));
       return;
     }
-    this.#writers.delete(id);
+    this.#forget(id);
     writer?.discard();
     // Schedules freeing the memory of closed databases, which an idle process would otherwise keep.
     noteClosedDatabase();
     this.#post(id, { discarded: true });
+  }
+
+  #forget(id: number): void {
+    const writer = this.#writers.get(id);
+    this.#writers.delete(id);
+    if (writer !== undefined && this.#writersByDirectory.get(writer.directory) === writer) {
+      this.#writersByDirectory.delete(writer.directory);
+    }
   }
 
   #post(id: number, message: FromWriter, transfer: Parameters<WriterPort['post']>[1] = []): void {
@@ -148,7 +169,7 @@ export class WriterHost {
         this.#consecutiveRuns = this.#lastActiveWriter === writer ? this.#consecutiveRuns + 1 : 0;
         this.#lastActiveWriter = writer;
       },
-      onEnd: () => this.#writers.delete(id),
+      onEnd: () => this.#forget(id),
     };
   }
 
@@ -221,17 +242,17 @@ class SameThreadChannel implements BlockingChannel {
         details: { sqliteErrorNumber: 5 },
       });
     }
-    if (this.#writer === undefined || this.#host.activeWriter !== this.#writer) {
+    if (this.#writer === undefined || this.#host.activeWriter(this.#client.directory) !== this.#writer) {
       this.#connect();
     }
     this.#writer?.run(() => this.#listener(this.#requests));
   }
 
   #connect(): void {
-    if (this.#host.activeWriter === undefined) {
+    if (this.#host.activeWriter(this.#client.directory) === undefined) {
       this.#client.claimWriter();
     }
-    this.#writer = this.#host.activeWriter;
+    this.#writer = this.#host.activeWriter(this.#client.directory);
     this.#writer?.core?.listen({
       functions: this.#client.functions,
       post: (replies) => this.#replies.push(replies),
@@ -295,6 +316,8 @@ interface WriterContext {
 
 /** One writer on this thread. */
 export class HostedWriter {
+  /** The folder of its database. */
+  readonly directory: string;
   readonly #context: WriterContext;
   #core: WriterCore | undefined;
   #listener: (message: unknown) => void = () => {};
@@ -305,7 +328,8 @@ export class HostedWriter {
   /** Pending timers of a writer on a program's thread, for `runDueTimers`. */
   readonly #pendingTimers = new Set<{ readonly atMs: number; readonly run: () => void }>();
 
-  constructor(context: WriterContext) {
+  constructor(context: WriterContext, directory: string) {
+    this.directory = directory;
     this.#context = context;
   }
 

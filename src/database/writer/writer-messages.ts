@@ -107,6 +107,9 @@ export interface WriterCalls {
   resumeCheckpoints(): void;
   /** Checkpoints the WAL. Answers with the last transaction in the database file; undefined if that is impossible now. */
   checkpoint(): number | undefined;
+  /** For an application file; see `FileControl`. */
+  checkFile(): void;
+  releaseFile(options: { readonly isFinal: boolean }): void;
   /** Opens an inbound stream; answered when it has ended. */
   openFeed(request: { readonly feed: number; readonly start: unknown }): Promise<void>;
   closeFeed(feed: number): void;

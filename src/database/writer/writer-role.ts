@@ -2,6 +2,7 @@
  * The interface between the core of a database's writer, which owns the log and the ports, and its present role as primary or replica. The
  * role is replaced at each promotion or demotion. The errors for requests that meet the wrong role are here, too.
  */
+
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type {
@@ -10,6 +11,7 @@ import type {
   ReplicaCapabilities,
   WritingConnection,
 } from '../../sqlite/interface.ts';
+import type { FileGuard } from '../application-file/file-guard.ts';
 import type { FreeSpaceGuard } from '../free-space-guard.ts';
 import type { DirectReplicas } from '../primary/direct-replicas.ts';
 import type { Role } from '../types.ts';
@@ -25,6 +27,8 @@ export interface WriterServices {
   readonly start: WriterStart;
   /** The SQLite file. */
   readonly file: () => string;
+  /** Present if that is an application file. */
+  readonly fileGuard?: () => FileGuard | undefined;
   readonly positions: SharedPositions;
   readonly hybridClock: HybridClock;
   /** Stops the writer at a marker, an empty record at which copies are compared. */

@@ -216,7 +216,7 @@ export class Database {
     return converted(() => this.#connection.engine.health());
   }
 
-  /** Rolls back an open transaction. The last connection to a file also ends its node. */
+  /** Rolls back an open transaction. After the last connection to a file, other programs can copy or change it. */
   close(): this {
     if (this.#connection.isOpen) {
       this.#connection.requireFree();

@@ -128,6 +128,13 @@ export class LocalFile {
     };
   }
 
+  /** Closes the connection until the next read, unless it is pinned or held. */
+  closeIfIdle(): void {
+    if (!this.#isPinned && this.#holds === 0) {
+      this.close();
+    }
+  }
+
   close(): void {
     this.#isShared = false;
     this.#connection?.close();

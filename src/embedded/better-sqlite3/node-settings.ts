@@ -75,6 +75,8 @@ export interface NodeSettings {
   readonly host: HostOptions;
   /** Undefined for a primary. */
   readonly upstream: UpstreamOptions | undefined;
+  /** Whether the backup target comes from the environment, which all files share. */
+  readonly isTargetShared: boolean;
   /** About settings that have no effect, or another one than it seems. */
   readonly warnings: readonly string[];
 }
@@ -116,6 +118,7 @@ export function readNodeSettings(
     host,
     defaultTimeoutMs,
     upstream: upstreamOf(values),
+    isTargetShared: givenWith(parsed, 'backup-to').some(({ source }) => source !== configFile),
     warnings: [...parsed.warnings, ...unusedSettings(parsed)],
   };
 }

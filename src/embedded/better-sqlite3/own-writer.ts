@@ -2,7 +2,7 @@ import { MessageChannel } from 'node:worker_threads';
 import { type BlockingChannel, loadWriterHost, lockTimedOut } from '../../database/interface.ts';
 import { type Clock, isFastPathOn } from '../../runtime/interface.ts';
 import type { ProgramFunction } from '../../sqlite/interface.ts';
-import type { BlockingHost } from '../blocking-host.ts';
+import type { BlockingHost, BlockingNode } from '../blocking-host.ts';
 import type { WriterPlace } from '../host-messages.ts';
 
 /** How long to wait for the writer while others use it, in milliseconds. After that, the node writes for this thread. */
@@ -13,26 +13,68 @@ const restMs = 1_000;
 
 type Host = ReturnType<typeof loadWriterHost>;
 
+/** Runs the writers that are on the program's thread, for all files. Its code is loaded at the first write. */
+export class ProgramWriters {
+  readonly #thread: BlockingHost;
+  #host: Host | undefined;
+
+  constructor(thread: BlockingHost) {
+    this.#thread = thread;
+  }
+
+  /** The writer of the database in a folder, if it is here. */
+  find(directory: string): ReturnType<Host['activeWriter']> {
+    return this.#host?.activeWriter(directory);
+  }
+
+  /** The first request for a writer also gives the node's thread a channel to this one. */
+  start(node: BlockingNode, name: string): Host {
+    if (this.#host !== undefined) {
+      return this.#host;
+    }
+    const { port1, port2 } = new MessageChannel();
+    const { signals } = this.#thread;
+    const host = loadWriterHost({ port: port1, signals }, { isOfProgram: true });
+    this.#host = host;
+    host.listen();
+    // Listening alone must not keep the process alive.
+    port1.unref();
+    this.#thread.meanwhile = () => host.receiveMessages();
+    node.request('lend', { name, to: { port: port2, signals }, limitMs: 0 }, [port2]);
+    host.receiveMessages();
+    return host;
+  }
+}
+
+interface OwnWriterOptions {
+  readonly node: BlockingNode;
+  /** The name and the folder of the database. */
+  readonly name: string;
+  readonly directory: string;
+  readonly writers: ProgramWriters;
+  readonly clock: Clock;
+}
+
 /**
  * The writer of a database on this thread, which writes at the speed of SQLite, without messages. The node takes it back when others write
  * while this thread computes.
  */
 export class OwnWriter {
-  readonly #node: BlockingHost;
-  readonly #database: string;
-  readonly #clock: Clock;
+  readonly #options: OwnWriterOptions;
   readonly #isPreferred = isFastPathOn('program-writer');
-  #host: Host | undefined;
   #restsUntilMs = 0;
 
-  constructor(node: BlockingHost, database: string, clock: Clock) {
-    this.#node = node;
-    this.#database = database;
-    this.#clock = clock;
+  constructor(options: OwnWriterOptions) {
+    this.#options = options;
   }
 
   get isHere(): boolean {
-    return this.#host?.activeWriter !== undefined;
+    return this.#options.writers.find(this.#options.directory) !== undefined;
+  }
+
+  /** Whether it is here, and in the middle of a statement. */
+  get isBusy(): boolean {
+    return this.#options.writers.find(this.#options.directory)?.core?.isBusy === true;
   }
 
   /** Brings the writer here if it is free at once, which makes writes faster. Returns whether it is here. */
@@ -40,7 +82,7 @@ export class OwnWriter {
     if (this.isHere) {
       return true;
     }
-    const mayAsk = this.#isPreferred && this.#clock.monotonicMs() >= this.#restsUntilMs;
+    const mayAsk = this.#isPreferred && this.#options.clock.monotonicMs() >= this.#restsUntilMs;
     return mayAsk && this.fetch(patienceMs) === 'here';
   }
 
@@ -50,12 +92,13 @@ export class OwnWriter {
     if (this.isHere) {
       return 'here';
     }
-    const place = this.#node.request('lend', { name: this.#database, limitMs: Math.max(timeoutMs, patienceMs) });
+    const { node, name } = this.#options;
+    const place = node.request('lend', { name, limitMs: Math.max(timeoutMs, patienceMs) });
     host.receiveMessages();
     if (this.isHere) {
       return 'here';
     }
-    this.#restsUntilMs = this.#clock.monotonicMs() + restMs;
+    this.#restsUntilMs = this.#options.clock.monotonicMs() + restMs;
     // The node may have taken the writer back already.
     return place === 'elsewhere' ? place : 'busy';
   }
@@ -67,25 +110,11 @@ export class OwnWriter {
         throw lockTimedOut(timeoutMs());
       }
     };
-    return this.#started.connect({ claimWriter: claim, functions });
+    return this.#started.connect({ directory: this.#options.directory, claimWriter: claim, functions });
   }
 
   get #started(): Host {
-    this.#host ??= this.#start();
-    return this.#host;
-  }
-
-  #start(): Host {
-    const { port1, port2 } = new MessageChannel();
-    const { signals } = this.#node;
-    const host = loadWriterHost({ port: port1, signals }, { isOfProgram: true });
-    const to = { port: port2, signals };
-    this.#node.request('lend', { name: this.#database, to, limitMs: 0 }, [port2]);
-    host.listen();
-    // Listening alone must not keep the process alive.
-    port1.unref();
-    this.#node.meanwhile = () => host.receiveMessages();
-    host.receiveMessages();
-    return host;
+    const { writers, node, name } = this.#options;
+    return writers.start(node, name);
   }
 }

@@ -1,8 +1,9 @@
 import type { Position } from '../../database/interface.ts';
-import { assertInvariant } from '../../errors/interface.ts';
+import { assertInvariant, isQuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
   isClientScopedPragma,
+  lacksInternalTables,
   leavesTransactionOpen,
   type PragmaCall,
   type ProgramFunction,
@@ -64,6 +65,10 @@ export interface ReplicatedEngineOptions {
   readonly beforeWrite: () => void;
   /** Called when one has committed. */
   readonly afterWrite: () => void;
+  /** Called when another program has written to the file. @throws if it cannot be used any more */
+  readonly onFileChanged: () => void;
+  /** Called when a pragma runs outside of a write. May return SQL to run instead. */
+  readonly onPragma: (pragma: PragmaCall) => string | undefined;
   /** Writes the content to a new SQLite file. */
   readonly exportTo: (file: string) => Promise<void>;
   /** The same, while this thread waits. */
@@ -148,12 +153,28 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     this.#file.requireCurrent();
     const transaction = this.#transaction;
     if (transaction === undefined) {
-      return this.#file.reader;
+      return this.#afterOutsideVacuum(this.#getReader);
     }
     if (transaction.writing === undefined) {
-      transaction.snapshot ??= this.#file.pin();
+      transaction.snapshot ??= this.#afterOutsideVacuum(() => this.#file.pin());
     }
     return this.#file.connection;
+  }
+
+  readonly #getReader = (): ReadConnection => this.#file.reader;
+
+  /** Repeats a read after the takeover of a file whose hidden tables the VACUUM of another program has dropped. */
+  #afterOutsideVacuum<Result>(read: () => Result): Result {
+    try {
+      return read();
+    } catch (error) {
+      if (!lacksInternalTables(error)) {
+        throw error;
+      }
+      this.#options.onFileChanged();
+      this.#followReplacement();
+      return read();
+    }
   }
 
   get preparer(): ReadConnection {
@@ -165,6 +186,20 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     return this.#file.hold();
   }
 
+  /** Lets a checkpoint pass the state that reads have shared. */
+  endSharedSnapshot(): void {
+    this.#file.endSharing();
+  }
+
+  closeIdleReader(): void {
+    this.#file.closeIfIdle();
+  }
+
+  runFilePragma(sql: string): string | undefined {
+    const pragma = pragmaOf(sql);
+    return pragma && this.#options.onPragma(pragma);
+  }
+
   prepare(sql: string): EngineStatement {
     const target = targetQueryOf(sql);
     if (target !== undefined) {
@@ -174,7 +209,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     const pragma = pragmaOf(sql);
     return pragma !== undefined && ConnectionPragmas.includes(pragma)
       ? new SettingStatement(this, pragma, text)
-      : new ReplicatedStatement(this, text);
+      : this.#afterOutsideVacuum(() => new ReplicatedStatement(this, text));
   }
 
   setPragma(pragma: PragmaCall, sql: string): void {
@@ -204,9 +239,20 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     const { pragmas } = this.pragmas.ofTransactions;
     this.pragmas.ofTransactions.transactionEnded();
     this.#file.endSharing();
-    const result = this.#writer.transact(statement, pragmas);
+    const result = this.#reportingRefusal(() => this.#writer.transact(statement, pragmas));
     afterWrite();
     return result;
+  }
+
+  #reportingRefusal<Result>(write: () => Result): Result {
+    try {
+      return write();
+    } catch (error) {
+      if (isQuorateError(error) && error.details?.['fileChange'] === 'changed') {
+        this.#options.onFileChanged();
+      }
+      throw error;
+    }
   }
 
   describe(sql: string): readonly string[] {
@@ -257,7 +303,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     this.pragmas.requireWritable();
     this.#options.beforeWrite();
     this.#file.endSharing();
-    const writing = this.#writer.begin(this.pragmas.ofTransactions.pragmas);
+    const writing = this.#reportingRefusal(() => this.#writer.begin(this.pragmas.ofTransactions.pragmas));
     const { writer, number, position } = writing;
     const { snapshot } = transaction;
     if (snapshot !== undefined && (snapshot.txId !== position.txId || snapshot.term !== position.term)) {

@@ -34,6 +34,8 @@ export interface StatementOwner {
   readonly preparer: ReadConnection;
   /** Keeps this connection open during an iteration, also if the file is replaced. Returns a function that ends it. */
   holdReader(): () => void;
+  /** Gives a pragma its effect on the file, if it has one. May return SQL to run instead. */
+  runFilePragma(sql: string): string | undefined;
   /** Runs a statement that writes, or that must see what this transaction has written. */
   write(statement: SqlStatement, kind: StatementKind): StatementResult;
   /** The names of the columns that a statement returns inside the present transaction. */
@@ -174,7 +176,8 @@ export class ReplicatedStatement implements EngineStatement {
       return remote();
     }
     try {
-      const result = local(this.#prepared(this.#owner.reader));
+      const instead = this.#text.kind === 'pragma' ? this.#owner.runFilePragma(this.#text.sql) : undefined;
+      const result = local(this.#prepared(this.#owner.reader, instead));
       this.#remoteColumns = undefined;
       return result;
     } catch (error) {
@@ -201,9 +204,9 @@ export class ReplicatedStatement implements EngineStatement {
     return result;
   }
 
-  #prepared(connection: ReadConnection): LocalStatement {
+  #prepared(connection: ReadConnection, sql = this.#text.sql): LocalStatement {
     if (this.#local?.connection !== connection || this.#text.kind === 'pragma') {
-      const statement = new LocalStatement(connection.prepare(this.#text.sql), () => !this.#owner.hasFunctions);
+      const statement = new LocalStatement(connection.prepare(sql), () => !this.#owner.hasFunctions);
       this.#local = { connection, statement };
     }
     return this.#local.statement;

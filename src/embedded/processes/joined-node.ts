@@ -38,8 +38,9 @@ export interface JoinOptions {
 
 /** Requests that change nothing when they are repeated. The others fail if the process ends before it answers. */
 const repeatable: ReadonlySet<HostCall> = new Set([
-  'unrestored',
-  'awaitRestored',
+  'openFile',
+  'checkpointFile',
+  'closeFile',
   'ensure',
   'follow',
   'refresh',

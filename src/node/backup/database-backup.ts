@@ -239,6 +239,16 @@ export class DatabaseBackup {
     await Promise.all([...this.#backupsByTarget.values()].map(({ opening }) => opening));
   }
 
+  /** Uploads what the backups of this node lack, for at most `limitMs`. Returns a warning for each one that is still behind. */
+  async flush(limitMs: number): Promise<readonly string[]> {
+    const errors = await Promise.all([...this.#backupsByTarget.values()].map((backup) => backup.flush(limitMs)));
+    return errors.flatMap((error) =>
+      error === undefined
+        ? []
+        : [`the backup of ${this.name} lacks its last writes until the next start: ${error.message}`],
+    );
+  }
+
   /** The backups that this node uploads, by target. */
   get uploadersByTarget(): ReadonlyMap<string, BackupUploader> {
     return new Map(

@@ -1,6 +1,6 @@
 import { type BackupStatus, BackupUploader, type NewestContent, StandbyBackup } from '../../backup/interface.ts';
 import { type Database, type DatabaseFailure, toDatabaseFailure } from '../../database/interface.ts';
-import { asQuorateError } from '../../errors/interface.ts';
+import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 interface TargetBackupOptions {
@@ -85,15 +85,21 @@ export class TargetBackup {
   /** Ends the backup. With `flushes`, an uploader first uploads what is missing, for a limited time. */
   async end({ flushes }: { readonly flushes: boolean }): Promise<void> {
     await this.opening;
-    if (flushes && this.#backup instanceof BackupUploader && this.#backup.status().state !== 'conflict') {
-      await this.#backup.flush(flushTimeoutMs).catch((error: unknown) => this.#warn(error));
+    const error = flushes ? await this.flush(flushTimeoutMs) : undefined;
+    if (error !== undefined) {
+      const { node, database } = this.#options;
+      const fields = { database: database.name, code: error.code, error: error.message };
+      node.runtime.logger.warn(fields, 'closed before everything was in the backup');
     }
     await this.#backup?.[Symbol.asyncDispose]();
   }
 
-  #warn(thrown: unknown): void {
-    const { node, database } = this.#options;
-    const { code, message: error } = asQuorateError(thrown);
-    node.runtime.logger.warn({ database: database.name, code, error }, 'closed before everything was in the backup');
+  /** Uploads what is missing, if this node uploads. Returns the error if that has not succeeded in time. */
+  async flush(limitMs: number): Promise<QuorateError | undefined> {
+    await this.opening;
+    const { uploader } = this;
+    return uploader?.status().state === 'conflict'
+      ? undefined
+      : await uploader?.flush(limitMs).then(() => undefined, asQuorateError);
   }
 }

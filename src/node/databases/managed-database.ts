@@ -582,7 +582,7 @@ export class ManagedDatabase {
       try {
         await make({ ...this.#context(), directory: workPath });
         directory.adoptDatabase(workPath, this.name);
-        this.#activate(await Database.open(this.#context()));
+        this.#activate(await this.#openDatabase(this.#context()));
       } catch (error) {
         this.onDeleted();
         runtime.files.removeSync(workPath);
@@ -636,7 +636,7 @@ export class ManagedDatabase {
       // `awaitsReader` keeps the whole log until the backup has said which part it needs.
       const context = { ...this.#context(), awaitsReader: this.backup.targets.length > 0, resumes };
       this.#removeIdleFile(context);
-      this.#activate(await Database.open(context));
+      this.#activate(await this.#openDatabase(context));
     } catch (error) {
       this.#fail(asQuorateError(error));
     }
@@ -695,6 +695,11 @@ export class ManagedDatabase {
     const onWriterEnded = (database: AsyncDisposable, reason: QuorateError) =>
       void this.#restartAfterCrash(database, reason);
     return { ...databaseContext(this.#services, this.name), onWriterEnded };
+  }
+
+  /** Only this context names the application file, because others are also used to build content in temporary folders. */
+  #openDatabase(context: DatabaseContext): Promise<Database> {
+    return Database.open({ ...context, applicationFile: this.#services.directory.applicationFiles.find(this.name) });
   }
 
   #activate(database: Database): void {

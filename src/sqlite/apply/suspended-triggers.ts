@@ -2,7 +2,9 @@
  * A replica must not fire the triggers of the schema, because the log already contains their effects. So it *suspends* them: it moves
  * their definitions from `sqlite_schema` to an internal table, and back when it becomes primary.
  */
+
 import type { DatabaseSync } from 'node:sqlite';
+import { markOwnCommit } from '../schema/hidden-tables.ts';
 import { suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { DroppedObject } from '../schema/schema-statements.ts';
 import { incrementSchemaVersion } from '../schema/sqlite-tables.ts';
@@ -43,6 +45,7 @@ function rewriteSchema(db: DatabaseSync, sql: string): void {
   db.exec('PRAGMA writable_schema = ON');
   try {
     db.exec(sql);
+    markOwnCommit(db);
     incrementSchemaVersion(db);
   } finally {
     db.exec('PRAGMA writable_schema = RESET');

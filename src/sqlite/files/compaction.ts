@@ -1,10 +1,13 @@
 /** VACUUM for a replicated database: recognizes the statement, and compacts a file without changing its rowids. */
+
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { identifierOf, pragmaOf, quoteIdentifier, startsWithKeyword, tokenize } from '../../sql-text/interface.ts';
 import { markerIdBytes } from '../operations/operation-format.ts';
+import { hasHiddenTables, hideInternalTables, revealInternalTables } from '../schema/hidden-tables.ts';
 import { internalPrefix } from '../schema/internal-schema.ts';
 import type { Statement } from '../types.ts';
+import { inTransaction } from './database-file.ts';
 
 /** The log represents a VACUUM as a marker (an operation that changes no rows) with this id. Replicas of earlier versions ignore it. */
 export const compactionMarker: Uint8Array = Buffer.from('VACUUM'.padEnd(markerIdBytes, '\0'));
@@ -63,8 +66,12 @@ export function vacuumRefusal(sql: string): QuorateError {
  * @param interruptibly runs the part that may be interrupted
  */
 export function compactFile(db: DatabaseSync, interruptibly = (vacuum: () => void): void => vacuum()): void {
+  const wasHidden = hasHiddenTables(db);
   db.exec('BEGIN IMMEDIATE');
   try {
+    if (wasHidden) {
+      revealInternalTables(db);
+    }
     dropRowidPreservingIndexes(db);
     for (const [i, { name }] of db.prepare(tablesWithUnstableRowidsSql).all().entries()) {
       db.exec(`CREATE INDEX main.${rowidIndexPrefix}${i} ON ${quoteIdentifier(name as string)} (1) WHERE 0`);
@@ -75,8 +82,17 @@ export function compactFile(db: DatabaseSync, interruptibly = (vacuum: () => voi
     if (db.isTransaction) {
       db.exec('ROLLBACK');
     }
-    dropRowidPreservingIndexes(db);
+    endCompaction(db, { wasHidden });
   }
+}
+
+function endCompaction(db: DatabaseSync, { wasHidden }: { readonly wasHidden: boolean }): void {
+  inTransaction(db, () => {
+    dropRowidPreservingIndexes(db);
+    if (wasHidden) {
+      hideInternalTables(db);
+    }
+  });
 }
 
 /** Drops the indexes that keep rowids during a compaction. */

@@ -48,6 +48,19 @@ export function initializeOrClose<Result>(db: DatabaseSync, initialize: (db: Dat
   }
 }
 
+/** Runs an action in a write transaction, which is rolled back if it throws. */
+export function inTransaction(db: DatabaseSync, action: () => void): void {
+  db.exec('BEGIN IMMEDIATE');
+  try {
+    action();
+    db.exec('COMMIT');
+  } finally {
+    if (db.isTransaction) {
+      db.exec('ROLLBACK');
+    }
+  }
+}
+
 /** @throws QuorateError INVALID_ARGUMENT if `node:sqlite` of this Node.js lacks features that Quorate needs */
 export function requireNodeFeatures(): void {
   const database = new DatabaseSync(':memory:');
@@ -137,8 +150,8 @@ export function runCheckpoint(db: DatabaseSync, mode: CheckpointMode): Checkpoin
 }
 
 /** The sizes of the headers in a WAL: https://www.sqlite.org/fileformat2.html#the_write_ahead_log */
-const walHeaderBytes = 32;
-const frameHeaderBytes = 24;
+export const walHeaderBytes = 32;
+export const frameHeaderBytes = 24;
 
 /** The WAL is truncated when its unused part exceeds this fraction of the free disk space. */
 const maxUnusedFraction = 1 / 8;

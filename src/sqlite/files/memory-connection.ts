@@ -1,12 +1,16 @@
 import { DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import { withLimitAsSubquery } from '../statements/limited-write.ts';
 import { PreparedStatement } from '../statements/prepared-statement.ts';
 import type { ProgramFunction } from '../statements/program-functions.ts';
+import { openDatabaseFile } from './database-file.ts';
 
 export interface MemoryOptions {
   /** The bytes of a SQLite file to start with. By default, the database is empty. */
   readonly content?: Uint8Array | undefined;
+  /** A file to read instead, which is never changed. */
+  readonly file?: string | undefined;
   /** Whether statements that write are refused. Default false. */
   readonly readonly?: boolean | undefined;
   /** The value of `PRAGMA busy_timeout`, in milliseconds. Default 0. */
@@ -24,11 +28,14 @@ export class MemoryConnection implements Disposable {
     this.#db = db;
   }
 
-  static open({ content, readonly = false, timeoutMs: timeout = 0 }: MemoryOptions = {}): MemoryConnection {
+  static open({ content, file, readonly = false, timeoutMs: timeout = 0 }: MemoryOptions = {}): MemoryConnection {
+    if (file !== undefined) {
+      return new MemoryConnection(openDatabaseFile(file, { readOnly: true, timeout }));
+    }
     const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false, timeout });
     if (content !== undefined && content.length > 0) {
       requireSerialization(db);
-      db.deserialize(content);
+      db.deserialize(withoutWalMode(content));
     }
     if (readonly) {
       refuseWrites(db);
@@ -54,6 +61,11 @@ export class MemoryConnection implements Disposable {
 
   /** The content as a SQLite file. @throws QuorateError NOT_IMPLEMENTED on a Node that cannot do this */
   serialize(): Uint8Array {
+    if (this.#db.location() !== null) {
+      using folder = ScratchFolder.create();
+      this.#db.prepare('VACUUM INTO ?').run(folder.file('copy'));
+      return nodeFileSystem.readFileSync(folder.file('copy'));
+    }
     requireSerialization(this.#db);
     return this.#db.serialize();
   }
@@ -70,6 +82,15 @@ export class MemoryConnection implements Disposable {
   [Symbol.dispose](): void {
     this.close();
   }
+}
+
+/** The two bytes of the header that are 2 in WAL mode, and otherwise 1: https://www.sqlite.org/fileformat.html#file_format_version_numbers */
+const formatVersionOffset = 18;
+
+/** SQLite cannot use WAL mode in memory, and application files are in that mode also if their program has not chosen it. */
+function withoutWalMode(content: Uint8Array): Uint8Array {
+  const isWal = content[formatVersionOffset] === 2;
+  return isWal ? new Uint8Array(content).fill(1, formatVersionOffset, formatVersionOffset + 2) : content;
 }
 
 /** node:sqlite cannot deserialize a database as read-only. So it gets the pragma `query_only`, which no statement can change. */

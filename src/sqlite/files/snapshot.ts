@@ -1,10 +1,13 @@
 /** Consistent copies of a database file that is in use: snapshots with Quorate's internal tables, and exports as plain SQLite files. */
+
 import { backup, type DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { restoreTriggers } from '../apply/suspended-triggers.ts';
 import { multiPrimaryTables } from '../merge/part.ts';
 import { defaultBusyTimeoutMs } from '../primary-options.ts';
-import { internalPrefix, StateTable } from '../schema/internal-schema.ts';
+import { hasHiddenTables, revealInternalTables } from '../schema/hidden-tables.ts';
+import { hasTable, internalPrefix, StateTable, stateTable } from '../schema/internal-schema.ts';
 import { mapSqliteError } from '../sqlite-errors.ts';
 import type { AppliedPosition } from '../types.ts';
 import { withMappedErrors } from '../writing-connection.ts';
@@ -25,11 +28,17 @@ const pagesPerStep = 2048;
 export async function copySnapshot(sourcePath: string, targetPath: string): Promise<AppliedPosition> {
   try {
     removeDatabaseFile(targetPath);
-    using source = openDatabaseFile(sourcePath, { readOnly: true });
+    using source = openDatabaseFile(sourcePath, { readOnly: true, timeout: defaultBusyTimeoutMs });
     source.exec('BEGIN');
     // The state table is Quorate's internal table with the position in the log that the content corresponds to.
     const position = new StateTable(source).read();
     await backup(source, targetPath, { rate: pagesPerStep });
+    if (hasHiddenTables(source)) {
+      using copy = openDatabaseFile(targetPath, { defensive: false });
+      copy.exec('BEGIN IMMEDIATE');
+      revealInternalTables(copy);
+      copy.exec('COMMIT');
+    }
     return position;
   } catch (error) {
     removeDatabaseFile(targetPath);
@@ -134,17 +143,30 @@ export async function exportDatabase(sourcePath: string, targetPath: string): Pr
   }
 }
 
-function convertToPlainSqlite(filePath: string): void {
-  using db = openDatabaseFile(filePath, { defensive: false, enableForeignKeyConstraints: false });
+/** Drops the internal tables of a file, if it has any, and restores its triggers. Call this outside a transaction. */
+export function removeInternalTables(db: DatabaseSync): void {
+  if (!hasTable(db, stateTable)) {
+    return;
+  }
   db.exec('BEGIN IMMEDIATE');
+  revealInternalTables(db);
   restoreTriggers(db);
   // An interrupted VACUUM can leave the temporary indexes that keep it from renumbering rows.
   dropRowidPreservingIndexes(db);
   const internal = db.prepare(`SELECT name FROM sqlite_schema WHERE type = 'table' AND name GLOB '${internalPrefix}*'`);
-  for (const name of [...multiPrimaryTables(db), ...internal.all().map((row) => row['name'])]) {
+  for (const { name } of internal.all()) {
+    db.exec(`DROP TABLE ${quoteIdentifier(name as string)}`);
+  }
+  db.exec('COMMIT');
+}
+
+function convertToPlainSqlite(filePath: string): void {
+  using db = openDatabaseFile(filePath, { defensive: false, enableForeignKeyConstraints: false });
+  removeInternalTables(db);
+  for (const name of multiPrimaryTables(db)) {
     db.exec(`DROP TABLE ${name}`);
   }
-  db.exec('COMMIT; PRAGMA journal_mode = DELETE');
+  db.exec('PRAGMA journal_mode = DELETE');
   const damage = findDamage(db, 'quick');
   if (damage !== undefined) {
     throw new QuorateError('DATABASE_CORRUPT', `the database is damaged: ${damage}`, {

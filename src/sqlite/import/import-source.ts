@@ -1,4 +1,5 @@
 /** Opens a SQLite file of another application for an import or dump, without changing it, and checks that its content can be replicated. */
+
 import { backup, type DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, realFilePath, ScratchFolder } from '../../runtime/interface.ts';
@@ -8,7 +9,8 @@ import { readRows, type StoredRow } from '../digest/stored-rows.ts';
 import { findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import { multiPrimaryTables } from '../merge/part.ts';
 import { defaultBusyTimeoutMs } from '../primary-options.ts';
-import { hasTable, requireUtf8 } from '../schema/internal-schema.ts';
+import { hasHiddenTables } from '../schema/hidden-tables.ts';
+import { hasTable, requireUtf8, suspendedTriggersTable } from '../schema/internal-schema.ts';
 import type { SchemaRow } from '../schema/schema-hash.ts';
 import { miscountedForeignKeysError } from '../schema/schema-rules.ts';
 import { statisticsSql } from '../schema/sqlite-tables.ts';
@@ -179,7 +181,10 @@ export class ImportSource implements Disposable {
   }
 
   #checkSchema(): void {
-    if (this.#catalogue.current.rows.internalNames.length > 0) {
+    // An application file is complete without its internal tables, unless a running replica keeps its triggers there.
+    const isComplete =
+      hasHiddenTables(this.#db) && this.#db.prepare(`SELECT 1 FROM ${suspendedTriggersTable}`).get() === undefined;
+    if (this.#catalogue.current.rows.internalNames.length > 0 && !isComplete) {
       throw new QuorateError('UNSUPPORTED_STATEMENT', 'the file belongs to a Quorate node', {
         hint: 'Export the database from that node with quorate database export, then import the exported file.',
       });

@@ -2,6 +2,7 @@
  * Imports a SQLite file into an empty database. Either its rows are inserted on the primary, where they are captured (recorded for the log)
  * like any other write, or a copy of the file is adopted as the content of the database, if that gives the same result.
  */
+import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { TableWriter, wholeRowChange } from '../apply/table-writer.ts';
@@ -9,6 +10,7 @@ import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts'
 import type { StoredRow } from '../digest/stored-rows.ts';
 import { compactFile } from '../files/compaction.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
+import { removeInternalTables } from '../files/snapshot.ts';
 import type { MergeConnection } from '../merge/captured-rows.ts';
 import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { rowItems } from '../operations/operation-format.ts';
@@ -228,7 +230,7 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
   }
   await source.copyTo(targetPath);
   withMappedErrors(() => {
-    normalizePageLayout(targetPath);
+    normalizeCopy(targetPath);
     using db = openForWriting(targetPath, { primary: true });
     db.exec('BEGIN IMMEDIATE');
     // The state table is Quorate's internal table with the position in the log that the content corresponds to.
@@ -239,14 +241,19 @@ export async function adoptFile({ sourcePath, targetPath, position, maxValueByte
 }
 
 /**
- * Rewrites a file with the default page size and without auto-vacuum. Limits assume that page size, and auto-vacuum writes more for each
+ * Whether a file has the default page size and no auto-vacuum. Limits assume that page size, and auto-vacuum writes more for each
  * transaction.
  */
-function normalizePageLayout(filePath: string): void {
-  using db = openDatabaseFile(filePath, { defensive: false });
+export function hasDefaultPageLayout(db: DatabaseSync): boolean {
   const { page_size: size } = db.prepare('PRAGMA page_size').get() ?? {};
   const { auto_vacuum: autoVacuum } = db.prepare('PRAGMA auto_vacuum').get() ?? {};
-  if (size !== pageBytes || autoVacuum !== 0) {
+  return size === pageBytes && autoVacuum === 0;
+}
+
+function normalizeCopy(filePath: string): void {
+  using db = openDatabaseFile(filePath, { defensive: false });
+  removeInternalTables(db);
+  if (!hasDefaultPageLayout(db)) {
     db.exec(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
     compactFile(db);
   }

@@ -8,7 +8,7 @@ test('a changed file is noticed after each pause, and soon while a program write
   using folder = ScratchFolder.create();
   const file = folder.file('app.db');
   let nowMs = 0;
-  const adopted = new AdoptedFile(file, folder.file('adopted.json'), { nowMs: () => nowMs, monotonicMs: () => nowMs });
+  const adopted = new AdoptedFile(file, folder.path, { nowMs: () => nowMs, monotonicMs: () => nowMs });
   const write = () => {
     adopted.beforeWrite();
     adopted.afterWrite();

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
 import { decodeText } from '../../formats/interface.ts';
 import { type Clock, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
@@ -24,8 +25,8 @@ const instantMs = 0.01;
 const uncheckedMs = 10;
 
 /**
- * The SQLite file whose content a database of this node has taken over. Programs that still write to it would write to an old copy, so
- * that must not stay unnoticed.
+ * A file that cannot hold its database (see `FileRegistry`), whose content was therefore copied into the data directory. Programs that still
+ * write to it would write to an old copy, so that must not stay unnoticed.
  */
 export class AdoptedFile {
   readonly #files: readonly string[];
@@ -35,10 +36,10 @@ export class AdoptedFile {
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   #wroteAtMs = Number.NEGATIVE_INFINITY;
 
-  /** @param record file with what was adopted */
-  constructor(file: string, record: string, clock: Clock) {
+  /** @param directory the data directory */
+  constructor(file: string, directory: string, clock: Clock) {
     this.#files = [file, `${file}-wal`];
-    this.#record = record;
+    this.#record = path.join(directory, 'adopted.json');
     this.#clock = clock;
   }
 

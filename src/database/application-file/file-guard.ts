@@ -1,0 +1,202 @@
+import type { TransactionLog } from '../../log/interface.ts';
+import { type FileState, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
+import { removeWal, WalObserver, type WritingConnection } from '../../sqlite/interface.ts';
+import type { SharedPositions } from '../writer/shared-positions.ts';
+import { hashOf, hasRecordedState, readRecord, writeRecord } from './checkpoint-record.ts';
+import { changedFileError, type FileChange, inspectFile } from './file-inspection.ts';
+
+/** Size up to which a closed file is hashed: each time, and when its database closes or its process ends. */
+const maxHashedBytes = { always: 256 * 1024, final: 256 * 1024 * 1024 } as const;
+
+interface FileGuardOptions {
+  readonly file: string;
+  readonly contentDirectory: string;
+  readonly positions: SharedPositions;
+  readonly log: () => TransactionLog | undefined;
+}
+
+interface OpenFile {
+  readonly observer: WalObserver;
+  readonly walInode: number | undefined;
+  /** The state of the file at the last check or checkpoint. */
+  state: FileState | undefined;
+}
+
+/**
+ * Keeps the writer from building on changes that another program has made to an application file, which the log would lack (I4). It also
+ * records each checkpoint and each close, from which later changes are recognized.
+ */
+export class FileGuard {
+  readonly #options: FileGuardOptions;
+  #open: OpenFile | undefined;
+  #isUseRecorded = false;
+
+  constructor(options: FileGuardOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the writer has closed the file until the next write. */
+  get isReleased(): boolean {
+    return this.#options.positions.get('isFileReleased') === 1;
+  }
+
+  /** Call this before a writing connection is opened. @throws QuorateError as `check` does */
+  open(): void {
+    const { file, positions } = this.#options;
+    this.check();
+    this.#open ??= {
+      state: fileState(file),
+      observer: WalObserver.open(file),
+      walInode: fileState(`${file}-wal`)?.inode,
+    };
+    positions.set('isFileReleased', 0);
+  }
+
+  /** Checks the file whenever this connection has taken SQLite's write lock. */
+  watch(connection: WritingConnection): void {
+    connection.guardWrites(({ mayOthersHaveCommitted }) => {
+      if (mayOthersHaveCommitted || !this.#isAsLeft()) {
+        this.check();
+      }
+      this.#recordUse();
+    });
+  }
+
+  /** A transaction can write to the WAL without a record in the log, so the log alone does not show that the file is in use again. */
+  #recordUse(): void {
+    const { contentDirectory } = this.#options;
+    if (!this.#isUseRecorded) {
+      writeRecord(contentDirectory, { ...readRecord(contentDirectory), isClosed: false });
+      this.#isUseRecorded = true;
+    }
+  }
+
+  /** @throws QuorateError DIVERGED if another program has changed the file; IO_ERROR, DISK_FULL */
+  check(): void {
+    const change = this.#findChange();
+    if (change !== undefined) {
+      throw changedFileError(this.#options, change);
+    }
+  }
+
+  #isAsLeft(): boolean {
+    const { file } = this.#options;
+    const state = fileState(file);
+    const hasSameWal = fileState(`${file}-wal`)?.inode === this.#open?.walInode;
+    return hasSameWal && hasRecordedState({ state: this.#open?.state }, state);
+  }
+
+  #findChange(): FileChange | undefined {
+    const { file, contentDirectory, log } = this.#options;
+    const open = this.#open;
+    const state = fileState(file);
+    if (
+      open !== undefined &&
+      (state?.inode !== open.state?.inode || fileState(`${file}-wal`)?.inode !== open.walInode)
+    ) {
+      return { kind: 'moved', wasComplete: true };
+    }
+    const change = inspectFile({ file, contentDirectory, log: log(), observer: open?.observer });
+    if (change === undefined) {
+      this.#accept(state);
+    }
+    return change;
+  }
+
+  /** Records a state that differs only in its metadata, so that the next check is quick. */
+  #accept(state: FileState | undefined): void {
+    const { contentDirectory } = this.#options;
+    const record = readRecord(contentDirectory);
+    if (!hasRecordedState(record, state)) {
+      writeRecord(contentDirectory, { ...record, state });
+    }
+    if (this.#open !== undefined) {
+      this.#open.state = state;
+    }
+  }
+
+  /**
+   * Runs a checkpoint, unless its pages would be written into another program's content.
+   * @param run returns the last transaction in the file, or undefined if the checkpoint is incomplete
+   */
+  checkpoint(run: () => number | undefined): number | undefined {
+    const { file, contentDirectory } = this.#options;
+    if (this.#open === undefined || (!this.#isAsLeft() && this.#findChange() !== undefined)) {
+      return undefined;
+    }
+    const txId = run();
+    if (!this.#isAsLeft()) {
+      const state = fileState(file);
+      this.#open.state = state;
+      writeRecord(contentDirectory, { txId: txId ?? readRecord(contentDirectory).txId, isClosed: false, state });
+    }
+    return txId;
+  }
+
+  /**
+   * Makes the file complete without its WAL, and durably records that. Returns false if a reader or an open transaction prevents it.
+   * @param checkpoint like `run` of the method `checkpoint`, which it calls
+   */
+  recordClose(connection: WritingConnection, checkpoint: () => number | undefined): boolean {
+    const { file, contentDirectory, positions } = this.#options;
+    const change = this.#findChange();
+    this.#isUseRecorded = false;
+    if (change !== undefined) {
+      this.#recordChange(change, connection);
+      return true;
+    }
+    // A commit of another program between the first check and the checkpoint must not be recorded as ours.
+    if (checkpoint() === undefined || this.#findChange() !== undefined) {
+      return false;
+    }
+    const record = readRecord(contentDirectory);
+    const txId = positions.get('applied');
+    if (!record.isClosed || record.txId !== txId) {
+      writeRecord(contentDirectory, { txId, isClosed: true, state: this.#open?.state });
+    }
+    removeWal(file);
+    return true;
+  }
+
+  #recordChange({ kind, wasComplete }: FileChange, connection: WritingConnection): void {
+    const { file, contentDirectory, positions } = this.#options;
+    if (kind === 'moved') {
+      // The connection still has the original file, wherever that is. Its WAL must not be applied to the next file at this path.
+      connection.checkpoint('passive');
+      if (fileState(`${file}-wal`)?.inode === this.#open?.walInode) {
+        files.removeSync(`${file}-wal`);
+        files.removeSync(`${file}-shm`);
+      }
+    }
+    if (wasComplete && files.existsSync(contentDirectory)) {
+      writeRecord(contentDirectory, { txId: positions.get('applied'), isClosed: true });
+    }
+  }
+
+  /** Call this after the writing connection was closed. @param options.isFinal whether the file will not be opened again soon */
+  release({ isFinal }: { readonly isFinal: boolean }): void {
+    const { file, contentDirectory, positions } = this.#options;
+    this.close();
+    positions.set('isFileReleased', 1);
+    const record = readRecord(contentDirectory);
+    const isAsClosed = () => record.isClosed && hasRecordedState(record, fileState(file));
+    if (!isAsClosed() || files.fileSizeSync(`${file}-wal`) > 0) {
+      return;
+    }
+    removeWal(file);
+    const isSmall = files.fileSizeSync(file) <= maxHashedBytes[isFinal ? 'final' : 'always'];
+    // The WAL exists for as long as any connection is open.
+    if (record.sha256 === undefined && isSmall && !files.existsSync(`${file}-wal`)) {
+      const sha256 = hashOf(file);
+      if (isAsClosed()) {
+        writeRecord(contentDirectory, { ...record, sha256 });
+      }
+    }
+  }
+
+  /** Closes the file and leaves its WAL, for a writer on another thread or for recovery. */
+  close(): void {
+    this.#open?.observer[Symbol.dispose]();
+    this.#open = undefined;
+  }
+}

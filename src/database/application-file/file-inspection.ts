@@ -1,0 +1,126 @@
+/** Decides whether an application file is still the result of its log (I4). DESIGN.md has the cases and their reasons. */
+import path from 'node:path';
+import { QuorateError } from '../../errors/interface.ts';
+import type { TransactionLog } from '../../log/interface.ts';
+import { type FileState, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
+import { type AppliedPosition, type LastWriter, positionWithoutWal, WalObserver } from '../../sqlite/interface.ts';
+import { type CheckpointRecord, hashOf, hasRecordedState, isUntouched, readRecord } from './checkpoint-record.ts';
+
+/** What another program has done to a file. `moved` means deleted, renamed or replaced while the writer has it open. */
+export interface FileChange {
+  readonly kind: 'changed' | 'deleted' | 'moved';
+  /** Whether the file had all transactions of the log before the change, so that a takeover loses none. */
+  readonly wasComplete: boolean;
+}
+
+export interface InspectedFile {
+  readonly file: string;
+  readonly contentDirectory: string;
+  /** Undefined until a new database has one. */
+  readonly log: TransactionLog | undefined;
+  /** Present if the writer has the file open. */
+  readonly observer?: WalObserver | undefined;
+}
+
+/** Returns undefined if only Quorate has changed the file. @throws QuorateError IO_ERROR, DISK_FULL, DATABASE_LOCKED */
+export function inspectFile(inspected: InspectedFile): FileChange | undefined {
+  const { file, contentDirectory, log } = inspected;
+  if (isUntouched(contentDirectory, file)) {
+    return undefined;
+  }
+  const record = readRecord(contentDirectory);
+  const isClean = record.isClosed && record.txId === (log?.tip.txId ?? 0);
+  const state = fileState(file);
+  if (state === undefined) {
+    return { kind: 'deleted', wasComplete: isClean };
+  }
+  if (isClean && record.state === undefined) {
+    return { kind: 'changed', wasComplete: true };
+  }
+  const evidence = { ...inspected, record, state, isClean };
+  return files.fileSizeSync(`${file}-wal`) === 0 ? inspectWithoutWal(evidence) : inspectWithWal(evidence);
+}
+
+interface Evidence extends InspectedFile {
+  readonly record: CheckpointRecord;
+  readonly state: FileState;
+  /** Whether the file was closed at the end of the log. */
+  readonly isClean: boolean;
+}
+
+function inspectWithoutWal({ file, log, observer, record, state, isClean }: Evidence): FileChange | undefined {
+  const hasSameSize = state.sizeBytes === record.state?.sizeBytes;
+  const comparesHash = record.sha256 !== undefined && observer === undefined;
+  if (comparesHash ? hasSameSize && hashOf(file) === record.sha256 : hasRecordedState(record, state)) {
+    return undefined;
+  }
+  if (isClean) {
+    return { kind: 'changed', wasComplete: true };
+  }
+  const position = positionWithoutWal(file);
+  if (typeof position === 'string' || !isInLog(position, log)) {
+    return { kind: 'changed', wasComplete: false };
+  }
+  const wasComplete = position.txId === (log?.tip.txId ?? 0);
+  // A power failure can take a new WAL away and set the timestamps back, and some platforms change the owner at each start.
+  const isAsRecorded =
+    hasSameSize && position.txId === record.txId && state.modifiedMs <= (record.state?.modifiedMs ?? 0);
+  return isAsRecorded && !wasComplete && !comparesHash ? undefined : { kind: 'changed', wasComplete };
+}
+
+function inspectWithWal(evidence: Evidence): FileChange | undefined {
+  const { file, log, record, state, isClean } = evidence;
+  const isSameFile = hasRecordedState(record, state);
+  if (!isSameFile && evidence.observer === undefined && !fitsWal(evidence)) {
+    return { kind: 'changed', wasComplete: isClean };
+  }
+  using opened = evidence.observer === undefined ? WalObserver.open(file) : undefined;
+  const observer = (evidence.observer ?? opened) as WalObserver;
+  const writer: LastWriter = observer.lastWriter();
+  if (writer === 'other') {
+    const position = observer.position();
+    const isAtLogEnd = position !== undefined && position.txId === log?.tip.txId && isInLog(position, log);
+    return { kind: 'changed', wasComplete: isClean || isAtLogEnd || opened === undefined };
+  }
+  const isOwn = isSameFile || (!isClean && fitsWal(evidence));
+  return isOwn ? undefined : { kind: 'changed', wasComplete: isClean };
+}
+
+/** Whether checkpoints alone can explain the content of the file. SQLite would apply the WAL to any other file, too, and corrupt it. */
+function fitsWal({ file, log, record }: Evidence): boolean {
+  const position = positionWithoutWal(file);
+  if (typeof position === 'string') {
+    return position === 'unreadable';
+  }
+  return position.txId >= record.txId && isInLog(position, log);
+}
+
+function isInLog({ txId, hash }: AppliedPosition, log: TransactionLog | undefined): boolean {
+  const logged = log?.positionOf(txId);
+  return txId === 0 || (logged !== undefined && Buffer.compare(logged.hash, hash) === 0);
+}
+
+/** The error with which a changed file is refused. Its details are the fields of the change. */
+export function changedFileError(
+  { file, contentDirectory }: Pick<InspectedFile, 'file' | 'contentDirectory'>,
+  { kind, wasComplete }: FileChange,
+): QuorateError {
+  const details = { fileChange: kind, wasComplete };
+  if (kind === 'moved') {
+    const hint = 'Nothing was written. Close all connections to it, and open it again.';
+    return new QuorateError('DIVERGED', `${file} or its WAL was deleted or replaced while it was open`, {
+      hint,
+      details,
+    });
+  }
+  const what = kind === 'deleted' ? `${file} was deleted` : `another program has written to ${file}`;
+  if (wasComplete) {
+    const hint = 'Nothing was written. Try again, or else close all connections to it and open it again.';
+    return new QuorateError('DIVERGED', what, { hint, details });
+  }
+  const goal = kind === 'deleted' ? 'start with an empty database' : 'continue with the file as it is';
+  return new QuorateError('DIVERGED', `${what} before it was closed, so its log may have transactions that it lacks`, {
+    hint: `Stop the program. To keep those transactions, put the original file back or restore a backup. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
+    details,
+  });
+}

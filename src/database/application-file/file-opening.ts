@@ -1,0 +1,102 @@
+/** What happens to an application file before its database opens. */
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { TransactionLog } from '../../log/interface.ts';
+import { alertFields, refusesWrites } from '../../runtime/interface.ts';
+import type { DatabaseContext } from '../database-context.ts';
+import { contentPath, databaseExists, logPath, readSettings, setContentAside } from '../database-files.ts';
+import type { DatabaseSettings } from '../types.ts';
+import { isUntouched } from './checkpoint-record.ts';
+import { inspectFile } from './file-inspection.ts';
+import { linkedFile, writeLink } from './file-link.ts';
+import { type FileContext, ifContentOf, placeFile, prepareContent } from './file-placement.ts';
+
+/**
+ * Makes sure that the content of a database is at the path of its application. If another program has changed a file whose content comes
+ * from elsewhere, the file is set aside, so that it is copied again; this returns true then.
+ * @throws QuorateError DIVERGED if that could lose acknowledged writes; IO_ERROR
+ */
+export function prepareFile(context: FileContext): boolean {
+  if (!databaseExists(context)) {
+    return false;
+  }
+  const isReset = resetChangedCopy(context);
+  const { runtime, directory, name } = context;
+  const { content } = readSettings(runtime.files, directory);
+  const contentDirectory = contentPath(directory, content);
+  if (linkedFile(contentDirectory) !== undefined) {
+    return false;
+  }
+  let txId: number;
+  try {
+    txId = prepareContent(context, contentDirectory);
+  } catch (error) {
+    if (!refusesWrites(error)) {
+      throw error;
+    }
+    // The database can still be read where it is.
+    runtime.logger.warn({ database: name, error: asQuorateError(error).message }, 'cannot move the SQLite file yet');
+    return isReset;
+  }
+  placeFile(context, contentDirectory, { txId, previous: ifContentOf(context, contentPath(directory, content - 1)) });
+  return isReset;
+}
+
+function resetChangedCopy(context: FileContext): boolean {
+  const { runtime, directory, name, applicationFile } = context;
+  const { path: file } = applicationFile;
+  const { content, settings } = readSettings(runtime.files, directory);
+  const contentDirectory = contentPath(directory, content);
+  const linked = linkedFile(contentDirectory);
+  if (linked !== undefined && linked !== file) {
+    // The file was renamed together with its directory.
+    writeLink(contentDirectory, file);
+  }
+  if (linked === undefined || isLonePrimary(settings) || !isChanged(context, contentDirectory)) {
+    return false;
+  }
+  if (settings.group !== undefined && settings.acks?.level.kind !== 'bucket') {
+    throw new QuorateError(
+      'DIVERGED',
+      `another program has changed or deleted ${file}, whose writes do not wait for a bucket`,
+      {
+        hint: 'Its last writes may be nowhere else. Put the original file back, or move it and its data directory away to copy the database again.',
+      },
+    );
+  }
+  const saved = setContentAside(context);
+  runtime.logger.warn(
+    { ...alertFields, database: name, hint: 'Change this database only through Quorate.' },
+    `another program has changed or deleted ${file}, so it is copied again. What was left is in ${saved}`,
+  );
+  return true;
+}
+
+function isChanged(context: FileContext, contentDirectory: string): boolean {
+  const { path: file } = context.applicationFile;
+  if (isUntouched(contentDirectory, file)) {
+    return false;
+  }
+  try {
+    using log = openLogOf(context, contentDirectory);
+    return inspectFile({ file, contentDirectory, log }) !== undefined;
+  } catch (error) {
+    // The writer inspects the file again when the disk accepts writes.
+    if (refusesWrites(error)) {
+      return false;
+    }
+    throw error;
+  }
+}
+
+/** Whether no other copy can be ahead of this one. */
+export function isLonePrimary({ role, group }: DatabaseSettings): boolean {
+  return role === 'primary' && group === undefined;
+}
+
+/** Opens the log of a closed database, if it has one. */
+export function openLogOf({ runtime, limits }: DatabaseContext, contentDirectory: string): TransactionLog | undefined {
+  const directory = logPath(contentDirectory);
+  return TransactionLog.exists(runtime.files, directory)
+    ? TransactionLog.open(runtime.files, directory, { segmentSizeBytes: limits.logSegmentBytes }).log
+    : undefined;
+}

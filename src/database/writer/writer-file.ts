@@ -1,0 +1,74 @@
+import { asQuorateError } from '../../errors/interface.ts';
+import type { TransactionLog } from '../../log/interface.ts';
+import { ReplicaConnection, type WritingConnection } from '../../sqlite/interface.ts';
+import { FileGuard } from '../application-file/file-guard.ts';
+import { innerFilePath, linkedFile } from '../application-file/file-link.ts';
+import { PrimaryRole } from '../primary/primary-role.ts';
+import type { WalCheckpoints } from './wal-checkpoints.ts';
+import type { WriterRole, WriterServices } from './writer-role.ts';
+
+interface WriterFileOptions {
+  readonly services: Pick<WriterServices, 'runtime' | 'start' | 'positions'>;
+  readonly contentDirectory: string;
+  readonly checkpoints: WalCheckpoints;
+  readonly log: () => TransactionLog | undefined;
+}
+
+/** The SQLite file of a writer. If it is an application file, this leaves it in a state in which other programs can use it. */
+export class WriterFile {
+  readonly path: string;
+  /** Present for an application file. */
+  readonly guard: FileGuard | undefined;
+  readonly #options: WriterFileOptions;
+
+  constructor(options: WriterFileOptions) {
+    const { contentDirectory, services, log } = options;
+    const file = linkedFile(contentDirectory);
+    this.#options = options;
+    this.path = file ?? innerFilePath(contentDirectory);
+    this.guard =
+      file === undefined ? undefined : new FileGuard({ file, contentDirectory, positions: services.positions, log });
+  }
+
+  /** See `FileControl.release`. */
+  release(role: WriterRole | undefined, options: { readonly isFinal: boolean }): void {
+    const isRecorded = this.#recordClose(role?.idleConnection);
+    if (this.guard?.isReleased || (isRecorded && role instanceof PrimaryRole && role.closeConnection())) {
+      this.guard?.release(options);
+    }
+  }
+
+  #recordClose(connection: WritingConnection | undefined): boolean {
+    const { checkpoints } = this.#options;
+    return connection !== undefined && this.guard?.recordClose(connection, () => checkpoints.checkpoint()) === true;
+  }
+
+  /** Closes a role for good. If the close cannot be recorded, the next start treats it as a crash. */
+  close(role: WriterRole | undefined): void {
+    this.#logErrors(() => {
+      const connection = this.guard && role?.idleConnection;
+      if (connection instanceof ReplicaConnection) {
+        connection.restoreTriggersBeforeClose();
+      }
+      this.#recordClose(connection);
+    });
+    role?.close();
+    this.#logErrors(() => this.guard?.release({ isFinal: true }));
+  }
+
+  /** Closes the role of a fenced or crashed writer. Another thread may already be writing the file. */
+  abandon(role: WriterRole | undefined): void {
+    role?.close();
+    this.guard?.close();
+  }
+
+  #logErrors(action: () => void): void {
+    const { runtime, start } = this.#options.services;
+    try {
+      action();
+    } catch (error) {
+      const fields = { database: start.name, error: asQuorateError(error).message };
+      runtime.logger.warn(fields, 'cannot record that the file was closed');
+    }
+  }
+}

@@ -1,0 +1,153 @@
+import process from 'node:process';
+import { BlockingPort, SharedPositions, ThreadSignals } from '../../database/interface.ts';
+import type { Clock } from '../../runtime/interface.ts';
+import { ConnectionSettings, type PragmaCall } from '../../sqlite/interface.ts';
+import type { BlockingNode } from '../blocking-host.ts';
+import { AdoptedFile } from '../files/adopted-file.ts';
+import type { FileRequest, OpenedFile } from '../host-messages.ts';
+import { ConnectionPragmas } from './connection-pragmas.ts';
+import type { Engine } from './engine.ts';
+import { OwnWriter, type ProgramWriters } from './own-writer.ts';
+import { type EngineAttachment, ReplicatedEngine } from './replicated-engine.ts';
+
+interface OpenFileOptions {
+  readonly node: BlockingNode;
+  readonly request: FileRequest;
+  readonly opened: OpenedFile;
+  readonly writers: ProgramWriters;
+  readonly clock: Clock;
+  readonly afterWrite: () => void;
+  /** Called when the last connection was closed. */
+  readonly onClosed: () => void;
+}
+
+/** An application file with the connections of this thread to it. */
+export class OpenFile {
+  readonly #options: OpenFileOptions;
+  readonly #engines = new Set<ReplicatedEngine>();
+  /** Present if the database is not in the file. */
+  readonly #adopted: AdoptedFile | undefined;
+  #ownWriter: OwnWriter | undefined;
+  /** Unless a program has chosen WAL mode, it may read or copy the file after each commit. */
+  #hasChosenWal = false;
+
+  constructor(options: OpenFileOptions) {
+    const { opened, request, node, clock } = options;
+    this.#options = options;
+    this.#adopted = opened.isInPlace ? undefined : new AdoptedFile(request.file, node.directory, clock);
+  }
+
+  /** Whether a write of this thread is running, and has called a function of the program. */
+  get isInStatement(): boolean {
+    return this.#ownWriter?.isBusy === true;
+  }
+
+  connect(options: { readonly readonly: boolean; readonly timeoutMs: number }): Engine {
+    const { node, opened } = this.#options;
+    const { name } = opened;
+    try {
+      const engine: ReplicatedEngine = new ReplicatedEngine({
+        pragmas: new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options),
+        attach: () => this.#attach(),
+        beforeWrite: () => this.#adopted?.beforeWrite(),
+        afterWrite: () => this.#afterWrite(),
+        onFileChanged: () => this.#takeOver(),
+        onPragma: (pragma) => this.#runPragma(pragma),
+        exportTo: async (target) => void (await node.requestAsync('export', { name, path: target })),
+        exportNow: (target) => void node.request('export', { name, path: target }),
+        health: () => node.request('health', undefined),
+        onClose: () => {
+          this.#engines.delete(engine);
+          this.#closeIfUnused();
+        },
+      });
+      this.#engines.add(engine);
+      return engine;
+    } finally {
+      this.#closeIfUnused();
+    }
+  }
+
+  #attach(): EngineAttachment {
+    const { node, opened, writers, clock } = this.#options;
+    const { name } = opened;
+    const signals = new ThreadSignals();
+    const attachment = node.request('attach', { name, signals: signals.buffer, isMovable: true });
+    const { directory } = attachment;
+    const positions = new SharedPositions(attachment.positions);
+    this.#ownWriter ??= new OwnWriter({ node, name, directory, writers, clock });
+    return {
+      directory,
+      positions,
+      hasCurrentPositions: attachment.isJoined !== true,
+      writing: { channel: new BlockingPort(attachment.port, signals), ownWriter: this.#ownWriter, positions, clock },
+      detach: () => void node.request('detach', { name }),
+    };
+  }
+
+  #afterWrite(): void {
+    this.#adopted?.afterWrite();
+    if (!this.#hasChosenWal && this.#adopted === undefined) {
+      this.#checkpoint();
+    }
+    this.#options.afterWrite();
+  }
+
+  /** Returns the SQL that gives the result of a pragma, if that is not its own. */
+  #runPragma({ name, argument }: PragmaCall): string | undefined {
+    if (name === 'journal_mode' && argument !== null) {
+      this.#hasChosenWal = argument.toLowerCase() === 'wal';
+    }
+    const checkpoints =
+      name === 'wal_checkpoint' || (name === 'journal_mode' && argument !== null && !this.#hasChosenWal);
+    const isBusy = checkpoints && !this.#checkpoint();
+    return isBusy && name === 'wal_checkpoint' ? 'SELECT 1 AS busy, 0 AS log, 0 AS checkpointed' : undefined;
+  }
+
+  #checkpoint(): boolean {
+    const { node, opened } = this.#options;
+    for (const engine of this.#engines) {
+      engine.endSharedSnapshot();
+    }
+    try {
+      return !this.isInStatement && node.request('checkpointFile', { name: opened.name });
+    } catch {
+      // The program must not take a committed write for a failed one.
+      return false;
+    }
+  }
+
+  /** After another program has written to the open file, lets the next write succeed if that is safe. */
+  #takeOver(): void {
+    const { node, request } = this.#options;
+    this.closeReaders();
+    node.request('openFile', { ...request, isKnownChanged: true });
+  }
+
+  /** Closes the SQLite connections that no transaction or iteration needs. The next read opens them again. */
+  closeReaders(): void {
+    for (const engine of this.#engines) {
+      engine.closeIdleReader();
+    }
+  }
+
+  /** Call this when the program will run no further statement. */
+  rollBack(): void {
+    for (const engine of this.#engines) {
+      if (engine.inTransaction) {
+        engine.control({ action: 'rollback' }, 'ROLLBACK');
+      }
+    }
+  }
+
+  #closeIfUnused(): void {
+    const { node, opened, onClosed } = this.#options;
+    if (this.#engines.size === 0) {
+      try {
+        node.request('closeFile', { name: opened.name });
+      } finally {
+        onClosed();
+      }
+    }
+  }
+}

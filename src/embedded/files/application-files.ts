@@ -1,0 +1,269 @@
+import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
+import { type ApplicationFile, createInPlace, takeOverFile } from '../../database/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import {
+  type ManagedDatabase,
+  type Node,
+  newDatabaseSettings,
+  placeDatabase,
+  SerialQueue,
+  standalonePrimary,
+  unrestoredDatabaseWarnings,
+} from '../../node/interface.ts';
+import { answerInTime, Schedule } from '../../runtime/interface.ts';
+import { createInGroup } from '../../server/interface.ts';
+import { checkpointFile } from '../../sqlite/interface.ts';
+import type { FileRequest, HostHandler, OpenedFile } from '../host-messages.ts';
+import { awaitRestored } from '../pinned-copy.ts';
+import { AdoptedFile } from './adopted-file.ts';
+import { claimBackupName, sharedBackupError } from './backup-owner.ts';
+import { FileList } from './file-list.ts';
+
+/** How often files are released that something other than a program has opened, such as a replica's write, in milliseconds. */
+const releaseIntervalMs = 1_000;
+
+/** How long a program waits for a checkpoint behind the statements of others, and for the upload at a close, in milliseconds. */
+const checkpointWaitMs = 5_000;
+const uploadWaitMs = 5_000;
+
+/** Opens and closes the application files of a node, for the programs of all its processes. */
+export class ApplicationFiles implements Disposable {
+  readonly #node: Node;
+  readonly #host: HostHandler;
+  /** Present for a root. */
+  readonly #list: FileList | undefined;
+  readonly #queue = new SerialQueue();
+  readonly #schedule: Schedule;
+  /** Databases whose backups need a snapshot, which cannot be made any more once the closed file was changed. */
+  readonly #needingSnapshot = new Set<string>();
+  #isStarted = false;
+
+  constructor(node: Node, host: HostHandler) {
+    this.#node = node;
+    this.#host = host;
+    this.#list = isRootDirectory(node.options.directory) ? new FileList(node, host) : undefined;
+    this.#schedule = new Schedule(node.runtime.timers);
+  }
+
+  /** Makes the database of a file ready for connections: creates it, or takes over what other programs have done to the file. */
+  open(request: FileRequest): Promise<OpenedFile> {
+    return this.#queue.run(async () => {
+      const { applicationFiles, databases } = this.#node;
+      const { relativePath } = request;
+      const name = relativePath === '' ? applicationFiles.ownName : rootDatabaseName(relativePath);
+      await this.#start(name, request);
+      await awaitRestored(this.#node, name);
+      const warnings = databases.has(name) ? await this.#reopen(name, request) : await this.#create(name, request);
+      await this.#list?.add(name, relativePath);
+      if (request.upstream !== undefined) {
+        await this.#host.handle('follow', { name, upstream: request.upstream });
+      }
+      return { name, warnings, isInPlace: applicationFiles.has(name) };
+    });
+  }
+
+  async #start(name: string, { sharesBackupTarget }: FileRequest): Promise<void> {
+    if (this.#isStarted) {
+      return;
+    }
+    await this.#list?.load();
+    await this.#releaseUnused({ except: name });
+    if (sharesBackupTarget && this.#node.databases.has(name)) {
+      // Earlier versions have not claimed their names.
+      void claimBackupName(this.#node, name);
+    }
+    this.#isStarted = true;
+    void this.#releasePeriodically();
+  }
+
+  async #create(name: string, request: FileRequest): Promise<readonly string[]> {
+    const node = this.#node;
+    const { file, relativePath, upstream, mustExist } = request;
+    const hasContent = node.runtime.files.fileSizeSync(file) > 0;
+    if (mustExist && upstream === undefined && !node.runtime.files.existsSync(file)) {
+      throw missingFileError(file);
+    }
+    if (upstream !== undefined && hasContent) {
+      throw new QuorateError('WRONG_ROLE', `${file} has content of its own, so it cannot become a replica`, {
+        hint: 'Move the file away, or remove the settings of the primary.',
+      });
+    }
+    const warnings = upstream === undefined ? await this.#checkBackups(name, request) : [];
+    const isInPlace = node.applicationFiles.add(name, relativePath);
+    // Before the import: if that is interrupted, it begins again.
+    const ofCopy = isInPlace ? [] : this.#noteCopy(request);
+    this.#needingSnapshot.add(name);
+    if (hasContent) {
+      await (isInPlace ? this.#adopt(name) : this.#host.handle('import', { name, path: file }));
+    } else if (upstream === undefined) {
+      await this.#host.handle('ensure', { name });
+    }
+    return [...warnings, ...ofCopy];
+  }
+
+  /** Returns warnings about earlier backups with the name of a new database. @throws QuorateError INVALID_ARGUMENT */
+  async #checkBackups(name: string, { sharesBackupTarget }: FileRequest): Promise<readonly string[]> {
+    const { backups, options, runtime } = this.#node;
+    const owner = sharesBackupTarget ? await claimBackupName(this.#node, name) : undefined;
+    if (owner === undefined) {
+      return await unrestoredDatabaseWarnings(backups, name, options.directory);
+    }
+    if (runtime.files.existsSync(owner)) {
+      throw sharedBackupError(name, [owner, options.directory]);
+    }
+    return [
+      `${name} starts as a new database, but its backup target has a backup of ${ownFileOf(owner)} under that name. If that is the same database, stop the program and restore it. If not, set QUORATE_ROOT; see docs/better-sqlite3.md.`,
+    ];
+  }
+
+  async #adopt(name: string): Promise<void> {
+    const node = this.#node;
+    const applicationFile = node.applicationFiles.find(name) as ApplicationFile;
+    const settings = newDatabaseSettings(name, standalonePrimary, node.address);
+    await createInGroup({ node }, name, async () => {
+      await node.databases.add(name, 'importing', (context) =>
+        createInPlace({ ...context, applicationFile }, settings),
+      );
+    });
+  }
+
+  /** Handles a file that cannot hold its database, which therefore stays in the data directory. Returns a warning. */
+  #noteCopy({ file, relativePath }: FileRequest): readonly string[] {
+    const { options, runtime } = this.#node;
+    const reason = `${file} cannot be written, or is not on the same volume as ${options.directory}`;
+    if (relativePath !== '') {
+      throw new QuorateError('INVALID_ARGUMENT', reason, { hint: 'Give each volume a root of its own.' });
+    }
+    if (runtime.files.fileSizeSync(file) > 0 && runtime.files.existsSync(`${file}-wal`)) {
+      // Otherwise the next program that opens the file would do this, and the file would look changed.
+      checkpointFile(file);
+    }
+    new AdoptedFile(file, options.directory, runtime.clock).note();
+    return [`${reason}. So the database is in that directory, and the content of the file is not used or updated.`];
+  }
+
+  async #reopen(name: string, request: FileRequest): Promise<readonly string[]> {
+    const { applicationFiles, databases, options, runtime } = this.#node;
+    const managed = databases.get(name);
+    if (!applicationFiles.has(name)) {
+      await placeDatabase(this.#node, name, request.relativePath);
+      const isReady =
+        applicationFiles.has(name) || new AdoptedFile(request.file, options.directory, runtime.clock).isNoted;
+      return isReady ? [] : this.#noteCopy(request);
+    }
+    const change = await this.#findChange(managed, request);
+    if (change === undefined) {
+      return [];
+    }
+    const { fileChange, wasComplete } = change.details ?? {};
+    const isLonePrimary = managed.settings?.role === 'primary' && !managed.specification.isInGroup;
+    if (managed.isInUse && (fileChange === 'moved' || fileChange === 'deleted' || wasComplete === false)) {
+      throw change;
+    }
+    if (request.mustExist && isLonePrimary && !runtime.files.existsSync(request.file)) {
+      throw missingFileError(request.file);
+    }
+    return await this.#takeOver(managed);
+  }
+
+  /** Opens the database, and returns the error with which it refuses a changed file. */
+  async #findChange(managed: ManagedDatabase, { isKnownChanged }: FileRequest): Promise<QuorateError | undefined> {
+    try {
+      if (managed.openDatabase === undefined && managed.state !== 'idle') {
+        await managed.open();
+      }
+      const { applicationFile } = await managed.wake();
+      await (isKnownChanged ? applicationFile?.check() : applicationFile?.checkIfTouched());
+      return undefined;
+    } catch (thrown) {
+      const error = asQuorateError(thrown);
+      if (error.code !== 'DIVERGED') {
+        throw error;
+      }
+      return error;
+    }
+  }
+
+  /** Only a lone primary takes the file over. Any other database sets it aside, or refuses it, when it opens again. */
+  async #takeOver(managed: ManagedDatabase): Promise<readonly string[]> {
+    const { name, backup } = managed;
+    const applicationFile = this.#node.applicationFiles.find(name) as ApplicationFile;
+    let wasDeleted = false;
+    await managed.replaceContent(async (_closed, context) => {
+      wasDeleted = (await takeOverFile({ ...context, applicationFile }))?.kind === 'deleted';
+    });
+    managed.require();
+    this.#needingSnapshot.add(name);
+    const remedy = `To get its data back, restore ${name} to a time before now; see docs/better-sqlite3.md.`;
+    return wasDeleted && backup.targets.length > 0
+      ? [`${applicationFile.path} was deleted, so it starts empty. ${remedy}`]
+      : [];
+  }
+
+  /** Returns whether the file has all commits now. */
+  async checkpoint(name: string): Promise<boolean> {
+    const file = this.#node.databases.find(name)?.openDatabase?.applicationFile;
+    return file === undefined || (await this.#inTime(file.checkpoint())) === true;
+  }
+
+  /** The commits are safe in the log, and the writer reports failures of its checkpoints. So this only gives up. */
+  #inTime<Result>(work: Promise<Result>): Promise<Result | undefined> {
+    return answerInTime(this.#node.runtime.timers, checkpointWaitMs, 'the checkpoint', work).catch(() => undefined);
+  }
+
+  /** Call this when a process has closed its last connection to a file. @throws QuorateError IO_ERROR, DISK_FULL */
+  async close(name: string): Promise<void> {
+    const managed = this.#node.databases.find(name);
+    if (managed === undefined) {
+      return;
+    }
+    if (this.#needingSnapshot.delete(name) || this.#list === undefined) {
+      await managed.backup.flush(uploadWaitMs);
+    }
+    const released = this.#release(managed, { isFinal: false });
+    await (managed.isInUse ? this.#inTime(released) : released);
+  }
+
+  async #release({ openDatabase }: ManagedDatabase, options: { readonly isFinal: boolean }): Promise<void> {
+    if (openDatabase?.applicationFile !== undefined) {
+      this.#node.readers.closeConnections(openDatabase.filePath);
+      await openDatabase.applicationFile.release(options);
+    }
+  }
+
+  /** Call this when the process is about to end without closing the node. */
+  async releaseAll(): Promise<void> {
+    await Promise.allSettled(this.#node.databases.list().map((managed) => this.#release(managed, { isFinal: true })));
+  }
+
+  /** Marks the files that the program has deleted in the list of a root, so that a restore does not bring them back. */
+  async forgetDeleted(): Promise<void> {
+    await this.#queue.run(async () => await this.#list?.forgetDeleted(this.#node.applicationFiles.names));
+  }
+
+  async #releasePeriodically(): Promise<void> {
+    while (await this.#schedule.pause(releaseIntervalMs)) {
+      await this.#releaseUnused();
+      // A failure shows in the status of the list's database, and a later round tries again.
+      await this.#queue.run(async () => await this.#list?.forgetSomeDeleted()).catch(() => {});
+    }
+  }
+
+  async #releaseUnused({ except = '' } = {}): Promise<void> {
+    const { openDatabases, databases } = this.#node;
+    const held = [...openDatabases].filter(
+      ({ name, applicationFile, settings }) =>
+        name !== except && applicationFile?.isReleased === false && settings.role === 'primary',
+    );
+    const unused = held.flatMap(({ name }) => databases.find(name) ?? []).filter(({ isInUse }) => !isInUse);
+    await Promise.allSettled(unused.map((managed) => this.#release(managed, { isFinal: false })));
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
+}
+
+function missingFileError(file: string): QuorateError {
+  return new QuorateError('DATABASE_NOT_FOUND', `${file} does not exist`);
+}

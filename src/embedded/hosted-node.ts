@@ -1,0 +1,184 @@
+import { defaultPort } from '../config/interface.ts';
+import type { DataThreads } from '../database/interface.ts';
+import { assertInvariant, isQuorateError } from '../errors/interface.ts';
+import {
+  Node,
+  NodeBackups,
+  type ProcessExit,
+  processSocketFolder,
+  type RoleEvent,
+  version,
+} from '../node/interface.ts';
+import { connectProcess, type Runtime } from '../runtime/interface.ts';
+import { dialable, GrpcServer, rpcContext, type ServeBeside, Server, type ServerOptions } from '../server/interface.ts';
+import { openCertificate } from '../tls/interface.ts';
+import type { HostCall, HostCalls, HostHandler, HostReady } from './host-messages.ts';
+import { joinIfNew } from './joining.ts';
+import { NodeHost } from './node-host.ts';
+import type { HostOptions } from './node-options.ts';
+import { JoinedNode, type OwnNode } from './processes/joined-node.ts';
+import { ProcessServer } from './processes/process-server.ts';
+import type { OpenedNode } from './processes/served-process.ts';
+import { bucketCluster, memberOptions, nodeOptions } from './server-options.ts';
+
+/** What a node gets from its thread. */
+interface HostServices {
+  readonly runtime: Runtime;
+  /** Present if the nodes of application files share them. */
+  readonly threads?: DataThreads;
+  readonly onRole: (event: RoleEvent) => void;
+}
+
+/** A node with its endpoints. */
+interface ServedNode extends AsyncDisposable {
+  readonly node: Node;
+  readonly address: HostReady['address'];
+}
+
+/** A node that runs in this process. */
+interface OwnedNode extends OpenedNode, OwnNode {
+  readonly node: Node;
+  readonly processes: ProcessServer;
+}
+
+/** The node of one data directory. It runs on this thread, unless another process runs it. */
+export class HostedNode implements HostHandler {
+  readonly #options: HostOptions;
+  readonly #services: HostServices;
+  #handler: HostHandler | undefined;
+  #own: OwnedNode | undefined;
+  /** The node of this process, also while it is starting. */
+  #node: Node | undefined;
+
+  constructor(options: HostOptions, services: HostServices) {
+    this.#options = options;
+    this.#services = services;
+  }
+
+  /** Undefined while another process runs the node. */
+  get own(): OwnedNode | undefined {
+    return this.#own;
+  }
+
+  async open(): Promise<HostReady> {
+    await joinIfNew(this.#options, this.#services.runtime);
+    const { host, ready } = (await this.#tryOpenHere()) ?? (await this.#join());
+    this.#handler = host;
+    return ready;
+  }
+
+  handle<K extends HostCall>(kind: K, request: HostCalls[K]['request']): Promise<HostCalls[K]['answer']> {
+    assertInvariant(this.#handler !== undefined, 'requests are sent only to an open node');
+    return this.#handler.handle(kind, request);
+  }
+
+  /** See `Node.prepareExit`. This also closes the application files. */
+  async prepareExit(exit: ProcessExit): Promise<readonly string[]> {
+    const files = this.#own?.host.files;
+    await files?.forgetDeleted().catch(() => {});
+    const warnings = await this.#node?.prepareExit(exit);
+    await files?.releaseAll();
+    return warnings ?? [];
+  }
+
+  /** Undefined if another process has the folder open. */
+  async #tryOpenHere(): Promise<OwnedNode | undefined> {
+    // The socket comes first, because a program that copies the directory of its node ends the lock on it.
+    const link = await connectProcess(processSocketFolder(this.#options.directory));
+    link?.close();
+    try {
+      return link === undefined ? await this.#openHere(this.#services.onRole) : undefined;
+    } catch (error) {
+      if (isQuorateError(error) && error.code === 'DATABASE_LOCKED') {
+        return undefined;
+      }
+      throw error;
+    }
+  }
+
+  async #join(): ReturnType<typeof JoinedNode.join> {
+    const { runtime, onRole } = this.#services;
+    await checkForLater(this.#options, runtime);
+    // This process is then one of those that the node serves.
+    const open = () => this.#openHere(() => {});
+    return await JoinedNode.join({ directory: this.#options.directory, version, open, onRole, runtime });
+  }
+
+  /** @param onRole gets the events of this process @throws QuorateError DATABASE_LOCKED if another process has the folder open */
+  async #openHere(onRole: (event: RoleEvent) => void): Promise<OwnedNode> {
+    const { runtime, threads } = this.#services;
+    const started = Promise.withResolvers<OpenedNode>();
+    started.promise.catch(() => {});
+    const processes = new ProcessServer(this.#options.directory, started.promise, runtime);
+    const serveBeside: ServeBeside = async (node) => {
+      this.#node = node;
+      if (this.#options.hasOwnFile) {
+        // Before the databases open, so that none has to be opened twice.
+        node.applicationFiles.add(node.applicationFiles.ownName, '');
+      }
+      await processes.listen();
+      return { [Symbol.asyncDispose]: () => processes.close() };
+    };
+    const tellAll = (event: RoleEvent) => {
+      onRole(event);
+      processes.tellRole(event);
+    };
+    try {
+      const member = memberOptions(this.#options, runtime.logger);
+      const { node, address, ...running } = await (member === undefined
+        ? this.#startNode(serveBeside)
+        : startMember({ ...member, threads, onRole: tellAll }, runtime, serveBeside));
+      const host = new NodeHost(node, async () => await running[Symbol.asyncDispose]());
+      const ready = { ...node.identity, address, generatedPassword: node.generatedPassword };
+      started.resolve({ host, ready });
+      const close = () => host.handle('close', undefined);
+      this.#own = { host, ready, node, processes, serve: (link) => processes.serve(link), close };
+      return this.#own;
+    } catch (error) {
+      started.reject(error);
+      throw error;
+    }
+  }
+
+  /** Starts a node of its own, which listens only if it is told to. */
+  async #startNode(serveBeside: ServeBeside): Promise<ServedNode> {
+    const options = this.#options;
+    const { runtime, threads } = this.#services;
+    await using opening = new AsyncDisposableStack();
+    const node = opening.use(
+      await Node.open({ ...nodeOptions(options), threads, cluster: await bucketCluster(options) }, runtime),
+    );
+    opening.use(await serveBeside(node));
+    const server = await listen(node, options);
+    opening.defer(async () => {
+      await node.handOverEarly();
+      node.stopStreams();
+      await server?.close(options.limits.drainTimeoutMs);
+    });
+    await node.start(server && dialable(server.address));
+    const opened = opening.move();
+    return { node, address: server?.address, [Symbol.asyncDispose]: () => opened.disposeAsync() };
+  }
+}
+
+/** Starts the server of a folder that belongs to a cluster. */
+async function startMember(options: ServerOptions, runtime: Runtime, serveBeside: ServeBeside): Promise<ServedNode> {
+  const server = await Server.start(options, runtime, undefined, serveBeside);
+  return { node: server.node, address: server.grpcAddress, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
+}
+
+async function listen(node: Node, options: HostOptions): Promise<GrpcServer | undefined> {
+  if (options.listen === undefined) {
+    return undefined;
+  }
+  const { host = '127.0.0.1', port = defaultPort } = options.listen;
+  return await GrpcServer.listen(rpcContext(node), { host, port });
+}
+
+/** Refuses options with which this process could not continue the node of another one. @throws QuorateError INVALID_ARGUMENT, IO_ERROR */
+async function checkForLater(options: HostOptions, runtime: Runtime): Promise<void> {
+  const { backup, tls } = nodeOptions(options);
+  using _certificate = openCertificate(runtime, tls, []);
+  await using backups = new NodeBackups(runtime, backup);
+  await backups.validateTargets();
+}
