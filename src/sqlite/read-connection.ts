@@ -6,7 +6,7 @@ import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node
 import { type Row, type RowOptions, rowObject, rowsOf } from '../api/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { Position, TermStart } from '../position/interface.ts';
-import { classifyStatement, foldCase, pragmaOf, singleStatement } from '../sql-text/interface.ts';
+import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } from '../sql-text/interface.ts';
 import {
   clearAuthorizerAndClose,
   type FallbackAccess,
@@ -49,6 +49,7 @@ import type {
   StatementDescription,
   StatementKind,
   StatementResult,
+  TransactionPragmas,
 } from './types.ts';
 import { prepareWithoutNulTruncation } from './whole-text.ts';
 import { withMappedErrors } from './writing-connection.ts';
@@ -76,6 +77,9 @@ interface StatementUsage {
   readonly writtenTables: Set<string>;
 }
 
+/** Errors that SQLite can report while it compiles the foreign keys of a write, or the triggers that their actions fire. */
+const foreignKeyErrors = /^(foreign key mismatch|no such (table: main\.|column|function))/;
+
 /** Reads a database on its own read-only connection; each query sees one consistent snapshot. */
 export class ReadConnection implements Disposable {
   readonly #db: DatabaseSync;
@@ -94,9 +98,14 @@ export class ReadConnection implements Disposable {
   readonly #counters = { current: initialCounters };
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
   #usage: StatementUsage | undefined;
+  readonly #functions: ProgramFunction[] = [];
+  /** Prepares writes whose foreign keys are broken. `#db` cannot: SQLite ignores `PRAGMA foreign_keys` while a snapshot is pinned. */
+  #withoutForeignKeys: DatabaseSync | undefined;
+  readonly #options: ReadOptions;
 
   private constructor(db: DatabaseSync, options: ReadOptions, fallbackAccess: FallbackAccess | undefined) {
     this.#db = db;
+    this.#options = options;
     this.#fallbackAccess = fallbackAccess;
     this.#statements = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
     this.#stateTable = new StateTable(db);
@@ -104,6 +113,10 @@ export class ReadConnection implements Disposable {
     this.#rollback = db.prepare('ROLLBACK');
     this.#settings = options.settings;
     this.define(createCounterFunctions(this.#counters));
+    this.#setAuthorizer(db);
+  }
+
+  #setAuthorizer(db: DatabaseSync): void {
     db.setAuthorizer((code, first, second, _schema, triggerOrView) =>
       this.#authorize(code, first, second, triggerOrView),
     );
@@ -111,8 +124,7 @@ export class ReadConnection implements Disposable {
 
   /** Opens an existing database. @throws QuorateError IO_ERROR if it does not exist */
   static open(path: string, options: ReadOptions = {}): ReadConnection {
-    const timeout = options.busyTimeoutMs ?? defaultBusyTimeoutMs;
-    const settings = { readOnly: true, defensive: true, timeout, ...valueSizeLimitOption(options.maxValueBytes) };
+    const settings = sqliteOptionsOf(options);
     const open = (location: string, fallbackAccess?: FallbackAccess) =>
       initializeOrClose(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
     return withMappedErrors(() => openReadable(path, open));
@@ -157,10 +169,10 @@ export class ReadConnection implements Disposable {
    * Prepares a statement that the caller keeps. One that writes fails when it runs, but its parameters and columns are known.
    * @throws QuorateError as `describe` does
    */
-  prepare(text: string): PreparedStatement {
+  prepare(text: string, pragmas?: TransactionPragmas): PreparedStatement {
     return withMappedErrors(() => {
       const sql = singleStatement(text);
-      return this.#prepareUncached(sql, classifyStatement(sql));
+      return this.#prepareUncached(sql, classifyStatement(sql), pragmas);
     });
   }
 
@@ -173,6 +185,10 @@ export class ReadConnection implements Disposable {
   define(functions: Iterable<ProgramFunction>): void {
     for (const programFunction of functions) {
       programFunction.register(this.#db);
+      this.#functions.push(programFunction);
+      if (this.#withoutForeignKeys !== undefined) {
+        programFunction.register(this.#withoutForeignKeys);
+      }
     }
   }
 
@@ -315,6 +331,9 @@ export class ReadConnection implements Disposable {
   }
 
   close(): void {
+    if (this.#withoutForeignKeys !== undefined) {
+      clearAuthorizerAndClose(this.#withoutForeignKeys);
+    }
     clearAuthorizerAndClose(this.#db);
   }
 
@@ -343,22 +362,60 @@ export class ReadConnection implements Disposable {
     return this.#prepareUncached(sql, kind);
   }
 
-  #prepareUncached(text: string, kind: StatementKind): PreparedStatement {
+  #prepareUncached(text: string, kind: StatementKind, pragmas?: TransactionPragmas): PreparedStatement {
     const sql =
       kind === 'pragma' ? this.#rewritePragma(text) : withInternalTablesHidden(text, { suspendedTriggers: true });
     // node:sqlite lacks LIMIT on UPDATE and DELETE, so it becomes a subquery. The callback makes SQLite notice a newer schema.
     const supportedSql = withLimitAsSubquery(this.#db, sql, () => this.#stateTable.read());
-    const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) => this.#prepareAuthorized(query));
+    const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) =>
+      this.#prepareForClient(query, pragmas),
+    );
     return new PreparedStatement(statement, sql);
   }
 
-  #prepareAuthorized(sql: string): StatementSync {
+  /** Broken foreign keys are an error only if the client is known to enforce them. Otherwise the writer decides when the statement runs. */
+  #prepareForClient(sql: string, pragmas: TransactionPragmas | undefined): StatementSync {
     // SQLite prepares statements with the last schema that it read, and detects a newer one only when a statement runs.
     this.#stateTable.read();
+    try {
+      return this.#prepareAuthorized(this.#db, sql);
+    } catch (error) {
+      const isEnforced = pragmas?.foreignKeys ?? this.#settings?.valueOf('foreign_keys') === 1n;
+      const compilesWrite = classifyStatement(sql) !== 'read' || firstKeyword(sql) === 'EXPLAIN';
+      const isRetried = !isEnforced && compilesWrite && foreignKeyErrors.test((error as Error).message);
+      const other = isRetried ? this.#sameSchemaWithoutForeignKeys() : undefined;
+      if (other === undefined) {
+        throw error;
+      }
+      return this.#prepareAuthorized(other, sql);
+    }
+  }
+
+  /** Undefined if the file allows no second connection, or its schema has changed since the pinned snapshot. */
+  #sameSchemaWithoutForeignKeys(): DatabaseSync | undefined {
+    if (this.isSingleUse) {
+      return undefined;
+    }
+    const settings = { ...sqliteOptionsOf(this.#options), enableForeignKeyConstraints: false };
+    this.#withoutForeignKeys ??= initializeOrClose(openDatabaseFile(this.#db.location() as string, settings), (db) => {
+      for (const programFunction of this.#functions) {
+        programFunction.register(db);
+      }
+      this.#setAuthorizer(db);
+      return db;
+    });
+    // Reading a table also loads a newer schema.
+    const query = this.#withoutForeignKeys.prepare('SELECT schema_version FROM pragma_schema_version, sqlite_schema');
+    const version = query.get()?.schema_version;
+    closeStatement(query);
+    return version === this.schemaVersion() ? this.#withoutForeignKeys : undefined;
+  }
+
+  #prepareAuthorized(db: DatabaseSync, sql: string): StatementSync {
     this.#refusal = undefined;
     this.#isPreparing = true;
     try {
-      return this.#db.prepare(sql);
+      return db.prepare(sql);
     } catch (error) {
       throw this.#refusal ?? error;
     } finally {
@@ -407,6 +464,10 @@ export class ReadConnection implements Disposable {
     this.#refusal = pragmaRefusal(call) ?? readOnlyRefusal(refusal.message);
     return sqlite.SQLITE_DENY;
   }
+}
+
+function sqliteOptionsOf({ busyTimeoutMs: timeout = defaultBusyTimeoutMs, maxValueBytes }: ReadOptions) {
+  return { readOnly: true, defensive: true, timeout, ...valueSizeLimitOption(maxValueBytes) };
 }
 
 /** The functions must not refer to their connection, or the garbage collector could never free it. */

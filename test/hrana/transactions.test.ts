@@ -258,3 +258,16 @@ test('with transaction-mode immediate, transactions that read, then write, run o
   const { results } = await reader.pipeline([read, commit, close], reading.baton);
   assert.equal(firstValue(results[0]), '8');
 });
+
+test('without foreign keys, a write whose parent table is missing can be described and explained', async () => {
+  await http.execute('CREATE TABLE orphan (a REFERENCES missing (id))');
+  const sql = 'INSERT INTO orphan VALUES (1) RETURNING a';
+  const uses = [{ type: 'describe', sql }, execute(`EXPLAIN ${sql}`), execute(sql)];
+  const read = execute('SELECT * FROM orphan');
+  const requests = [execute('PRAGMA foreign_keys = OFF'), ...uses, begin, read, ...uses, ...uses, commit, close];
+  assert.deepEqual(
+    codes(await http.pipeline(requests)),
+    requests.map(() => 'ok'),
+  );
+  assert.deepEqual(codes(await http.pipeline([execute(sql), close])), ['SQLITE_ERROR', 'ok']);
+});

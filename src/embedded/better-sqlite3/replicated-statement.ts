@@ -26,7 +26,7 @@ export interface StatementOwner {
   /** Whether the open transaction has changed the schema, which the connection for reads cannot see. */
   readonly hasChangedSchema: boolean;
   readonly hasFunctions: boolean;
-  readonly pragmas: Pick<ConnectionPragmas, 'requireWritable'>;
+  readonly pragmas: Pick<ConnectionPragmas, 'requireWritable' | 'valueOf'>;
   readonly lastChange: Changes;
   /** The connection of this thread for reads. In a transaction, they all see the same state. */
   readonly reader: ReadConnection;
@@ -206,7 +206,9 @@ export class ReplicatedStatement implements EngineStatement {
 
   #prepared(connection: ReadConnection, sql = this.#text.sql): LocalStatement {
     if (this.#local?.connection !== connection || this.#text.kind === 'pragma') {
-      const statement = new LocalStatement(connection.prepare(sql), () => !this.#owner.hasFunctions);
+      const foreignKeys = this.#owner.pragmas.valueOf('foreign_keys') === 1n;
+      const prepared = connection.prepare(sql, { foreignKeys });
+      const statement = new LocalStatement(prepared, () => !this.#owner.hasFunctions);
       this.#local = { connection, statement };
     }
     return this.#local.statement;

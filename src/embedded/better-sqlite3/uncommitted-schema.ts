@@ -15,6 +15,8 @@ export class UncommittedSchema implements Disposable {
 
   /** @param query runs a query in the transaction */
   constructor(query: (sql: string) => StatementResult) {
+    // The writer has checked the foreign keys, if they are enforced. This copy lacks the indexes that they need.
+    this.#connection.prepare('PRAGMA foreign_keys = OFF').statement.run();
     for (const [sql, isTemp] of query(definitionsSql).rows) {
       const definition = Number(isTemp) === 1 ? String(sql).replace(/^CREATE/i, 'CREATE TEMP') : String(sql);
       try {
