@@ -32,7 +32,10 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
     'better-sqlite3': 'embedded/better-sqlite3/entry',
     libsql: 'api/libsql-client',
     register: 'embedded/better-sqlite3/register',
+    sqlite: 'embedded/node-sqlite/entry',
   },
+  // Each thread of a program with this hook loads it.
+  { 'sqlite-register': 'embedded/node-sqlite/register' },
   // The writer of a replica loads the feed into its own thread.
   {
     'data-thread': 'database/writer/data-thread',
@@ -53,7 +56,16 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
 ];
 
 /** The command line, and what programs import. */
-const importable = new Set(['main', 'embedded', 'client', 'better-sqlite3', 'libsql', 'register']);
+const importable = new Set([
+  'main',
+  'embedded',
+  'client',
+  'better-sqlite3',
+  'libsql',
+  'register',
+  'sqlite',
+  'sqlite-register',
+]);
 
 /**
  * Reads only those properties of built-in modules that are used. An `import` reads all, and some load much: with `node:http`, it
@@ -73,8 +85,10 @@ const builtInModules: Plugin = {
       const exported = names.map(
         (key, i) => `const v${i} = /* @__PURE__ */ read('${key}'); export { v${i} as ${key} };`,
       );
+      // `quorate/sqlite/register` replaces this module, and keeps the original function under this symbol.
+      const original = name === 'node:sqlite' ? `process[Symbol.for('quorate.getBuiltinModule')]?.('${name}') ?? ` : '';
       const lines = [
-        `const all = process.getBuiltinModule('${name}');`,
+        `const all = ${original}process.getBuiltinModule('${name}');`,
         'const read = (key) => all[key];',
         ...exported,
       ];
@@ -182,7 +196,7 @@ function keepOnlyLines(file: string): void {
 }
 
 /** What programs import that starts threads and processes. */
-const libraries = ['embedded', 'better-sqlite3'];
+const libraries = ['embedded', 'better-sqlite3', 'sqlite'];
 
 const versionCheck = `import { isSuitable, neededNode } from './bin/pinned-node.mjs';
   if (!isSuitable(process.version)) {

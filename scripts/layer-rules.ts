@@ -29,7 +29,11 @@ export const browserTypeLayers: readonly string[] = ['proto'];
 
 /** Modules that only some folders may import, and what to do elsewhere. */
 export const guardedModules: readonly GuardedModule[] = [
-  { module: 'node:sqlite', allowed: ['src/sqlite/'], remedy: 'use the interface of src/sqlite' },
+  {
+    module: 'node:sqlite',
+    allowed: ['src/sqlite/', 'src/embedded/node-sqlite/'],
+    remedy: 'use the interface of src/sqlite',
+  },
   {
     module: 'node:worker_threads',
     // Simulations replace the network, so they never run the thread that receives a snapshot.

@@ -66,6 +66,8 @@ for (const door of ['embedded', 'client'].map((name) => path.join(folder, name, 
 // These declare what they export themselves, so they need all of their imports.
 need(path.join(folder, 'embedded', 'better-sqlite3', 'entry.d.ts'), 'default');
 need(path.join(folder, 'embedded', 'better-sqlite3', 'register.d.ts'), '');
+need(path.join(folder, 'embedded', 'node-sqlite', 'entry.d.ts'), 'default');
+need(path.join(folder, 'embedded', 'node-sqlite', 'register.d.ts'), '');
 need(path.join(folder, 'api', 'libsql-client.d.ts'), 'libsqlClient');
 for (const file of globSync(path.join(folder, '**', '*.d.ts'))) {
   const names = needed.get(file);

@@ -10,6 +10,10 @@ test('docs/embed.md leads from an empty folder to a replica in a second process'
   assertPromised('embed.md', await runPage(t, 'embed.md'));
 });
 
+test('docs/node-sqlite.md replaces the import of a program', async (t) => {
+  assertPromised('node-sqlite.md', await runPage(t, 'node-sqlite.md'));
+});
+
 test('docs/better-sqlite3.md replaces the import of a program', async (t) => {
   assertPromised('better-sqlite3.md', await runPage(t, 'better-sqlite3.md'));
 });

@@ -33,6 +33,10 @@ const consumer = `import { type ErrorCode, isQuorateError, Quorate } from 'quora
 import Database from 'quorate/better-sqlite3';
 import 'quorate/better-sqlite3/register';
 import { type LibsqlClient, libsqlClient } from 'quorate/libsql';
+import { DatabaseSync, type StatementSync } from 'quorate/sqlite';
+import 'quorate/sqlite/register';
+
+export const prepared: StatementSync = new DatabaseSync(':memory:').prepare('SELECT 1');
 
 await using quorate = await Quorate.open({ directory: './library' });
 const shop = await quorate.openOrCreate('shop');
@@ -132,6 +136,11 @@ for (const version of [minimumNode, manifest.devDependencies.node as string]) {
       );
     });
 
+    test('the hook replaces node:sqlite for a program, but not for Quorate', () => {
+      project.write('hooked.mjs', readFileSync(new URL('node-sqlite/hooked-program.mjs', import.meta.url), 'utf8'));
+      assert.equal(run(project, 'node', '--import', 'quorate/sqlite/register', 'hooked.mjs', '.').trim(), 'replicated');
+    });
+
     test('CommonJS gets the class of better-sqlite3 with the names of Quorate', () => {
       project.write(
         'all.cjs',
@@ -154,7 +163,7 @@ for (const version of [minimumNode, manifest.devDependencies.node as string]) {
       const folder = path.join(project.installed, 'dist');
       const files = readdirSync(folder).filter((file) => /^(?!main).*(thread|main|watchdog|feed)\.js$/.test(file));
       assert.ok(files.length > 10);
-      for (const name of ['embedded.js', 'better-sqlite3.js']) {
+      for (const name of ['embedded.js', 'better-sqlite3.js', 'sqlite.js']) {
         const text = readFileSync(path.join(folder, name), 'utf8');
         assert.deepEqual(
           files.filter((file) => !text.includes(`import('./${file}')`)),

@@ -19,3 +19,7 @@ export const publicClient =
 /** The same for `quorate/better-sqlite3`. */
 export const adapter =
   built === undefined ? 'quorate/better-sqlite3' : new URL('../dist/better-sqlite3.js', pathToFileURL(built)).href;
+
+/** The same for `quorate/sqlite`. */
+export const nodeSqlite =
+  built === undefined ? 'quorate/sqlite' : new URL('../dist/sqlite.js', pathToFileURL(built)).href;

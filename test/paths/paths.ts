@@ -10,10 +10,13 @@ export const libraryPaths = [
   'library-member-second-process',
 ] as const;
 
-/** `quorate/better-sqlite3` with a writer in another process or on another node. */
-export const remoteAdapterPaths = ['adapter-second-process', 'adapter-replica'] as const;
+/** `quorate/sqlite`. It shares the engine of `quorate/better-sqlite3`, so both count as adapters. */
+export const nodeSqlitePaths = ['node-sqlite', 'node-sqlite-replica'] as const;
 
-export const adapterFilePaths = ['adapter', ...remoteAdapterPaths] as const;
+/** An adapter with a writer in another process or on another node. */
+export const remoteAdapterPaths = ['adapter-second-process', 'adapter-replica', 'node-sqlite-replica'] as const;
+
+export const adapterFilePaths = ['adapter', 'node-sqlite', ...remoteAdapterPaths] as const;
 
 export const adapterPaths = [...adapterFilePaths, 'adapter-memory'] as const;
 

@@ -17,8 +17,9 @@ import { AdapterConnection } from './adapter-connection.ts';
 import { ApiConnection } from './api-connection.ts';
 import { HranaConnection } from './hrana-connection.ts';
 import { createMemoryFolder } from './memory-folder.ts';
-import { Adapter, Quorate } from './packages.ts';
-import { isImpatient, type PathName, type Site, shortTimeoutMs } from './paths.ts';
+import { NodeSqliteConnection } from './node-sqlite-connection.ts';
+import { Adapter, DatabaseSync, Quorate } from './packages.ts';
+import { isAmong, isImpatient, nodeSqlitePaths, type PathName, type Site, shortTimeoutMs } from './paths.ts';
 
 /** A busy machine must not end a transaction, or a wait for the next primary. */
 const patientLimits = { transactionIdleTimeoutMs: patienceMs, groupWriteWaitMs: patienceMs };
@@ -60,11 +61,13 @@ export class Sites implements AsyncDisposable {
       case 'adapter-memory':
         return { connect: () => new AdapterConnection(new Adapter(':memory:')), clear: async () => {} };
       case 'adapter':
+      case 'node-sqlite':
         return this.#adapter(name, place);
       case 'adapter-second-process':
         await this.#hold('adapter', place);
         return this.#adapter(name, place);
       case 'adapter-replica':
+      case 'node-sqlite-replica':
         return await this.#adapterReplica(name, place);
       case 'library':
         return await this.#library(name, await this.#node({ directory: place, limits: patientLimits }));
@@ -90,8 +93,12 @@ export class Sites implements AsyncDisposable {
     const keeper = new Adapter(file, { timeout: patienceMs });
     this.#resources.defer(() => void keeper.close());
     return {
-      connect: (side) =>
-        new AdapterConnection(new Adapter(file, { timeout: isImpatient(name, side) ? shortTimeoutMs : patienceMs })),
+      connect: (side) => {
+        const options = { timeout: isImpatient(name, side) ? shortTimeoutMs : patienceMs };
+        return isAmong(name, nodeSqlitePaths)
+          ? new NodeSqliteConnection(new DatabaseSync(file, options))
+          : new AdapterConnection(new Adapter(file, options));
+      },
       clear: async () => void keeper.exec(dropScript(keeper.prepare<[], SchemaObject>(objectsQuery).all())),
     };
   }

@@ -38,6 +38,8 @@ export interface EngineStatement {
 /** Runs the statements of one connection. All errors are those of Quorate or SQLite. */
 export interface Engine {
   readonly inTransaction: boolean;
+  /** The values of `changes()` and `last_insert_rowid()`, if the engine keeps them itself. */
+  readonly lastChange?: Changes;
   /** @param sql exactly one statement */
   prepare(sql: string): EngineStatement;
   define(defined: ProgramFunction): void;

@@ -57,3 +57,10 @@ export function resultCodeName(code: number): string {
   const detail = extended[name]?.split(/\s+/)[(code >> 8) - 1];
   return detail === undefined ? `SQLITE_${name}` : `SQLITE_${name}_${detail}`;
 }
+
+/** The number for a name of `resultCodeName`; undefined for other names. */
+export function resultCodeNumber(name: string): number | undefined {
+  const [, first = '', detail = ''] = /^SQLITE_([A-Z]+)_?(.*)$/.exec(name) ?? [];
+  const high = (extended[first]?.split(/\s+/).indexOf(detail) ?? -1) + 1;
+  return primary.includes(first) ? primary.indexOf(first) + (high << 8) : undefined;
+}

@@ -1,0 +1,4 @@
+import { nodeSqlitePaths } from './paths.ts';
+import { testPaths } from './suite.ts';
+
+testPaths(nodeSqlitePaths, 4);
