@@ -110,6 +110,7 @@ export const errorCodes = {
   COMMIT_IN_DOUBT: entry(grpc.aborted, 500, 7, 'It is unknown whether the transaction was committed. Check it with `quorate outcome`.', { outcome: 'unknown' }),
   DATABASE_NOT_FOUND: entry(grpc.notFound, 404, 8, 'This node has no database with that name.', { retry: 'on another node', replica: 'refused' }),
   DATABASE_EXISTS: entry(grpc.alreadyExists, 409, 8, 'A database with that name already exists.'),
+  FILE_CHANGED: entry(grpc.failedPrecondition, 409, 8, 'Another program has changed or deleted the SQLite file of an application. Open the file again there.'),
   DATABASE_UNLOADED: entry(grpc.failedPrecondition, 409, 8, 'The database is unloaded. Open it with `quorate database load`.', { retry: 'on another node' }),
   DATABASE_IDLE: entry(grpc.unavailable, 503, 11, 'The upstream has closed an unused database. Its replicas connect again when it changes.', { retry: 'soon', replica: 'idle' }),
   DATABASE_LOCKED: entry(grpc.unavailable, 503, 8, 'Another process or transaction holds the database or the data folder, or has changed data that a transaction read.', { retry: 'soon' }),

@@ -107,7 +107,10 @@ for (const seed of seedRange(Number(process.env['QUORATE_FILE_SEEDS'] ?? 6))) {
     const notes = usePlain(plain.file(), insert('last'));
     const last = new Database(ours.file('app.db', { ...backup, port })).exec(insert('last'));
     const hasTable = () => replica.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'note'").get() !== undefined;
-    await until('the replica agrees', () => hasTable() && replica.prepare(selectNotes).pluck().get() === notes);
+    await until(
+      () => `the replica agrees: ${JSON.stringify(replica.health())}`,
+      () => hasTable() && replica.prepare(selectNotes).pluck().get() === notes,
+    );
     replica.close();
     last.close();
     assert.deepEqual(

@@ -1,5 +1,5 @@
 /** Everything in which a path may differ from plain SQLite. The tables of the docs have the same rows. */
-import { closeSync, openSync } from 'node:fs';
+import { closeSync, openSync, writeFileSync } from 'node:fs';
 import type Database from 'quorate/better-sqlite3';
 import type { FunctionName } from './functions.ts';
 import {
@@ -220,13 +220,13 @@ const ofTransactions: readonly AllowedDifference[] = [
     id: 'transaction-size',
     paths: adapterFilePaths,
     subject: 'a transaction',
-    here: 'can change up to 128 MiB',
+    here: 'can change [up to 64 GiB](large-tables.md)',
     calls: [
-      connected((db) => {
-        const fill =
-          'WITH RECURSIVE n(i) AS (SELECT 1 UNION SELECT i + 1 FROM n WHERE i < 129) SELECT zeroblob(1 << 20) FROM n';
-        db.exec(`CREATE TABLE large (a); INSERT INTO large ${fill}`);
-      }),
+      (Connection, file) => {
+        writeFileSync(`${file}-quorate.json`, JSON.stringify({ 'max-transaction-bytes': '1MiB' }));
+        const fill = 'CREATE TABLE large (a); INSERT INTO large VALUES (zeroblob(1 << 21))';
+        return connected((db) => void db.exec(fill))(Connection, file);
+      },
     ],
   },
   {
@@ -366,7 +366,7 @@ const ofStatements: readonly AllowedDifference[] = [
     id: 'storage-pragmas',
     paths: replicated,
     subject: '`journal_mode`, `synchronous` and other pragmas for storage',
-    here: 'are ignored; the log makes each write durable',
+    here: 'do not change how the file is stored; the log makes each write durable',
     examples: [program('PRAGMA synchronous = EXTRA', { kind: 'get', on: 0, sql: 'PRAGMA synchronous' })],
   },
 ];

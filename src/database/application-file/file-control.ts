@@ -30,7 +30,7 @@ export class FileControl {
     }
   }
 
-  /** @throws QuorateError DIVERGED if another program has changed the file */
+  /** @throws QuorateError FILE_CHANGED if another program has changed the file */
   async check(): Promise<void> {
     await this.#components.client().call('checkFile');
   }

@@ -71,7 +71,7 @@ export class FileGuard {
     }
   }
 
-  /** @throws QuorateError DIVERGED if another program has changed the file; IO_ERROR, DISK_FULL */
+  /** @throws QuorateError FILE_CHANGED if another program has changed the file; IO_ERROR, DISK_FULL */
   check(): void {
     const change = this.#findChange();
     if (change !== undefined) {

@@ -108,7 +108,7 @@ export function changedFileError(
   const details = { fileChange: kind, wasComplete };
   if (kind === 'moved') {
     const hint = 'Nothing was written. Close all connections to it, and open it again.';
-    return new QuorateError('DIVERGED', `${file} or its WAL was deleted or replaced while it was open`, {
+    return new QuorateError('FILE_CHANGED', `${file} or its WAL was deleted or replaced while it was open`, {
       hint,
       details,
     });
@@ -116,11 +116,15 @@ export function changedFileError(
   const what = kind === 'deleted' ? `${file} was deleted` : `another program has written to ${file}`;
   if (wasComplete) {
     const hint = 'Nothing was written. Try again, or else close all connections to it and open it again.';
-    return new QuorateError('DIVERGED', what, { hint, details });
+    return new QuorateError('FILE_CHANGED', what, { hint, details });
   }
   const goal = kind === 'deleted' ? 'start with an empty database' : 'continue with the file as it is';
-  return new QuorateError('DIVERGED', `${what} before it was closed, so its log may have transactions that it lacks`, {
-    hint: `Stop the program. To keep those transactions, put the original file back or restore a backup. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
-    details,
-  });
+  return new QuorateError(
+    'FILE_CHANGED',
+    `${what} before it was closed, so its log may have transactions that it lacks`,
+    {
+      hint: `Stop the program. To keep those transactions, put the original file back or restore a backup. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
+      details,
+    },
+  );
 }

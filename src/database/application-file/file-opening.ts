@@ -13,7 +13,7 @@ import { type FileContext, ifContentOf, placeFile, prepareContent } from './file
 /**
  * Makes sure that the content of a database is at the path of its application. If another program has changed a file whose content comes
  * from elsewhere, the file is set aside, so that it is copied again; this returns true then.
- * @throws QuorateError DIVERGED if that could lose acknowledged writes; IO_ERROR
+ * @throws QuorateError FILE_CHANGED if that could lose acknowledged writes; IO_ERROR
  */
 export function prepareFile(context: FileContext): boolean {
   if (!databaseExists(context)) {
@@ -56,7 +56,7 @@ function resetChangedCopy(context: FileContext): boolean {
   }
   if (settings.group !== undefined && settings.acks?.level.kind !== 'bucket') {
     throw new QuorateError(
-      'DIVERGED',
+      'FILE_CHANGED',
       `another program has changed or deleted ${file}, whose writes do not wait for a bucket`,
       {
         hint: 'Its last writes may be nowhere else. Put the original file back, or move it and its data directory away to copy the database again.',

@@ -41,7 +41,7 @@ export async function createInPlace(context: FileContext, settings: DatabaseSett
 /**
  * Continues a closed database with its changed application file, or with an empty one if that was deleted. Returns the change; undefined if
  * there is none, or the database is no lone primary.
- * @throws QuorateError DIVERGED if transactions could be lost; as `adoptInPlace` does
+ * @throws QuorateError FILE_CHANGED if transactions could be lost; as `adoptInPlace` does
  */
 export async function takeOverFile(context: FileContext): Promise<FileChange | undefined> {
   const { runtime, directory, name, applicationFile } = context;
@@ -61,7 +61,7 @@ export async function takeOverFile(context: FileContext): Promise<FileChange | u
   }
   if (files.fileSizeSync(file) > 0 && readMultiPartOfFile(file, { name, databaseId }) !== undefined) {
     throw new QuorateError(
-      'DIVERGED',
+      'FILE_CHANGED',
       `another program has written to ${file}, which exchanges rows with other primaries`,
       {
         hint: 'Put the original file back, or restore a backup.',

@@ -33,6 +33,8 @@ const closestCodes: Partial<Record<ErrorCode, string>> = {
   DATABASE_FULL: 'SQLITE_FULL',
   IO_ERROR: 'SQLITE_IOERR',
   DATABASE_CORRUPT: 'SQLITE_CORRUPT',
+  // Released versions have reported a changed file with this code.
+  FILE_CHANGED: 'DIVERGED',
   SQL_ERROR: 'SQLITE_ERROR',
   UNSUPPORTED_STATEMENT: 'SQLITE_ERROR',
   INVALID_ARGUMENT: 'SQLITE_ERROR',

@@ -177,7 +177,7 @@ export class ApplicationFiles implements Disposable {
       return undefined;
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      if (error.code !== 'DIVERGED') {
+      if (error.code !== 'FILE_CHANGED') {
         throw error;
       }
       return error;
