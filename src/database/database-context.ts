@@ -62,6 +62,8 @@ export interface StartedWriter {
   pinToThread?(): Promise<void>;
   /** Moves the writer to the thread of a program, an application that embeds the node. Returns false if it is not free within `limitMs`. */
   lendToProgram?(program: DataThreadStart, limitMs: number): Promise<boolean>;
+  /** See `Database.discardWriter`. */
+  discard?(): void;
   /** Ends the writer after it has closed its files; does not wait if its client has failed. */
   stop(): Promise<void>;
 }

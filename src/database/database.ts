@@ -531,6 +531,11 @@ export class Database implements AsyncDisposable {
     );
   }
 
+  /** Ends an idle writer without touching its files, because their paths may belong to other files now. Close the database next. */
+  discardWriter(): void {
+    this.#writer?.discard?.();
+  }
+
   failure(): DatabaseFailure | undefined {
     return this.#failure;
   }

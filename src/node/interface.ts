@@ -22,7 +22,6 @@ export { type BackupWithTerm, LocalArchive, LocalRestorer } from './backup/local
 export { NodeBackups } from './backup/node-backups.ts';
 export { copyRowsBack } from './backup/row-writer.ts';
 export { unrestoredDatabaseWarnings } from './backup/unrestored-backups.ts';
-export type { ProcessExit } from './bucket/bucket-groups.ts';
 export { applicationWaitMs } from './bucket/bucket-start.ts';
 export type { ChangeSubscription } from './changes/change-subscriptions.ts';
 export { consumerStateOf } from './changes/consumer-state.ts';
@@ -115,7 +114,7 @@ export {
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { RowRecovery } from './recovery/past-rows.ts';
-export type { ReadConsistency, SubscriptionRequest } from './request-types.ts';
+export type { ProcessExit, ReadConsistency, SubscriptionRequest } from './request-types.ts';
 export { SerialQueue } from './serial-queue.ts';
 export { type Peer, UnreadAnswers } from './unread-answers.ts';
 export { version, versions } from './version.ts';

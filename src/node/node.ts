@@ -32,7 +32,7 @@ import { BackupPeers } from './backup/backup-peers.ts';
 import { BackupTester } from './backup/backup-tester.ts';
 import { NodeBackups } from './backup/node-backups.ts';
 import { unrestoredNodeWarnings } from './backup/unrestored-backups.ts';
-import type { BucketGroups, ProcessExit } from './bucket/bucket-groups.ts';
+import type { BucketGroups } from './bucket/bucket-groups.ts';
 import { checkFolder, enterBucket, openBucket } from './bucket/bucket-start.ts';
 import { SharedAdminPassword } from './bucket/shared-admin-password.ts';
 import { ChangeSubscriptions } from './changes/change-subscriptions.ts';
@@ -66,6 +66,7 @@ import type { NodeServices } from './node-services.ts';
 import type { Placement } from './placement/placement.ts';
 import { remoteGroups, remoteStatus } from './placement/remote-databases.ts';
 import { PastStates } from './recovery/past-states.ts';
+import type { ProcessExit } from './request-types.ts';
 import { version, versions } from './version.ts';
 
 /** Default interval of polling a followed server for new databases, in milliseconds. */

@@ -20,3 +20,10 @@ export type ReadConsistency =
     }
   /** Everything committed on any node before the read began. */
   | { readonly level: 'linearizable' };
+
+/** How a process ends. */
+export interface ProcessExit {
+  readonly hasFailed: boolean;
+  /** Whether code of the program runs afterwards that may need the primary. */
+  readonly mayWriteLater: boolean;
+}

@@ -49,7 +49,8 @@ for (const state of ['stale', 'empty', 'missing']) {
     assert.deepEqual([use(file, insert('b')), usePlain(file), usePlain(await place.restore())], ['a,b', 'a,b', 'a,b']);
     assert.equal(fs.readdirSync(place.file('backups/app')).length, 1);
     assert.deepEqual(keptNotes(file), state === 'stale' ? ['old'] : []);
-    fs.rmSync(`${file}-quorate/unused`);
+    // Released versions cannot ask the node of this process to stop.
+    fs.truncateSync(`${file}-quorate/unused`, 1);
     assert.match((await place.run("new Database('app.db')", released)).stderr, /has format version 2/);
   });
 }

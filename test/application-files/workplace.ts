@@ -51,7 +51,7 @@ export class Workplace {
   #count = 0;
 
   constructor(t: TestContext) {
-    t.after(() => rmSync(this.root, { recursive: true, maxRetries: 5 }));
+    t.after(() => rmSync(this.root, { recursive: true }));
   }
 
   /** The path of a file whose directory exists. */

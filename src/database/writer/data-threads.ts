@@ -121,6 +121,7 @@ export class DataThreads implements AsyncDisposable {
       blockedMs: () => writer.blockedMs,
       pinToThread: () => this.#pinToThread(writer),
       lendToProgram: (program, limitMs) => this.#lend(writer, program, limitMs),
+      discard: () => writer.discard(),
       stop: async () => {
         await writer.close();
         await this.#endUnusedThreads();
@@ -540,6 +541,14 @@ class PlacedWriter {
       if (this.#thread?.has(this.#writerId)) {
         this.#thread.unref();
       }
+    }
+  }
+
+  discard(): void {
+    if (this.#thread?.has(this.#writerId) && fenceWriter(this.#positions) !== undefined) {
+      this.#isOpen = false;
+      this.client.fail(new QuorateError('DATABASE_UNLOADED', `database ${this.#start.name} is closed`));
+      void this.#thread.discard(this.#writerId);
     }
   }
 

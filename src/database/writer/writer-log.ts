@@ -17,6 +17,10 @@ export function openLog(services: LogServices, directory: string): TransactionLo
   const { runtime, start } = services;
   const path = logPath(directory);
   if (!TransactionLog.exists(runtime.files, path)) {
+    if (start.segments !== undefined && directory === start.directory) {
+      // A primary would otherwise begin a new database here.
+      throw new QuorateError('IO_ERROR', `${path} was deleted while its database was open`);
+    }
     return undefined;
   }
   const segmentSizeBytes = start.limits.logSegmentBytes;

@@ -217,9 +217,9 @@ export class ApplicationFiles implements Disposable {
     if (managed === undefined) {
       return;
     }
-    if (this.#needingSnapshot.delete(name) || this.#list === undefined) {
-      await managed.backup.flush(uploadWaitMs);
-    }
+    const ofRoot = this.#needingSnapshot.delete(name) ? [managed] : [];
+    const uploaded = this.#list === undefined ? this.#node.databases.list() : ofRoot;
+    await Promise.all(uploaded.map(({ backup }) => backup.flush(uploadWaitMs)));
     const released = this.#release(managed, { isFinal: false });
     await (managed.isInUse ? this.#inTime(released) : released);
   }

@@ -77,7 +77,11 @@ export class FileNodes {
   async #use(use: NodeUse): Promise<boolean> {
     const { options } = use;
     const running = this.#nodes.get(options.directory);
-    if (running !== undefined && running.unused?.mark.isPresent !== false && hasSameSettings(running, use)) {
+    if (
+      running !== undefined &&
+      (running.unused?.mark.state ?? 'untouched') === 'untouched' &&
+      hasSameSettings(running, use)
+    ) {
       running.unused?.mark.remove();
       running.unused = undefined;
       await running.hosted.own?.processes.listen();
@@ -143,7 +147,9 @@ export class FileNodes {
       .sort((one, other) => other.sinceMs - one.sinceMs);
     for (const [rank, { directory, mark, sinceMs }] of newestFirst.entries()) {
       const isExpired = !isRootDirectory(directory) && (sinceMs < oldestMs || rank >= maxUnusedNodes);
-      if (isExpired || !mark.isPresent) {
+      // Stopping writes files, which would make a deletion of the directory fail while that is under way.
+      const isBeingDeleted = mark.state === 'gone' && this.#runtime.files.existsSync(directory) && sinceMs >= oldestMs;
+      if (!isBeingDeleted && (isExpired || mark.state !== 'untouched')) {
         const stopped = this.#stopQuietly(directory).finally(() => this.#stopping.delete(directory));
         this.#stopping.set(directory, stopped);
       }
@@ -156,10 +162,12 @@ export class FileNodes {
   async #stop(directory: string): Promise<void> {
     const node = this.#nodes.get(directory);
     this.#nodes.delete(directory);
-    await node?.hosted.handle('close', undefined);
-    if (node?.unused?.mark.isPresent) {
-      node.unused.mark.remove();
+    if (node?.unused?.mark.state === 'gone') {
+      for (const database of node.hosted.own?.node.openDatabases ?? []) {
+        database.discardWriter();
+      }
     }
+    await node?.hosted.handle('close', undefined);
   }
 
   /** Stops a node whose directory may be gone. */
@@ -172,7 +180,7 @@ export class FileNodes {
   /** Returns a warning for each backup that lacks transactions. */
   async #prepareExit(exit: ProcessExit): Promise<readonly string[]> {
     const prepare = async ({ hosted, options, unused }: FileNode) => {
-      const warnings = unused?.mark.isPresent === false ? [] : await hosted.prepareExit(exit);
+      const warnings = unused?.mark.state === 'gone' ? [] : await hosted.prepareExit(exit);
       // After a handover, the files are open as replicas, without their triggers.
       await (options.bucket !== undefined && !exit.mayWriteLater ? this.#stop(options.directory) : undefined);
       return warnings;

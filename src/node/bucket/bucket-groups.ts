@@ -2,6 +2,7 @@
  * The groups of a node whose coordinator is a bucket; DESIGN.md in this folder explains their rules. Such a node adds itself to every
  * group, and is removed from all of them when its lease has ended.
  */
+
 import {
   checkGroupConfig,
   countsForAcks,
@@ -14,6 +15,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { CreateGroupRequest } from '../../proto/interface.ts';
 import { holdsInTime, Schedule } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
+import type { ProcessExit } from '../request-types.ts';
 import { AbsentNodes } from './absent-nodes.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { ContentGate } from './content-gate.ts';
@@ -33,13 +35,6 @@ const leasePolling = { limitMs: 30_000, tickMs: 5 } as const;
 
 /** Milliseconds between two checks whether another node has replaced this one. */
 const watchIntervalMs = 200;
-
-/** How a process ends. */
-export interface ProcessExit {
-  readonly hasFailed: boolean;
-  /** Whether code of the program runs afterwards that may need the primary. */
-  readonly mayWriteLater: boolean;
-}
 
 /** See the top of this file. */
 export class BucketGroups implements AsyncDisposable {
