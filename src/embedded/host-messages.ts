@@ -44,6 +44,8 @@ export interface FileRequest {
   readonly sharesBackupTarget: boolean;
   /** Whether the file is open, and a statement has failed because another program has changed it. */
   readonly isKnownChanged?: boolean;
+  /** Whether its connections have closed SQLite for the moment. */
+  readonly hasClosedReaders?: boolean;
 }
 
 export interface OpenedFile {
@@ -82,7 +84,7 @@ export interface HostCalls {
   /** See `ApplicationFiles`. */
   openFile: { readonly request: FileRequest; readonly answer: OpenedFile };
   checkpointFile: { readonly request: { readonly name: string }; readonly answer: boolean };
-  closeFile: { readonly request: { readonly name: string }; readonly answer: undefined };
+  closeFile: { readonly request: { readonly name: string; readonly hasWritten: boolean }; readonly answer: undefined };
   /** Creates an empty primary unless the database exists. */
   ensure: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates a replica of `upstream`, or makes the existing replica follow it. */

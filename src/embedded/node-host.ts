@@ -115,7 +115,7 @@ export class NodeHost {
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
       openFile: (request) => this.files.open(request),
       checkpointFile: ({ name }) => this.files.checkpoint(name),
-      closeFile: ({ name }) => this.files.close(name).then(() => undefined),
+      closeFile: (request) => this.files.close(request).then(() => undefined),
       ensure: ({ name }) => this.#ensure(name),
       follow: ({ name, upstream }) => this.#follow(name, upstream),
       update: (request) => this.#update(request),

@@ -265,6 +265,8 @@ export interface FileState {
   readonly device: number;
   readonly inode: number;
   readonly owner: number;
+  readonly group: number;
+  readonly mode: number;
   readonly sizeBytes: number;
   readonly modifiedMs: number;
   /** The last change of its content or metadata. */
@@ -279,6 +281,8 @@ export function fileState(path: string): FileState | undefined {
       device: found.dev,
       inode: found.ino,
       owner: found.uid,
+      group: found.gid,
+      mode: found.mode,
       sizeBytes: found.size,
       modifiedMs: found.mtimeMs,
       changedMs: found.ctimeMs,

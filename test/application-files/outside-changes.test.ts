@@ -203,3 +203,43 @@ test('a replica follows a takeover, and never keeps what was written to its own 
   assert.equal(use(copy), 'a,b,c');
   primary.close();
 });
+
+test('new permissions are no change, and a change before the first write costs only that write', (t) => {
+  const file = new Workplace(t).file();
+  const first = new Database(file);
+  fs.chmodSync(file, 0o600);
+  usePlain(file, `${insert('x')}; CREATE TABLE large AS SELECT zeroblob(400000)`);
+  assert.throws(() => first.exec(insert('refused')), { code: 'DIVERGED' });
+  first.exec(insert('a')).close();
+  const second = new Database(file);
+  fs.chmodSync(file, 0o600);
+  second.exec(insert('b')).close();
+  assert.deepEqual([usePlain(file), takeovers(file)], ['x,a,b', 1]);
+});
+
+test('neither a checkpoint nor a close hides the write of another program', (t) => {
+  const file = new Workplace(t).file();
+  const db = new Database(file).exec(`PRAGMA journal_mode = WAL; ${insert('a')}`);
+  usePlain(file, insert('x'));
+  db.pragma('wal_checkpoint');
+  usePlain(file, 'PRAGMA wal_checkpoint(TRUNCATE)');
+  assert.throws(() => db.exec(insert('refused')), { code: 'DIVERGED' });
+  db.exec(insert('b'));
+  usePlain(file, insert('y'));
+  db.close();
+  assert.deepEqual([usePlain(copyOf(file)), use(file), takeovers(file)], ['a,x,b,y', 'a,x,b,y', 2]);
+});
+
+test('after a kill, the WAL is not applied to an edited copy of its file', async (t) => {
+  const place = new Workplace(t);
+  const names = ['renameSync', 'copyFileSync'] as const;
+  await place.run(`for (const name of ${JSON.stringify(names)}) {
+    new Database(name).exec("${insert('a')}").close(); fs.copyFileSync(name, name + '.copy');
+    new Database(name).exec("PRAGMA journal_mode = WAL; ${insert('b')}") } ${kill}`);
+  for (const name of names) {
+    usePlain(place.file(`${name}.copy`), insert('x'));
+    fs[name](place.file(`${name}.copy`), place.file(name));
+    assert.throws(() => use(place.file(name)), { code: 'DIVERGED' });
+    assert.equal(usePlain(copyOf(place.file(name))), 'a,x');
+  }
+});

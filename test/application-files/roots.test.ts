@@ -33,6 +33,7 @@ test('files under a root share a node and a backup, and a restore puts them all 
     place.file('new/quorate-files'),
   ]);
   assert.equal(restored.exitCode, 0, restored.stderr);
+  assert.match(restored.stderr, /gone.db is left out/);
   assert.deepEqual(fs.globSync('**/*.db', { cwd: place.file('new') }).sort(), names.toSorted());
   assert.deepEqual(
     names.map((name) => usePlain(place.file(`new/${name}`))),

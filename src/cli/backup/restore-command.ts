@@ -134,7 +134,7 @@ async function restoreOffline(
   await using node = await openOffline(context, directory, values.backupKeyFile);
   await restoreInto(context, values, request, node);
   if (!request.dryRun) {
-    await placeRestoredFiles(node, { isWholeNode: request.database === '' });
+    writeProblems(context.streams, await placeRestoredFiles(node, { isWholeNode: request.database === '' }));
   }
 }
 

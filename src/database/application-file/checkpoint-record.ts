@@ -11,8 +11,18 @@ const recordSchema = v.object({
   isClosed: v.boolean(),
   /** Absent if the file is known to have been changed. `changedMs` is absent while the file is being renamed. */
   state: v.optional(
-    v.object({ inode: v.number(), sizeBytes: v.number(), modifiedMs: v.number(), changedMs: v.optional(v.number()) }),
+    v.object({
+      inode: v.number(),
+      owner: v.number(),
+      group: v.number(),
+      mode: v.number(),
+      sizeBytes: v.number(),
+      modifiedMs: v.number(),
+      changedMs: v.optional(v.number()),
+    }),
   ),
+  /** Present while the writer uses the file. A power failure, which changes `bootId`, can undo later versions of the record. */
+  use: v.optional(v.object({ walInode: v.optional(v.number()), bootId: v.string(), isCheckpointing: v.boolean() })),
   /** Identifies the content after a copy or a change of its owner. Absent for a large file. */
   sha256: v.optional(v.string()),
 });

@@ -1,8 +1,8 @@
 import type { TransactionLog } from '../../log/interface.ts';
-import { type FileState, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
+import { type FileState, fileState, nodeFileSystem as files, machine } from '../../runtime/interface.ts';
 import { removeWal, WalObserver, type WritingConnection } from '../../sqlite/interface.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
-import { hashOf, hasRecordedState, readRecord, writeRecord } from './checkpoint-record.ts';
+import { type CheckpointRecord, hashOf, hasRecordedState, readRecord, writeRecord } from './checkpoint-record.ts';
 import { changedFileError, type FileChange, inspectFile } from './file-inspection.ts';
 
 /** Size up to which a closed file is hashed: each time, and when its database closes or its process ends. */
@@ -52,6 +52,15 @@ export class FileGuard {
     positions.set('isFileReleased', 0);
   }
 
+  /** Like `open`, for a primary that continues on another thread. It leaves a changed file released, so that only writes are refused. */
+  resume(): void {
+    if (this.#findChange() === undefined) {
+      this.open();
+    } else {
+      this.#options.positions.set('isFileReleased', 1);
+    }
+  }
+
   /** Checks the file whenever this connection has taken SQLite's write lock. */
   watch(connection: WritingConnection): void {
     connection.guardWrites(({ mayOthersHaveCommitted }) => {
@@ -66,9 +75,17 @@ export class FileGuard {
   #recordUse(): void {
     const { contentDirectory } = this.#options;
     if (!this.#isUseRecorded) {
-      writeRecord(contentDirectory, { ...readRecord(contentDirectory), isClosed: false });
+      writeRecord(contentDirectory, {
+        ...readRecord(contentDirectory),
+        isClosed: false,
+        use: this.#use({ isCheckpointing: false }),
+      });
       this.#isUseRecorded = true;
     }
+  }
+
+  #use({ isCheckpointing }: { readonly isCheckpointing: boolean }): CheckpointRecord['use'] {
+    return { walInode: this.#open?.walInode, bootId: machine.bootId, isCheckpointing };
   }
 
   /** @throws QuorateError FILE_CHANGED if another program has changed the file; IO_ERROR, DISK_FULL */
@@ -90,11 +107,12 @@ export class FileGuard {
     const { file, contentDirectory, log } = this.#options;
     const open = this.#open;
     const state = fileState(file);
-    if (
-      open !== undefined &&
-      (state?.inode !== open.state?.inode || fileState(`${file}-wal`)?.inode !== open.walInode)
-    ) {
+    if (open !== undefined && state?.inode !== open.state?.inode) {
       return { kind: 'moved', wasComplete: true };
+    }
+    if (open !== undefined && fileState(`${file}-wal`)?.inode !== open.walInode) {
+      // A program that reads its file ends SQLite's lock on it. The next viewer then takes itself for the last connection.
+      return { kind: 'lost WAL', wasComplete: true };
     }
     const change = inspectFile({ file, contentDirectory, log: log(), observer: open?.observer });
     if (change === undefined) {
@@ -120,17 +138,33 @@ export class FileGuard {
    * @param run returns the last transaction in the file, or undefined if the checkpoint is incomplete
    */
   checkpoint(run: () => number | undefined): number | undefined {
-    const { file, contentDirectory } = this.#options;
+    const { contentDirectory } = this.#options;
     if (this.#open === undefined || (!this.#isAsLeft() && this.#findChange() !== undefined)) {
       return undefined;
     }
-    const txId = run();
-    if (!this.#isAsLeft()) {
-      const state = fileState(file);
-      this.#open.state = state;
-      writeRecord(contentDirectory, { txId: txId ?? readRecord(contentDirectory).txId, isClosed: false, state });
+    const before = readRecord(contentDirectory);
+    writeRecord(contentDirectory, { ...before, isClosed: false, use: this.#use({ isCheckpointing: true }) });
+    let txId: number | undefined;
+    try {
+      txId = run();
+      return txId;
+    } finally {
+      // A checkpoint that fails may have written pages, too.
+      this.#recordCheckpoint(this.#open, before, txId);
     }
-    return txId;
+  }
+
+  #recordCheckpoint(open: OpenFile, before: CheckpointRecord, txId: number | undefined): void {
+    const { file, contentDirectory } = this.#options;
+    const use = this.#use({ isCheckpointing: false });
+    // With the commit of another program in it, the file must differ from its record, because the WAL may be emptied next.
+    if (this.#isAsLeft() || open.observer.lastWriter() === 'other') {
+      writeRecord(contentDirectory, { ...before, use });
+    } else {
+      const state = fileState(file);
+      open.state = state;
+      writeRecord(contentDirectory, { txId: txId ?? before.txId, isClosed: false, state, use });
+    }
   }
 
   /**
@@ -160,7 +194,7 @@ export class FileGuard {
 
   #recordChange({ kind, wasComplete }: FileChange, connection: WritingConnection): void {
     const { file, contentDirectory, positions } = this.#options;
-    if (kind === 'moved') {
+    if (kind !== 'changed') {
       // The connection still has the original file, wherever that is. Its WAL must not be applied to the next file at this path.
       connection.checkpoint('passive');
       if (fileState(`${file}-wal`)?.inode === this.#open?.walInode) {
@@ -170,6 +204,9 @@ export class FileGuard {
     }
     if (wasComplete && files.existsSync(contentDirectory)) {
       writeRecord(contentDirectory, { txId: positions.get('applied'), isClosed: true });
+    }
+    if (wasComplete && kind === 'changed') {
+      removeWal(file);
     }
   }
 

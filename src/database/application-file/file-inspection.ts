@@ -2,13 +2,13 @@
 import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
-import { type FileState, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
-import { type AppliedPosition, type LastWriter, positionWithoutWal, WalObserver } from '../../sqlite/interface.ts';
+import { type FileState, fileState, nodeFileSystem as files, machine } from '../../runtime/interface.ts';
+import { type AppliedPosition, positionWithoutWal, WalObserver } from '../../sqlite/interface.ts';
 import { type CheckpointRecord, hashOf, hasRecordedState, isUntouched, readRecord } from './checkpoint-record.ts';
 
-/** What another program has done to a file. `moved` means deleted, renamed or replaced while the writer has it open. */
+/** What another program has done to a file. While the writer has it open, it can be `moved` (deleted, renamed or replaced), or lose its WAL. */
 export interface FileChange {
-  readonly kind: 'changed' | 'deleted' | 'moved';
+  readonly kind: 'changed' | 'deleted' | 'moved' | 'lost WAL';
   /** Whether the file had all transactions of the log before the change, so that a takeover loses none. */
   readonly wasComplete: boolean;
 }
@@ -48,10 +48,24 @@ interface Evidence extends InspectedFile {
   readonly isClean: boolean;
 }
 
-function inspectWithoutWal({ file, log, observer, record, state, isClean }: Evidence): FileChange | undefined {
+/**
+ * Whether the content is as recorded, judging by the metadata. Programs can set the time of modification back, so a new time of the status
+ * change needs another explanation: new permissions, or a connection that is still open, as in a program that calls `chmod` at each start.
+ */
+function hasSameMetadata({ file, record: { state: recorded }, state }: Evidence): boolean {
+  if (recorded === undefined) {
+    return false;
+  }
+  const hasNewPermissions = (['owner', 'group', 'mode'] as const).some((name) => state[name] !== recorded[name]);
+  const isExplained = hasNewPermissions || files.existsSync(`${file}-wal`);
+  return hasRecordedState({ state: isExplained ? { ...recorded, changedMs: undefined } : recorded }, state);
+}
+
+function inspectWithoutWal(evidence: Evidence): FileChange | undefined {
+  const { file, log, observer, record, state, isClean } = evidence;
   const hasSameSize = state.sizeBytes === record.state?.sizeBytes;
   const comparesHash = record.sha256 !== undefined && observer === undefined;
-  if (comparesHash ? hasSameSize && hashOf(file) === record.sha256 : hasRecordedState(record, state)) {
+  if (comparesHash ? hasSameSize && hashOf(file) === record.sha256 : hasSameMetadata(evidence)) {
     return undefined;
   }
   if (isClean) {
@@ -68,31 +82,43 @@ function inspectWithoutWal({ file, log, observer, record, state, isClean }: Evid
   return isAsRecorded && !wasComplete && !comparesHash ? undefined : { kind: 'changed', wasComplete };
 }
 
+/** SQLite would apply the WAL to any file at this path, and corrupt it. So the file is opened only if it is known to belong to the WAL. */
 function inspectWithWal(evidence: Evidence): FileChange | undefined {
-  const { file, log, record, state, isClean } = evidence;
-  const isSameFile = hasRecordedState(record, state);
-  if (!isSameFile && evidence.observer === undefined && !fitsWal(evidence)) {
-    return { kind: 'changed', wasComplete: isClean };
+  const { file, log, isClean } = evidence;
+  const isOpen = evidence.observer !== undefined;
+  if (!hasSameMetadata(evidence) && !isExplainedByCheckpoint(evidence)) {
+    return { kind: 'changed', wasComplete: isClean || (isOpen && checkpointedTxId(evidence) !== undefined) };
   }
-  using opened = evidence.observer === undefined ? WalObserver.open(file) : undefined;
+  using opened = isOpen ? undefined : WalObserver.open(file);
   const observer = (evidence.observer ?? opened) as WalObserver;
-  const writer: LastWriter = observer.lastWriter();
-  if (writer === 'other') {
-    const position = observer.position();
-    const isAtLogEnd = position !== undefined && position.txId === log?.tip.txId && isInLog(position, log);
-    return { kind: 'changed', wasComplete: isClean || isAtLogEnd || opened === undefined };
+  if (observer.lastWriter() !== 'other') {
+    return undefined;
   }
-  const isOwn = isSameFile || (!isClean && fitsWal(evidence));
-  return isOwn ? undefined : { kind: 'changed', wasComplete: isClean };
+  const position = observer.position();
+  const isAtLogEnd = position !== undefined && position.txId === log?.tip.txId && isInLog(position, log);
+  return { kind: 'changed', wasComplete: isClean || isAtLogEnd || isOpen };
 }
 
-/** Whether checkpoints alone can explain the content of the file. SQLite would apply the WAL to any other file, too, and corrupt it. */
-function fitsWal({ file, log, record }: Evidence): boolean {
+/** Whether the file differs from its record because of a checkpoint that is not recorded, or because it was copied with its WAL. */
+function isExplainedByCheckpoint(evidence: Evidence): boolean {
+  const { file, observer, record, state, isClean } = evidence;
+  const txId = isClean ? undefined : checkpointedTxId(evidence);
+  if (txId === undefined || observer !== undefined) {
+    return txId !== undefined && txId > record.txId;
+  }
+  const { use } = record;
+  return state.inode === record.state?.inode
+    ? use?.isCheckpointing === true || use?.bootId !== machine.bootId || machine.bootId === ''
+    : fileState(`${file}-wal`)?.inode !== use?.walInode;
+}
+
+/** The last transaction in the file without its WAL; undefined if that is from another history, or from before the record. */
+function checkpointedTxId({ file, log, record }: Evidence): number | undefined {
   const position = positionWithoutWal(file);
   if (typeof position === 'string') {
-    return position === 'unreadable';
+    return position === 'unreadable' ? record.txId : undefined;
   }
-  return position.txId >= record.txId && isInLog(position, log);
+  return position.txId >= record.txId && isInLog(position, log) ? position.txId : undefined;
 }
 
 function isInLog({ txId, hash }: AppliedPosition, log: TransactionLog | undefined): boolean {
@@ -108,7 +134,7 @@ export function changedFileError(
   const details = { fileChange: kind, wasComplete };
   if (kind === 'moved') {
     const hint = 'Nothing was written. Close all connections to it, and open it again.';
-    return new QuorateError('FILE_CHANGED', `${file} or its WAL was deleted or replaced while it was open`, {
+    return new QuorateError('FILE_CHANGED', `${file} was deleted or replaced while it was open`, {
       hint,
       details,
     });

@@ -81,6 +81,6 @@ function setAside({ runtime, name, applicationFile }: FileContext): void {
   moveWithWal(file, target);
   logger.warn(
     { ...alertFields, database: name, hint: 'Delete that file if it is outdated.' },
-    `the content of ${file} is not used, because the database ${name} exists already. The file was moved to ${target}`,
+    `the former file ${file} is not used, because the database ${name} has taken its place. It was moved to ${target}`,
   );
 }

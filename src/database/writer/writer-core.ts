@@ -396,9 +396,7 @@ export class WriterCore {
     this.#feeds.setFailure(undefined);
     this.#outbox.expectNoAcks();
     this.#outbox.isPrimary = settings.role === 'primary';
-    if (this.#file.guard?.isReleased === false) {
-      this.#file.guard.open();
-    }
+    this.#file.open(settings);
     if (settings.role === 'primary') {
       const log = this.#log ?? this.#createLog(this.#services.runtime.random.bytes(16));
       this.#role = new PrimaryRole(this.#services, log, settings);

@@ -5,6 +5,7 @@ import { FileGuard } from '../application-file/file-guard.ts';
 import { innerFilePath, linkedFile } from '../application-file/file-link.ts';
 import { PrimaryRole } from '../primary/primary-role.ts';
 import type { WalCheckpoints } from './wal-checkpoints.ts';
+import type { RoleSettings } from './writer-messages.ts';
 import type { WriterRole, WriterServices } from './writer-role.ts';
 
 interface WriterFileOptions {
@@ -28,6 +29,20 @@ export class WriterFile {
     this.path = file ?? innerFilePath(contentDirectory);
     this.guard =
       file === undefined ? undefined : new FileGuard({ file, contentDirectory, positions: services.positions, log });
+  }
+
+  /** Call this before a role opens the file. @throws QuorateError FILE_CHANGED */
+  open(settings: RoleSettings): void {
+    const { role: firstSettings, segments } = this.#options.services.start;
+    const hasMoved = segments !== undefined && settings === firstSettings;
+    if (this.guard === undefined || this.guard.isReleased) {
+      return;
+    }
+    if (hasMoved && settings.role === 'primary') {
+      this.guard.resume();
+    } else {
+      this.guard.open();
+    }
   }
 
   /** See `FileControl.release`. */

@@ -1,11 +1,11 @@
 /** Opens application files. All of them share one thread for their nodes, which starts with the first and never keeps the process alive. */
 import path from 'node:path';
 import process from 'node:process';
-import { ownDatabaseName, ownFileOf } from '../../config/interface.ts';
+import { ownDatabaseName, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
 import { ThreadSignals } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { ProcessExit } from '../../node/interface.ts';
-import { createNodeRuntime, nodeFileSystem } from '../../runtime/interface.ts';
+import { createNodeRuntime, isWritable, nodeFileSystem } from '../../runtime/interface.ts';
 import { BlockingHost, type BlockingNode } from '../blocking-host.ts';
 import { orderlyExitCodes } from '../host-client.ts';
 import type { FileRequest } from '../host-messages.ts';
@@ -42,18 +42,18 @@ const { clock } = createNodeRuntime();
 /** Opens a connection to the database in a file. */
 export function openFile(given: string, options: FileOptions): Engine {
   const location = locateFile(given);
-  const { file, directory } = location;
+  const { file, directory, relativePath } = location;
   const settings =
     holder[registry]?.settingsOf(directory) ?? readNodeSettings(directory, `${directory}.json`, options.timeoutMs);
-  const { bucket, backup, listen } = settings.host;
   const { readonly, fileMustExist, timeoutMs = settings.defaultTimeoutMs } = options;
   const mustExist = readonly || fileMustExist;
-  const isNew = !nodeFileSystem.existsSync(path.join(directory, 'databases'));
-  if (isNew && mustExist && bucket === undefined && !nodeFileSystem.existsSync(file)) {
+  const isNew = !nodeFileSystem.existsSync(
+    path.join(directory, 'databases', relativePath && rootDatabaseName(relativePath)),
+  );
+  if (isNew && mustExist && settings.host.bucket === undefined && !nodeFileSystem.existsSync(file)) {
     throw missingFileError();
   }
-  if (isNew && readonly && (backup ?? listen ?? settings.upstream) === undefined) {
-    // Nothing is to be replicated, so a file that is only read stays as it is.
+  if (isNew && staysPlain(location, settings, options)) {
     return new MemoryEngine({ file, timeoutMs });
   }
   holder[registry] ??= new OpenFiles(BlockingHost.start(clock));
@@ -63,6 +63,21 @@ export function openFile(given: string, options: FileOptions): Engine {
   } catch (error) {
     throw isQuorateError(error) && error.code === 'DATABASE_NOT_FOUND' ? missingFileError(error) : error;
   }
+}
+
+/** Whether a file without a database is only read, and need not be replicated. It then stays as it is. */
+function staysPlain(
+  { file, relativePath }: FileLocation,
+  { host, upstream }: NodeSettings,
+  { readonly }: FileOptions,
+): boolean {
+  if (upstream !== undefined || host.bucket !== undefined) {
+    return false;
+  }
+  const isUnderRoot = relativePath !== '';
+  return isUnderRoot
+    ? readonly || (nodeFileSystem.existsSync(file) && !isWritable(file))
+    : readonly && (host.backup ?? host.listen) === undefined;
 }
 
 function missingFileError(cause?: unknown): QuorateError {

@@ -128,11 +128,12 @@ export class LocalFile {
     };
   }
 
-  /** Closes the connection until the next read, unless it is pinned or held. */
-  closeIfIdle(): void {
+  /** Closes the connection until the next read, unless it is pinned or held. Returns whether it is closed. */
+  closeIfIdle(): boolean {
     if (!this.#isPinned && this.#holds === 0) {
       this.close();
     }
+    return this.#connection === undefined;
   }
 
   close(): void {

@@ -30,6 +30,7 @@ export class OpenFile {
   #ownWriter: OwnWriter | undefined;
   /** Unless a program has chosen WAL mode, it may read or copy the file after each commit. */
   #hasChosenWal = false;
+  #hasWritten = false;
 
   constructor(options: OpenFileOptions) {
     const { opened, request, node, clock } = options;
@@ -86,6 +87,7 @@ export class OpenFile {
   }
 
   #afterWrite(): void {
+    this.#hasWritten = true;
     this.#adopted?.afterWrite();
     if (!this.#hasChosenWal && this.#adopted === undefined) {
       this.#checkpoint();
@@ -120,15 +122,12 @@ export class OpenFile {
   /** After another program has written to the open file, lets the next write succeed if that is safe. */
   #takeOver(): void {
     const { node, request } = this.#options;
-    this.closeReaders();
-    node.request('openFile', { ...request, isKnownChanged: true });
+    node.request('openFile', { ...request, isKnownChanged: true, hasClosedReaders: this.closeReaders() });
   }
 
-  /** Closes the SQLite connections that no transaction or iteration needs. The next read opens them again. */
-  closeReaders(): void {
-    for (const engine of this.#engines) {
-      engine.closeIdleReader();
-    }
+  /** Closes the SQLite connections that no transaction or iteration needs. The next read opens them again. Returns whether all are closed. */
+  closeReaders(): boolean {
+    return [...this.#engines].filter((engine) => !engine.closeIdleReader()).length === 0;
   }
 
   /** Call this when the program will run no further statement. */
@@ -144,7 +143,7 @@ export class OpenFile {
     const { node, opened, onClosed } = this.#options;
     if (this.#engines.size === 0) {
       try {
-        node.request('closeFile', { name: opened.name });
+        node.request('closeFile', { name: opened.name, hasWritten: this.#hasWritten });
       } finally {
         onClosed();
       }

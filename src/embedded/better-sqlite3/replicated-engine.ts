@@ -191,8 +191,9 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     this.#file.endSharing();
   }
 
-  closeIdleReader(): void {
-    this.#file.closeIfIdle();
+  /** See `LocalFile.closeIfIdle`. */
+  closeIdleReader(): boolean {
+    return this.#file.closeIfIdle();
   }
 
   runFilePragma(sql: string): string | undefined {
@@ -248,7 +249,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     try {
       return write();
     } catch (error) {
-      if (isQuorateError(error) && error.details?.['fileChange'] === 'changed') {
+      if (isQuorateError(error) && error.code === 'FILE_CHANGED') {
         this.#options.onFileChanged();
       }
       throw error;

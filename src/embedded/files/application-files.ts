@@ -13,7 +13,7 @@ import {
 import { answerInTime, Schedule } from '../../runtime/interface.ts';
 import { createInGroup } from '../../server/interface.ts';
 import { checkpointFile } from '../../sqlite/interface.ts';
-import type { FileRequest, HostHandler, OpenedFile } from '../host-messages.ts';
+import type { FileRequest, HostCalls, HostHandler, OpenedFile } from '../host-messages.ts';
 import { awaitRestored } from '../pinned-copy.ts';
 import { AdoptedFile } from './adopted-file.ts';
 import { claimBackupName, sharedBackupError } from './backup-owner.ts';
@@ -157,7 +157,9 @@ export class ApplicationFiles implements Disposable {
     }
     const { fileChange, wasComplete } = change.details ?? {};
     const isLonePrimary = managed.settings?.role === 'primary' && !managed.specification.isInGroup;
-    if (managed.isInUse && (fileChange === 'moved' || fileChange === 'deleted' || wasComplete === false)) {
+    const needsClose =
+      fileChange === 'moved' || fileChange === 'deleted' || (fileChange === 'lost WAL' && !request.hasClosedReaders);
+    if (managed.isInUse && (needsClose || wasComplete === false)) {
       throw change;
     }
     if (request.mustExist && isLonePrimary && !runtime.files.existsSync(request.file)) {
@@ -212,9 +214,10 @@ export class ApplicationFiles implements Disposable {
   }
 
   /** Call this when a process has closed its last connection to a file. @throws QuorateError IO_ERROR, DISK_FULL */
-  async close(name: string): Promise<void> {
+  async close({ name, hasWritten }: HostCalls['closeFile']['request']): Promise<void> {
     const managed = this.#node.databases.find(name);
-    if (managed === undefined) {
+    // A reader must not wait for the transaction of another process.
+    if (managed === undefined || (managed.isInUse && !hasWritten)) {
       return;
     }
     const ofRoot = this.#needingSnapshot.delete(name) ? [managed] : [];

@@ -54,11 +54,12 @@ export async function placeDatabase(node: Node, name: string, relativePath: stri
 /**
  * Call this after a restore into a data directory. It does nothing in that of a server.
  * @param options.isWholeNode whether all backups were restored, which include those of deleted files
+ * @returns a warning for each of these
  */
 export async function placeRestoredFiles(
   node: Node,
   { isWholeNode }: { readonly isWholeNode: boolean },
-): Promise<void> {
+): Promise<readonly string[]> {
   const directory = path.resolve(node.options.directory);
   const { applicationFiles, databases, runtime } = node;
   const ownFile = ownFileOf(directory);
@@ -66,9 +67,19 @@ export async function placeRestoredFiles(
   const hasOwnFile =
     ownFile !== undefined && (path.extname(ownFile) !== '' || runtime.files.existsSync(`${directory}.json`));
   const ofOwnFile = new Map(hasOwnFile ? [[applicationFiles.ownName, { relativePath: '', isDeleted: false }]] : []);
+  const warnings: string[] = [];
   for (const [name, { relativePath, isDeleted }] of isRootDirectory(directory) ? await listedFiles(node) : ofOwnFile) {
-    if (databases.has(name) && !applicationFiles.has(name)) {
-      await (isDeleted && isWholeNode ? databases.delete(name) : placeDatabase(node, name, relativePath));
+    if (!databases.has(name) || applicationFiles.has(name)) {
+      continue;
+    }
+    if (isDeleted && isWholeNode) {
+      await databases.delete(name);
+      warnings.push(
+        `${relativePath} is left out, because it was deleted or renamed. To get it: quorate restore ${name}`,
+      );
+    } else {
+      await placeDatabase(node, name, relativePath);
     }
   }
+  return warnings;
 }
