@@ -71,6 +71,8 @@ export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueB
     if (primary) {
       // Otherwise the temporary file would keep the size of the largest statement for as long as the database is open.
       db.exec('PRAGMA temp.auto_vacuum = FULL');
+      // VACUUM applies the last mode that was set on the connection, for whichever schema, to the main file.
+      db.exec('PRAGMA main.auto_vacuum = NONE');
     }
     db.exec('BEGIN IMMEDIATE');
     createInternalTables(db);

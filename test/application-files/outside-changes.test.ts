@@ -243,3 +243,10 @@ test('after a kill, the WAL is not applied to an edited copy of its file', async
     assert.equal(usePlain(copyOf(place.file(name))), 'a,x');
   }
 });
+
+test('VACUUM does not turn auto-vacuum on, with which a takeover would have to convert the file', (t) => {
+  const file = new Workplace(t).file();
+  use(file, `${insert('a')}; VACUUM`);
+  using db = new DatabaseSync(file);
+  assert.equal(db.prepare('PRAGMA auto_vacuum').get()?.['auto_vacuum'], 0);
+});
