@@ -29,6 +29,7 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   bucket: () => import('./bucket.ts'),
   large: () => import('./large.ts'),
   sync: () => import('./sync.ts'),
+  pds: () => import('./pds.ts'),
 };
 
 const usage = `Usage: npm run bench -- NAME [--rounds N] [--seconds N] [--megabytes N] [--databases N] [--keys ORDER] …
