@@ -393,8 +393,9 @@ class CopiedContent implements SnapshotContent {
     const { runtime, fileWork, databasePath: file, copyPath: target, isPartial } = options;
     try {
       await options.checkFile?.();
-      const position = await fileWork.run<AppliedPosition>({ task: 'snapshot', file, target });
-      await options.checkFile?.();
+      // The copy of a replaced file can fail with an error that a replica would take for its own divergence.
+      const copying = fileWork.run<AppliedPosition>({ task: 'snapshot', file, target });
+      const position = await copying.finally(options.checkFile);
       if (isPartial) {
         await fileWork.run({ task: 'compact', file: target });
       }
