@@ -42,6 +42,8 @@ export function staleTerm(term: Term, laterTerm: Term): QuorateError {
  */
 export const renewalGraceMs = 3_000;
 
+const blockedPollMs = 10;
+
 /** The stored end of a lease that was withdrawn. 0 means no limit. */
 const withdrawnLeaseEnd = 1;
 
@@ -74,6 +76,14 @@ export class Lease {
     const untilMs = this.#positions.get('leaseUntilMs');
     const expiredForMs = this.#clock.monotonicMs() - untilMs;
     return untilMs <= withdrawnLeaseEnd || expiredForMs < 0 ? 0 : Math.max(0, renewalGraceMs - expiredForMs);
+  }
+
+  /** Blocks this thread until an expired lease is renewed, or its grace period has ended. */
+  awaitRenewalSync(): void {
+    const never = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+    for (let waitedMs = 0; waitedMs < renewalGraceMs && this.remainingGraceMs > 0; waitedMs += blockedPollMs) {
+      Atomics.wait(never, 0, 0, blockedPollMs);
+    }
   }
 
   /** Call this before starting a request. @throws QuorateError LEASE_LOST */

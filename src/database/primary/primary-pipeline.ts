@@ -37,7 +37,7 @@ import {
   tablesWithRules,
 } from '../../sqlite/interface.ts';
 import { requireFreeBytes } from '../free-space-guard.ts';
-import { type Lease, leaseLost } from '../leadership/terms.ts';
+import { type Lease, leaseLost, renewalGraceMs } from '../leadership/terms.ts';
 import type { BeginOptions } from '../types.ts';
 import { openAtLogEnd } from '../writer/recovery.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
@@ -356,6 +356,10 @@ export class PrimaryPipeline {
     const chunked = this.#chunked;
     using _chunks = chunked?.earlier.chunks;
     const workStartMs = clock.monotonicMs() - this.#workMs;
+    if (this.#workMs > renewalGraceMs) {
+      // Waiting for a late renewal costs less than doing this work again.
+      this.#lease.awaitRenewalSync();
+    }
     this.#chunked = undefined;
     this.#workMs = 0;
     if (!this.#lease.isValid) {

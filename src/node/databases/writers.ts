@@ -268,7 +268,8 @@ export class GroupWriter implements Writer {
   ): Promise<Result> {
     const { clock } = this.#options.runtime;
     const deadline = new LockDeadline(clock, options.lockTimeoutMs);
-    const retryUntilMs = clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.remainingMs);
+    const endOfWaitMs = () => clock.monotonicMs() + Math.min(this.#options.waitMs, deadline.remainingMs);
+    let retryUntilMs = endOfWaitMs();
     let pause: (() => Promise<void>) | undefined;
     let doubt: QuorateError | undefined;
     for (;;) {
@@ -282,6 +283,10 @@ export class GroupWriter implements Writer {
         return await (this.#options.pacer?.run(start) ?? start());
       } catch (thrown) {
         const error = this.#asNoPrimaryError(asQuorateError(thrown));
+        if (pause === undefined && error.code === 'LEASE_LOST') {
+          // The first attempt may have queued for minutes behind a long transaction, while the group had a primary.
+          retryUntilMs = endOfWaitMs();
+        }
         const hasTime = clock.monotonicMs() <= retryUntilMs;
         const failed = { idempotency, error, isTransient: endsWithFailover(error), hasTime, doubt };
         const decision = decideRetry(failed);

@@ -155,3 +155,24 @@ test('a write waits for a primary only for its lock timeout, which its attempts 
   assert.ok(limits.every((limitMs, i) => limitMs !== undefined && limitMs <= (limits[i - 1] ?? 30)));
   assert.ok(limits.length === 1 || Number(limits.at(-1)) < 30);
 });
+
+test('the time behind a long transaction does not count as time without a primary', async () => {
+  const runtime = createNodeRuntime();
+  let nowMs = 0;
+  const transact = async () => {
+    nowMs += 60_000;
+    if (nowMs === 60_000) {
+      throw new QuorateError('LEASE_LOST', 'the request was not started');
+    }
+    return result;
+  };
+  const group = new GroupWriter({
+    database: { writer: { transact } } as unknown as Database,
+    membership: () => ({ ...waiting, leader: { isSelf: true, term: 2 } }) as unknown as Membership,
+    upstreams: { writer: () => assert.fail() },
+    runtime: { ...runtime, clock: { ...runtime.clock, monotonicMs: () => nowMs } },
+    waitMs: 5_000,
+    visibilityWaitMs: 1_000,
+  });
+  assert.deepEqual(await group.transact([{ sql: 'SELECT 1' }]), result);
+});
