@@ -3,13 +3,14 @@ import type { NodePlacement, PlacementStatus } from '../proto/interface.ts';
 
 /** Whether a node runs, and how far its drain is. */
 export function placementStateText(node: NodePlacement): string {
-  const { presence, drain, copies, primaries, builtInPrimaries, outgoing, roomBytes = 0 } = node;
+  const { presence, drain, copies, primaries, builtInPrimaries, outgoing, roomBytes = 0, keptCopies } = node;
   const leads = primaries + builtInPrimaries > 0;
   const drainTexts: Readonly<Record<string, string>> = {
     primaries: leads ? 'draining primaries' : 'primaries drained',
     copies: leads || copies + outgoing > 0 ? 'draining' : 'drained',
   };
-  return [presence, drainTexts[drain], roomBytes < 0 && 'disk nearly full'].filter(Boolean).join(', ');
+  const kept = keptCopies.length > 0 && `${keptCopies[0]}${keptCopies.length > 1 ? ' and others' : ''} set aside`;
+  return [presence, drainTexts[drain], roomBytes < 0 && 'disk nearly full', kept].filter(Boolean).join(', ');
 }
 
 /** The copies that a node is getting and giving up; empty if there are none. */

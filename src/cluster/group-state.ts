@@ -77,6 +77,7 @@ export const groupConfigSchema = v.looseObject({
   moved: v.optional(v.object({ automatic: v.boolean(), termBase: count })),
   clusterPlacement: v.optional(clusterPlacementSchema),
   placement: v.optional(placementRuleSchema),
+  linkedNodes: v.optional(textsSchema),
   backupTo: v.optional(v.string()),
   target: v.optional(v.looseObject({ joining: textsSchema, leaving: textsSchema, primary: v.optional(textSchema) })),
   released: v.optional(v.array(v.looseObject({ member: memberSchema, databaseId: textSchema, term: count }))),

@@ -69,6 +69,8 @@ export interface GroupConfig {
   readonly clusterPlacement?: ClusterPlacement | undefined;
   /** Where this database may and must be, beyond the settings of the cluster. */
   readonly placement?: PlacementRule | undefined;
+  /** Ids of the nodes on which this database exchanges rows with another one, so that they need a copy. */
+  readonly linkedNodes?: readonly string[] | undefined;
   /** In a cluster that moves databases: where all members back it up, as `--backup-to` of `quorate database update` takes it. */
   readonly backupTo?: string | undefined;
   /** The move that the primary is carrying out. */
@@ -170,6 +172,8 @@ export interface MemberView {
   readonly role: 'primary' | 'replica' | 'witness';
   /** Undefined on a witness, and while its database is neither open nor idle. */
   readonly position: MemberPosition | undefined;
+  /** The oldest record in its log. Previous releases do not send it. */
+  readonly firstTxId?: number | undefined;
   /** Term of the primary that it receives data from, and milliseconds since it last did; absent after a longer silence. */
   readonly primaryContact?: { readonly term: number; readonly ageMs: number } | undefined;
   /** Set on a primary with a valid lease. */

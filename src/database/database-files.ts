@@ -94,30 +94,37 @@ export function makeDatabase(context: DatabaseContext, settings: DatabaseSetting
 /** Content that consists of a SQLite file. */
 export interface NewContent {
   readonly databaseId: Uint8Array;
-  /** Position of the file, at which its log begins. */
+  /** Position of the file. */
   readonly position: LogPosition;
   /** A durable SQLite file; it is moved into the content folder. */
   readonly filePath: string;
+  /** A durable log that ends at the position; it is moved there, too. Default: an empty one. */
+  readonly logDirectory?: string | undefined;
 }
 
 /**
- * Durably creates a complete content folder: its SQLite file, and an empty log that continues from its position. It is unused until
+ * Durably creates a complete content folder: its SQLite file, and a log that continues from its position. It is unused until
  * `settings.json` refers to it.
  */
 export function buildContent(
   { runtime, directory: databaseDirectory, limits }: NewDatabaseLocation,
   content: number,
-  { databaseId, position, filePath }: NewContent,
+  { databaseId, position, filePath, logDirectory }: NewContent,
 ): void {
   const { files } = runtime;
   const directory = contentPath(databaseDirectory, content);
   files.removeSync(directory);
   files.makeDirectorySync(directory);
-  TransactionLog.createFiles(files, logPath(directory), databaseId, {
-    // An empty log starts with the database id.
-    after: position.txId === 0 ? undefined : position,
-    segmentSizeBytes: limits.logSegmentBytes,
-  });
+  if (logDirectory === undefined) {
+    TransactionLog.createFiles(files, logPath(directory), databaseId, {
+      // An empty log starts with the database id.
+      after: position.txId === 0 ? undefined : position,
+      segmentSizeBytes: limits.logSegmentBytes,
+    });
+  } else {
+    files.renameSync(logDirectory, logPath(directory));
+    files.syncDirectorySync(path.dirname(logDirectory));
+  }
   files.renameSync(filePath, sqlitePath(directory));
   files.syncDirectorySync(path.dirname(filePath));
   files.syncDirectorySync(directory);

@@ -478,6 +478,12 @@ export class Database implements AsyncDisposable {
     return request === 0 ? undefined : this.#writer?.client.statementsOf(request);
   }
 
+  /** The oldest record of the log that a named consumer or a backup has yet to read; infinite if there is none. */
+  get firstNeededTxId(): number {
+    const needed = [...this.#replicaHolds.readerTxIds, ...this.gauges.consumers.map(({ txId }) => txId + 1)];
+    return Math.min(...needed.filter((txId) => txId >= this.#source.firstTxId()));
+  }
+
   /** Replicas that have followed, also disconnected ones. */
   get knownReplicas(): Pick<ReplicaHolds, 'forget' | 'handOver' | 'updateVersions' | 'watch'> {
     return this.#replicaHolds;

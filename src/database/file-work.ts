@@ -2,11 +2,13 @@
  * Runs work on whole database files, such as hashing, checking and exporting, on worker threads, so that it blocks neither the node's
  * thread nor a writer.
  */
+
 import { createHash } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../errors/interface.ts';
 import { type FileHandle, siblingModule } from '../runtime/interface.ts';
 import { type AdoptedFile, checkSnapshot, copySnapshot, type InPlaceAdoption } from '../sqlite/interface.ts';
+import type { LogBuild } from './snapshots/log-building.ts';
 
 /** SHA-256 of a file while others read or write it. */
 export interface Hasher extends AsyncDisposable {
@@ -155,6 +157,7 @@ export type ThreadTask =
   /** Turns a copy of a plain SQLite file into the content of a new database. */
   | ({ readonly task: 'adopt' } & AdoptedFile)
   | ({ readonly task: 'adopt in place' } & InPlaceAdoption)
+  | ({ readonly task: 'build log' } & LogBuild)
   | { readonly task: 'check'; readonly file: string; readonly sizeBytes?: number }
   | { readonly task: 'integrity'; readonly file: string }
   | { readonly task: 'compact'; readonly file: string }

@@ -2,9 +2,11 @@
  * Entry of the worker thread that runs one long task on a whole database file, such as an export or an integrity check, so that the task
  * blocks neither the node's thread nor a writer.
  */
+
 import { parentPort, workerData } from 'node:worker_threads';
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { decodeRecords, type LogRecord } from '../log/interface.ts';
+import { nodeFileSystem } from '../runtime/interface.ts';
 import {
   adoptFile,
   adoptInPlace,
@@ -19,6 +21,7 @@ import {
   ReplicaConnection,
 } from '../sqlite/interface.ts';
 import type { MaintenanceAnswer, ThreadTask } from './file-work.ts';
+import { buildLog } from './snapshots/log-building.ts';
 import { RecordApplier } from './writer/recovery.ts';
 
 /** Errors that say nothing about the record that was being applied. */
@@ -35,6 +38,8 @@ async function run(task: ThreadTask): Promise<unknown> {
       return await adoptFile(task);
     case 'adopt in place':
       return adoptInPlace(task);
+    case 'build log':
+      return buildLog(nodeFileSystem, task);
     case 'check':
       return checkSnapshot(task.file);
     case 'integrity':

@@ -18,6 +18,7 @@ import {
   type DatabaseStatus,
   type DeleteDatabaseResponse,
   type DigestResponse,
+  type DiscardCopiesResponse,
   type ExecuteRequest,
   type ExecuteResponse,
   type ExportSnapshotRequest,
@@ -226,6 +227,11 @@ export class NodeClient implements Disposable {
       this.#admin.deleteDatabase({ database }, this.#metadata, callback),
     );
     return pending;
+  }
+
+  /** Deletes the copies of a database that the node has but its group does not use. */
+  discardCopies(database: string): Promise<DiscardCopiesResponse> {
+    return unary((callback) => this.#admin.discardCopies({ database }, this.#metadata, callback));
   }
 
   digest(database: string): Promise<DigestResponse> {

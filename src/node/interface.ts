@@ -111,6 +111,7 @@ export {
   refuseRemoteDatabase,
   refuseReplicaOfRemoteDatabase,
 } from './placement/remote-databases.ts';
+export { discardCopies } from './placement/stray-copies.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { RowRecovery } from './recovery/past-rows.ts';

@@ -452,6 +452,7 @@ export class Node implements AsyncDisposable {
     await this.#followServer();
     this.#groups = await this.#openGroups();
     this.#groups?.start();
+    await this.#groups?.placement?.awaitGroups();
     if (this.#isJoining) {
       const isFirstNode = await joinCluster(this, this.#signal);
       this.#generatedPassword = isFirstNode ? this.#generatedPassword : undefined;
@@ -462,6 +463,11 @@ export class Node implements AsyncDisposable {
     for (const warning of unrestoredBackupWarnings) {
       runtime.logger.warn({}, warning);
     }
+  }
+
+  /** Whether this node is starting in a cluster that may have moved or deleted its databases meanwhile. */
+  get mayHaveMovedCopies(): boolean {
+    return !this.#isReady && this.options.cluster !== undefined && this.#directory.isPlaced;
   }
 
   #newWriterWatch(): WriterWatch {
@@ -759,7 +765,7 @@ function certificateNames({ cluster, tls }: NodeOptions): string[] {
   return [cluster?.advertiseAddress ?? '', ...extraNames].filter((name) => name !== '');
 }
 
-interface DatabaseLookup {
+interface DatabaseLookup extends Pick<Node, 'groups' | 'mayHaveMovedCopies'> {
   readonly databases: DatabaseCatalog;
   readonly isReady: boolean;
   readonly follower: ServerFollower | undefined;
@@ -787,12 +793,18 @@ function throwGroupsUnavailable(isReady: boolean): never {
  * A database that a client asks for.
  * @throws QuorateError DATABASE_NOT_FOUND; UNAVAILABLE while the node does not know all of its databases
  */
-export function requestedDatabase({ databases, isReady, follower }: DatabaseLookup, name: string): ManagedDatabase {
+export function requestedDatabase(
+  { databases, isReady, follower, groups, mayHaveMovedCopies }: DatabaseLookup,
+  name: string,
+): ManagedDatabase {
   if (!databases.has(name)) {
     requireReady(isReady);
     follower?.requireAllDatabasesKnown();
   }
-  return databases.get(name);
+  requireReady(!mayHaveMovedCopies);
+  const database = databases.get(name);
+  groups?.placement?.refuseStrayCopy(database);
+  return database;
 }
 
 /** Encodes the status of the node's certificate. */

@@ -45,6 +45,8 @@ export interface ExporterOptions {
   readonly onHigherTerm?: ((term: number) => void) | undefined;
   /** The last repair that the content includes. Replicas without it must copy a snapshot. */
   readonly lastRepair?: (() => RepairPoint | undefined) | undefined;
+  /** See `Database.firstNeededTxId`. */
+  readonly firstNeededTxId?: (() => number) | undefined;
   /** Sends the heartbeats of all databases to a node in one message. Default: each session sends its own heartbeats. */
   readonly heartbeats?: CoalescedHeartbeats | undefined;
   /** Limits the direct connections of all databases of a node. Default: no limit. */
@@ -155,7 +157,9 @@ export class Exporter {
       const meteredSend = this.#meteredSend(request.replicaId, send);
       // Snapshots in the backup from before a repair have the wrong content.
       const repair = this.#options.lastRepair?.();
-      const backups = request.backups.filter(({ txId }) => repair === undefined || txId > repair.txId);
+      // A snapshot from the backup comes without the log before it.
+      const firstNeededTxId = (request.withHistory ? this.#options.firstNeededTxId?.() : undefined) ?? Infinity;
+      const backups = request.backups.filter(({ txId }) => txId > (repair?.txId ?? -1) && txId < firstNeededTxId);
       await exportSnapshot(
         { ...request, backups },
         {

@@ -75,6 +75,8 @@ export interface ReplicatorOptions {
 interface SnapshotOptions {
   readonly inbox: SnapshotInbox;
   readonly transport: SnapshotTransport;
+  /** Whether the replica also copies the log before a snapshot, because it may become primary. */
+  readonly withHistory?: boolean | undefined;
   /** Limits how many replicas of this node copy a snapshot at the same time. */
   readonly copySlots?: Slots | undefined;
 }
@@ -277,7 +279,7 @@ export class Replicator implements AsyncDisposable {
     return this.#wantsSnapshot && this.#options.mayLowerTerm === true;
   }
 
-  async #copySnapshot({ inbox, transport, copySlots }: SnapshotOptions): Promise<void> {
+  async #copySnapshot({ inbox, transport, copySlots, withHistory }: SnapshotOptions): Promise<void> {
     const { upstream, identity, runtime, sink, refresh } = this.#options;
     this.#setState(
       'copying',
@@ -288,6 +290,7 @@ export class Replicator implements AsyncDisposable {
     // `Seeding` copies and installs the snapshot. The `inbox` stores the received bytes on disk.
     this.#seeding = new Seeding({
       inbox,
+      withHistory,
       database: upstream.database,
       open: (request) => transport.openSnapshot(upstream, request, this.#schedule.signal),
       signal: this.#schedule.signal,

@@ -42,6 +42,8 @@ export interface SeedingOptions {
   readonly lag: LagMeter;
   /** Whether the upstream may have a lower term than the log of this replica, which the snapshot will replace. */
   readonly discardsLog?: boolean | undefined;
+  /** Whether to ask for the log before the snapshot, too. */
+  readonly withHistory?: boolean | undefined;
   /** Called when everything was received and installation starts. */
   readonly onInstalling: () => void;
   /** Only for a refresh: nothing is copied if the log needs less. */
@@ -103,6 +105,10 @@ export class Seeding {
         return await this.#receive(message.value);
       case 'compressedChunk':
         return await this.#write(message.value.offset, decompress(message.value.content, maxChunkBytes));
+      case 'historyStart':
+        return this.#options.inbox.history.begin(message.value);
+      case 'history':
+        return await this.#options.inbox.history.append(message.value);
       case 'reuse':
         return await this.#copyFromLocalFile(message.value);
     }
@@ -122,6 +128,7 @@ export class Seeding {
       promisedTerm: this.#promisedTerm,
       refresh: await refresh?.describeLocalFile(sink.positions().commit, signal),
       backups: [],
+      withHistory: this.#options.withHistory,
     };
   }
 

@@ -3,6 +3,7 @@
  * new replica may be referred to a snapshot in a backup instead, and one that is refreshed on a schedule gets only the parts of the file
  * that differ.
  */
+
 import type { ReplicationLimits } from '../config/interface.ts';
 import type {
   ReplicationSource,
@@ -11,7 +12,8 @@ import type {
   SnapshotLease,
   SnapshotSource,
 } from '../database/interface.ts';
-import { QuorateError } from '../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../errors/interface.ts';
+import { offsetAfterTxId } from '../log/interface.ts';
 import type {
   ExportSnapshotRequest,
   ExportSnapshotResponse,
@@ -25,6 +27,7 @@ import { compress, estimateCompressionRatio, sampleBytes } from './compression.t
 import { checkPieceBytes, comparePieces, type FilePart } from './file-pieces.ts';
 import { checkPromisedTerm, negotiateProtocolVersion } from './handshake.ts';
 import { maxBackupSnapshots } from './limits.ts';
+import { SnapshotPacer } from './snapshot-pacer.ts';
 
 /** Version of the snapshot format. */
 export const snapshotFormat = 1;
@@ -101,7 +104,66 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
       ? send({ $case: 'reuse', value: { offset: part.offset, sizeBytes: part.sizeBytes } })
       : sendPart(lease, part, pacing, { ...options, isCompressed: refresh !== undefined }));
   }
+  // The log of a partial database has data that is no longer published.
+  if (request.withHistory && !source.isPartial()) {
+    await sendHistory(header.position.txId, pacing, options);
+  }
   await send({ $case: 'end', value: { sha256: Buffer.from(await lease.sha256()) } });
+}
+
+/** Sends the log up to a snapshot. If its beginning is deleted meanwhile, this starts again; if it is damaged, the replica does without. */
+async function sendHistory(lastTxId: number, pacing: Pacing, options: SnapshotExportOptions): Promise<void> {
+  const { source, runtime, send } = options;
+  const firstTxId = source.firstTxId();
+  if (firstTxId > lastTxId) {
+    return;
+  }
+  const reader = `snapshot ${runtime.random.next()}`;
+  source.keep(reader, firstTxId);
+  try {
+    const start = await source.positionOf(firstTxId - 1);
+    if (start !== undefined) {
+      await send({ $case: 'historyStart', value: { ...start, hash: Buffer.from(start.hash) } });
+      await sendRecords({ afterTxId: start.txId, throughTxId: lastTxId }, pacing, options);
+    }
+  } catch (thrown) {
+    const { code, message } = asQuorateError(thrown);
+    if (code === 'SNAPSHOT_REQUIRED' && source.firstTxId() > firstTxId) {
+      return await sendHistory(lastTxId, pacing, options);
+    }
+    if (code !== 'SNAPSHOT_REQUIRED' && code !== 'LOG_CORRUPT') {
+      throw thrown;
+    }
+    runtime.logger.warn({ code, error: message }, 'cannot send the log before a snapshot');
+  } finally {
+    source.keep(reader, undefined);
+  }
+}
+
+async function sendRecords(
+  { afterTxId, throughTxId }: { readonly afterTxId: number; readonly throughTxId: number },
+  pacing: Pacing,
+  options: SnapshotExportOptions,
+): Promise<void> {
+  const { source, limits, send, signal } = options;
+  for (let sentTxId = afterTxId; sentTxId < throughTxId; ) {
+    const { bytes, lastTxId } = await source.read(sentTxId + 1, limits.snapshotChunkBytes);
+    const records = lastTxId > throughTxId ? bytes.subarray(0, offsetAfterTxId(bytes, throughTxId)) : bytes;
+    for (let offset = 0; offset < records.length; offset += limits.snapshotChunkBytes) {
+      throwIfCancelled(signal);
+      const piece = Buffer.from(records.subarray(offset, offset + limits.snapshotChunkBytes));
+      await send({ $case: 'history', value: piece });
+      await pace(piece.length, pacing, options);
+    }
+    sentTxId = lastTxId;
+  }
+}
+
+/** Call this after each piece that was sent. */
+async function pace(sentBytes: number, pacing: Pacing, options: SnapshotExportOptions): Promise<void> {
+  pacing.sentBytes += sentBytes;
+  await throttle(pacing, options);
+  await pacing.pacer.pauseForWriters();
 }
 
 /** The newest snapshot in a backup that this log continues, without being too long. */
@@ -228,9 +290,7 @@ async function sendPart(
     await send({ $case: isCompressed ? 'compressedChunk' : 'chunk', value: { offset, content: sent } });
     spareBuffer = Buffer.from(content.buffer);
     offset += content.length;
-    pacing.sentBytes += sent.length;
-    await throttle(pacing, options);
-    await pacing.pacer.pauseForWriters();
+    await pace(sent.length, pacing, options);
   }
 }
 
@@ -291,96 +351,4 @@ export function requireSnapshotIfPreferable(acceptsSnapshot: boolean, options: L
 function isSlowerThanSnapshot(logBytes: number, { source, limits }: LogSizeContext): boolean {
   // A log below `snapshotSeedBytes` is always replayed, however small the database is.
   return logBytes >= limits.snapshotSeedBytes && logBytes > source.databaseBytes();
-}
-
-/** Minimum sending time before a measurement, in milliseconds: much longer than the network latency. */
-const minSendMs = 100;
-
-/** Time without commits after which there are considered to be no writers, in milliseconds. */
-const noWritersAfterMs = 1000;
-
-/** Maximum pause, in milliseconds. */
-const maxPauseMs = 2000;
-
-/** Minimum and maximum fraction of the time for sending a snapshot during writes; the minimum makes sure that it ends. */
-const minDutyCycle = 0.1;
-const maxDutyCycle = 0.9;
-
-/** Weight of the newest measurement in the average. */
-const newestWeight = 0.2;
-
-interface SnapshotPaceOptions {
-  readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
-  /** Returns the number of committed transactions. */
-  readonly committedCount: () => number;
-  /** Fraction by which a snapshot may slow down writes; 1 for no limit. */
-  readonly toleratedWriteLoss: number;
-  readonly signal: AbortSignal;
-}
-
-/**
- * Sends a snapshot at full speed while there are no writes; otherwise pauses enough to keep writes fast.
- *
- * A fixed rate would be too slow on one machine and too fast on another, so the effect itself is measured: the commits per second
- * while the snapshot is being sent (w) and while it pauses (r). If it is sent for a fraction s of the time, writes lose s · (1 −
- * w/r) of their speed, and s is chosen so that this equals the tolerated loss. On a machine with enough resources for both, w is
- * close to r, and s close to 1.
- */
-export class SnapshotPacer {
-  readonly #options: SnapshotPaceOptions;
-  #phaseStartedAtMs: number;
-  #commitsAtPhaseStart: number;
-  #lastCommitAtMs = Number.NEGATIVE_INFINITY;
-  #rateWhileSending: number | undefined;
-  #rateWhilePaused: number | undefined;
-
-  constructor(options: SnapshotPaceOptions) {
-    this.#options = options;
-    this.#phaseStartedAtMs = options.runtime.clock.monotonicMs();
-    this.#commitsAtPhaseStart = options.committedCount();
-  }
-
-  /** Call this after each piece; pauses if necessary. @throws QuorateError CANCELLED when the signal aborts */
-  async pauseForWriters(): Promise<void> {
-    const { runtime, toleratedWriteLoss, signal } = this.#options;
-    const elapsedMs = runtime.clock.monotonicMs() - this.#phaseStartedAtMs;
-    if (toleratedWriteLoss >= 1 || elapsedMs < minSendMs) {
-      return;
-    }
-    this.#rateWhileSending = movingAverage(this.#rateWhileSending, this.#endPhase());
-    if (runtime.clock.monotonicMs() - this.#lastCommitAtMs > noWritersAfterMs) {
-      this.#rateWhileSending = undefined;
-      this.#rateWhilePaused = undefined;
-      return;
-    }
-    await runtime.timers.sleep(Math.min(elapsedMs * (1 / this.#dutyCycle() - 1), maxPauseMs), signal);
-    this.#rateWhilePaused = movingAverage(this.#rateWhilePaused, this.#endPhase());
-  }
-
-  /** Starts a new phase; returns the commits per millisecond of the previous one. */
-  #endPhase(): number {
-    const nowMs = this.#options.runtime.clock.monotonicMs();
-    const committed = this.#options.committedCount();
-    const rate = (committed - this.#commitsAtPhaseStart) / (nowMs - this.#phaseStartedAtMs);
-    if (committed !== this.#commitsAtPhaseStart) {
-      this.#lastCommitAtMs = nowMs;
-    }
-    this.#phaseStartedAtMs = nowMs;
-    this.#commitsAtPhaseStart = committed;
-    return rate;
-  }
-
-  #dutyCycle(): number {
-    if (this.#rateWhileSending === undefined || this.#rateWhilePaused === undefined) {
-      return minDutyCycle;
-    }
-    const loss = 1 - this.#rateWhileSending / this.#rateWhilePaused;
-    return loss > 0
-      ? Math.min(Math.max(this.#options.toleratedWriteLoss / loss, minDutyCycle), maxDutyCycle)
-      : maxDutyCycle;
-  }
-}
-
-function movingAverage(before: number | undefined, newest: number): number {
-  return before === undefined ? newest : before + (newest - before) * newestWeight;
 }

@@ -113,6 +113,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Admin/Digest': [{ database }],
   'Admin/Outcome': [{ database, txId: 1n, term: 1n }],
   'Admin/Settings': [{}],
+  'Admin/DiscardCopies': [{ database }],
   'Admin/ForgetReplica': [{ database, replica: 'a' }],
   'Multi/Create': [{ database }],
   'Multi/Join': [{ database: 'made', member: 'berlin', isSubscriber: true }],

@@ -174,6 +174,7 @@ export class NodeWatch {
       get isRequired() {
         return inbox.isRequired;
       },
+      history: inbox.history,
       resumePoint: () => inbox.resumePoint(),
       begin: (header, offset, term) => inbox.begin(header, offset, term),
       write: (offset, content) => inbox.write(offset, content),

@@ -43,6 +43,7 @@ export function addDatabaseCommands(program: Command, context: CommandContext): 
   addDatabasePlacementCommand(group, context);
   addRejoinCommand(group, context);
   addDelete(group, context);
+  addDiscard(group, context);
   addForgetReplica(group, context);
   addImport(group, context);
   addExport(group, context);
@@ -146,6 +147,25 @@ function addDelete(group: Command, context: CommandContext): void {
       const pending = await client.deleteDatabase(name);
       const later = pending.length === 0 ? '' : `; ${pending.join(', ')} will do so after the next start`;
       context.print(json, { database: name, deleted: true, pending }, () => `deleted ${name}${later}\n`);
+    },
+  );
+}
+
+function addDiscard(group: Command, context: CommandContext): void {
+  const command = group
+    .command('discard <database>')
+    .description('Delete the copies on one node that the cluster no longer uses. Asks for confirmation.');
+  onServer(context, command, confirmationOptions, ['database discard shop --host 10.0.0.3']).run(
+    async ({ client, json, yes, host, port }, name: string) => {
+      if (!yes) {
+        await confirmByName(
+          `This deletes the unused copies of ${name} on ${host}:${port}, which may have rows that no other node has.`,
+          name,
+        );
+      }
+      const { copies } = await client.discardCopies(name);
+      const text = `discarded ${copies} ${copies === 1 ? 'copy' : 'copies'} of ${name}\n`;
+      context.print(json, { database: name, copies }, () => text);
     },
   );
 }

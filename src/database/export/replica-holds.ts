@@ -127,6 +127,11 @@ export class ReplicaHolds {
     return neededTxId;
   }
 
+  /** The next record of each reader that is no replica, such as a backup. */
+  get readerTxIds(): readonly TxId[] {
+    return this.#awaitsReader ? [this.#options.source.firstTxId()] : [...this.#nextTxIdByReader.values()];
+  }
+
   *#nextNeededTxIds(): Generator<TxId, void, undefined> {
     for (const { replicaId, durableTxId } of this.#replicas.values()) {
       yield Math.min(durableTxId, this.#savedTxIds.get(replicaId) ?? durableTxId) + 1;

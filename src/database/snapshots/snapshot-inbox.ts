@@ -2,6 +2,7 @@
  * Receives a snapshot to disk, resumably, and replaces the content of a database (its SQLite file and log) with it. A term is "promised"
  * by a durable vote in an election.
  */
+
 import path from 'node:path';
 import * as v from 'valibot';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -9,13 +10,16 @@ import type { Term } from '../../log/interface.ts';
 import type { FileHandle, FileSystem } from '../../runtime/interface.ts';
 import type { AppliedPosition } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
-import { buildContent, type DatabaseFiles } from '../database-files.ts';
+import { buildContent, type DatabaseFiles, type NewContent } from '../database-files.ts';
 import { type FileWork, type Hasher, threadedFileWork } from '../file-work.ts';
 import { requireFreeBytes } from '../free-space-guard.ts';
 import { staleTerm } from '../leadership/terms.ts';
 import type { SavedRecords } from '../replica/repair.ts';
 import type { ReplicationSink } from '../types.ts';
+import { ReceivedHistory } from './received-history.ts';
 import type { SnapshotHeader, SnapshotInbox } from './types.ts';
+
+type ReceivedSnapshot = SnapshotHeader & Pick<NewContent, 'logDirectory'>;
 
 /** The target of a received snapshot: a replica, or a database that is restored. */
 interface SnapshotTarget {
@@ -28,7 +32,7 @@ interface SnapshotTarget {
   /** Checks the content of the complete file. @throws QuorateError DATABASE_CORRUPT */
   verify(filePath: string, header: SnapshotHeader): Promise<void>;
   /** Installs the complete file, which is durable and verified; `checkStillAllowed` throws if it must not be installed after all. */
-  install(filePath: string, header: SnapshotHeader, checkStillAllowed: () => void): Promise<void>;
+  install(filePath: string, header: ReceivedSnapshot, checkStillAllowed: () => void): Promise<void>;
 }
 
 const hexBytesSchema = v.pipe(
@@ -48,6 +52,7 @@ const stateSchema = v.object({
  * way, because the hash of the whole file reveals data lost in a power failure.
  */
 export class FileSnapshotInbox implements SnapshotInbox {
+  readonly history: ReceivedHistory;
   readonly #files: FileSystem;
   readonly #fileWork: FileWork;
   /** Folder for received data. */
@@ -62,12 +67,14 @@ export class FileSnapshotInbox implements SnapshotInbox {
 
   /** A copy that was interrupted by a restart continues. */
   constructor(
-    { runtime, directory, limits, fileWork }: Pick<DatabaseContext, 'runtime' | 'directory' | 'limits' | 'fileWork'>,
+    context: Pick<DatabaseContext, 'runtime' | 'directory' | 'limits' | 'fileWork' | 'name'>,
     target: SnapshotTarget,
   ) {
+    const { runtime, directory, limits, fileWork } = context;
     this.#files = runtime.files;
     this.#fileWork = fileWork ?? threadedFileWork;
     this.#directory = path.join(directory, 'snapshot');
+    this.history = new ReceivedHistory(context, path.join(this.#directory, 'history'));
     this.#minFreeBytes = limits.minFreeBytes;
     this.#target = target;
     this.#header = this.#readState();
@@ -109,6 +116,7 @@ export class FileSnapshotInbox implements SnapshotInbox {
       this.#writeState(header);
       this.#files.openSync(this.#filePath, 'create').closeSync();
     }
+    this.history.begin(undefined);
     this.#header = header;
     this.#file = new ReceivedFile(this.#files, this.#filePath, this.#sizeBytes, this.#fileWork);
   }
@@ -147,8 +155,9 @@ export class FileSnapshotInbox implements SnapshotInbox {
     try {
       await file.complete(sha256, () => this.#target.verify(this.#filePath, header));
       await this.pause();
+      const logDirectory = await this.history.toLog(header);
       await this.#target.check(header);
-      await this.#target.install(this.#filePath, header, () => this.#checkTerm());
+      await this.#target.install(this.#filePath, { ...header, logDirectory }, () => this.#checkTerm());
     } catch (error) {
       await this.#discardIfDamaged(asQuorateError(error));
       throw error;
@@ -361,7 +370,7 @@ export class SnapshotInstaller implements SnapshotTarget {
    * @param checkStillAllowed called at the last moment; throws to cancel
    * @throws QuorateError DISK_FULL, IO_ERROR, and the errors of `checkStillAllowed`
    */
-  async install(filePath: string, header: SnapshotHeader, checkStillAllowed: () => void): Promise<void> {
+  async install(filePath: string, header: ReceivedSnapshot, checkStillAllowed: () => void): Promise<void> {
     await this.#saveRecordsSnapshotMayLack(header);
     const content = this.#options.files.content + 1;
     buildContent(this.#options.context, content, { ...header, filePath });

@@ -35,6 +35,8 @@ export interface SnapshotSource {
 export interface SnapshotInbox {
   /** Whether the replica accepts only a snapshot, even if it could follow the log. */
   readonly isRequired: boolean;
+  /** Takes the log before the snapshot, between `begin` and `install`. See `ReceivedHistory`. */
+  readonly history: { begin(start: LogPosition): void; append(bytes: Uint8Array): Promise<void> };
   /** Progress of an earlier attempt; an empty id and 0 if there was none. */
   resumePoint(): { readonly snapshotId: string; readonly bytes: number };
   /**

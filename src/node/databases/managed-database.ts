@@ -796,6 +796,7 @@ function newExporter(database: Database, services: NodeServices, path: () => rea
   const exporter = new Exporter({
     source: database.source,
     snapshots: database.snapshots,
+    firstNeededTxId: () => database.firstNeededTxId,
     limits: options.replicationLimits,
     runtime,
     maxReplicas: options.limits.maxReplicas,

@@ -62,6 +62,11 @@ export class DatabaseSpecification {
     return enabled ? upstream : undefined;
   }
 
+  /** Whether it is a replica with neither a group nor an upstream, as a former member of a group is. */
+  get isDetached(): boolean {
+    return this.kind === 'replica' && !this.isInGroup && this.settings?.replication.upstream === undefined;
+  }
+
   /** Whether an external replicator can feed it. */
   get acceptsExternalReplicator(): boolean {
     return this.settings?.role === 'replica' && !this.settings.replication.enabled;

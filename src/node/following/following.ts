@@ -341,6 +341,7 @@ export class DatabaseFollower {
       limits: options.replicationLimits,
       snapshots: {
         inbox: database.inbox,
+        withHistory: isInGroup,
         copySlots: this.#services.snapshotCopySlots,
         // A replica that must replace its content does not seed from the backup: it may have written that backup itself, with the same
         // wrong rows.

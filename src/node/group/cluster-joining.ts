@@ -1,6 +1,6 @@
 /**
- * Startup with `--join`: the first node creates a failover group for each of its databases, and later nodes join all of these groups. A
- * node that has data of its own is refused, because the cluster's databases would replace it.
+ * Startup with `--join`: the first node creates a failover group for each of its databases, and later nodes join these groups; with
+ * placement, only the built-in ones. A node that has data of its own is refused, because the cluster's databases would replace it.
  *
  * A failover group is the set of copies of one database (its members) that elect a primary. `systemdb` is the built-in database that holds
  * the users.
@@ -136,7 +136,10 @@ async function joinGroups(node: JoiningNode, signal: AbortSignal | undefined, on
     await copies.awaitSlot();
     // `replace` takes the place of a lost member with this node's name. Without `self`, this node gets that member's options, or the
     // defaults.
-    await groups.join({ database, self: undefined, replace: true }, { isSysadmin: true });
+    await groups.join({ database, self: undefined, replace: true }, { isSysadmin: true }).catch((error: unknown) => {
+      runtime.logger.warn({ database, code: asQuorateError(error).code }, 'cannot join the group of a database');
+      throw error;
+    });
     copies.add(database);
     onJoined();
   };

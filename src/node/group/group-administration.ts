@@ -72,8 +72,8 @@ export class GroupAdministration {
     const { membershipOf, local } = this.#options;
     const view = await membershipOf(database).view();
     // A witness votes but has no data. `quorum` describes the replicas that writes wait for.
-    const { quorum, lagMs, isDiskFull: diskFull = false } = view.role === 'witness' ? {} : local(database);
-    return toWireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull });
+    const { quorum, lagMs, firstTxId, isDiskFull: diskFull = false } = view.role === 'witness' ? {} : local(database);
+    return toWireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull, firstTxId });
   }
 
   /** The other members that have the data of a database; none without a group. */

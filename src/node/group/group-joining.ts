@@ -97,7 +97,7 @@ function mustReplaceLocalDatabase(localDatabase: Database, name: string, { datab
   }
   if (localDatabase.settings.role === 'primary' || isDifferentDatabase) {
     throw new QuorateError('WRONG_DATABASE', `this node already has a different database named ${name}`, {
-      hint: `Export what you need from it, delete it (quorate database delete ${name}), and join again.`,
+      hint: `Export what you need from it, discard it on this node (quorate database discard ${name}), and join again.`,
     });
   }
   return false;

@@ -2,6 +2,7 @@
  * The periodic duties of the primary of a failover group. A learner is a member of the group that is still copying the database, and has no
  * vote yet.
  */
+
 import {
   asVotingMember,
   type Candidate,
@@ -14,6 +15,7 @@ import {
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { MoveRunner, type MoveRunnerOptions } from '../placement/move-steps.ts';
+import { CatchUpCheck } from './catch-up.ts';
 import type { GroupReconcilerOptions } from './group-reconciler.ts';
 import { fromWirePosition } from './group-wire.ts';
 import type { LocalMember } from './local-member.ts';
@@ -33,8 +35,6 @@ export interface GroupMaintenanceOptions
   readonly switchOver: MoveRunnerOptions['switchOver'];
 }
 
-/** How many transactions a learner may lag when it becomes a full member. */
-const maxLearnerLagTransactions = 100;
 /** Milliseconds for which a learner that has caught up waits for the others, so that one change promotes all. */
 const promotionDelayMs = 50;
 /** Milliseconds between two checks for members that are not connected, and for a full disk. */
@@ -48,6 +48,7 @@ const fullDiskGraceMs = 10_000;
  */
 export class GroupMaintenance {
   readonly #options: GroupMaintenanceOptions;
+  readonly #catchUp: CatchUpCheck;
   readonly #moves: MoveRunner;
   readonly #groupsPromotingLearners = new Set<string>();
   /** Since when some learners of a database have been ready, in milliseconds of the monotonic clock. */
@@ -60,9 +61,8 @@ export class GroupMaintenance {
 
   constructor(options: GroupMaintenanceOptions) {
     this.#options = options;
-    const hasCaughtUp = (name: string, nodeId: string) => this.#hasCaughtUp(name, nodeId);
-    const confirmCopy = (name: string, member: GroupMember) => this.#confirmCopy(name, member);
-    this.#moves = new MoveRunner({ ...options, nodeId: options.identity.nodeId, hasCaughtUp, confirmCopy });
+    this.#catchUp = new CatchUpCheck(options);
+    this.#moves = new MoveRunner({ ...options, nodeId: options.identity.nodeId, catchUp: this.#catchUp });
   }
 
   /** Call this regularly while this node is primary. */
@@ -90,27 +90,6 @@ export class GroupMaintenance {
     this.#diskFull.delete(name);
   }
 
-  #hasCaughtUp(name: string, nodeId: string): boolean {
-    const { databases, local } = this.#options;
-    const { openDatabase } = databases.find(name) ?? {};
-    const durableTxId = openDatabase === undefined ? 0 : local(name).replicaDurableTxId(nodeId);
-    return durableTxId > 0 && durableTxId + maxLearnerLagTransactions >= (openDatabase?.positions().durable ?? 0);
-  }
-
-  /**
-   * The connection of a node that has lost its power stays open here for a while, with its last position. If that node has deleted its
-   * released copy since and joins again, it would get a vote without having any data (I1). So the node itself is asked.
-   * @throws QuorateError UNAVAILABLE
-   */
-  async #confirmCopy(name: string, member: GroupMember): Promise<void> {
-    const { local, peers } = this.#options;
-    const expectedTxId = local(name).replicaDurableTxId(member.nodeId);
-    const { position } = await peers.requestView(member, name);
-    if ((position?.durable.txId ?? 0) < expectedTxId) {
-      throw new QuorateError('UNAVAILABLE', `${member.name} has not copied ${name} yet`);
-    }
-  }
-
   /** Turns learners that have caught up into full members. Those that a move has added get their votes by its steps. */
   #promoteLearners(name: string, config: GroupConfig): void {
     const { runtime, reconfigure, mayPromote = () => true } = this.#options;
@@ -120,21 +99,21 @@ export class GroupMaintenance {
     if (learners.length === 0 || this.#groupsPromotingLearners.has(name)) {
       return;
     }
-    const hasCaughtUp = ({ nodeId }: GroupMember) => this.#hasCaughtUp(name, nodeId) && mayPromote(name, nodeId);
-    const ready = learners.filter(hasCaughtUp);
+    const isReady = ({ nodeId }: GroupMember) => this.#catchUp.isClose(name, nodeId) && mayPromote(name, nodeId);
+    const ready = learners.filter(isReady);
     if (ready.length === 0 || (ready.length < learners.length && this.#shouldWaitForOtherLearners(name))) {
       return;
     }
     this.#learnersReadySinceMs.delete(name);
     this.#groupsPromotingLearners.add(name);
-    const promote = (current: GroupConfig) => {
-      const promoted = learnersOf(current).filter(hasCaughtUp);
-      return {
-        ...current,
-        members: current.members.map((one) => (promoted.includes(one) ? asVotingMember(one) : one)),
-      };
+    const promote = async () => {
+      const verdicts = await this.#catchUp.ask(name, ready, { needsLog: false });
+      const hasCaughtUp = (member: GroupMember) => verdicts.get(member.nodeId) === 'caught up' && isReady(member);
+      if (ready.some(hasCaughtUp)) {
+        await reconfigure(name, (current) => withVotes(current, learnersOf(current).filter(hasCaughtUp)));
+      }
     };
-    reconfigure(name, promote)
+    promote()
       .catch((error: unknown) => {
         const { code, message } = asQuorateError(error);
         const names = ready.map((member) => member.name).join(', ');
@@ -210,4 +189,8 @@ export class GroupMaintenance {
     }
     await switchOver(name, { to: best.member.nodeId, reason: `The disk of ${identity.nodeName} was full` });
   }
+}
+
+function withVotes(config: GroupConfig, promoted: readonly GroupMember[]): GroupConfig {
+  return { ...config, members: config.members.map((one) => (promoted.includes(one) ? asVotingMember(one) : one)) };
 }

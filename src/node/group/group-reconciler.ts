@@ -44,6 +44,8 @@ export interface GroupReconcilerOptions {
   readonly deleteLocalCopy: (config: GroupConfig) => Promise<void>;
   /** Deletes the local copy of a database that has moved to other nodes. */
   readonly removeReleasedCopy: (store: GroupStore, state: GroupState) => Promise<void>;
+  /** Takes a copy that does not belong to the group with its name out of service. */
+  readonly setCopyAside: (database: string) => Promise<void>;
   /** Stops this node from taking part in a group. */
   readonly exclude: (database: string, refusal: QuorateError) => Promise<void>;
 }
@@ -214,6 +216,7 @@ export class GroupReconciler implements Disposable {
       local: local && {
         databaseId: hexDatabaseId(local),
         isInGroup: local.specification.isInGroup,
+        isDetached: local.specification.isDetached,
         // `idleSummary` exists while the database is closed as unused; `shown` is the last transaction that its readers could see.
         idleAt: local.idleSummary?.shown,
       },
@@ -245,6 +248,9 @@ export class GroupReconciler implements Disposable {
         return config && (await deleteLocalCopy(config));
       case 'remove the released copy':
         return await removeReleasedCopy(coordination.storeOf(name), state);
+      case 'set the copy aside':
+        await this.#options.setCopyAside(name);
+        return this.recheck(name);
       case 'give up the vote':
         return await this.#giveUpVote(name);
       case 'complete the creation':

@@ -109,7 +109,7 @@ export function fromWirePosition({
 
 export function toWireView(
   { nodeId, role, position, primaryContact, validLeadership, unusedMs }: MemberView,
-  local: Pick<wire.MemberView, 'quorum' | 'lagMs' | 'diskFull'>,
+  local: Pick<wire.MemberView, 'quorum' | 'lagMs' | 'diskFull' | 'firstTxId'>,
 ): wire.MemberView {
   return {
     nodeId,
@@ -124,6 +124,7 @@ export function toWireView(
     lagMs: local.lagMs,
     unusedMs,
     diskFull: local.diskFull,
+    firstTxId: local.firstTxId,
   };
 }
 
@@ -133,6 +134,7 @@ export function fromWireView(view: wire.MemberView): MemberView {
     nodeId,
     role: role === 'primary' || role === 'witness' ? role : 'replica',
     position: position && fromWirePosition(position),
+    firstTxId: view.firstTxId,
     primaryContact: heardTerm === 0 ? undefined : { term: heardTerm, ageMs: heardAgeMs },
     validLeadership: leadsTerm === 0 ? undefined : { term: leadsTerm },
     unusedMs,

@@ -6,6 +6,7 @@
  * records the result. A database is idle while it is closed because nobody uses it. `systemdb` is the built-in database whose group new
  * databases can inherit.
  */
+
 import {
   type CloseRule,
   type CoordinatorClient,
@@ -28,10 +29,11 @@ import type { BucketSettings } from '../bucket/bucket-context.ts';
 import { BucketGroups } from '../bucket/bucket-groups.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import type { NodeIdentity } from '../node-directory.ts';
 import { Placement, type PlacementReport, type PlacementResources } from '../placement/placement.ts';
-import { belongsOnEveryNode, isAllowedZone, releaseOf } from '../placement/placement-rules.ts';
+import { isEnteredAtJoin, releaseOf } from '../placement/placement-rules.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
@@ -240,6 +242,7 @@ export class Groups implements AsyncDisposable {
       startMembership: (name) => void this.#startMembership(name),
       exclude: (name, refusal) => this.#excludeFromGroup(name, refusal),
       deleteLocalCopy: (config) => deleteOwnCopy(options, config),
+      setCopyAside: async (name) => await this.placement?.setStrayCopyAside(name),
       removeReleasedCopy: async (store, state) => await this.placement?.removeReleasedCopy(store, state),
     });
   }
@@ -523,6 +526,28 @@ export class Groups implements AsyncDisposable {
     return await deleteOnAllMembers(this.#options, { database, change, hasPrimary, health });
   }
 
+  /** Deletes the copy of this node alone, if a condition holds for the current group. Returns whether it did. */
+  discardCopyIf(
+    name: string,
+    condition: (config: GroupConfig | undefined, copy: ManagedDatabase) => boolean,
+  ): Promise<boolean> {
+    return this.#reconciler.runExclusive(name, async () => {
+      const { databases } = this.#options;
+      const copy = databases.find(name);
+      if (copy === undefined || !condition((await this.storeOf(name).read()).config, copy)) {
+        return false;
+      }
+      databases.checkDeletion(name);
+      await (databases.isInGroup(name)
+        ? this.#leaveOnce(name, await this.wake(name), { becomesPrimary: false })
+        : undefined);
+      await databases.delete(name);
+      this.#refusals.delete(name);
+      this.#reconciler.recheck(name);
+      return true;
+    });
+  }
+
   #localMemberOf(name: string): LocalMember {
     const { databases, identity, peers } = this.#options;
     const upstream = (member: GroupMember) => peers.upstream(member, name);
@@ -783,10 +808,7 @@ export class Groups implements AsyncDisposable {
     return wanted.flatMap((one) => (this.get(one).config === undefined ? [] : [this.#describeLoadedGroup(one)]));
   }
 
-  /**
-   * Whether this node copies a database when it joins the cluster. It also takes the places of a lost node with its name, if it is in their
-   * zones. The planner places the others.
-   */
+  /** Whether this node enters the group of a database when it joins the cluster. */
   belongsOnThisNode(name: string): boolean {
     const { map } = this.#coordination;
     const { config: systemGroup } = map.group(systemDatabaseName);
@@ -794,9 +816,7 @@ export class Groups implements AsyncDisposable {
     if (systemGroup === undefined || config === undefined || builtInDatabases.has(name)) {
       return true;
     }
-    const { zone } = this.#options.self();
-    const hasPlaceToTake = config.members.some((member) => member.name === this.#options.identity.nodeName);
-    return belongsOnEveryNode(systemGroup, config, zone) || (hasPlaceToTake && isAllowedZone(config, zone));
+    return isEnteredAtJoin(systemGroup, config, { ...this.#options.self(), name: this.#options.identity.nodeName });
   }
 
   /** The groups of this node that `list` leaves out. */

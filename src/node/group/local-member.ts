@@ -97,6 +97,11 @@ export class LocalMember implements MemberDatabase {
     return this.#managed.replicatorStatus?.lagMs;
   }
 
+  /** The oldest record in its log; undefined while the database is not open. */
+  get firstTxId(): number | undefined {
+    return this.#managed.openDatabase?.source.firstTxId();
+  }
+
   get isDiskFull(): boolean {
     return this.#managed.isDiskFull;
   }

@@ -41,6 +41,26 @@ const other = { members: [{ ...self, nodeId: 'b' }] };
 
 const cases: [string, Partial<MemberPlanInput>, MemberStep][] = [
   ['a database without a group is left alone', { config: undefined, local: alone }, 'nothing'],
+  [
+    'a copy with another id is set aside',
+    { isPlaced: true, local: { ...alone, databaseId: '02' } },
+    'set the copy aside',
+  ],
+  [
+    'a copy with another id is set aside outside the group, too',
+    { isPlaced: true, config: group({}, other), local: { ...alone, databaseId: '02' } },
+    'set the copy aside',
+  ],
+  [
+    'a database that is being created is not set aside',
+    { isPlaced: true, creation: 'running', local: { ...alone, databaseId: '02' } },
+    'wait',
+  ],
+  [
+    'a former member sets its copy aside when the database is deleted',
+    { isPlaced: true, config: group({}, { ...other, deleted: true }), local: { ...alone, isDetached: true } },
+    'set the copy aside',
+  ],
   ['a group of others is left alone', { config: group({}, other), local: undefined }, 'nothing'],
   [
     'a member that was added copies the database',

@@ -3,9 +3,11 @@
  * coordinator. A learner is a member of the group that is still copying; a witness votes but has no data; an idle database is closed
  * because nobody uses it.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { countsForAcks, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
 import type { Position } from '../../database/interface.ts';
+import { builtInDatabases } from '../databases/database-names.ts';
 import type { CreationState } from '../node-directory.ts';
 import { releaseOf } from '../placement/placement-rules.ts';
 
@@ -34,6 +36,8 @@ export interface LocalCopy {
   /** 32 hexadecimal digits; empty if unknown. */
   readonly databaseId: string;
   readonly isInGroup: boolean;
+  /** See `DatabaseSpecification`. Default: false. */
+  readonly isDetached?: boolean | undefined;
   /** Last transaction while it is closed because nobody uses it. */
   readonly idleAt: Position | undefined;
 }
@@ -58,6 +62,8 @@ export type MemberStep =
   | 'delete the copy'
   /** The database has moved to other nodes, and this one has left its group. */
   | 'remove the released copy'
+  /** The name belongs to another database now, or to none. */
+  | 'set the copy aside'
   /** A restored coordinator lists this node for a database that has moved away since. As a learner, it copies the database again. */
   | 'give up the vote'
   | 'complete the creation'
@@ -75,6 +81,9 @@ export function nextMemberStep(input: MemberPlanInput): MemberStep {
   if (creation === 'interrupted') {
     return stepAfterInterruptedCreation(input, ownMember);
   }
+  if (hasStrayCopy(input, ownMember)) {
+    return 'set the copy aside';
+  }
   if (config === undefined || ownMember === undefined) {
     return stepOutsideGroup(input);
   }
@@ -86,6 +95,21 @@ export function nextMemberStep(input: MemberPlanInput): MemberStep {
     return isCurrent && local.isInGroup && !config.deleted && config.target === undefined ? 'stay idle' : 'open';
   }
   return takesPart ? 'nothing' : stepToEnterGroup(input, ownMember);
+}
+
+/** Without placement, a name is local to its node. Each node begins with built-in databases of its own, which a join replaces. */
+function hasStrayCopy(
+  { nodeId, config, local, creation, isPlaced }: MemberPlanInput,
+  ownMember: GroupMember | undefined,
+): boolean {
+  if (!isPlaced || config === undefined || local === undefined || builtInDatabases.has(config.database)) {
+    return false;
+  }
+  if (local.isInGroup || creation !== undefined || releaseOf(config, nodeId) !== undefined) {
+    return false;
+  }
+  const isOther = ![config.databaseId, ''].includes(local.databaseId);
+  return config.deleted ? local.isDetached === true && (isOther || ownMember === undefined) : isOther;
 }
 
 /** A released copy that is still in the group has a membership, which leaves it first. */

@@ -75,6 +75,7 @@ export class MultiAdministration {
     await database.merging.endMultiPrimary();
     await database.writer.transact([membersTableSql, conflictsTableSql, resolversTableSql].map((sql) => ({ sql })));
     await this.#reopen(name);
+    await this.#node.groups?.placement?.recordLinks();
   }
 
   async #addWritersColumn({ writer }: Database): Promise<void> {

@@ -8,7 +8,13 @@
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
 import { isLedFromBucket } from '../group/group-forecast.ts';
 import { findUnreachableQuorumMembers } from '../group/group-health.ts';
-import { failoverAdvice, type GroupWithForecast, unreachableNodesAdvice, writesAdvice } from './group-advice.ts';
+import {
+  failoverAdvice,
+  type GroupWithForecast,
+  runningNodeAdvice,
+  unreachableNodesAdvice,
+  writesAdvice,
+} from './group-advice.ts';
 import {
   backupProblem,
   bytesText,
@@ -175,7 +181,7 @@ function groupRiskOf(group: GroupWithForecast): Problem | undefined {
     : {
         text: `writes need ${holders} of ${dataMembers} members: ${names.join(', ')} still ${verb}`,
         // `removal` says by which command a lost node is removed, and whether that needs force.
-        hint: unreachableNodesAdvice(names, group.removal),
+        hint: runningNodeAdvice(group) ?? unreachableNodesAdvice(names, group.removal),
       };
 }
 

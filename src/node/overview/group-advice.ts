@@ -3,9 +3,11 @@
  * would not survive a failure. A learner is a member that is still copying the data; `holders` is the number of members that have each
  * acknowledged write, and `automatic` says whether the group fails over by itself.
  */
+
 import type { Group } from '../../proto/interface.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
 import type { GroupForecast } from '../group/group-forecast.ts';
+import { machineNameOf } from '../placement/placement-rules.ts';
 import { namesText } from './status-words.ts';
 
 /** How nodes are added to the groups of a cluster, and how a lost one is removed from all of them. */
@@ -22,6 +24,8 @@ export interface RemovalRules {
 export interface GroupWithForecast extends Group {
   readonly forecast: GroupForecast;
   readonly removal: RemovalRules;
+  /** The ids of the nodes that are known to run, by name. */
+  readonly runningNodes?: ReadonlyMap<string, string>;
 }
 
 /** With at least this many members that have data, a majority remains after the loss of one. */
@@ -45,7 +49,7 @@ export function writesAdvice(group: GroupWithForecast): string {
   const { database, automatic, forecast, members } = group;
   const explainHint = `To see what the members wait for: quorate explain failover ${database}`;
   if (forecast.unreachableMembers.length > 0) {
-    return unreachableMembersAdvice(group, explainHint);
+    return runningNodeAdvice(group) ?? unreachableMembersAdvice(group, explainHint);
   }
   if (forecast.hasPrimary || forecast.candidate === undefined) {
     return explainHint;
@@ -66,6 +70,30 @@ export function writesAdvice(group: GroupWithForecast): string {
   return forecast.lacksVoters ? explainHint : `Wait for the election. ${explainHint}`;
 }
 
+/** What to do about members that do not answer although nodes with their names run; undefined if one of them could be started. */
+export function runningNodeAdvice({
+  database,
+  members,
+  forecast,
+  runningNodes,
+}: GroupWithForecast): string | undefined {
+  const silent = members.filter(({ name }) => forecast.unreachableMembers.includes(name));
+  if (silent.length === 0 || !silent.every((member) => runningNodes?.has(machineNameOf(member)))) {
+    return undefined;
+  }
+  const faulty = silent.find(({ name, nodeId }) => runningNodes?.get(name) === nodeId);
+  if (faulty !== undefined) {
+    return `Wait for ${faulty.name}, which runs but has no working copy of ${database}. If that lasts, its log names the cause.`;
+  }
+  const names = namesText(silent.map(machineNameOf));
+  if (members.every((member) => silent.includes(member) || member.witness || member.learner)) {
+    return `The last copy of ${database} was lost with the former ${names}. Delete the database, then create or restore it: quorate database delete ${database}`;
+  }
+  return forecast.lacksVoters && !forecast.hasPrimary
+    ? `Writes may have been lost with the former ${names}. To continue: quorate failover ${database} --to ${forecast.candidate} --force`
+    : `Wait until the copy of the former ${names} is replaced. To see the progress: quorate cluster placement`;
+}
+
 /** Only a primary removes a member, so a group that elects none by itself needs a command first. */
 function unreachableMembersAdvice(
   { database, automatic, forecast, removal }: GroupWithForecast,
@@ -83,9 +111,10 @@ function unreachableMembersAdvice(
 export function failoverAdvice(group: GroupWithForecast): string {
   const { database, automatic, members, forecast, removal } = group;
   if (forecast.unreachableMembers.length > 0) {
-    return removal.isManaged
+    const start = removal.isManaged
       ? unreachableNodesAdvice(forecast.unreachableMembers, removal)
       : `Start ${namesText(forecast.unreachableMembers)} again.`;
+    return runningNodeAdvice(group) ?? start;
   }
   // A `vacant` group is idle, and its last primary has lost its role without resigning.
   if (!automatic && group.vacant) {

@@ -5,9 +5,11 @@
  * A finding is one line of the report. A group is a failover group, whose state is kept in the coordinator (etcd or a shared folder); an
  * idle one has closed its database because nobody uses it.
  */
+
 import type { DatabaseStatus, EtcdMember, Finding, Group, GroupSurvey, StatusResponse } from '../../proto/interface.ts';
 import { systemDatabaseName } from '../auth/permissions.ts';
 import { type ForecastContext, groupForecast, type MemberState, type Verdict } from '../group/group-forecast.ts';
+import { machineNameOf } from '../placement/placement-rules.ts';
 import { type Condition, conditionOf, severities } from './condition.ts';
 import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
 import { backupOutlook, bucketOutlook, lossOutlook } from './data-outlook.ts';
@@ -86,7 +88,7 @@ export function assessCluster(description: ClusterDescription): Prediction {
     return { status: one, condition: isLeftOut ? { ...condition, ...removedCondition } : condition, group };
   });
   rated.sort((a, b) => b.condition.severity - a.condition.severity || (a.status.database < b.status.database ? -1 : 1));
-  const nodes = withUnreachableNodes(nodeViews(status, groups), survey);
+  const nodes = withoutReplacedNodes(withUnreachableNodes(nodeViews(status, groups), survey), description);
   const scope = scopeOf(description, byDatabase, nodes);
   const failures = writesAfterFailureByNode(scope);
   const loss = lossOutlook(scope);
@@ -95,7 +97,12 @@ export function assessCluster(description: ClusterDescription): Prediction {
   const coordinatorProblems = isRemoved(description)
     ? [finding('broken', 'this node was removed from its cluster: its databases get no new data', removedAdvice)]
     : findCoordinatorProblems(coordinator, withTransactionCounts(nodes, survey), removal);
-  const problems = [...coordinatorProblems, ...nodeProblems(nodes, survey, removal), ...databaseProblems(rated)];
+  const problems = [
+    ...coordinatorProblems,
+    ...nodeProblems(nodes, survey, removal),
+    ...databaseProblems(rated),
+    ...keptCopyProblems(survey),
+  ];
   // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const durabilityFindings = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
   const writes = writesOutlook(scope);
@@ -160,7 +167,36 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
     // `forcedRemovals` names the unreachable members whose removal may lose acknowledged writes.
     nodesNeedingForce: [...new Set([...known.values()].flatMap((forecast) => forecast.forcedRemovals))],
   };
-  return { byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal }])), removal };
+  const runningNodes = runningNodesOf(description);
+  return {
+    byDatabase: new Map(forecasts.map((group) => [group.database, { ...group, removal, runningNodes }])),
+    removal,
+  };
+}
+
+function runningNodesOf({ status, survey }: ClusterDescription): ReadonlyMap<string, string> {
+  const others = survey?.nodes.filter(({ reachable }) => reachable) ?? [];
+  return new Map([...others.map(({ name, nodeId }) => [name, nodeId] as const), [status.nodeName, status.nodeId]]);
+}
+
+/** A machine that was replaced stays in some groups for a while. Nobody can start it, and its name means its successor. */
+function withoutReplacedNodes(nodes: readonly NodeView[], description: ClusterDescription): readonly NodeView[] {
+  const running = runningNodesOf(description);
+  const isReplaced = (node: NodeView) => (running.get(machineNameOf(node)) ?? node.nodeId) !== node.nodeId;
+  return description.survey?.placement === undefined
+    ? nodes
+    : nodes.filter((node) => node.reachable !== false || !isReplaced(node));
+}
+
+function keptCopyProblems(survey: GroupSurvey | undefined): Finding[] {
+  const nodes = survey?.placement?.status?.nodes.filter(({ keptCopies }) => keptCopies.length > 0) ?? [];
+  return nodes.map(({ name, keptCopies }) =>
+    finding(
+      'at-risk',
+      `node ${name} has set aside a former copy of ${namesText(keptCopies)}, which may have rows that the cluster lacks`,
+      `If you do not need the former copy in released/ of its data folder, run on ${name}: quorate database discard ${keptCopies[0]}`,
+    ),
+  );
 }
 
 /** The state of each node, by id. A disk that is full for one database counts as full for the idle ones too. */

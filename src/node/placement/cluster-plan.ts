@@ -10,7 +10,7 @@ import type { Timers } from '../../runtime/interface.ts';
 import type { ClusterInventory } from './inventories.ts';
 import type { NodePresence } from './node-presence.ts';
 import type { IndexedGroup } from './placement-index.ts';
-import { defaultRepairAfterMs, isPlacedMember, wantedCopies } from './placement-rules.ts';
+import { defaultRepairAfterMs, isPlacedMember, machineNameOf, wantedCopies } from './placement-rules.ts';
 import { planPlacement } from './planner/placement-plan.ts';
 import { planWithoutBlocking } from './planner/threaded-planner.ts';
 import type { Move, PlacementPlan, PlannedDatabase, PlannedNode } from './planner/types.ts';
@@ -34,7 +34,9 @@ export interface ClusterState {
 export async function planCluster(state: ClusterState, timers: Timers): Promise<PlacementPlan> {
   const nodes = describeNodes(state).map((node) => withoutReservedRoom(node, state));
   const runningNodes = new Set(nodes.filter(({ presence }) => presence === 'up').map(({ id }) => id));
-  const describe = (group: IndexedGroup) => describeDatabase(state, runningNodes, group);
+  const nodeIdsByName = new Map(state.systemGroup.members.map(({ name, nodeId }) => [name, nodeId]));
+  const known = { runningNodes, nodeIdsByName, allNodes: new Set(nodeIdsByName.values()) };
+  const describe = (group: IndexedGroup) => describeDatabase(state, known, group);
   const plan = await planWithoutBlocking(nodes, state.groups.values().map(describe), timers);
   const builtIn = state.builtInGroups.map(
     (group): PlannedDatabase => ({ ...describe(group), copies: 'unchanged', isPrimaryPinned: true }),
@@ -72,11 +74,14 @@ export function describeNodes(state: Pick<ClusterState, 'systemGroup' | 'presenc
   });
 }
 
-function describeDatabase(
-  state: ClusterState,
-  runningNodes: ReadonlySet<string>,
-  group: IndexedGroup,
-): PlannedDatabase {
+/** The ids of the nodes of the cluster. */
+interface KnownNodes {
+  readonly allNodes: ReadonlySet<string>;
+  readonly runningNodes: ReadonlySet<string>;
+  readonly nodeIdsByName: ReadonlyMap<string, string>;
+}
+
+function describeDatabase(state: ClusterState, known: KnownNodes, group: IndexedGroup): PlannedDatabase {
   const { config, primary } = group;
   const { database: name, placement, target, released, failover, pausedUntilMs = 0 } = config;
   const members = config.members.filter((member) => isPlacedMember(member) && !target?.leaving.includes(member.nodeId));
@@ -93,8 +98,21 @@ function describeDatabase(
     excludedNodes: released?.map(({ member }) => member.nodeId),
     priorities: prioritiesOf(members),
     isPrimaryPinned: isChosen || !failover.automatic || pausedUntilMs > state.nowMs,
-    hold: holdOf(state, runningNodes, config),
+    linkedNodes: config.linkedNodes,
+    successors: successorsOf(members, known),
+    hold: holdOf(state, known, config),
   };
+}
+
+/** Undefined if all members are nodes of the cluster, as in most groups. */
+function successorsOf(
+  members: readonly GroupMember[],
+  { allNodes, nodeIdsByName }: KnownNodes,
+): PlannedDatabase['successors'] {
+  const removed = members.filter(({ nodeId }) => !allNodes.has(nodeId));
+  return removed.length === 0
+    ? undefined
+    : new Map(removed.map((member) => [member.nodeId, nodeIdsByName.get(machineNameOf(member))]));
 }
 
 /** Undefined if all members have the default, as in most groups. */
@@ -109,7 +127,7 @@ function prioritiesOf(members: readonly GroupMember[]): PlannedDatabase['priorit
 
 function holdOf(
   { inventory }: ClusterState,
-  runningNodes: ReadonlySet<string>,
+  { runningNodes, allNodes }: KnownNodes,
   config: GroupConfig,
 ): PlannedDatabase['hold'] {
   const isRunning = ({ nodeId }: GroupMember) => runningNodes.has(nodeId);
@@ -123,5 +141,6 @@ function holdOf(
   if (runningVoters < Math.min(answers, holders) || !inventory.bytes.has(config.database)) {
     return inventory.bytes.has(config.database) || runningVoters === 0 ? 'unavailable' : 'moving';
   }
-  return inventory.linked.has(config.database) ? 'linked' : undefined;
+  const isLinked = inventory.linked.has(config.database) || config.linkedNodes?.some((id) => allNodes.has(id));
+  return isLinked ? 'linked' : undefined;
 }

@@ -1,21 +1,27 @@
 /** What only each node knows about itself: the room on its disk, the sizes of its databases, and which of them must stay together. */
+
 import type { GroupMember } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { GrpcGroupPeers } from '../group/group-peers.ts';
+import { linkedDatabases } from './database-links.ts';
 
 /** Maximum number of databases in one answer. */
 const pageSize = 10_000;
 
+const maxKeptCopies = 100;
+
 /** The room of a node. */
-export type NodeRoom = Pick<wire.NodeInventory, 'roomBytes' | 'roomDatabases' | 'totalBytes'>;
+export type NodeRoom = Pick<wire.NodeInventory, 'roomBytes' | 'roomDatabases' | 'totalBytes' | 'keptCopies'>;
 
 /** The inventories of all nodes that have answered. */
 export interface ClusterInventory {
   readonly rooms: ReadonlyMap<string, NodeRoom>;
   /** The size of the largest copy of each database. */
   readonly bytes: ReadonlyMap<string, number>;
-  /** Databases that exchange rows with another one on the same node: publications, multi-primary databases, and their sources. */
+  /** The size of the longest log of each open database. */
+  readonly logBytes: ReadonlyMap<string, number>;
+  /** Linked databases. Nodes of earlier versions report them only here, and not in their groups. */
   readonly linked: ReadonlySet<string>;
 }
 
@@ -24,6 +30,7 @@ interface LocalInventory {
   readonly databases: Pick<DatabaseCatalog, 'list'>;
   readonly roomBytes: number;
   readonly maxDatabases: number;
+  readonly keptCopies: readonly string[];
 }
 
 /** The answer of this node. */
@@ -32,18 +39,20 @@ export function localInventory(
   { withDatabases, after }: wire.InventoryRequest,
 ): wire.NodeInventory {
   const all = local.databases.list();
-  const sources = new Set(withDatabases ? all.flatMap(({ specification }) => specification.sources) : []);
+  const linked = withDatabases ? linkedDatabases(local.databases) : new Set<string>();
   const remaining = withDatabases ? all.filter(({ name }) => name > after) : [];
   return {
     nodeId: local.nodeId,
     roomBytes: local.roomBytes,
     roomDatabases: Math.max(0, local.maxDatabases - all.length),
     totalBytes: all.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
-    databases: remaining.slice(0, pageSize).map(({ name, sizeBytes, specification }) => ({
+    databases: remaining.slice(0, pageSize).map(({ name, sizeBytes, openDatabase }) => ({
       name,
       bytes: sizeBytes,
-      linked: sources.has(name) || specification.part !== undefined || specification.isPartial,
+      logBytes: openDatabase?.source.logBytes(),
+      linked: linked.has(name),
     })),
+    keptCopies: local.keptCopies.slice(0, maxKeptCopies),
     hasMore: remaining.length > pageSize,
   };
 }
@@ -56,15 +65,19 @@ export async function collectInventories(
 ): Promise<ClusterInventory> {
   const rooms = new Map<string, NodeRoom>();
   const bytes = new Map<string, number>();
+  const logBytes = new Map<string, number>();
   const linked = new Set<string>();
   const collect = async (node: GroupMember, after = ''): Promise<void> => {
     const { databases, hasMore, ...room } = await peers.requestInventory(node, { withDatabases, after });
     for (const database of databases) {
       bytes.set(database.name, Math.max(database.bytes, bytes.get(database.name) ?? 0));
+      if (database.logBytes !== undefined) {
+        logBytes.set(database.name, Math.max(database.logBytes, logBytes.get(database.name) ?? 0));
+      }
       database.linked && linked.add(database.name);
     }
     await (hasMore ? collect(node, databases.at(-1)?.name) : rooms.set(node.nodeId, room));
   };
   await Promise.allSettled(nodes.map((node) => collect(node)));
-  return { rooms, bytes, linked };
+  return { rooms, bytes, logBytes, linked };
 }

@@ -6,6 +6,7 @@
  * pause until a write quorum of the new members has everything, so each acknowledged write stays on enough voters (I1). A primary that
  * leaves hands over its role first. Each step follows from the stored group alone, so any later primary continues the move.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import {
   computeQuorumSizes,
@@ -16,13 +17,14 @@ import {
   mayBeElected,
   type SwitchoverRequest,
 } from '../../cluster/interface.ts';
-import { asQuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
+import type { CatchUpCheck } from '../group/catch-up.ts';
 import { exchangeMembers, promoteJoiningMembers } from './placement-rules.ts';
 
 /** What the primary knows about a member. */
 export interface MemberProgress {
-  /** Whether it is connected, and lacks at most a few transactions. */
+  /** See `CatchUpCheck`. */
   readonly hasCaughtUp: (nodeId: string) => boolean;
 }
 
@@ -89,9 +91,9 @@ function stepOfLeavingPrimary(
 export interface MoveRunnerOptions {
   readonly nodeId: string;
   readonly runtime: Runtime;
-  readonly hasCaughtUp: (database: string, nodeId: string) => boolean;
-  /** Resolves if a member itself reports what the primary believes that it has. */
-  readonly confirmCopy: (database: string, member: GroupMember) => Promise<void>;
+  readonly catchUp: Pick<CatchUpCheck, 'isClose' | 'ask'>;
+  /** Whether a node holds its lease; undefined if it uses none. */
+  readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Changes a group as the primary of `term`. */
   readonly reconfigure: (
     database: string,
@@ -115,9 +117,9 @@ export class MoveRunner {
 
   /** Call this regularly while this node leads a group with a target. */
   advance(config: GroupConfig): void {
-    const { runtime } = this.#options;
+    const { runtime, nodeId, catchUp } = this.#options;
     const { database } = config;
-    const step = this.#nextStep(config);
+    const step = nextMoveStep(config, nodeId, { hasCaughtUp: (member) => catchUp.isClose(database, member) });
     if (this.#busy.has(database) || step.kind === 'wait') {
       return;
     }
@@ -127,28 +129,42 @@ export class MoveRunner {
       runtime.logger.info({ database, code, step: step.kind }, `a step of a move is repeated: ${message}`);
       await runtime.timers.sleep(retryDelayMs);
     };
-    void this.#run(config, step)
+    void this.#run(config)
       .catch(onFailed)
       .finally(() => this.#busy.delete(database));
   }
 
-  #nextStep(config: GroupConfig): MoveStep {
-    const { nodeId, hasCaughtUp } = this.#options;
-    return nextMoveStep(config, nodeId, { hasCaughtUp: (member) => hasCaughtUp(config.database, member) });
+  /** @throws QuorateError UNAVAILABLE if the members do not confirm what the next step needs */
+  async #confirmProgress(config: GroupConfig): Promise<MemberProgress> {
+    const { nodeId, catchUp, isAlive } = this.#options;
+    const { database, members, target } = config;
+    const { leaving = [], primary = nodeId } = target ?? {};
+    // The repair of a lost copy takes no log away, and must not wait.
+    const needsLog = primary !== nodeId || leaving.some((id) => isAlive(id) !== false);
+    const staying = members.filter((member) => member.nodeId !== nodeId && !leaving.includes(member.nodeId));
+    const verdicts = await catchUp.ask(database, staying, { needsLog });
+    const progress = { hasCaughtUp: (id: string) => verdicts.get(id) === 'caught up' && catchUp.isClose(database, id) };
+    if (nextMoveStep(config, nodeId, progress).kind === 'wait') {
+      const short = staying.find((member) => verdicts.get(member.nodeId) === 'lacks log');
+      const lack = short && `${short.name} lacks the log that a consumer or a backup of ${database} has yet to read`;
+      throw new QuorateError('UNAVAILABLE', lack ?? `the members of ${database} have not caught up yet`);
+    }
+    return progress;
   }
 
-  async #run({ database, members, target }: GroupConfig, step: MoveStep): Promise<void> {
-    const { nodeId, confirmCopy, reconfigure, switchOver } = this.#options;
+  async #run(observed: GroupConfig): Promise<void> {
+    const { nodeId, reconfigure, switchOver } = this.#options;
+    const { database, target } = observed;
+    const progress = await this.#confirmProgress(observed);
+    const step = nextMoveStep(observed, nodeId, progress);
     if (step.kind === 'switch over') {
       await switchOver(database, { to: step.to, reason: 'The cluster has moved the primary', sparesTransaction: true });
       return;
     }
-    const learners = members.filter((member) => member.learner && target?.joining.includes(member.nodeId));
-    await Promise.all(step.kind === 'end' ? [] : learners.map((learner) => confirmCopy(database, learner)));
     // The step was chosen from the node's map, which may lag. The group that is changed was just read, so it decides.
     await reconfigure(database, (config, term) => {
       const isSameMove = isDeepStrictEqual(config.target, target);
-      switch (isSameMove ? this.#nextStep(config).kind : 'wait') {
+      switch (isSameMove ? nextMoveStep(config, nodeId, progress).kind : 'wait') {
         case 'promote':
           return promoteJoiningMembers(config);
         case 'exchange members':

@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import type { GroupConfig } from '../../cluster/interface.ts';
 import {
   beginMove,
-  belongsOnEveryNode,
   cancelMove,
   exchangeMembers,
+  isEnteredAtJoin,
   promoteJoiningMembers,
   releaseDeletedCopies,
   releaseOf,
@@ -38,12 +38,18 @@ test('a database has enough copies for its fixed number of acknowledgements', ()
   );
 });
 
-test('a joining node copies only the databases without a number of copies that may be in its zone', () => {
+test('a joining node enters only groups that the planner does not place, and that have a copy to give', () => {
   const restricted = withRule(group, { zones: ['eu'] });
-  assert.equal(belongsOnEveryNode(group, group, 'us'), true);
-  assert.equal(belongsOnEveryNode(group, restricted, 'eu'), true);
-  assert.equal(belongsOnEveryNode(group, restricted, 'us'), false);
-  assert.equal(belongsOnEveryNode({ ...group, clusterPlacement: { copies: 3 } }, group, 'us'), false);
+  const node = { name: 'new', zone: 'us' };
+  assert.equal(isEnteredAtJoin(group, group, node), true);
+  assert.equal(isEnteredAtJoin(group, restricted, { ...node, zone: 'eu' }), true);
+  assert.equal(isEnteredAtJoin(group, restricted, node), false);
+  const placed = { ...group, clusterPlacement: {} };
+  const [first = assert.fail(), ...others] = group.members;
+  assert.equal(isEnteredAtJoin(placed, group, node), false);
+  assert.equal(isEnteredAtJoin(placed, group, first), false);
+  assert.equal(isEnteredAtJoin(placed, { ...group, members: [{ ...first, witness: true }, ...others] }, first), true);
+  assert.equal(isEnteredAtJoin(group, { ...group, members: [first] }, first), false);
 });
 
 test('a change of a rule keeps its other fields', () => {

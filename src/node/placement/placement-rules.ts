@@ -36,9 +36,28 @@ export function wantedCopies(
   return Math.max(copies, 'acks' in acks.level ? acks.level.acks + 1 : 1);
 }
 
-/** Whether a node that joins the cluster copies a database at once. It gets the others from the planner. */
-export function belongsOnEveryNode(systemGroup: GroupConfig, config: GroupConfig, zone: string): boolean {
-  return typeof wantedCopies(systemGroup, config) !== 'number' && isAllowedZone(config, zone);
+/**
+ * Whether a node enters a group itself when it joins the cluster. With placement, it only takes the places that a lost node with its name
+ * was given by hand; the planner decides on all others.
+ */
+export function isEnteredAtJoin(
+  systemGroup: GroupConfig,
+  config: GroupConfig,
+  node: Pick<GroupMember, 'name' | 'zone'>,
+): boolean {
+  const predecessor = config.members.find(({ name }) => name === node.name);
+  const isLeftToPlanner =
+    systemGroup.clusterPlacement !== undefined && (predecessor === undefined || isPlacedMember(predecessor));
+  const hasOtherCopy = config.members.some((member) => member !== predecessor && !member.witness);
+  return !isLeftToPlanner && hasOtherCopy && isAllowedZone(config, node.zone);
+}
+
+/** Names are unique in a group, so a lost member gets this suffix when the machine that replaces it joins. */
+const replacedSuffix = ' (replaced)';
+
+/** The name under which a member has joined the cluster. */
+export function machineNameOf({ name }: Pick<GroupMember, 'name'>): string {
+  return name.split(replacedSuffix)[0] as string;
 }
 
 /** Whether a database may have a copy in a zone. */
@@ -74,10 +93,16 @@ export function withChosenPrimary(config: GroupConfig, nodeId: string): GroupCon
 
 /** Begins a move: the joining nodes become learners, which copy the database and have no vote. */
 export function beginMove(config: GroupConfig, target: MoveTarget, nodes: readonly GroupMember[]): GroupConfig {
-  const learners = nodes
-    .filter(({ nodeId }) => target.joining.includes(nodeId))
-    .map((node) => ({ ...asVotingMember(node), learner: true }));
-  return { ...config, members: [...config.members, ...learners], target };
+  const joining = nodes.filter(({ nodeId }) => target.joining.includes(nodeId));
+  const learners = joining.map((node) => {
+    const { priority, nofailover } = config.members.find((member) => machineNameOf(member) === node.name) ?? node;
+    return { ...asVotingMember(node), priority, nofailover, learner: true };
+  });
+  const takenNames = joining.map(({ name }) => name).filter((name) => config.members.some((one) => one.name === name));
+  const members = config.members.map((member) =>
+    takenNames.includes(machineNameOf(member)) ? { ...member, name: member.name + replacedSuffix } : member,
+  );
+  return { ...config, members: [...members, ...learners], target };
 }
 
 /** Gives the joining members of a move their votes. */

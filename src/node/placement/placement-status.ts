@@ -84,6 +84,7 @@ function describeNodePlacements(
     drain,
     builtInPrimaries: builtInGroups.filter(({ primary }) => primary === id).length,
     bytes: inventory.rooms.get(id)?.totalBytes,
+    keptCopies: inventory.rooms.get(id)?.keptCopies ?? [],
     roomBytes: inventory.rooms.get(id)?.roomBytes,
   }));
 }

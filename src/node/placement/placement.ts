@@ -2,6 +2,7 @@
  * Placement on one node: which databases are where, where the requests for each go, and the moves between nodes. DESIGN.md explains how the
  * parts fit together.
  */
+
 import {
   countsForAcks,
   type GroupConfig,
@@ -14,11 +15,13 @@ import {
 import { replicaIdOf } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
-import { Schedule } from '../../runtime/interface.ts';
+import { holdsInTime, Schedule } from '../../runtime/interface.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
 import type { GrpcGroupPeers } from '../group/group-peers.ts';
 import type { NodeDirectory } from '../node-directory.ts';
 import { ClusterLayout } from './cluster-layout.ts';
+import { recordLinks } from './database-links.ts';
 import { localInventory } from './inventories.ts';
 import { chooseFirstPrimary, chooseMembers, type NewDatabase } from './new-members.ts';
 import { PlacementCommands } from './placement-commands.ts';
@@ -27,6 +30,7 @@ import { withChosenPrimary, withRule } from './placement-rules.ts';
 import { Rebalancer } from './rebalancer.ts';
 import { type ReleaseContext, removeReleasedCopy } from './released-copies.ts';
 import { ReleasedFolders } from './released-folders.ts';
+import { isCompleteCopy, refuseStrayCopy, setCopyAside, strayReason } from './stray-copies.ts';
 
 /** What placement needs to know about the disk and the limits of its node. */
 export interface PlacementResources {
@@ -56,6 +60,12 @@ export interface PlacementReport {
 /** Milliseconds between two rounds: at rest, and after a change of a group while moves are running. */
 const roundIntervalMs = { atRest: 1_000, afterChange: 50 } as const;
 
+/** Milliseconds between two comparisons of the links on this node with those in the groups. */
+const linkIntervalMs = 5_000;
+
+/** How long a start waits for the groups, and how often it checks, in milliseconds. */
+const mapPolling = { limitMs: 5_000, tickMs: 10 } as const;
+
 /** Placement keeps this many times `min-free-bytes` free on each disk, so that it acts before writes are refused. */
 const diskReserveFactor = 2;
 
@@ -63,12 +73,13 @@ const diskReserveFactor = 2;
 export class Placement implements Disposable {
   readonly cluster: ClusterLayout;
   readonly commands: PlacementCommands;
+  readonly folders: ReleasedFolders;
   readonly #options: PlacementOptions;
   readonly #schedule: Schedule;
-  readonly #folders: ReleasedFolders;
   /** Undefined unless the planner runs here. */
   #rebalancer: Rebalancer | undefined;
   #isRoundRunning = false;
+  #linksDueAtMs = -Infinity;
   #isFull = false;
   /** What the data folder says about `isEnabled`. */
   #isMarkedPlaced: boolean;
@@ -81,7 +92,7 @@ export class Placement implements Disposable {
     this.cluster = new ClusterLayout({ ...options, map: coordination.map });
     this.commands = new PlacementCommands({ cluster: this.cluster, storeOf: (name) => coordination.storeOf(name) });
     const isDiskShort = () => directory.freeBytes() < diskReserveFactor * options.minFreeBytes;
-    this.#folders = new ReleasedFolders({ directory: directory.releasedPath, runtime, isDiskShort });
+    this.folders = new ReleasedFolders({ directory: directory.releasedPath, runtime, isDiskShort });
     this.#schedule.every(roundIntervalMs.atRest, () => void this.#runRound());
   }
 
@@ -131,12 +142,46 @@ export class Placement implements Disposable {
     }
     const hasData = (member: GroupMember) => !member.witness && !member.learner;
     const isOwn = (member: GroupMember) => member.nodeId === nodeId;
-    if (group.config.members.some((member) => isOwn(member) && hasData(member)) && databases.has(database)) {
+    if (isCompleteCopy(group.config, nodeId, databases.find(database))) {
       return undefined;
     }
     const rank = (member: GroupMember) =>
       isAlive(member.nodeId) === false ? 2 : Number(member.nodeId !== group.primary);
     return group.config.members.filter((member) => hasData(member) && !isOwn(member)).sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** Call this before a node serves its copies, which may have been deleted or moved while it was away. It gives up after a while. */
+  async awaitGroups(): Promise<void> {
+    const { coordination, runtime } = this.#options;
+    await holdsInTime(runtime, mapPolling, () => !this.isEnabled || coordination.map.isLoaded);
+  }
+
+  /** @throws QuorateError as `refuseStrayCopy` does; DATABASE_CORRUPT if the group cannot be read */
+  refuseStrayCopy(copy: ManagedDatabase): void {
+    const { coordination, databases, nodeId } = this.#options;
+    const isKnown = coordination.map.isLoaded && databases.creations.stateOf(copy.name) === undefined;
+    if (this.isEnabled && isKnown && !builtInDatabases.has(copy.name)) {
+      refuseStrayCopy(coordination.map.group(copy.name).config, nodeId, copy);
+    }
+  }
+
+  setStrayCopyAside(database: string): Promise<void> {
+    return setCopyAside({ ...this.#options, folders: this.folders }, database, strayReason);
+  }
+
+  /** Call this when a database was linked with another one. A failure is only logged, because this is repeated regularly. */
+  async recordLinks(): Promise<void> {
+    const { coordination, runtime } = this.#options;
+    if (!this.#isPlanning) {
+      return;
+    }
+    this.#linksDueAtMs = runtime.clock.monotonicMs() + linkIntervalMs;
+    try {
+      await recordLinks({ ...this.#options, cluster: this.cluster, storeOf: (name) => coordination.storeOf(name) });
+    } catch (thrown) {
+      const { code, message: error } = asQuorateError(thrown);
+      runtime.logger.warn({ code, error }, 'could not record which databases must stay together');
+    }
   }
 
   /**
@@ -237,12 +282,15 @@ export class Placement implements Disposable {
 
   /** What this node tells the planner and the status about itself. */
   inventory(request: wire.InventoryRequest): wire.NodeInventory {
-    return localInventory({ ...this.#options, roomBytes: this.#roomBytes }, request);
+    return localInventory(
+      { ...this.#options, roomBytes: this.#roomBytes, keptCopies: this.folders.keptDatabases },
+      request,
+    );
   }
 
   get #roomBytes(): number {
     const { directory, minFreeBytes } = this.#options;
-    return directory.freeBytes() + this.#folders.reclaimableBytes - diskReserveFactor * minFreeBytes;
+    return directory.freeBytes() + this.folders.reclaimableBytes - diskReserveFactor * minFreeBytes;
   }
 
   /** A full node has few databases, so it would get all new ones unless the others knew. It needs some room before it is no longer full. */
@@ -271,7 +319,7 @@ export class Placement implements Disposable {
 
   /** See `removeReleasedCopy`. */
   removeReleasedCopy(store: GroupStore, state: GroupState): Promise<void> {
-    return removeReleasedCopy({ ...this.#options, folders: this.#folders }, store, state);
+    return removeReleasedCopy({ ...this.#options, folders: this.folders }, store, state);
   }
 
   get #isPlanning(): boolean {
@@ -301,6 +349,9 @@ export class Placement implements Disposable {
     if (this.isEnabled) {
       this.#announceRoom();
     }
+    if (runtime.clock.monotonicMs() >= this.#linksDueAtMs) {
+      await this.recordLinks();
+    }
     if (systemGroup === undefined || !this.#isPlanning || !isPlanner()) {
       this.#rebalancer = undefined;
       return;
@@ -311,6 +362,6 @@ export class Placement implements Disposable {
 
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
-    this.#folders[Symbol.dispose]();
+    this.folders[Symbol.dispose]();
   }
 }

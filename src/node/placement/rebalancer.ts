@@ -173,10 +173,9 @@ export class Rebalancer {
     const moving = cluster.movingGroups().map(({ config }) => config);
     this.#movingSinceMs = new Map(moving.map(({ database }) => [database, this.#movingSinceMs.get(database) ?? nowMs]));
     const isStuck = ({ database, target }: GroupConfig) => {
-      const limitMs = Math.max(
-        moveLimit.minMs,
-        (this.#inventory?.content.bytes.get(database) ?? 0) / moveLimit.minBytesPerMs,
-      );
+      const { bytes, logBytes } = this.#inventory?.content ?? {};
+      const copiedBytes = (bytes?.get(database) ?? 0) + (target?.joining.length ? (logBytes?.get(database) ?? 0) : 0);
+      const limitMs = Math.max(moveLimit.minMs, copiedBytes / moveLimit.minBytesPerMs);
       const needed = busyNodesOf(target ?? { joining: [] }, undefined);
       return nowMs - (this.#movingSinceMs.get(database) ?? nowMs) > limitMs || needed.some((id) => cluster.isGone(id));
     };

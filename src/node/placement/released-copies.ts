@@ -2,10 +2,11 @@
  * Deletes the copy of a database that has moved to other nodes.
  *
  * Deleting each copy that its group does not list would lose data: a coordinator that was restored from a backup lists former members. So a
- * copy goes only if its group has released it by name. A restored coordinator can also bring back an old release, so the node first compares
+ * copy goes only if its group has released it. A restored coordinator can also bring back an old release, so the node first compares
  * its log with those of the members. A copy with transactions that they lack is never deleted (I6), and neither is one with
  * transactions that it has undone and saved in its folder.
  */
+
 import {
   countsForAcks,
   type GroupConfig,
@@ -23,6 +24,7 @@ import type { GrpcGroupPeers } from '../group/group-peers.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import { releaseOf, withoutReleases } from './placement-rules.ts';
 import type { ReleasedFolders } from './released-folders.ts';
+import { setCopyAside, strayReason } from './stray-copies.ts';
 
 export interface ReleaseContext {
   readonly nodeId: string;
@@ -40,23 +42,24 @@ export interface ReleaseContext {
  * @throws QuorateError UNAVAILABLE … while the members cannot show that they have everything
  */
 export async function removeReleasedCopy(context: ReleaseContext, store: GroupStore, state: GroupState): Promise<void> {
-  const { nodeId, databases, folders, history, runtime } = context;
+  const { nodeId, databases, folders } = context;
   const config = state.config as GroupConfig;
   const name = config.database;
   const release = releaseOf(config, nodeId) as ReleasedCopy;
   const copy = databases.find(name);
-  // A learner that has never reached its primary has no id yet. Any other id belongs to a database that only has the same name.
+  // The source of a linked database stays, and the planner makes it a member again.
+  const isSource = databases.list().some(({ specification }) => specification.sources.includes(name));
+  // A learner that has never reached its primary has no id yet.
   // The id is read from the open database, because one that is still opening or has failed shows none either.
-  if (copy?.specification.kind === 'replica' && [release.databaseId, ''].includes(await copy.use(hexDatabaseId))) {
-    const wasReplaced = release.databaseId !== config.databaseId;
-    const isKept =
-      !wasReplaced && (databases.hasSavedData(name) || !(await membersHaveEverything(context, copy, state)));
-    const folder = folders.reserve(name, { bytes: copy.sizeBytes, isKept });
-    await databases.moveAway(name, folder);
-    if (isKept) {
-      const text = `the former copy of ${name} may have transactions that the cluster lacks, and was kept`;
-      runtime.logger.warn({ database: name, folder }, text);
-      history.record({ kind: 'saved', level: 'at-risk', text, detail: folder, databases: [name] });
+  if (!isSource && copy?.specification.kind === 'replica') {
+    const databaseId = await copy.use(hexDatabaseId);
+    const wasReplaced = release.databaseId !== config.databaseId && databaseId !== config.databaseId;
+    if (![release.databaseId, config.databaseId, ''].includes(databaseId)) {
+      await setCopyAside(context, name, strayReason);
+    } else if (wasReplaced || (!databases.hasSavedData(name) && (await membersHaveEverything(context, copy, state)))) {
+      await databases.moveAway(name, folders.reserve(name, { bytes: copy.sizeBytes, isKept: false }));
+    } else {
+      await setCopyAside(context, name, 'may have transactions that the cluster lacks');
     }
   }
   await store.amendConfig((current) => withoutReleases(current, (id) => id === nodeId));

@@ -1,6 +1,7 @@
 /**
  * The files of copies that have moved to other nodes. They stay in `released/` of the data folder for a day, as a last resort after a wrong
- * move, unless the disk needs their room earlier. A folder is named `DATABASE.TIME.BYTES`; one that ends with `.kept` is never deleted.
+ * move, unless the disk needs their room earlier. A folder is named `DATABASE.TIME.BYTES`; one that ends with `.kept` stays until
+ * somebody discards it.
  */
 import path from 'node:path';
 import { asQuorateError } from '../../errors/interface.ts';
@@ -30,15 +31,37 @@ export class ReleasedFolders implements Disposable {
   readonly #options: ReleasedFoldersOptions;
   readonly #schedule: Schedule;
   /** Oldest first. */
-  readonly #folders: ReleasedFolder[];
+  #folders: ReleasedFolder[];
 
   constructor(options: ReleasedFoldersOptions) {
-    const { directory, runtime } = options;
+    const { runtime } = options;
     this.#options = options;
     this.#schedule = new Schedule(runtime.timers);
-    const names = runtime.files.existsSync(directory) ? runtime.files.listSync(directory) : [];
-    this.#folders = names.flatMap(parseFolderName).sort((a, b) => a.releasedAtMs - b.releasedAtMs);
+    this.#folders = this.#listNames()
+      .flatMap(parseFolderName)
+      .sort((a, b) => a.releasedAtMs - b.releasedAtMs);
     this.#purgeRegularly();
+  }
+
+  #listNames(): readonly string[] {
+    const { directory, runtime } = this.#options;
+    return runtime.files.existsSync(directory) ? runtime.files.listSync(directory) : [];
+  }
+
+  /** The databases of which a copy is kept. */
+  get keptDatabases(): string[] {
+    return [...new Set(this.#listNames().flatMap((name) => /^([^.]+)\.\d+\.kept$/.exec(name)?.[1] ?? []))];
+  }
+
+  /** Deletes all folders of a database, and returns their number. @throws QuorateError IO_ERROR */
+  discard(database: string): number {
+    const { directory, runtime } = this.#options;
+    const names = this.#listNames().filter((name) => /^([^.]+)\.\d+\.(\d+|kept)$/.exec(name)?.[1] === database);
+    this.#folders = this.#folders.filter(({ name }) => !names.includes(name));
+    for (const name of names) {
+      runtime.files.removeSync(path.join(directory, name));
+    }
+    return names.length;
   }
 
   /** Bytes that can be freed at any time. */

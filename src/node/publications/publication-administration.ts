@@ -52,6 +52,7 @@ export class PublicationAdministration {
     await managed.use((source) =>
       databases.add(request.database, 'importing', (context) => createPublication(source, context)),
     );
+    await this.#node.groups?.placement?.recordLinks();
     // Without a group, the publication would be lost with a disk that does not last.
     await (this.#node.groups?.bucket && this.#node.groups.createInheritedGroup(request.database));
   }

@@ -2,12 +2,14 @@
  * A publication is a read-only database with chosen tables, columns and rows of another one on the same node, its source. A collection
  * combines the rows of several sources. This file has the background task that copies the changes of a source into them.
  */
+
 import type { ReplicationLimits } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { isInContactWithUpstream } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type CopyProgress, maxUnstoredTransactions } from '../../sqlite/interface.ts';
+import { DatabaseSpecification } from '../databases/specification.ts';
 import { CoalescingTask } from '../multi-primary/coalescing-task.ts';
 import type { OtherDatabase } from '../node-services.ts';
 
@@ -74,13 +76,23 @@ export class PublicationLink implements AsyncDisposable {
   get state(): PublicationState {
     const takenTxId = this.#pulledTxId;
     const progress = this.#progress;
-    const error = this.#pullTask.error ?? this.#upstreamError;
+    const error = this.#pullTask.error ?? this.#upstreamError ?? this.#detachedSourceError;
     const { sourceName: source } = this.#options;
     const lagTransactions = Math.max(
       0,
       (this.#options.source()?.openDatabase?.visiblePosition().txId ?? 0) - takenTxId,
     );
     return { source, takenTxId, lagTransactions, progress, error, retry: () => this.#pullTask.retryNow() };
+  }
+
+  get #detachedSourceError(): QuorateError | undefined {
+    const { sourceName, source } = this.#options;
+    const { openDatabase, replicatorStatus } = source() ?? {};
+    const { isDetached } = new DatabaseSpecification({ name: sourceName, settings: openDatabase?.settings });
+    const hint = `If this node has left its group: quorate group join ${sourceName}`;
+    return isDetached && replicatorStatus === undefined
+      ? new QuorateError('UNAVAILABLE', `${sourceName} receives no changes on this node`, { hint })
+      : undefined;
   }
 
   /** For a source of a collection: why its replica receives no changes. */

@@ -2,6 +2,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import {
   awaitCurrentTemplate,
   createFromTemplate,
+  discardCopies,
   everyDatabase,
   type Identity,
   requestedRule,
@@ -34,7 +35,8 @@ type Management =
   | 'refreshDatabase'
   | 'loadDatabase'
   | 'unloadDatabase'
-  | 'deleteDatabase';
+  | 'deleteDatabase'
+  | 'discardCopies';
 
 /** The Admin service: databases, status and settings. */
 export function adminService(context: RpcContext): AdminMethods {
@@ -163,6 +165,12 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
       may,
       audit: 'database.unload',
       run: ({ database }) => statusAfter(context, database, databases.unload(database)),
+    },
+    discardCopies: {
+      // A kept copy may belong to an earlier database of that name, which had other users.
+      may: sysadminOnly,
+      audit: 'database.discard',
+      run: async ({ database }) => ({ copies: await discardCopies(node, database) }),
     },
     deleteDatabase: {
       may,

@@ -8,11 +8,38 @@ export function enforceCopyRule(layout: Layout, placed: PlacedDatabase): Obstacl
   if (copies === 'unchanged' || hold === 'moving') {
     return undefined;
   }
+  if (hold !== 'unavailable') {
+    replaceBySuccessors(layout, placed);
+  }
+  if (hold === 'linked') {
+    addLinkedCopies(layout, placed);
+  }
   if (hold !== undefined) {
     return breaksRule(placed) ? hold : undefined;
   }
   copies === 'all' ? copyToAllNodes(layout, placed) : keepCopies(layout, placed, copies);
   return breaksRule(placed) ? 'no-node' : undefined;
+}
+
+/** A machine that has joined under the name of a lost one takes its places. */
+function replaceBySuccessors({ nodes }: Layout, placed: PlacedDatabase): void {
+  const { successors } = placed.database;
+  for (const member of successors === undefined ? [] : placed.members) {
+    const successor = nodes.find(({ id }) => id === successors?.get(member.id));
+    if (successor !== undefined && placed.mayAdd(successor)) {
+      placed.replace(member, successor, 'repair');
+    }
+  }
+}
+
+/** A node can lack a database that is linked there, if a move began before the link was recorded. */
+function addLinkedCopies({ nodes }: Layout, placed: PlacedDatabase): void {
+  const { copies, linkedNodes } = placed.database;
+  for (const node of nodes) {
+    if ((copies === 'all' || linkedNodes?.includes(node.id)) && placed.mayAdd(node)) {
+      placed.add(node, 'copies');
+    }
+  }
 }
 
 function breaksRule(placed: PlacedDatabase): boolean {

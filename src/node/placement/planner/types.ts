@@ -29,6 +29,10 @@ export interface PlannedDatabase {
   readonly zones?: readonly string[] | undefined;
   /** Nodes that must have a copy, unless they are drained or lost. */
   readonly pinnedNodes?: readonly string[] | undefined;
+  /** Nodes on which another database needs it. */
+  readonly linkedNodes?: readonly string[] | undefined;
+  /** For each member that has left the cluster: the node that has joined under its name, if any. */
+  readonly successors?: ReadonlyMap<string, string | undefined> | undefined;
   /** Nodes that cannot get a copy now, because they have not deleted their former one yet. */
   readonly excludedNodes?: readonly string[] | undefined;
   /** The priority of each member as primary; undefined for one that must not lead. Default: 0. */
@@ -37,7 +41,7 @@ export interface PlannedDatabase {
   readonly isPrimaryPinned?: boolean | undefined;
   /**
    * Why it cannot be moved. `moving`: a move is running, and `members` and `primary` are its outcome. `unavailable`: too few of its members
-   * run. `linked`: it exchanges rows with another database on the same nodes, so only its primary can move.
+   * run. `linked`: it exchanges rows with another database on the same nodes, so no node of the cluster gives up its copy.
    */
   readonly hold?: 'moving' | 'unavailable' | 'linked' | undefined;
 }

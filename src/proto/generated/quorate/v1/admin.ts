@@ -28,6 +28,10 @@ import { NodeVersions } from "./replication.ts";
 
 /** Administration of a node: databases, their roles, status. */
 
+export interface DiscardCopiesResponse {
+  copies: number;
+}
+
 export interface LoginRequest {
   user: string;
   password: string;
@@ -775,6 +779,56 @@ export interface OutcomeResponse {
   /** "committed", "waiting" (in the log, not yet acknowledged) or "absent". */
   outcome: string;
 }
+
+function createBaseDiscardCopiesResponse(): DiscardCopiesResponse {
+  return { copies: 0 };
+}
+
+export const DiscardCopiesResponse: MessageFns<DiscardCopiesResponse> = {
+  encode(message: DiscardCopiesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.copies !== 0) {
+      writer.uint32(8).uint32(message.copies);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiscardCopiesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiscardCopiesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.copies = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DiscardCopiesResponse {
+    return { copies: isSet(object.copies) ? globalThis.Number(object.copies) : 0 };
+  },
+};
 
 function createBaseLoginRequest(): LoginRequest {
   return { user: "", password: "" };
@@ -7514,6 +7568,15 @@ export const AdminDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Deletes the copies of a database that this node has but its group does not use. Only for super-admins. */
+    discardCopies: {
+      name: "DiscardCopies",
+      requestType: DatabaseRequest as typeof DatabaseRequest,
+      requestStream: false,
+      responseType: DiscardCopiesResponse as typeof DiscardCopiesResponse,
+      responseStream: false,
+      options: {},
+    },
   },
 } as const;
 
@@ -7681,6 +7744,17 @@ export const AdminService = {
     responseSerialize: (value: DatabaseStatus): Buffer => Buffer.from(DatabaseStatus.encode(value).finish()),
     responseDeserialize: (value: Buffer): DatabaseStatus => DatabaseStatus.decode(value),
   },
+  /** Deletes the copies of a database that this node has but its group does not use. Only for super-admins. */
+  discardCopies: {
+    path: "/quorate.v1.Admin/DiscardCopies" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DatabaseRequest): Buffer => Buffer.from(DatabaseRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DatabaseRequest => DatabaseRequest.decode(value),
+    responseSerialize: (value: DiscardCopiesResponse): Buffer =>
+      Buffer.from(DiscardCopiesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): DiscardCopiesResponse => DiscardCopiesResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
@@ -7709,6 +7783,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   settings: handleUnaryCall<SettingsRequest, SettingsResponse>;
   /** Stops keeping log for a replica that is gone for good. */
   forgetReplica: handleUnaryCall<ForgetReplicaRequest, DatabaseStatus>;
+  /** Deletes the copies of a database that this node has but its group does not use. Only for super-admins. */
+  discardCopies: handleUnaryCall<DatabaseRequest, DiscardCopiesResponse>;
 }
 
 export interface AdminClient extends Client {
@@ -7952,6 +8028,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DatabaseStatus) => void,
+  ): ClientUnaryCall;
+  /** Deletes the copies of a database that this node has but its group does not use. Only for super-admins. */
+  discardCopies(
+    request: DatabaseRequest,
+    callback: (error: ServiceError | null, response: DiscardCopiesResponse) => void,
+  ): ClientUnaryCall;
+  discardCopies(
+    request: DatabaseRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: DiscardCopiesResponse) => void,
+  ): ClientUnaryCall;
+  discardCopies(
+    request: DatabaseRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: DiscardCopiesResponse) => void,
   ): ClientUnaryCall;
 }
 

@@ -307,6 +307,8 @@ export interface MemberView {
     | undefined;
   /** Whether writes to the database would fail on this member, because its disk is full or refuses writes. */
   diskFull: boolean;
+  /** The oldest record in its log. Absent while the database is not open, and in earlier versions. */
+  firstTxId?: number | undefined;
   versions?: NodeVersions | undefined;
 }
 
@@ -2946,6 +2948,7 @@ function createBaseMemberView(): MemberView {
     unusedMs: undefined,
     lagMs: undefined,
     diskFull: false,
+    firstTxId: undefined,
     versions: undefined,
   };
 }
@@ -2984,6 +2987,9 @@ export const MemberView: MessageFns<MemberView> = {
     }
     if (message.diskFull !== false) {
       writer.uint32(88).bool(message.diskFull);
+    }
+    if (message.firstTxId !== undefined) {
+      writer.uint32(96).uint64(message.firstTxId);
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
@@ -3092,6 +3098,14 @@ export const MemberView: MessageFns<MemberView> = {
             message.diskFull = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.firstTxId = longToNumber(reader.uint64());
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -3153,6 +3167,11 @@ export const MemberView: MessageFns<MemberView> = {
         : isSet(object.disk_full)
         ? globalThis.Boolean(object.disk_full)
         : false,
+      firstTxId: isSet(object.firstTxId)
+        ? globalThis.Number(object.firstTxId)
+        : isSet(object.first_tx_id)
+        ? globalThis.Number(object.first_tx_id)
+        : undefined,
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },

@@ -96,7 +96,11 @@ export interface NodePlacement {
     | number
     | undefined;
   /** See `NodeInventory`; absent if it has not answered. */
-  roomBytes?: number | undefined;
+  roomBytes?:
+    | number
+    | undefined;
+  /** See `NodeInventory`. */
+  keptCopies: string[];
 }
 
 /** Nodes are given by their names. */
@@ -147,6 +151,8 @@ export interface NodeInventory {
   /** By name; at most 10,000. */
   databases: DatabaseInventory[];
   hasMore: boolean;
+  /** Databases of which it has set a copy aside; at most 100. */
+  keptCopies: string[];
 }
 
 export interface DatabaseInventory {
@@ -154,6 +160,8 @@ export interface DatabaseInventory {
   bytes: number;
   /** It exchanges rows with another database on this node. */
   linked: boolean;
+  /** Size of its log; absent while it is not open. */
+  logBytes?: number | undefined;
 }
 
 function createBasePlacementRequest(): PlacementRequest {
@@ -686,6 +694,7 @@ function createBaseNodePlacement(): NodePlacement {
     outgoing: 0,
     bytes: undefined,
     roomBytes: undefined,
+    keptCopies: [],
   };
 }
 
@@ -729,6 +738,9 @@ export const NodePlacement: MessageFns<NodePlacement> = {
     }
     if (message.roomBytes !== undefined) {
       writer.uint32(105).double(message.roomBytes);
+    }
+    for (const v of message.keptCopies) {
+      writer.uint32(114).string(v!);
     }
     return writer;
   },
@@ -850,6 +862,14 @@ export const NodePlacement: MessageFns<NodePlacement> = {
             message.roomBytes = reader.double();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.keptCopies.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -893,6 +913,11 @@ export const NodePlacement: MessageFns<NodePlacement> = {
         : isSet(object.room_bytes)
         ? globalThis.Number(object.room_bytes)
         : undefined,
+      keptCopies: globalThis.Array.isArray(object?.keptCopies)
+        ? object.keptCopies.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.kept_copies)
+        ? object.kept_copies.map((e: any) => globalThis.String(e))
+        : [],
     };
   },
 };
@@ -1252,7 +1277,7 @@ export const InventoryRequest: MessageFns<InventoryRequest> = {
 };
 
 function createBaseNodeInventory(): NodeInventory {
-  return { nodeId: "", roomBytes: 0, roomDatabases: 0, totalBytes: 0, databases: [], hasMore: false };
+  return { nodeId: "", roomBytes: 0, roomDatabases: 0, totalBytes: 0, databases: [], hasMore: false, keptCopies: [] };
 }
 
 export const NodeInventory: MessageFns<NodeInventory> = {
@@ -1274,6 +1299,9 @@ export const NodeInventory: MessageFns<NodeInventory> = {
     }
     if (message.hasMore !== false) {
       writer.uint32(48).bool(message.hasMore);
+    }
+    for (const v of message.keptCopies) {
+      writer.uint32(58).string(v!);
     }
     return writer;
   },
@@ -1339,6 +1367,14 @@ export const NodeInventory: MessageFns<NodeInventory> = {
             message.hasMore = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.keptCopies.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1381,12 +1417,17 @@ export const NodeInventory: MessageFns<NodeInventory> = {
         : isSet(object.has_more)
         ? globalThis.Boolean(object.has_more)
         : false,
+      keptCopies: globalThis.Array.isArray(object?.keptCopies)
+        ? object.keptCopies.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.kept_copies)
+        ? object.kept_copies.map((e: any) => globalThis.String(e))
+        : [],
     };
   },
 };
 
 function createBaseDatabaseInventory(): DatabaseInventory {
-  return { name: "", bytes: 0, linked: false };
+  return { name: "", bytes: 0, linked: false, logBytes: undefined };
 }
 
 export const DatabaseInventory: MessageFns<DatabaseInventory> = {
@@ -1399,6 +1440,9 @@ export const DatabaseInventory: MessageFns<DatabaseInventory> = {
     }
     if (message.linked !== false) {
       writer.uint32(24).bool(message.linked);
+    }
+    if (message.logBytes !== undefined) {
+      writer.uint32(32).uint64(message.logBytes);
     }
     return writer;
   },
@@ -1440,6 +1484,14 @@ export const DatabaseInventory: MessageFns<DatabaseInventory> = {
             message.linked = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.logBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1457,6 +1509,11 @@ export const DatabaseInventory: MessageFns<DatabaseInventory> = {
       name: isSet(object.name) ? globalThis.String(object.name) : "",
       bytes: isSet(object.bytes) ? globalThis.Number(object.bytes) : 0,
       linked: isSet(object.linked) ? globalThis.Boolean(object.linked) : false,
+      logBytes: isSet(object.logBytes)
+        ? globalThis.Number(object.logBytes)
+        : isSet(object.log_bytes)
+        ? globalThis.Number(object.log_bytes)
+        : undefined,
     };
   },
 };

@@ -348,6 +348,8 @@ export interface ExportSnapshotRequest {
    * snapshot of its own.
    */
   backups: Position[];
+  /** Whether the replica also wants the log before the snapshot. Earlier versions ignore this. */
+  withHistory?: boolean | undefined;
 }
 
 /** Lets a replica receive only what differs from its own file. An upstream that does not know this sends the whole file. */
@@ -373,6 +375,12 @@ export interface ExportSnapshotResponse {
     | //
     /** The replica is to read this snapshot from the backup: the log after it is kept for the replica. The stream ends here. */
     { $case: "backup"; value: Position }
+    | //
+    /** With `with_history`, between the last chunk and `end`: the position before the oldest record of the log. */
+    { $case: "historyStart"; value: Position }
+    | //
+    /** The records from there to the snapshot, in pieces that may end within a record. */
+    { $case: "history"; value: Buffer }
     | undefined;
 }
 
@@ -2750,6 +2758,7 @@ function createBaseExportSnapshotRequest(): ExportSnapshotRequest {
     promisedTerm: 0,
     refresh: undefined,
     backups: [],
+    withHistory: undefined,
   };
 }
 
@@ -2787,6 +2796,9 @@ export const ExportSnapshotRequest: MessageFns<ExportSnapshotRequest> = {
     }
     for (const v of message.backups) {
       Position.encode(v!, writer.uint32(90).fork()).join();
+    }
+    if (message.withHistory !== undefined) {
+      writer.uint32(96).bool(message.withHistory);
     }
     return writer;
   },
@@ -2892,6 +2904,14 @@ export const ExportSnapshotRequest: MessageFns<ExportSnapshotRequest> = {
             message.backups.push(Position.decode(reader, reader.uint32()));
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.withHistory = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2947,6 +2967,11 @@ export const ExportSnapshotRequest: MessageFns<ExportSnapshotRequest> = {
       backups: globalThis.Array.isArray(object?.backups)
         ? object.backups.map((e: any) => Position.fromJSON(e))
         : [],
+      withHistory: isSet(object.withHistory)
+        ? globalThis.Boolean(object.withHistory)
+        : isSet(object.with_history)
+        ? globalThis.Boolean(object.with_history)
+        : undefined,
     };
   },
 };
@@ -3079,6 +3104,12 @@ export const ExportSnapshotResponse: MessageFns<ExportSnapshotResponse> = {
       case "backup":
         Position.encode(message.message.value, writer.uint32(58).fork()).join();
         break;
+      case "historyStart":
+        Position.encode(message.message.value, writer.uint32(66).fork()).join();
+        break;
+      case "history":
+        writer.uint32(74).bytes(message.message.value);
+        break;
     }
     return writer;
   },
@@ -3152,6 +3183,22 @@ export const ExportSnapshotResponse: MessageFns<ExportSnapshotResponse> = {
             message.message = { $case: "backup", value: Position.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.message = { $case: "historyStart", value: Position.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.message = { $case: "history", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3182,6 +3229,12 @@ export const ExportSnapshotResponse: MessageFns<ExportSnapshotResponse> = {
         ? { $case: "compressedChunk", value: SnapshotChunk.fromJSON(object.compressed_chunk) }
         : isSet(object.backup)
         ? { $case: "backup", value: Position.fromJSON(object.backup) }
+        : isSet(object.historyStart)
+        ? { $case: "historyStart", value: Position.fromJSON(object.historyStart) }
+        : isSet(object.history_start)
+        ? { $case: "historyStart", value: Position.fromJSON(object.history_start) }
+        : isSet(object.history)
+        ? { $case: "history", value: Buffer.from(bytesFromBase64(object.history)) }
         : undefined,
     };
   },

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SnapshotPacer } from './snapshot-export.ts';
+import { SnapshotPacer } from './snapshot-pacer.ts';
 
 interface Writers {
   /** Transactions per millisecond while a snapshot is sent, and while it rests. */

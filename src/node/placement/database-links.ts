@@ -1,0 +1,52 @@
+/**
+ * A database is linked on a node if it exchanges rows with another database there: a publication, a multi-primary database, or a source of
+ * one. Each node records its links in the groups of these databases, so that the planner also knows them while the node is away.
+ */
+import type { GroupConfig, GroupStore } from '../../cluster/interface.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { ClusterLayout } from './cluster-layout.ts';
+
+/** The names of the databases that are linked on this node. */
+export function linkedDatabases(databases: Pick<DatabaseCatalog, 'list'>): ReadonlySet<string> {
+  return new Set(
+    databases.list().flatMap(({ name, specification: { part, isPartial, sources } }) => {
+      return part !== undefined || isPartial ? [name, ...sources] : [];
+    }),
+  );
+}
+
+interface LinkContext {
+  readonly nodeId: string;
+  readonly databases: Pick<DatabaseCatalog, 'list'>;
+  readonly cluster: Pick<ClusterLayout, 'index'>;
+  readonly storeOf: (database: string) => GroupStore;
+}
+
+/** Adds this node to the `linkedNodes` of some groups, and removes it from the others. @throws QuorateError COORDINATOR_UNAVAILABLE */
+export async function recordLinks({ nodeId, databases, cluster, storeOf }: LinkContext): Promise<void> {
+  const all = databases.list();
+  const linked = linkedDatabases(databases);
+  // Only its content shows that a database is linked, so one that is not loaded may be.
+  const areAllKnown = all.every(({ state }) => state === 'open' || state === 'idle');
+  for (const { name, specification } of all) {
+    // A replica that was taken out of its group by hand stays outside, unless another database needs it.
+    const isLinked = linked.has(name) && (specification.isInGroup || !specification.isPartial);
+    const config = cluster.index.groups.get(name)?.config;
+    if (config !== undefined && (isLinked || areAllKnown) && withLink(config, nodeId, { isLinked }) !== undefined) {
+      await storeOf(name).amendConfig((current) => withLink(current, nodeId, { isLinked }));
+    }
+  }
+}
+
+/** Returns undefined if nothing changes. */
+function withLink(
+  config: GroupConfig,
+  nodeId: string,
+  { isLinked }: { readonly isLinked: boolean },
+): GroupConfig | undefined {
+  const { linkedNodes = [] } = config;
+  if (linkedNodes.includes(nodeId) === isLinked) {
+    return undefined;
+  }
+  return { ...config, linkedNodes: isLinked ? [...linkedNodes, nodeId] : linkedNodes.filter((id) => id !== nodeId) };
+}
