@@ -15,6 +15,9 @@ interface FileGuardOptions {
   readonly log: () => TransactionLog | undefined;
 }
 
+/** `changed`: by another program. `busy`: a reader or an open transaction prevents the close. */
+export type CloseOutcome = 'clean' | 'changed' | 'busy';
+
 interface OpenFile {
   readonly observer: WalObserver;
   readonly walInode: number | undefined;
@@ -168,28 +171,27 @@ export class FileGuard {
   }
 
   /**
-   * Makes the file complete without its WAL, and durably records that. Returns false if a reader or an open transaction prevents it.
+   * Makes the file complete without its WAL, and durably records that. After a clean close, the caller must delete the WAL.
    * @param checkpoint like `run` of the method `checkpoint`, which it calls
    */
-  recordClose(connection: WritingConnection, checkpoint: () => number | undefined): boolean {
-    const { file, contentDirectory, positions } = this.#options;
+  recordClose(connection: WritingConnection, checkpoint: () => number | undefined): CloseOutcome {
+    const { contentDirectory, positions } = this.#options;
     const change = this.#findChange();
     this.#isUseRecorded = false;
     if (change !== undefined) {
       this.#recordChange(change, connection);
-      return true;
+      return 'changed';
     }
     // A commit of another program between the first check and the checkpoint must not be recorded as ours.
     if (checkpoint() === undefined || this.#findChange() !== undefined) {
-      return false;
+      return 'busy';
     }
     const record = readRecord(contentDirectory);
     const txId = positions.get('applied');
     if (!record.isClosed || record.txId !== txId) {
       writeRecord(contentDirectory, { txId, isClosed: true, state: this.#open?.state });
     }
-    removeWal(file);
-    return true;
+    return 'clean';
   }
 
   #recordChange({ kind, wasComplete }: FileChange, connection: WritingConnection): void {

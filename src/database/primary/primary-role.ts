@@ -492,14 +492,14 @@ export class PrimaryRole implements WriterRole {
     return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
   }
 
-  /** Closes the connection to an application file until the next write. Returns false if there is work that needs it. */
-  closeConnection(): boolean {
-    const mayClose =
-      this.mayMove && this.#queue.first === undefined && this.idleConnection?.multiPrimaryRole === undefined;
-    if (mayClose) {
-      this.#pipeline.closeConnection();
-    }
-    return mayClose;
+  /** Whether no work needs the connection. */
+  get mayCloseConnection(): boolean {
+    return this.mayMove && this.#queue.first === undefined && this.idleConnection?.multiPrimaryRole === undefined;
+  }
+
+  /** Closes the connection to an application file until the next write. */
+  closeConnection(): void {
+    this.#pipeline.closeConnection();
   }
 
   get idleConnection(): PrimaryConnection | undefined {

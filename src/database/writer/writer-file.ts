@@ -1,7 +1,7 @@
 import { asQuorateError } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
-import { ReplicaConnection, type WritingConnection } from '../../sqlite/interface.ts';
-import { FileGuard } from '../application-file/file-guard.ts';
+import { ReplicaConnection, removeWal, type WritingConnection } from '../../sqlite/interface.ts';
+import { type CloseOutcome, FileGuard } from '../application-file/file-guard.ts';
 import { innerFilePath, linkedFile } from '../application-file/file-link.ts';
 import { PrimaryRole } from '../primary/primary-role.ts';
 import type { WalCheckpoints } from './wal-checkpoints.ts';
@@ -47,15 +47,26 @@ export class WriterFile {
 
   /** See `FileControl.release`. */
   release(role: WriterRole | undefined, options: { readonly isFinal: boolean }): void {
-    const isRecorded = this.#recordClose(role?.idleConnection);
-    if (this.guard?.isReleased || (isRecorded && role instanceof PrimaryRole && role.closeConnection())) {
+    const outcome = this.#recordClose(role?.idleConnection);
+    const closes = outcome !== 'busy' && role instanceof PrimaryRole && role.mayCloseConnection;
+    if (closes) {
+      if (outcome === 'clean') {
+        // As the last one, the writing connection then deletes the WAL, which saves opening another.
+        this.guard?.close();
+      }
+      role.closeConnection();
+    }
+    if (outcome === 'clean') {
+      removeWal(this.path);
+    }
+    if (closes || this.guard?.isReleased) {
       this.guard?.release(options);
     }
   }
 
-  #recordClose(connection: WritingConnection | undefined): boolean {
+  #recordClose(connection: WritingConnection | undefined): CloseOutcome {
     const { checkpoints } = this.#options;
-    return connection !== undefined && this.guard?.recordClose(connection, () => checkpoints.checkpoint()) === true;
+    return (connection && this.guard?.recordClose(connection, () => checkpoints.checkpoint())) ?? 'busy';
   }
 
   /** Closes a role for good. If the close cannot be recorded, the next start treats it as a crash. */
@@ -65,7 +76,9 @@ export class WriterFile {
       if (connection instanceof ReplicaConnection) {
         connection.restoreTriggersBeforeClose();
       }
-      this.#recordClose(connection);
+      if (this.#recordClose(connection) === 'clean') {
+        removeWal(this.path);
+      }
     });
     role?.close();
     this.#logErrors(() => this.guard?.release({ isFinal: true }));
