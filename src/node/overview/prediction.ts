@@ -204,7 +204,10 @@ function nodeStates({ status, groups, survey }: ClusterDescription): ReadonlyMap
   const nodesWithFullDisk = new Set(
     groups.flatMap(({ health }) => health?.members.filter((one) => one.diskFull) ?? []).map(idOf),
   );
-  const nodes = [...(survey?.nodes ?? []), { nodeId: status.nodeId, reachable: true }];
+  // The survey has asked all nodes of the cluster. Any other member of a remote group was removed or replaced.
+  const remoteMembers = survey?.placement?.remoteGroups.flatMap(({ example }) => example?.members ?? []) ?? [];
+  const unasked = remoteMembers.map(({ nodeId }) => ({ nodeId, reachable: false }));
+  const nodes = [...unasked, ...(survey?.nodes ?? []), { nodeId: status.nodeId, reachable: true }];
   return new Map(
     nodes.map(({ nodeId, reachable }) => [nodeId, { reachable, diskFull: nodesWithFullDisk.has(nodeId) }]),
   );
