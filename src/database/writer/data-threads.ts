@@ -182,7 +182,7 @@ export class DataThreads implements AsyncDisposable {
     const free = [...this.#threads]
       .filter((thread) => isFree(thread) && !isReserved(thread))
       .sort((one, other) => one.size - other.size);
-    const cooledDown = free.find(({ lastStallAtMs }) => lastStallAtMs < sinceMs);
+    const cooledDown = leastActive(free.filter(({ lastStallAtMs }) => lastStallAtMs < sinceMs));
     if (cooledDown !== undefined && (cooledDown.size < databasesBeforeNewThread || this.size >= this.count)) {
       return cooledDown;
     }
@@ -302,6 +302,18 @@ export class DataThreads implements AsyncDisposable {
 }
 
 /**
+ * The first of the threads with the fewest writers that commit continuously. Opening and closing a database blocks its thread for
+ * milliseconds, which a command that visits thousands would add to each of those commits.
+ */
+function leastActive(threads: readonly DataThread[]): DataThread | undefined {
+  const counts = threads.map(({ writers }) => [...writers].filter(({ isActive }) => isActive).length);
+  return threads[counts.indexOf(Math.min(...counts))];
+}
+
+/** A writer is active after so many commits without a longer pause, in milliseconds. */
+const activity = { commits: 20, maxPauseMs: 1_000 } as const;
+
+/**
  * The node cannot see replicated records that wait in a stalled thread. It assumes that a replica has some if its positions have advanced
  * recently: within this many times the length of the stall.
  */
@@ -336,6 +348,8 @@ class PlacedWriter {
   #start: WriterStart;
   /** When the log positions of this writer last advanced, by the monotonic clock. */
   #advancedAtMs: number;
+  /** How often they have advanced since the last pause. */
+  #advances = 0;
   /** The last committed transaction that the node knows of. */
   #reportedTxId = 0;
   /** Whether other threads send requests to it directly. Their ports cannot move, so the writer is pinned to its thread. */
@@ -380,6 +394,14 @@ class PlacedWriter {
   get blockedMs(): number {
     const busyMs = this.#thread?.busyMs ?? 0;
     return busyMs > 0 && !this.isBusy && this.client.hasUnansweredRequests ? busyMs : 0;
+  }
+
+  get isActive(): boolean {
+    return this.#advances >= activity.commits && !this.#hasPaused;
+  }
+
+  get #hasPaused(): boolean {
+    return this.#options.clock.monotonicMs() - this.#advancedAtMs > activity.maxPauseMs;
   }
 
   get isBusy(): boolean {
@@ -461,6 +483,7 @@ class PlacedWriter {
     for (const event of events) {
       // The event 'moved' says that the log positions have advanced, not the writer's thread; its third item is the commit position.
       if (event[0] === 'moved') {
+        this.#advances = this.#hasPaused ? 1 : this.#advances + 1;
         this.#advancedAtMs = this.#options.clock.monotonicMs();
         this.#reportedTxId = event[2];
       }
