@@ -34,12 +34,14 @@ export { hasDashboardComment, withDashboardComment } from './dashboard-comment.t
 export { type SelectedDatabase, selectDatabases } from './database-selection.ts';
 export type { AdminMethod, AdminServices, AnswerOf, ExactRequest, RequestOf } from './methods.ts';
 export {
+  compareMigrationNames,
   type HistoryEntry,
   type HistoryRow,
   historyOf,
   historySql,
   historyTables,
   type MigrationTool,
+  versionOf,
 } from './migration-history.ts';
 export { databaseNameFilter } from './name-patterns.ts';
 export { placementCopiesText, placementMovesText, placementPauseText, placementStateText } from './placement-words.ts';

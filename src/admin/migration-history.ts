@@ -34,7 +34,19 @@ export function historyOf(tool: MigrationTool, rows: readonly HistoryRow[]): His
 }
 
 function compareMigrations(a: HistoryEntry, b: HistoryEntry): number {
-  return (a.generatedAtMs ?? 0) - (b.generatedAtMs ?? 0) || a.name.localeCompare(b.name, 'en', { numeric: true });
+  return (a.generatedAtMs ?? 0) - (b.generatedAtMs ?? 0) || compareMigrationNames(a.name, b.name);
+}
+
+/** The numbers with which a name begins: 1 and 2 for both `V1_2__a` and `1.2-a`. */
+export function versionOf(name: string): string[] {
+  const version = /^v?(\d+(?:[._-]\d+(?![a-z\d]))*)/i.exec(name)?.[1];
+  return version?.split(/[._-]/).map((digits) => digits.replace(/^0+(?=\d)/, '')) ?? [];
+}
+
+/** The order of numbered files. */
+export function compareMigrationNames(a: string, b: string): number {
+  const compare = (one: string, other: string) => one.localeCompare(other, 'en', { numeric: true });
+  return compare(versionOf(a).join('.'), versionOf(b).join('.')) || compare(a, b);
 }
 
 const readers: Readonly<Record<MigrationTool, (row: HistoryRow) => HistoryEntry[]>> = {

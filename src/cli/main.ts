@@ -34,6 +34,7 @@ import { addPublicationCommands } from './multi-primary/publication-commands.ts'
 import { addResolverCommands } from './multi-primary/resolver-commands.ts';
 import { addSubscriptionCommands } from './multi-primary/subscription-commands.ts';
 import { addQueryCommand } from './query-command.ts';
+import { handleRepeatedFlags } from './repeated-flags.ts';
 import { addServerCommand } from './server-command.ts';
 import { addSettingsCommand } from './settings-command.ts';
 import { addShellCommand } from './shell/shell-command.ts';
@@ -139,6 +140,7 @@ export function buildProgram(context: CommandContext, [name = '']: readonly stri
   program.hook('preAction', (_, command) => refuseEmpty(command));
   addFlags(program, clientOptions);
   addCommands(program, context, name);
+  handleRepeatedFlags(program);
   return program;
 }
 

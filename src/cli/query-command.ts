@@ -52,6 +52,7 @@ export function addQueryCommand(program: Command, context: CommandContext): void
   addSelectionFlags(command, 'Run one statement on each of these databases, instead of one.').addOption(
     new Option('--format <format>', 'With --databases: the format of the rows (default: table).').choices(rowFormats),
   );
+  acceptLeadingComment(command);
   onServer(context, command, { ...queryOptions, ...manyQueriesOptions }, [
     'query defaultdb "SELECT name, total FROM orders LIMIT 5"',
     'query defaultdb "INSERT INTO orders (name, total) VALUES (?, ?)" --param Ada --param 9.5',
@@ -71,6 +72,16 @@ export function addQueryCommand(program: Command, context: CommandContext): void
     }
     await queryOne(context, given, { database: first, sql: second, param });
   });
+}
+
+/** SQL that begins with a comment looks like an option, but no option has a line break before its value. */
+function acceptLeadingComment(command: Command): void {
+  const parse = command.parseOptions.bind(command);
+  const isOperand = (argument: string) => !argument.startsWith('-') || /^--(?![a-z-]+=).*[\r\n]/.test(argument);
+  command.parseOptions = (args) => {
+    const { operands, unknown } = parse(args);
+    return unknown.every(isOperand) ? { operands: [...operands, ...unknown], unknown: [] } : { operands, unknown };
+  };
 }
 
 interface GivenSql {

@@ -22,7 +22,7 @@ export class TableWriter {
 
   constructor(format: TableFormat, columns: readonly WrittenColumn[]) {
     this.#format = format;
-    this.#columns = columns;
+    this.#columns = format === 'json' ? withDistinctNames(columns) : columns;
   }
 
   head(): string {
@@ -85,4 +85,19 @@ function jsonText(value: CellValue): string {
     return `{"real":"${value}"}`;
   }
   return typeof value === 'bigint' ? String(value) : JSON.stringify(value);
+}
+
+/** Readers of JSON keep only one value of a key. A second `id` becomes `id:1`, as in a view of SQLite. */
+function withDistinctNames(columns: readonly WrittenColumn[]): WrittenColumn[] {
+  const taken = new Set(columns.map(({ name }) => name));
+  const seen = new Set<string>();
+  return columns.map((column) => {
+    let { name } = column;
+    for (let number = 1; seen.has(column.name) && taken.has(name); number += 1) {
+      name = `${column.name}:${number}`;
+    }
+    seen.add(column.name);
+    taken.add(name);
+    return { ...column, name };
+  });
 }

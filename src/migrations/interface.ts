@@ -11,14 +11,13 @@ export {
   NodeCircuitBreaker,
 } from './many-databases.ts';
 export { type Migration, type MigrationFolder, readMigrationFolder } from './migration-folder.ts';
-export { lastMigrationOf, planMigrations } from './migration-plan.ts';
+export { lastMigrationOf } from './migration-plan.ts';
 export {
   type MigrateOptions,
   type MigrationResult,
   type MigrationTarget,
   Migrator,
   migrate,
-  readHistory,
 } from './migrator.ts';
 export {
   type DatabaseSource,

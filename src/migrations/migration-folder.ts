@@ -1,14 +1,18 @@
-/** Reads the folders of Drizzle and Prisma, and those with numbered SQL files. */
+/** Reads a folder of migrations. It accounts for every file, and refuses the folder rather than leave out a possible migration. */
+
 import { createHash } from 'node:crypto';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { historyTables, type MigrationTool } from '../admin/interface.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { compareMigrationNames, historyTables, type MigrationTool, versionOf } from '../admin/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { decodeText } from '../formats/interface.ts';
 import type { FileSystem } from '../runtime/interface.ts';
-import { splitStatements } from '../sql-text/interface.ts';
+import { type FileRole, isNumberedSql, journalPath, type Layout, recognizeLayout, rolesOf } from './folder-layouts.ts';
+import { type MigrationText, parseMigration } from './migration-text.ts';
+import { type SchemaChange, schemaChangesOf } from './schema-outline.ts';
 
-export interface Migration {
+export interface Migration extends MigrationText {
   readonly name: string;
   /** When Drizzle has generated it, in milliseconds since 1970. */
   readonly generatedAtMs?: number | undefined;
@@ -16,7 +20,7 @@ export interface Migration {
   readonly checksum: string;
   /** Those of the same text with other line ends, or without a byte order mark: Git and editors change these. */
   readonly equivalentChecksums: ReadonlySet<string>;
-  readonly statements: readonly string[];
+  readonly changes: readonly SchemaChange[];
 }
 
 export interface MigrationFolder {
@@ -27,18 +31,28 @@ export interface MigrationFolder {
   readonly table: string;
   /** In the order in which they run. */
   readonly migrations: readonly Migration[];
-  /** SQL files that never run, because Drizzle's journal does not list them. */
-  readonly unlisted: readonly string[];
+  /** The name of the tool whose layout it has. */
+  readonly layout: string;
+  /** By relative path. */
+  readonly roles: ReadonlyMap<string, FileRole>;
 }
 
-/** Drizzle sends the parts between these comments separately, so they need no semicolon. */
-const breakpoint = '--> statement-breakpoint';
+export interface FolderOptions {
+  /** The table with the history. Default: that of the tool which has written the folder. */
+  readonly table?: string | undefined;
+  /** Paths of files and subfolders that are no migrations, relative to the folder and comma-separated; `*` matches any text. */
+  readonly ignoreFiles?: string | undefined;
+}
 
-/** Begins the part of a file that undoes the migration, for dbmate, goose, sql-migrate and node-sqlite. */
-const downSection = /^--[ \t]*(?:migrate:down\b|\+goose down\b|\+migrate down\b|down(?: migration)?[ \t]*\r?$)/im;
+/** Deeper subfolders count as files, which also ends a cycle of links. */
+const maxDepth = 4;
 
 /** @throws QuorateError INVALID_ARGUMENT, IO_ERROR */
-export function readMigrationFolder(files: FileSystem, given: string | URL, table?: string): MigrationFolder {
+export function readMigrationFolder(
+  files: FileSystem,
+  given: string | URL,
+  options: FolderOptions = {},
+): MigrationFolder {
   const folder = given instanceof URL ? fileURLToPath(given) : given;
   if (typeof folder !== 'string') {
     throw new QuorateError('INVALID_ARGUMENT', 'the folder of migrations must be a path or a URL');
@@ -48,31 +62,149 @@ export function readMigrationFolder(files: FileSystem, given: string | URL, tabl
       hint: 'Name the folder that has all migrations.',
     });
   }
-  const hasJournal = files.existsSync(path.join(folder, 'meta', '_journal.json'));
-  const { tool, migrations } = hasJournal ? readJournal(files, folder) : readListing(files, folder);
-  if (migrations.length === 0) {
+  const isIgnored = pathFilter(options.ignoreFiles);
+  const { ignored = [], paths = [] } = Object.groupBy(listPaths(files, folder), (one) =>
+    isIgnored(one) ? 'ignored' : 'paths',
+  );
+  const bytesOf = (file: string) => files.readFileSync(path.join(folder, file));
+  const hasText = (pattern: RegExp) =>
+    paths.filter(isNumberedSql).some((file) => pattern.test(new TextDecoder().decode(bytesOf(file))));
+  const layout = recognizeLayout({ paths, hasText });
+  const { tool, structure } = layout;
+  const hasJournal = structure === 'journal';
+  const journal = hasJournal
+    ? inFile(path.join(folder, journalPath), () => journalEntries(decodeText(bytesOf(journalPath))))
+    : [];
+  const listed = journal.map(({ tag, when }) => ({ file: `${tag}.sql`, name: tag, generatedAtMs: when }));
+  const roles = rolesOf(layout, paths, new Set(listed.map(({ file }) => file)));
+  const pathsWith = (role: FileRole) => paths.filter((one) => roles.get(one) === role);
+  const entries = hasJournal
+    ? listed.filter(({ file }) => !isIgnored(file))
+    : entriesOf(layout, pathsWith('migration'));
+  // In a folder above the right one, all migrations are unexplained.
+  refuseUnexplained(
+    folder,
+    layout,
+    pathsWith('unexplained').filter((one) => entries.length > 0 || !one.includes('/')),
+  );
+  if (entries.length === 0) {
     throw new QuorateError('INVALID_ARGUMENT', `${folder} has no migrations`, {
       hint: 'Name the folder that Drizzle or Prisma writes, such as ./drizzle or ./prisma/migrations, or one with files like 001_init.sql.',
     });
   }
-  const listed = new Set(migrations.map(({ name }) => `${name}.sql`));
-  const unlisted = hasJournal
-    ? files.listSync(folder).filter((name) => /^[^.].*\.sql$/i.test(name) && !listed.has(name))
-    : [];
-  return { tool, hasJournal, table: table ?? historyTables[tool], migrations, unlisted };
+  const migrations = entries.map(({ file, ...entry }) => ({
+    ...entry,
+    ...readMigration(files, path.join(folder, file), tool),
+  }));
+  refuseCopies(folder, migrations);
+  const allRoles = new Map([...roles, ...ignored.map((one) => [one, 'ignored'] as const)]);
+  return {
+    tool,
+    hasJournal,
+    table: options.table ?? historyTables[tool],
+    migrations,
+    layout: layout.name,
+    roles: allRoles,
+  };
 }
 
-type Content = Pick<MigrationFolder, 'tool' | 'migrations'>;
+/** The relative paths of all files that are not hidden. */
+function listPaths(files: FileSystem, folder: string, depth = 0): string[] {
+  const names = files.listSync(folder).filter((name) => !name.startsWith('.') && name !== 'node_modules');
+  return names.sort().flatMap((name) => {
+    const inner = path.join(folder, name);
+    const isFolder = depth < maxDepth && files.existsSync(`${inner}/`);
+    return isFolder ? listPaths(files, inner, depth + 1).map((one) => `${name}/${one}`) : [name];
+  });
+}
 
-function readJournal(files: FileSystem, folder: string): Content {
-  const file = path.join(folder, 'meta', '_journal.json');
-  const entries = inFile(file, () => journalEntries(decodeText(files.readFileSync(file))));
-  const migrations = entries.map(({ tag, when }) => ({
-    ...readMigration(files, path.join(folder, `${tag}.sql`), 'drizzle'),
-    name: tag,
-    generatedAtMs: when,
-  }));
-  return { tool: 'drizzle', migrations };
+function pathFilter(patterns: string | undefined): (file: string) => boolean {
+  const expressions = (patterns?.split(',') ?? []).map((pattern) => {
+    const literal = pattern
+      .trim()
+      .replace(/^\.\/|\/$/g, '')
+      .replace(/[.+?^${}()|[\]\\]/g, '\\$&');
+    return new RegExp(`^${literal.replace(/\*+/g, '.*')}(/|$)`);
+  });
+  return (file) => expressions.some((one) => one.test(file));
+}
+
+type FolderEntry = Pick<Migration, 'name' | 'generatedAtMs'> & { readonly file: string };
+
+/** Drizzle and Prisma run subfolders in the order of their characters. */
+function entriesOf({ structure, tool }: Layout, paths: readonly string[]): FolderEntry[] {
+  if (structure === 'files') {
+    return paths
+      .map((file) => ({ file, name: file.slice(0, -'.sql'.length) }))
+      .sort((a, b) => compareMigrationNames(a.name, b.name));
+  }
+  return paths.map((file) => {
+    const name = path.dirname(file);
+    return { file, name, generatedAtMs: tool === 'drizzle' ? timeOfName(name) : undefined };
+  });
+}
+
+function refuseUnexplained(folder: string, layout: Layout, [file, ...others]: readonly string[]): void {
+  if (file === undefined) {
+    return;
+  }
+  const [problem, remedy] = explanationOf(layout, file);
+  const more = others.length === 0 ? '' : `; also unexplained: ${fewPathsText(others)}`;
+  throw new QuorateError('INVALID_ARGUMENT', `${path.join(folder, file)} ${problem}${more}`, {
+    hint: `${remedy} If it must not run, move it out of the folder, or pass --ignore-files '${file}'.`,
+  });
+}
+
+const maxNamedPaths = 5;
+
+export function fewPathsText(paths: readonly string[]): string {
+  const rest = paths.length > maxNamedPaths ? ` and ${paths.length - maxNamedPaths} more` : '';
+  return paths.slice(0, maxNamedPaths).join(', ') + rest;
+}
+
+function explanationOf({ structure, name }: Layout, file: string): readonly [problem: string, remedy: string] {
+  if (!/\.sql$/i.test(file)) {
+    return ['may be a migration, but only .sql files can run', 'Write it as a .sql file.'];
+  }
+  if (structure === 'journal') {
+    return [
+      `would not run, because ${journalPath} does not list it`,
+      'Add it there, as "drizzle-kit generate --custom" does.',
+    ];
+  }
+  if (structure === 'subfolders') {
+    return [`would not run in a folder of ${name}`, 'Move it to a subfolder of its own, as migration.sql.'];
+  }
+  if (file.includes('/')) {
+    return ['would not run, because it is in a subfolder', 'Move it to the other migrations.'];
+  }
+  return isNumberedSql(file)
+    ? ['may undo another file with its number', 'If it is a migration, give it a number of its own.']
+    : ['has no number, so its turn is unknown', 'Rename it, such as to 002_orders.sql.'];
+}
+
+/** What file managers, editors and merge tools append to the name of a copy. */
+const copySuffix = /^(?:[ (]|[._-](?:copy|old|orig|bak|backup|base|local|remote|sync-conflict)(?:[\d._-]*$|-\d))/i;
+
+/** Different migrations may share a number, as after two branches were merged. */
+function refuseCopies(folder: string, migrations: readonly Migration[]): void {
+  const isCopyOf = (original: Migration, { name, statements }: Migration) =>
+    (name.startsWith(original.name) && copySuffix.test(name.slice(original.name.length))) ||
+    (statements.length > 0 && isDeepStrictEqual(statements, original.statements));
+  for (const group of Map.groupBy(migrations, ({ name }) => versionOf(name).join() || name).values()) {
+    for (const [index, copy] of group.entries()) {
+      const original = group.slice(0, index).find((earlier) => isCopyOf(earlier, copy));
+      if (original !== undefined) {
+        throw new QuorateError(
+          'INVALID_ARGUMENT',
+          `${path.join(folder, copy.name)} seems to be a copy of ${original.name}`,
+          {
+            hint: 'Delete the copy. If both must run, give it a number of its own.',
+          },
+        );
+      }
+    }
+  }
 }
 
 function journalEntries(text: string): readonly { readonly tag: string; readonly when: number }[] {
@@ -86,23 +218,6 @@ function journalEntries(text: string): readonly { readonly tag: string; readonly
   return entries;
 }
 
-function readListing(files: FileSystem, folder: string): Content {
-  const names = files.listSync(folder).filter((name) => !name.startsWith('.'));
-  const has = (name: string, file: string) => files.existsSync(path.join(folder, name, file));
-  const subfolders = names.filter((name) => has(name, 'migration.sql')).sort();
-  if (subfolders.length === 0) {
-    return readNumberedFiles(files, folder, names);
-  }
-  const isDrizzle = !names.includes('migration_lock.toml') && subfolders.some((name) => has(name, 'snapshot.json'));
-  const tool = isDrizzle ? 'drizzle' : 'prisma';
-  const migrations = subfolders.map((name) => ({
-    ...readMigration(files, path.join(folder, name, 'migration.sql'), tool),
-    name,
-    generatedAtMs: isDrizzle ? timeOfName(name) : undefined,
-  }));
-  return { tool, migrations };
-}
-
 /** Drizzle 1 begins a name with the time in UTC: `20260131235959_name`. */
 function timeOfName(name: string): number {
   // biome-ignore lint/style/noRestrictedGlobals: this parses a given time, and does not read the clock.
@@ -113,44 +228,18 @@ function timeOfName(name: string): number {
   return ms;
 }
 
-function readNumberedFiles(files: FileSystem, folder: string, names: readonly string[]): Content {
-  const sqlFiles = names.filter((name) => /\.sql$/i.test(name));
-  const scripts = sqlFiles.filter((name) => !isUndoFile(name, sqlFiles));
-  const unnumbered = scripts.find((name) => !/^v?\d/i.test(name));
-  if (unnumbered !== undefined) {
-    throw new QuorateError(
-      'INVALID_ARGUMENT',
-      `${path.join(folder, unnumbered)} has no number, so its turn is unknown`,
-      {
-        hint: 'Rename it, such as to 002_orders.sql, or move it out of the folder.',
-      },
-    );
-  }
-  const migrations = scripts
-    .map((file) => ({ ...readMigration(files, path.join(folder, file), 'plain'), name: file.slice(0, -'.sql'.length) }))
-    .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
-  return { tool: 'plain', migrations };
-}
-
-/** `1_a_down.sql` undoes another file with its number. Without one, `2_thumbs_down.sql` is a migration. */
-function isUndoFile(name: string, names: readonly string[]): boolean {
-  const separator = /([._-])(?:down|undo)\.sql$/i.exec(name)?.[1];
-  const numberOf = (file: string) => /^v?\d+(?:[._-]\d+)*/i.exec(file)?.[0];
-  const isPartner = (other: string) => other !== name && numberOf(other) === numberOf(name);
-  return separator === '.' || (separator !== undefined && (numberOf(name) === undefined || names.some(isPartner)));
-}
-
 function readMigration(files: FileSystem, file: string, tool: MigrationTool): Omit<Migration, 'name'> {
   const bytes = files.readFileSync(file);
   const text = inFile(file, () => decodeText(bytes));
-  const withLineFeeds = text.replaceAll('\r\n', '\n');
-  const texts = [text, withLineFeeds, withLineFeeds.replaceAll('\n', '\r\n')];
+  const withLineFeeds = text.replace(/\r\n?/g, '\n');
+  const texts = [text, withLineFeeds, ...['\r\n', '\r'].map((end) => withLineFeeds.replaceAll('\n', end))];
   const checksum = sha256(bytes);
-  const parts = tool === 'plain' ? text.split(downSection, 1) : text.split(breakpoint);
+  const parsed = parseMigration(text, tool);
   return {
     checksum,
     equivalentChecksums: new Set([checksum, ...texts.flatMap((one) => [sha256(one), sha256(`\ufeff${one}`)])]),
-    statements: parts.flatMap((part) => splitStatements(part)),
+    ...parsed,
+    changes: schemaChangesOf(parsed.statements),
   };
 }
 

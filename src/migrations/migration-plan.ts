@@ -1,22 +1,57 @@
 /** Compares the history of a database with a folder of migrations. */
 import { type HistoryEntry, type HistoryRow, historyOf } from '../admin/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
-import type { Migration, MigrationFolder } from './migration-folder.ts';
+import { fewPathsText, type Migration, type MigrationFolder } from './migration-folder.ts';
 
 export interface MigrationPlan {
   readonly pending: readonly Migration[];
   readonly warnings: readonly string[];
 }
 
+interface PlanOptions {
+  readonly allowEdited?: boolean | undefined;
+  /** Migrations that the database has, although its history lacks them. */
+  readonly unrecorded?: readonly Migration[] | undefined;
+}
+
+interface MatchedHistory {
+  readonly entries: ReadonlyMap<Migration, HistoryEntry>;
+  /** Entries without a file. */
+  readonly unknown: readonly HistoryEntry[];
+  /** Migrations before the first entry. Drizzle skips them, and people rely on that when they record only the last one as a baseline. */
+  readonly assumed: readonly Migration[];
+  /** Migrations between entries, which Drizzle would skip, too. */
+  readonly overtaken: readonly Migration[];
+}
+
+/** @throws QuorateError MIGRATION_CONFLICT if the history cannot be continued at all */
+export function matchHistory(folder: MigrationFolder, rows: readonly HistoryRow[]): MatchedHistory {
+  refuseForeignTable(folder, rows);
+  const history = historyOf(folder.tool, rows);
+  refuseUnfinished(history);
+  const entries = entriesByMigration(folder, history);
+  const known = new Set(entries.values());
+  const unknown = history.filter((entry) => !known.has(entry));
+  const { migrations, hasJournal } = folder;
+  const passed = hasJournal
+    ? migrations.filter((one) => !entries.has(one) && isPassed(folder, one, entries, unknown))
+    : [];
+  const followsEntry = (migration: Migration) =>
+    migrations.slice(0, migrations.indexOf(migration)).some((earlier) => entries.has(earlier)) ||
+    unknown.some(({ generatedAtMs = 0 }) => generatedAtMs < (migration.generatedAtMs ?? 0));
+  const { assumed = [], overtaken = [] } = Object.groupBy(passed, (one) =>
+    followsEntry(one) ? 'overtaken' : 'assumed',
+  );
+  return { entries, unknown, assumed, overtaken };
+}
+
 /** @throws QuorateError MIGRATION_CONFLICT */
 export function planMigrations(
   folder: MigrationFolder,
   rows: readonly HistoryRow[],
-  { allowEdited = false }: { readonly allowEdited?: boolean | undefined } = {},
+  { allowEdited = false, unrecorded = [] }: PlanOptions = {},
 ): MigrationPlan {
-  const history = historyOf(folder.tool, rows);
-  refuseUnfinished(history);
-  const entries = entriesByMigration(folder, history);
+  const { entries, unknown, assumed, overtaken } = matchHistory(folder, rows);
   const edited = [...entries]
     .filter(([migration, { checksum }]) => checksum !== '' && !migration.equivalentChecksums.has(checksum))
     .map(([{ name }]) => `${name} was edited after it ran`);
@@ -25,19 +60,23 @@ export function planMigrations(
       hint: 'Restore the file, and put the change into a new migration. If the edit is harmless, pass --allow-edited.',
     });
   }
-  const known = new Set(entries.values());
-  const unknown = history.filter((entry) => !known.has(entry));
-  const missing = folder.migrations.filter((migration) => !entries.has(migration));
-  const passed = folder.hasJournal ? missing.filter((one) => isPassed(folder, one, entries, unknown)) : [];
-  const pending = missing.filter((migration) => !passed.includes(migration));
+  const pending = folder.migrations.filter(
+    (one) => !entries.has(one) && !assumed.includes(one) && !unrecorded.includes(one),
+  );
   refuseRenamed(folder, pending, unknown);
+  const skipped = overtaken.find((one) => pending.includes(one));
+  if (skipped !== undefined) {
+    throw overtakenError(skipped);
+  }
+  refuseUnclear(pending);
+  const others = [...folder.roles].flatMap(([file, role]) => (role === 'other' ? [file] : []));
   return {
     pending,
     warnings: [
       ...edited,
-      ...folder.unlisted.map((file) => `${file} does not run, because meta/_journal.json does not list it`),
+      ...(others.length > 0 ? [`these files are no migrations, and do not run: ${fewPathsText(others)}`] : []),
       ...unknown.map(({ name }) => `the migration ${name} has run, but is not in the folder`),
-      ...passed.map(({ name }) => `${name} has not run, and Drizzle skips it because a later migration has`),
+      ...assumed.map(({ name }) => `${name} has not run, and Drizzle skips it because a later migration has`),
     ],
   };
 }
@@ -48,6 +87,41 @@ export function lastMigrationOf(folder: MigrationFolder, rows: readonly HistoryR
   const last = history.at(-1);
   const named = [...entriesByMigration(folder, history)].find(([, entry]) => entry === last);
   return named?.[0].name ?? last?.name ?? null;
+}
+
+function refuseForeignTable({ tool, table }: MigrationFolder, [row]: readonly HistoryRow[]): void {
+  if (row !== undefined && !((tool === 'drizzle' ? 'hash' : 'checksum') in row)) {
+    throw new QuorateError(
+      'MIGRATION_CONFLICT',
+      `${table} is the history of another tool, which Quorate cannot continue`,
+      {
+        hint: 'Omit --table, and name the last migration in that table with --baseline.',
+      },
+    );
+  }
+}
+
+export function overtakenError({ name }: Migration): QuorateError {
+  return new QuorateError(
+    'MIGRATION_CONFLICT',
+    `${name} has not run, and Drizzle skips it because a later migration has`,
+    {
+      hint: `To run it, move it to the end of meta/_journal.json, and set its "when" to the current time. If the database has it, pass --baseline ${name}. To skip it, pass --ignore-files ${name}.sql.`,
+    },
+  );
+}
+
+function refuseUnclear(pending: readonly Migration[]): void {
+  const { name, unclearComment } = pending.find((one) => one.unclearComment !== undefined) ?? {};
+  if (unclearComment !== undefined) {
+    throw new QuorateError(
+      'MIGRATION_CONFLICT',
+      `${name}: the statements after "${unclearComment}" may undo the migration`,
+      {
+        hint: 'Add the line "-- migrate:down" above them if they do, and at the end of the file if they must run.',
+      },
+    );
+  }
 }
 
 function refuseUnfinished(history: readonly HistoryEntry[]): void {
@@ -99,7 +173,7 @@ function entriesByMigration(folder: MigrationFolder, history: readonly HistoryEn
   return entries;
 }
 
-/** Drizzle runs only what is newer than the last entry, and people rely on that when they record just the last migration as a baseline. */
+/** Drizzle runs only what is newer than the last entry. */
 function isPassed(
   { migrations }: MigrationFolder,
   migration: Migration,

@@ -2,19 +2,16 @@
  * The transaction that applies one migration and records it. It is one request, so a client that dies holds no lock. SQL can raise an error
  * only in a trigger, so its checks fail by passing their message to `json_extract` as a path, which SQLite then quotes.
  */
+
 import { randomUUID } from 'node:crypto';
 import type { HistoryRow } from '../admin/interface.ts';
-import { QuorateError } from '../errors/interface.ts';
+import type { QuorateError } from '../errors/interface.ts';
 import { quoteIdentifier, quoteString } from '../formats/interface.ts';
-import { firstKeyword, isPragmaValueOn, pragmaOf, tokenize } from '../sql-text/interface.ts';
+import { firstKeyword, isPragmaValueOn, pragmaOf } from '../sql-text/interface.ts';
+import { foreignKeyCheck } from './foreign-key-check.ts';
 import type { Migration, MigrationFolder } from './migration-folder.ts';
 
 const historyChanged = 'quorate: the history has changed';
-const brokenReference = 'quorate: broken reference: ';
-
-/** Fails if any row lacks its parent. */
-const foreignKeyCheck = `SELECT json_extract('{}', '${brokenReference}rows of ' || "table" || ' refer to rows that ' || parent || ' does not have')
-  FROM pragma_foreign_key_check LIMIT 1`;
 
 /** Has a row in a multi-primary database. */
 export const multiPrimarySql = "SELECT 1 FROM sqlite_schema WHERE name = 'quorate_conflicts'";
@@ -37,6 +34,13 @@ export interface KnownHistory {
   readonly sample: HistoryRow | undefined;
 }
 
+interface TransactionOptions {
+  readonly needsHub: boolean;
+  readonly hasKeysOff: boolean;
+  /** See `foreignKeyCheck`. */
+  readonly faultyTables: readonly string[];
+}
+
 /**
  * The statements of the transaction. It fails unless the history is as the client knows it: so no migration runs twice, or without one
  * before it that a failover has lost.
@@ -45,16 +49,17 @@ export function migrationTransaction(
   folder: MigrationFolder,
   migration: Migration,
   history: KnownHistory,
-  { needsHub }: { readonly needsHub: boolean },
+  { needsHub, hasKeysOff, faultyTables }: TransactionOptions,
 ): readonly string[] {
-  const hasKeysOff = migration.statements.some(needsForeignKeysOff);
+  const { before = [], after = [] } = hasKeysOff ? foreignKeyCheck(migration, faultyTables) : {};
   return [
     // SQLite ignores the pragma inside a transaction, but Quorate applies one that comes first.
     `PRAGMA foreign_keys = ${hasKeysOff ? 'OFF' : 'ON'}`,
     ...(needsHub ? detourToHub : []),
     ...guardedHistory(folder, history),
+    ...before,
     ...migration.statements.filter((sql) => !isReplaced(sql)),
-    ...(hasKeysOff ? [foreignKeyCheck] : []),
+    ...after,
     recordSql(folder, migration, history),
     // A handle of the library keeps the last values, for the next migration and for the application.
     ...(migration.statements.some(setsLegacyAlterTable) ? ['PRAGMA legacy_alter_table = OFF'] : []),
@@ -62,19 +67,13 @@ export function migrationTransaction(
   ];
 }
 
-/** The statements that begin a history with migrations that have run before. */
-export function baselineTransaction(folder: MigrationFolder, migrations: readonly Migration[]): readonly string[] {
-  const history = { rowCount: 0, sample: undefined };
+/** The statements that record migrations that have run before. */
+export function baselineTransaction(
+  folder: MigrationFolder,
+  migrations: readonly Migration[],
+  history: KnownHistory,
+): readonly string[] {
   return [...guardedHistory(folder, history), ...migrations.map((one) => recordSql(folder, one, history))];
-}
-
-/** With foreign keys on, `DROP TABLE` deletes the children of a table that is only being rebuilt. Files by hand often lack the pragma. */
-function needsForeignKeysOff(sql: string): boolean {
-  const pragma = pragmaOf(sql);
-  if (pragma?.name === 'foreign_keys') {
-    return pragma.argument !== null && !isPragmaValueOn(pragma.argument);
-  }
-  return firstKeyword(sql) === 'DROP' && tokenize(sql)[1]?.text === 'TABLE';
 }
 
 function setsLegacyAlterTable(sql: string): boolean {
@@ -156,23 +155,4 @@ function recordedValues(
 /** Whether a transaction has failed because the history was not as its client knew it. */
 export function isHistoryChanged({ code, message }: QuorateError): boolean {
   return code === 'SQL_ERROR' && message.includes(historyChanged);
-}
-
-/** Characters of a failed statement that its error quotes. */
-const maxQuoted = 200;
-
-/** The error of a transaction in words about its migration. @param sql the statement that has failed, if that is known */
-export function migrationError(name: string, cause: QuorateError, sql: string | undefined): QuorateError {
-  const details = { ...cause.details, migration: name };
-  const reference = cause.message.split(brokenReference)[1];
-  if (reference !== undefined) {
-    return new QuorateError('CONSTRAINT_VIOLATION', `${name}: ${reference.replace(/'[^']*$/, '')}`, {
-      details,
-      hint: 'Nothing was changed. PRAGMA foreign_key_check lists the rows that lacked their parent before. If it lists none: a migration that drops a table runs without ON DELETE and ON UPDATE, so it must change the children itself.',
-    });
-  }
-  const hint = /already exists|duplicate column name/.test(cause.message)
-    ? 'If the database has tables but no history, name the last migration that it has with --baseline.'
-    : (cause.hint ?? (sql && `The statement is: ${sql.replace(/\s+/g, ' ').slice(0, maxQuoted)}`));
-  return new QuorateError(cause.code, `${name}: ${cause.message}`, { cause, details, hint });
 }

@@ -1,18 +1,22 @@
 /** Brings one database up to date with a folder of migrations. */
-import { type HistoryRow, historySql, readSchemaState } from '../admin/interface.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { type HistoryRow, readSchemaState, type SchemaState } from '../admin/interface.ts';
 import { checkOptions, flag, milliseconds, type OptionRules, text } from '../api/interface.ts';
 import { asQuorateError, decideRetry, endsWithFailover, QuorateError } from '../errors/interface.ts';
 import { createBackoff, createNodeRuntime, type Runtime } from '../runtime/interface.ts';
-import { type Migration, type MigrationFolder, readMigrationFolder } from './migration-folder.ts';
-import { planMigrations } from './migration-plan.ts';
+import { foldCase } from '../sql-text/interface.ts';
+import { earlierFaultyTable, needsForeignKeysOff } from './foreign-key-check.ts';
+import { migrationError } from './migration-errors.ts';
+import { type FolderOptions, type Migration, type MigrationFolder, readMigrationFolder } from './migration-folder.ts';
+import { type MigrationPlan, planMigrations } from './migration-plan.ts';
 import {
   baselineTransaction,
   isHistoryChanged,
   mayKeepSchema,
-  migrationError,
   migrationTransaction,
   multiPrimarySql,
 } from './migration-transaction.ts';
+import { SchemaCheck } from './schema-check.ts';
 
 /** The methods of a database that migrations use. Those of `quorate` and `quorate/client` have them. */
 export interface MigrationTarget {
@@ -20,10 +24,8 @@ export interface MigrationTarget {
   batch(statements: readonly string[]): Promise<unknown>;
 }
 
-export interface MigrateOptions {
-  /** The table with the history. Default: that of the tool which has written the folder. */
-  readonly table?: string | undefined;
-  /** For a database that has tables but no history: the name of the last migration that it already has. */
+export interface MigrateOptions extends FolderOptions {
+  /** The last migration that the database has although its history lacks it; `none` to trust the history whatever the schema is. */
   readonly baseline?: string | undefined;
   /** Only warn about a file that was edited after it ran. Default false: that fails with MIGRATION_CONFLICT. */
   readonly allowEdited?: boolean | undefined;
@@ -33,6 +35,7 @@ export interface MigrateOptions {
 
 export const migrateRules: OptionRules<MigrateOptions> = {
   table: text,
+  ignoreFiles: text,
   baseline: text,
   allowEdited: flag,
   retryMs: milliseconds,
@@ -61,29 +64,25 @@ export async function migrate(
 ): Promise<MigrationResult> {
   checkOptions(options, migrateRules);
   const runtime = createNodeRuntime();
-  return await new Migrator(runtime, readMigrationFolder(runtime.files, folder, options.table), options).run(database);
+  return await new Migrator(runtime, readMigrationFolder(runtime.files, folder, options), options).run(database);
 }
 
-/** The rows of the history; none if its table does not exist. */
-export async function readHistory(
-  database: MigrationTarget,
-  { table }: MigrationFolder,
-): Promise<readonly HistoryRow[]> {
-  try {
-    return await database.all(historySql(table));
-  } catch (thrown) {
-    const { code, message } = asQuorateError(thrown);
-    if (code === 'SQL_ERROR' && message.includes('no such table')) {
-      return [];
-    }
-    throw thrown;
-  }
+/** How often the state of a database is read until it stays the same. */
+const maxStateReads = 10;
+
+interface DatabasePlan extends MigrationPlan {
+  /** The migrations of the baseline that the history lacks. */
+  readonly unrecorded: readonly Migration[];
 }
 
 /** The state of one call of `Migrator.run` across its attempts. */
 interface Progress {
   readonly applied: string[];
-  readonly warnings: string[];
+  readonly warnings: Set<string>;
+  /** See `foreignKeyCheck`. */
+  readonly faultyTables: string[];
+  /** Rows of the history with which the baseline is recorded; at least one. */
+  baselineRows: number;
   /** The migration whose transaction was sent last, unless that has succeeded. */
   current: Migration | undefined;
   /** The statements of that transaction. */
@@ -99,23 +98,44 @@ export class Migrator {
   readonly folder: MigrationFolder;
   readonly #runtime: Runtime;
   readonly #options: MigrateOptions;
-  readonly #baseline: readonly Migration[];
+  readonly #check: SchemaCheck;
 
   /** @throws QuorateError INVALID_ARGUMENT if the baseline is not in the folder */
   constructor(runtime: Runtime, folder: MigrationFolder, options: MigrateOptions) {
     this.#runtime = runtime;
     this.folder = folder;
     this.#options = options;
-    const { migrations } = folder;
-    this.#baseline = migrations.slice(
-      0,
-      migrations.findIndex(({ name }) => [name, `${name}.sql`].includes(options.baseline ?? '')) + 1,
-    );
-    if (options.baseline !== undefined && this.#baseline.length === 0) {
-      throw new QuorateError('INVALID_ARGUMENT', `the folder has no migration ${options.baseline}`, {
-        hint: 'Use the name of the file or subfolder of the last migration that the databases already have.',
-      });
+    this.#check = new SchemaCheck(folder, options.baseline);
+  }
+
+  /** Schema and history take two queries, between which another client may migrate. So they are read again if they seem to disagree. */
+  async readState(database: MigrationTarget): Promise<SchemaState> {
+    const { tool, table } = this.folder;
+    let previous: SchemaState | undefined;
+    for (let reads = 1; ; reads += 1) {
+      const state = await readSchemaState((sql) => database.all(sql), { [tool]: table });
+      const agree = Object.keys(this.#check.judge(state)).length === 0;
+      if (agree || isDeepStrictEqual(state, previous) || reads === maxStateReads) {
+        return state;
+      }
+      previous = state;
     }
+  }
+
+  /**
+   * @param options.hasBegun whether this client has already sent a migration, so that the history is its own work
+   * @throws QuorateError MIGRATION_CONFLICT
+   */
+  plan(state: SchemaState, { hasBegun = false } = {}): DatabasePlan {
+    const { unrecorded = [], warning, conflict } = hasBegun ? {} : this.#check.judge(state);
+    const { pending, warnings } = planMigrations(this.folder, state.history?.rows ?? [], {
+      ...this.#options,
+      unrecorded,
+    });
+    if (conflict !== undefined) {
+      throw conflict;
+    }
+    return { pending, unrecorded, warnings: warning === undefined ? warnings : [warning, ...warnings] };
   }
 
   /** @param around wraps the transaction of each migration @throws as `migrate` does */
@@ -124,7 +144,9 @@ export class Migrator {
     const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
     const progress: Progress = {
       applied: [],
-      warnings: [],
+      warnings: new Set(),
+      faultyTables: [],
+      baselineRows: 1,
       current: undefined,
       doubt: undefined,
       retryUntilMs: undefined,
@@ -134,6 +156,9 @@ export class Migrator {
         return await this.#attempt(database, progress, around);
       } catch (thrown) {
         const error = asQuorateError(thrown);
+        if (noteFaultyTable(progress, error)) {
+          continue;
+        }
         const isTransient = isHistoryChanged(error) || error.retryable || endsWithFailover(error);
         progress.retryUntilMs ??= clock.monotonicMs() + (this.#options.retryMs ?? defaultRetryMs);
         const hasTime = clock.monotonicMs() < progress.retryUntilMs;
@@ -151,39 +176,53 @@ export class Migrator {
 
   async #attempt(database: MigrationTarget, progress: Progress, around: Around): Promise<MigrationResult> {
     const { folder } = this;
-    const rows = await this.#historyWithBaseline(database, progress);
-    const { pending, warnings } = planMigrations(folder, rows, this.#options);
+    const state = await this.readState(database);
+    const rows = state.history?.rows ?? [];
+    // A failover can lose the record of the baseline.
+    const hasBegun = progress.statements !== undefined && rows.length >= progress.baselineRows;
+    const { pending, unrecorded, warnings } = this.plan(state, { hasBegun });
+    for (const warning of warnings) {
+      progress.warnings.add(warning);
+    }
+    const rowCount = rows.length + unrecorded.length;
+    if (unrecorded.length > 0) {
+      progress.baselineRows = rowCount;
+      await database.batch(baselineTransaction(folder, unrecorded, { rowCount: rows.length, sample: rows[0] }));
+    }
     if (progress.current !== undefined && !pending.includes(progress.current)) {
       noteEnd(progress, { isOwn: progress.doubt !== undefined });
     }
     const needsHub = pending.some(mayKeepSchema) && (await database.all(multiPrimarySql)).length > 0;
     for (const [index, migration] of pending.entries()) {
       progress.current = migration;
-      const history = { rowCount: rows.length + index, sample: rows[0] };
-      const statements = migrationTransaction(folder, migration, history, { needsHub });
+      const history = { rowCount: rowCount + index, sample: rows[0] };
+      const hasKeysOff = needsForeignKeysOff([...state.objects.values()], pending.slice(0, index + 1));
+      const statements = migrationTransaction(folder, migration, history, {
+        needsHub,
+        hasKeysOff,
+        faultyTables: progress.faultyTables,
+      });
       progress.statements = statements;
       await around(migration, async () => void (await database.batch(statements)));
       noteEnd(progress, { isOwn: true });
     }
-    return { applied: [...new Set(progress.applied)], warnings: [...progress.warnings, ...warnings] };
+    return { applied: [...new Set(progress.applied)], warnings: [...progress.warnings] };
   }
+}
 
-  async #historyWithBaseline(database: MigrationTarget, { warnings }: Progress): Promise<readonly HistoryRow[]> {
-    const { folder } = this;
-    const rows = await readHistory(database, folder);
-    if (rows.length > 0 || this.#baseline.length === 0) {
-      return rows;
-    }
-    // A new database has none of these migrations.
-    const { objects } = await readSchemaState((sql) => database.all(sql), { [folder.tool]: folder.table });
-    if (objects.size > 0) {
-      await database.batch(baselineTransaction(folder, this.#baseline));
-      warnings.push(
-        `the migrations up to ${this.#baseline.at(-1)?.name} were recorded as the baseline, and did not run`,
-      );
-    }
-    return await readHistory(database, folder);
+function failedStatement({ statements = [] }: Progress, error: QuorateError): string | undefined {
+  return statements[Number(error.details?.['statement'])];
+}
+
+/** Returns whether the transaction has failed on a foreign key that was already faulty, which the next attempt leaves out. */
+function noteFaultyTable(progress: Progress, error: QuorateError): boolean {
+  const table = earlierFaultyTable(failedStatement(progress, error), error.message);
+  if (table === undefined || progress.faultyTables.includes(foldCase(table))) {
+    return false;
   }
+  progress.faultyTables.push(foldCase(table));
+  progress.warnings.add(`the foreign keys of ${table} were not checked, because one of them refers to no unique key`);
+  return true;
 }
 
 type Around = (migration: Migration, apply: () => Promise<void>) => Promise<void>;
@@ -200,10 +239,11 @@ function noteEnd(progress: Progress, { isOwn }: { readonly isOwn: boolean }): vo
 
 /** An error of the SQL ends all doubt: the check of the history came before it, and has shown that no earlier attempt committed. */
 function finalError(
-  { current, doubt, statements = [] }: Progress,
+  progress: Progress,
   error: QuorateError,
   { isTransient }: { readonly isTransient: boolean },
 ): QuorateError {
+  const { current, doubt } = progress;
   if (current === undefined) {
     return error;
   }
@@ -219,5 +259,5 @@ function finalError(
       hint: 'Run the migration again, or on the primary.',
     });
   }
-  return migrationError(current.name, error, statements[Number(error.details?.['statement'])]);
+  return migrationError(current, error, failedStatement(progress, error));
 }

@@ -107,7 +107,7 @@ export async function migrateDatabases(
   options: RolloutOptions,
 ): Promise<RolloutReport> {
   checkOptions(options, rolloutRules, ['databases']);
-  const migrator = new Migrator(runtime, readMigrationFolder(runtime.files, folder, options.table), options);
+  const migrator = new Migrator(runtime, readMigrationFolder(runtime.files, folder, options), options);
   const report = await new Rollout(source, migrator, options).run();
   if (!report.complete) {
     throw new IncompleteMigrationError(report);
@@ -137,6 +137,15 @@ export function requireSelection(statuses: readonly DatabaseStatusJson[], patter
   if (unmatched !== undefined) {
     throw new QuorateError('DATABASE_NOT_FOUND', `no database matches ${unmatched}`, {
       hint: 'Put a pattern in quotes. To see the databases that you may read: quorate database list',
+    });
+  }
+  const mistyped = exclude
+    ?.split(',')
+    .map((name) => name.trim())
+    .find((name) => !name.includes('*') && !known.has(name));
+  if (mistyped !== undefined) {
+    throw new QuorateError('DATABASE_NOT_FOUND', `no database matches the excluded name ${mistyped}`, {
+      hint: `Correct the name. For a database that need not exist, use a pattern, such as '${mistyped}*'.`,
     });
   }
   return selection;

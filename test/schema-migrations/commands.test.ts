@@ -78,6 +78,7 @@ test('the commands for many databases', async (t) => {
       stdout,
       /^tenant-c .*\n {2}2: FAILS, because it exceeds the size limit of a transaction, 64KiB\ntenant-. .*\n {2}2: \d+ ms\n/,
     );
+    assert.match(stdout, /^layout: numbered files, .*\n {2}migration {2}1_users\.sql\n/m);
     assert.equal(exitCode, 22);
     assert.deepEqual(await server.query('tenant-c', 'SELECT count(name) FROM users'), [[6n]]);
     for (const limit of [4, 1]) {

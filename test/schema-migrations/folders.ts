@@ -32,3 +32,8 @@ INSERT INTO new_users SELECT * FROM users;
 DROP TABLE users;
 ALTER TABLE new_users RENAME TO users;
 COMMIT;`;
+
+/** Drizzle's journal. @param times when each migration was generated, by its name */
+export function journalOf(times: Readonly<Record<string, number>>): string {
+  return JSON.stringify({ entries: Object.entries(times).map(([tag, when]) => ({ tag, when })) });
+}

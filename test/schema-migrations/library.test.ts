@@ -201,8 +201,12 @@ test('the histories of the tools keep their meaning: Drizzle skips older migrati
     '2.sql': 'CREATE TABLE b (n)',
   });
   const database = await newDatabase();
-  assert.match((await migrate(database, drizzle)).warnings.join(), /^1\.sql does not run/);
-  const { applied, warnings } = await migrate(database, addFiles(drizzle, { 'meta/_journal.json': journal('1', '2') }));
+  await assert.rejects(migrate(database, drizzle), { message: /1\.sql would not run/ });
+  await migrate(database, drizzle, { ignoreFiles: '1.sql' });
+  addFiles(drizzle, { 'meta/_journal.json': journal('1', '2') });
+  await assert.rejects(migrate(database, drizzle), { code: 'MIGRATION_CONFLICT' });
+  await database.exec('CREATE TABLE a (n)');
+  const { applied, warnings } = await migrate(database, drizzle);
   assert.deepEqual(applied, []);
   assert.match(warnings.join(), /^1 has not run, and Drizzle skips it/);
 

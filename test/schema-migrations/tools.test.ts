@@ -90,6 +90,9 @@ test('a folder of Drizzle gives what Drizzle gives', async (t) => {
   cpSync(fixture('drizzle'), first, { recursive: true });
   const journal = JSON.parse(readFileSync(path.join(first, 'meta', '_journal.json'), 'utf8'));
   addFiles(first, { 'meta/_journal.json': JSON.stringify({ ...journal, entries: journal.entries.slice(0, 1) }) });
+  for (const { tag } of journal.entries.slice(1)) {
+    rmSync(path.join(first, `${tag}.sql`));
+  }
   await compare('drizzle', {
     first,
     all: fixture('drizzle'),

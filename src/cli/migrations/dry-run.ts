@@ -11,11 +11,10 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   forEachDatabase,
   groupFailures,
+  type MigrationFolder,
   type MigrationTarget,
   Migrator,
-  planMigrations,
   type RolloutOptions,
-  readHistory,
   readMigrationFolder,
   requireMigratable,
   requireSelection,
@@ -55,9 +54,9 @@ export async function dryRun(
   const { runtime, streams } = context;
   const { client, json } = request;
   using stop = stopSignal();
-  const migrator = new Migrator(runtime, readMigrationFolder(runtime.files, request.folder, options.table), options);
+  const migrator = new Migrator(runtime, readMigrationFolder(runtime.files, request.folder, options), options);
   const databases = requireMigratable(requireSelection(await serverDatabases(client).list(), options));
-  const sample = await chooseSample(request, await withSizes(request, databases), { migrator, options });
+  const sample = await chooseSample(request, await withSizes(request, databases), migrator);
   const maxTransactionBytes = await transactionLimit(context, client);
   const trials: Trial[] = [];
   const errors: [string, unknown][] = [];
@@ -80,11 +79,13 @@ export async function dryRun(
   const report = {
     complete: failures.length === 0,
     databases: databases.length,
+    layout: migrator.folder.layout,
+    files: [...migrator.folder.roles].map(([path, role]) => ({ path, role })),
     maxTransactionBytes,
     trials,
     failures,
   };
-  context.print(json, report, () => failuresText(failures) + summary);
+  context.print(json, report, () => folderText(migrator.folder) + failuresText(failures) + summary);
   requireNoFailures(failures, trials.length);
 }
 
@@ -104,13 +105,16 @@ async function withSizes(request: FolderRequest, databases: readonly SelectedDat
 async function chooseSample(
   { client, sample }: FolderRequest & { readonly sample: number },
   databases: readonly SelectedDatabase[],
-  { migrator: { folder }, options }: { readonly migrator: Migrator; readonly options: RolloutOptions },
+  migrator: Migrator,
 ): Promise<SelectedDatabase[]> {
   const sizeOf = ({ sizeBytes = Number.MAX_SAFE_INTEGER }: SelectedDatabase) => sizeBytes;
   const bySize = databases.toSorted((a, b) => sizeOf(b) - sizeOf(a));
   const needsMigration = ({ name }: SelectedDatabase) =>
     serverDatabases(client)
-      .use(name, async (one) => planMigrations(folder, await readHistory(one, folder), options).pending.length > 0)
+      .use(name, async (one) => {
+        const { pending, unrecorded } = migrator.plan(await migrator.readState(one));
+        return pending.length + unrecorded.length > 0;
+      })
       .catch(() => true);
   const chosen: SelectedDatabase[] = [];
   for (let rank = 0; rank < bySize.length && chosen.length < sample; ) {
@@ -179,6 +183,11 @@ async function tryMigrations(
     before = after;
   });
   trial.warnings = warnings;
+}
+
+function folderText({ layout, table, roles }: MigrationFolder): string {
+  const lines = [...roles].map(([path, role]) => `  ${role.padEnd('migration'.length)}  ${path}`);
+  return [`layout: ${layout}, with the history in ${table}`, ...lines].map((line) => `${printable(line)}\n`).join('');
 }
 
 function lossText({ table, column, count, isEmptied }: Loss): string {

@@ -25,7 +25,7 @@ const migrateOptions = defineOptions('Migrations', {
 
 interface MigrateFlags
   extends SelectionFlags,
-    Pick<RolloutOptions, 'templates' | 'table' | 'baseline' | 'allowEdited'> {
+    Pick<RolloutOptions, 'templates' | 'table' | 'baseline' | 'allowEdited' | 'ignoreFiles'> {
   readonly status?: true;
 }
 
@@ -40,14 +40,21 @@ export function addMigrateCommand(program: Command, context: CommandContext): vo
     )
     .option('--status', 'Only show how many databases are at each migration, and which schemas differ.')
     .option('--table <name>', 'The table with the history (default: that of the tool).')
-    .option('--baseline <migration>', 'For databases with tables but no history: the last migration that they have.')
+    .option(
+      '--baseline <migration>',
+      'The last migration that databases have although their history lacks it, or none.',
+    )
+    .option(
+      '--ignore-files <patterns>',
+      'Files and subfolders that are no migrations, comma-separated; * matches any text.',
+    )
     .option('--allow-edited', 'Only warn about a file that was edited after it ran.');
   onServer(context, command, migrateOptions, [
     "migrate ./drizzle --databases 'tenant-*' --dry-run",
     "migrate ./drizzle --databases 'tenant-*'",
     "migrate ./prisma/migrations --databases 'tenant-*' --status",
   ]).run(async (given, folder: string, flags: MigrateFlags) => {
-    const { databases, exclude, templates, table, baseline, allowEdited } = flags;
+    const { databases, exclude, templates, table, baseline, allowEdited, ignoreFiles } = flags;
     if (databases === undefined || (flags.status && given.dryRun)) {
       const problem = databases === undefined ? '--databases is required' : '--status and --dry-run exclude each other';
       throw new QuorateError('INVALID_ARGUMENT', problem, {
@@ -55,7 +62,7 @@ export function addMigrateCommand(program: Command, context: CommandContext): vo
       });
     }
     const { client, json, canaries, concurrency, sample } = given;
-    const options = { databases, exclude, templates, table, baseline, allowEdited, canaries, concurrency };
+    const options = { databases, exclude, templates, table, baseline, allowEdited, ignoreFiles, canaries, concurrency };
     if (flags.status) {
       return await showStatus(context, { client, json, folder, concurrency }, options);
     }

@@ -1,5 +1,5 @@
 /** `quorate migrate --status`: reads the history and the schema of each database. */
-import { readSchemaState, SchemaSurvey, type SurveyResult } from '../../admin/interface.ts';
+import { SchemaSurvey, type SurveyResult } from '../../admin/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   forEachDatabase,
@@ -7,8 +7,8 @@ import {
   groupNotes,
   lastMigrationOf,
   type MigrationFolder,
+  Migrator,
   NodeCircuitBreaker,
-  planMigrations,
   type RolloutOptions,
   readMigrationFolder,
   requireSelection,
@@ -32,7 +32,8 @@ export async function showStatus(
   request: FolderRequest,
   options: RolloutOptions,
 ): Promise<void> {
-  const folder = readMigrationFolder(context.runtime.files, request.folder, options.table);
+  const folder = readMigrationFolder(context.runtime.files, request.folder, options);
+  const migrator = new Migrator(context.runtime, folder, options);
   const source = serverDatabases(request.client);
   const databases = requireSelection(await source.list(), options).filter(({ isPartial }) => !isPartial);
   const survey = new SchemaSurvey();
@@ -43,15 +44,13 @@ export async function showStatus(
   const breaker = new NodeCircuitBreaker();
   await forEachDatabase(databases, request, async ({ name, node }) => {
     try {
-      const tables = { [folder.tool]: folder.table };
-      const state = await breaker.run(node, () =>
-        source.use(name, (database) => readSchemaState((sql) => database.all(sql), tables)),
-      );
+      const state = await breaker.run(node, () => source.use(name, (database) => migrator.readState(database)));
       const rows = state.history?.rows ?? [];
       survey.add(name, lastMigrationOf(folder, rows), state);
-      const { pending, warnings } = planMigrations(folder, rows, options);
-      (pending.length === 0 ? current : outdated).push(name);
-      notes.push(...warnings.map((warning): [string, string] => [name, warning]));
+      const { pending, unrecorded, warnings } = migrator.plan(state);
+      (pending.length + unrecorded.length === 0 ? current : outdated).push(name);
+      // With a baseline, the first warning says that it was recorded, which this command does not do.
+      notes.push(...warnings.slice(unrecorded.length > 0 ? 1 : 0).map((warning): [string, string] => [name, warning]));
     } catch (error) {
       errors.push([name, error]);
     }
