@@ -38,8 +38,8 @@ interface Started {
 
 export const machineNames = ['one', 'two', 'three', 'four'] as const;
 
-/** The loopback has room for one more. */
-const loopbackNames = [...machineNames, 'five'] as const;
+/** The loopback has room for two more. */
+const loopbackNames = [...machineNames, 'five', 'six'] as const;
 
 export type MachineName = (typeof loopbackNames)[number];
 

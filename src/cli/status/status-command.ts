@@ -81,7 +81,7 @@ export function addStatusCommand(program: Command, context: CommandContext): voi
 
 function jsonOf(seen: ClusterDescription, database: string): object {
   const { status, etcd, survey } = seen;
-  const { outlook, failures, problems, advice, nodes } = assessCluster(seen);
+  const { outlook, failures, zoneFailures, problems, advice, nodes } = assessCluster(seen);
   return {
     ...statusJson(status),
     nodes,
@@ -90,6 +90,7 @@ function jsonOf(seen: ClusterDescription, database: string): object {
     ...(survey?.placement?.status && { placement: survey.placement.status }),
     // A prediction is about the whole cluster.
     ...(database === '' && { outlook, failures, problems, advice }),
+    ...(database === '' && zoneFailures.length > 0 && { zoneFailures }),
   };
 }
 

@@ -8,10 +8,21 @@ interface Cluster {
   readonly voters: string;
   readonly learner?: string;
   readonly drained?: string;
+  readonly stopped?: string;
+  /** The zone of each node. */
+  readonly zones?: string;
   readonly maxVoters?: number;
 }
 
-function seatingOf({ nodes, voters, learner = '', drained = '', maxVoters = 3 }: Cluster): Seating {
+function seatingOf({
+  nodes,
+  voters,
+  learner = '',
+  drained = '',
+  stopped = '',
+  zones = '',
+  maxVoters = 3,
+}: Cluster): Seating {
   return {
     members: [...voters, ...learner].map((name) => ({
       id: name,
@@ -20,7 +31,12 @@ function seatingOf({ nodes, voters, learner = '', drained = '', maxVoters = 3 }:
       clientUrl: '',
       learner: name === learner,
     })),
-    nodes: [...nodes].map((name) => ({ name, isRunning: true, isDrained: drained.includes(name) })),
+    nodes: [...nodes].map((name, index) => ({
+      name,
+      zone: zones[index] ?? '',
+      isRunning: !stopped.includes(name),
+      isDrained: drained.includes(name),
+    })),
     maxVoters,
   };
 }
@@ -75,4 +91,29 @@ test('a drain that ends during the handover leaves no extra member', () => {
 test('after a recovery, etcd grows to three voters only if there are three nodes for them', () => {
   assert.deepEqual(steps({ nodes: 'abcd', voters: 'a' }), ['a+b', 'ab', 'ab+c', 'abc']);
   assert.deepEqual(steps({ nodes: 'ab', voters: 'a' }), ['a+b']);
+});
+
+test('a vote moves to a zone without one, but not while that node or a voter is away', () => {
+  const cluster = { nodes: 'abcdef', zones: '112233', voters: 'abc' };
+  assert.deepEqual(steps(cluster), ['abc+e', 'abce', 'ace']);
+  assert.deepEqual(steps({ ...cluster, stopped: 'c' }), []);
+  assert.deepEqual(steps({ ...cluster, learner: 'e', stopped: 'ef' }), ['abc']);
+  assert.deepEqual(steps({ ...cluster, zones: '1122' }), []);
+});
+
+test('with three zones, the handovers end, and no zone keeps half of the votes if that can be avoided', () => {
+  for (const nodes of ['abcd', 'abcde', 'abcdef']) {
+    for (let layout = 0; layout < 3 ** nodes.length; layout += 1) {
+      const zones = layout.toString(3).padStart(nodes.length, '0');
+      const sizes = (names: string) =>
+        [...'012'].map((zone) => [...names].filter((name) => zones[nodes.indexOf(name)] === zone).length);
+      for (const maxVoters of [3, 5]) {
+        const [voters = ''] = (steps({ nodes, zones, voters: 'abc', maxVoters }).at(-1) ?? 'abc').split('+');
+        assert.equal(voters.length, nodes.length < 5 ? 3 : maxVoters, zones);
+        const minority = (voters.length - 1) / 2;
+        const isPossible = sizes(nodes).reduce((sum, size) => sum + Math.min(size, minority), 0) >= voters.length;
+        assert.equal(Math.max(...sizes(voters)) <= minority, isPossible, `${zones}: ${voters}`);
+      }
+    }
+  }
 });

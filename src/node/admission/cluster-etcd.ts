@@ -70,12 +70,18 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | 
   );
 }
 
-/** The nodes of a cluster with settings for placement; none of any other cluster. */
+/** The nodes of a cluster with zones or settings for placement; none of any other cluster. */
 function nodeStatesOf(node: ClusterNode): readonly ClusterNodeState[] {
   const groups = node.groups();
-  const { members = [], clusterPlacement } = groups?.placement?.cluster.systemGroup ?? {};
-  return (clusterPlacement === undefined ? [] : members).map(({ nodeId, name }) => ({
+  const cluster = groups?.placement?.cluster;
+  const systemGroup = cluster?.systemGroup;
+  const { members = [], clusterPlacement } = systemGroup ?? {};
+  // A leader of etcd on a node of an earlier version would not complete the handover of a vote.
+  const usesZones =
+    systemGroup?.members.some(({ zone }) => zone !== '') && cluster?.unsupportedNodes(systemGroup).length === 0;
+  return (clusterPlacement !== undefined || usesZones ? members : []).map(({ nodeId, name, zone }) => ({
     name,
+    zone,
     isRunning: groups?.isAlive(nodeId) === true,
     isDrained: groups?.placement?.drainOf(nodeId) === 'copies',
   }));

@@ -39,6 +39,8 @@ export interface ForecastContext {
   readonly coordinator: CoordinatorState;
   /** The states of nodes by id. They are used for a group without a health report of its own, such as an idle one. */
   readonly nodes?: ReadonlyMap<string, MemberState>;
+  /** The names of the nodes in each zone. */
+  readonly zones?: ReadonlyMap<string, readonly string[]>;
 }
 
 export interface GroupForecast {
@@ -54,6 +56,8 @@ export interface GroupForecast {
   readonly candidate: string | undefined;
   /** Whether writes continue after one node has failed, by the names of all members and voters of etcd. */
   readonly writesWithoutNode: ReadonlyMap<string, Verdict>;
+  /** Whether writes continue after all nodes of one zone have failed, for the zones of the context. */
+  readonly writesWithoutZone: ReadonlyMap<string, Verdict>;
   /** How many nodes can fail, whichever they are, while writes certainly continue. */
   readonly spareNodes: number;
   /** Names of the members that cannot be reached. */
@@ -130,6 +134,9 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
     candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && canAcknowledge(member))
       ?.name,
     writesWithoutNode: without,
+    writesWithoutZone: new Map(
+      surroundings.zones?.entries().map(([zone, nodes]) => [zone, writesVerdict(situation, nodes)]),
+    ),
     spareNodes: survivesAnyOne
       ? Math.min(toleratedMemberFailures(situation), spareVoters(surroundings.coordinator.etcd))
       : 0,

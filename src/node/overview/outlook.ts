@@ -110,7 +110,7 @@ export function writesOutlook(scope: OutlookScope): Finding {
 }
 
 /** The databases with data that take writes only on one node of the cluster, by the name of that node. */
-function ungroupedDatabasesByNode(scope: OutlookScope): ReadonlyMap<string, readonly string[]> {
+export function ungroupedDatabasesByNode(scope: OutlookScope): ReadonlyMap<string, readonly string[]> {
   const localUngrouped = scope.databases.filter((subject) => {
     const { status, group } = subject;
     const hasWrites = status?.role === 'primary' && status.commitTxId > 0 && !isDerivedDatabase(status);
@@ -124,7 +124,7 @@ function ungroupedDatabasesByNode(scope: OutlookScope): ReadonlyMap<string, read
 }
 
 /** The hint that says where to learn what this node does not know about groups; undefined if it knows all. */
-function unknownGroupsHint(scope: OutlookScope): string | undefined {
+export function unknownGroupsHint(scope: OutlookScope): string | undefined {
   const other = scope.otherNodes.find(({ unshared }) => unshared === undefined || unshared.inOtherGroups.length > 0);
   if (other !== undefined) {
     return other.unshared === undefined

@@ -24,6 +24,7 @@ import {
   writesOutlook,
 } from './outlook.ts';
 import { namesText } from './status-words.ts';
+import { nodesByZone, type ZoneFailure, zoneFailuresOf, zoneOutlook } from './zone-outlook.ts';
 
 /** A cluster as one of its nodes sees it at one moment. */
 export interface ClusterDescription {
@@ -53,6 +54,8 @@ export interface Prediction {
   readonly outlook: readonly Finding[];
   /** For each reachable node of a group: whether all databases accept writes after it has failed. */
   readonly failures: readonly { readonly node: string; readonly writesContinue: Verdict }[];
+  /** The same for each zone; empty unless there are several. */
+  readonly zoneFailures: readonly ZoneFailure[];
   /** What is wrong with the coordinator, with nodes and with databases, each with its least destructive remedy first. */
   readonly problems: readonly Finding[];
   /** The part of `problems` that is about the coordinator. */
@@ -91,6 +94,7 @@ export function assessCluster(description: ClusterDescription): Prediction {
   const nodes = withoutReplacedNodes(withUnreachableNodes(nodeViews(status, groups), survey), description);
   const scope = scopeOf(description, byDatabase, nodes);
   const failures = writesAfterFailureByNode(scope);
+  const zoneFailures = zoneFailuresOf(scope, [...byDatabase.values()]);
   const loss = lossOutlook(scope);
   const backup = backupOutlook(scope);
   const coordinator = { etcd, isUnreachable: survey?.coordinatorLost === true };
@@ -106,7 +110,13 @@ export function assessCluster(description: ClusterDescription): Prediction {
   // Both findings may advise a backup, so the second hint is dropped if the first has one.
   const durabilityFindings = [loss, loss.hint === '' ? backup : { ...backup, hint: '' }];
   const writes = writesOutlook(scope);
-  const outlook = [writes, failureOutlook(scope, failures), ...durabilityFindings, ...bucketOutlook(scope)];
+  const outlook = [
+    writes,
+    failureOutlook(scope, failures),
+    ...durabilityFindings,
+    ...bucketOutlook(scope),
+    ...zoneOutlook(zoneFailures),
+  ];
   return {
     outlook,
     problems,
@@ -114,6 +124,7 @@ export function assessCluster(description: ClusterDescription): Prediction {
     removal,
     nodes,
     rated,
+    zoneFailures,
     // Writes that may not work now come before other risks.
     advice: adviceOf([...(writes.level === 'at-risk' ? [writes] : []), ...problems, ...outlook]),
     failures: [...failures].map(([node, writesContinue]) => ({ node, writesContinue })),
@@ -149,7 +160,9 @@ interface GroupsWithForecasts {
 function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
   const { groups, survey, etcd, nowMs } = description;
   const coordinator = { etcd, isUnreachable: survey?.coordinatorLost === true };
-  const surroundings: ForecastContext = { nowMs, coordinator, nodes: nodeStates(description) };
+  const remote = survey?.placement?.remoteGroups.flatMap(({ example }) => example ?? []) ?? [];
+  const all = [...remote, ...(survey?.idleGroups ?? []), ...groups].filter(({ deleted }) => !deleted);
+  const surroundings: ForecastContext = { nowMs, coordinator, nodes: nodeStates(description), zones: nodesByZone(all) };
   const known = new Map<string, GroupWithForecast['forecast']>();
   const forecastOf = (group: Group) => {
     const { members, acks, automatic, maxLag, pausedUntilMs, leader, idle, vacant, health } = group;
@@ -158,8 +171,6 @@ function forecastGroups(description: ClusterDescription): GroupsWithForecasts {
     known.set(key, forecast);
     return forecast;
   };
-  const remote = survey?.placement?.remoteGroups.flatMap(({ example }) => example ?? []) ?? [];
-  const all = [...remote, ...(survey?.idleGroups ?? []), ...groups].filter(({ deleted }) => !deleted);
   const forecasts = all.map((group) => ({ ...group, forecast: forecastOf(group) }));
   const removal = {
     isManaged: etcd.length > 0,
