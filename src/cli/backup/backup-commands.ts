@@ -1,17 +1,18 @@
 import type { Command } from 'commander';
 import { backupOptions, defineOptions, type OptionValues, option } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { BackupArchive, NodeClient } from '../../grpc-client/interface.ts';
+import type { BackupArchive } from '../../grpc-client/interface.ts';
 import { databaseStatusJson, LocalArchive, NodeBackups } from '../../node/interface.ts';
-import type { BackupReport, DatabaseStatus, TestBackupResponse, VerifyBackupRequest } from '../../proto/interface.ts';
+import type { BackupReport, TestBackupResponse, VerifyBackupRequest } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { clientOptions } from '../client-options.ts';
-import { type CommandContext, describe, type Given, onServer } from '../command-context.ts';
+import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { parseMoment } from '../terminal/moment.ts';
 import { writeError, writeProblems } from '../terminal/output.ts';
 import { ProgressLine } from '../terminal/progress-line.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
-import { backupErrorsText, backupListText, backupStatusText, logHeading, logLine } from './backup-text.ts';
+import { backupListText, backupStatusText, logHeading, logLine } from './backup-text.ts';
+import { statusOptions, untilBackedUp } from './backup-wait.ts';
 
 const { backupKeyFile } = backupOptions;
 
@@ -48,14 +49,6 @@ const logOptions = {
 } as const;
 
 const verifyOptions = { ...databaseIdOption, ...archiveOptions } as const;
-
-const statusOptions = defineOptions('Waiting', {
-  wait: option.boolean(
-    { default: false },
-    'Wait until everything is in the backups, for example before a risky change.',
-  ),
-  waitTimeoutMs: option.duration({ default: 300_000 }, 'How long --wait may take.'),
-});
 
 type ArchiveValues = OptionValues<typeof archiveOptions>;
 
@@ -271,102 +264,4 @@ async function withArchive<T>(
   }
   await using backups = new NodeBackups(context.runtime, { backupKeyFile: keyFile });
   return await use(new LocalArchive(backups));
-}
-
-/** How often the status is asked for, in milliseconds. */
-const waitIntervalMs = 100;
-
-/**
- * Waits until everything is in the backups, whichever member of a group uploads them. Returns their last status.
- * @param database empty for all
- * @throws QuorateError WAIT_TIMEOUT, BACKUP_CONFLICT; UNAUTHENTICATED, UNAVAILABLE … if no uploading member answers
- */
-async function untilBackedUp(
-  context: CommandContext,
-  values: Given<typeof statusOptions>,
-  database: string,
-  signal: AbortSignal,
-): Promise<{ readonly databases: readonly DatabaseStatus[] }> {
-  const { client, json } = values;
-  const { clock, timers } = context.runtime;
-  const endMs = clock.monotonicMs() + values.waitTimeoutMs;
-  using members = new DisposableStack();
-  let others: readonly NodeClient[] | undefined;
-  for (let reported = ''; ; ) {
-    let { databases } = await client.status(database);
-    if (databases.some(isStandby)) {
-      others ??= (await otherMembers(context, values)).map((other) => members.use(other));
-      databases = await fromUploaders(databases, others, database);
-    }
-    if (!databases.some(isWaiting) || signal.aborted) {
-      return { databases };
-    }
-    const errors = backupErrorsText(databases);
-    if (errors !== reported && !json) {
-      context.streams.err(errors);
-    }
-    reported = errors;
-    if (clock.monotonicMs() >= endMs) {
-      throw waitedTooLong(databases);
-    }
-    await timers.sleep(waitIntervalMs, signal).catch(() => {});
-  }
-}
-
-/** Whether only other members of the group can upload the backups. */
-function isStandby({ backups }: DatabaseStatus): boolean {
-  return backups.length > 0 && backups.every(({ state }) => state === 'standby');
-}
-
-/** Connects to the members of all groups of a server. */
-async function otherMembers(
-  context: CommandContext,
-  values: Given<typeof statusOptions>,
-): Promise<readonly NodeClient[]> {
-  const groups = await values.client.groups.list('');
-  const members = groups.flatMap((group) => group.members.filter(({ witness }) => !witness));
-  const addresses = new Map(members.map(({ host, port }) => [`${host}:${port}`, { host, port }]));
-  const token = values.token ?? context.tokens.find(values.host, values.port)?.token;
-  return [...addresses.values()].map((address) => context.connect({ ...values, ...address, token }));
-}
-
-/**
- * Replaces the status of databases whose backups another member uploads by what that member knows.
- * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE … if no member answers
- */
-async function fromUploaders(
-  databases: readonly DatabaseStatus[],
-  others: readonly NodeClient[],
-  database: string,
-): Promise<DatabaseStatus[]> {
-  const answers = await Promise.allSettled(others.map((other) => other.status(database)));
-  const [refusal] = answers.filter((answer) => answer.status === 'rejected');
-  if (refusal !== undefined && answers.every((answer) => answer.status === 'rejected')) {
-    throw refusal.reason;
-  }
-  const known = answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value.databases : []));
-  const uploaded = new Map(known.filter((one) => !isStandby(one)).map((one) => [one.database, one]));
-  return databases.map((own) => {
-    const one = uploaded.get(own.database);
-    return one !== undefined && isStandby(own) && one.appliedTxId >= own.appliedTxId ? one : own;
-  });
-}
-
-/** Whether something will be uploaded, maybe by nobody yet. @throws QuorateError BACKUP_CONFLICT if that is impossible */
-function isWaiting(status: DatabaseStatus): boolean {
-  const { database, backups } = status;
-  if (backups.some(({ state }) => state === 'conflict')) {
-    throw new QuorateError('BACKUP_CONFLICT', `${database} is not backed up: its backup has another history`);
-  }
-  return isStandby(status) || backups.some(({ state }) => state === 'uploading' || state === 'retrying');
-}
-
-function waitedTooLong(databases: readonly DatabaseStatus[]): QuorateError {
-  const late = databases.filter(isWaiting);
-  const [failure] = late.flatMap(({ backups }) => backups.flatMap(({ lastError }) => lastError ?? []));
-  const names = late.map(({ database }) => database).join(', ');
-  const reason = failure === undefined ? '' : `: ${failure.message}`;
-  return new QuorateError('WAIT_TIMEOUT', `not everything is in the backup of ${names} yet${reason}`, {
-    hint: failure?.hint || 'The upload continues. To wait longer, use --wait-timeout.',
-  });
 }

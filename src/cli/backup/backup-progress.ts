@@ -1,0 +1,88 @@
+/** Judges from the statuses of several nodes whether backups have everything. Nothing here does I/O. */
+import { QuorateError } from '../../errors/interface.ts';
+import type { DatabaseNodes, DatabaseStatus, StatusResponse } from '../../proto/interface.ts';
+
+/** How far the backups of one database are. */
+export interface BackupProgress {
+  /** From the member that uploads, if that has answered. */
+  readonly status: DatabaseStatus;
+  readonly state: 'complete' | 'waiting' | 'unknown';
+  /** The nodes because of which the state is unknown. */
+  readonly silentNodes?: readonly string[];
+}
+
+type Answer = Pick<StatusResponse, 'nodeName' | 'databases'>;
+
+interface Copy {
+  readonly nodeName: string;
+  readonly status: DatabaseStatus;
+}
+
+/**
+ * The progress of each database that the asked node lists, with those of other nodes.
+ * @throws QuorateError BACKUP_CONFLICT
+ */
+export function backupProgress(asked: Answer, others: readonly Answer[]): BackupProgress[] {
+  const all = [asked, ...others].flatMap(({ nodeName, databases }) =>
+    databases.map((status) => ({ nodeName, status })),
+  );
+  const copiesByName = Map.groupBy(all, ({ status }) => status.database);
+  const listed = new Set(asked.databases.map(({ database }) => database));
+  const isPlaced = asked.databases.some(({ nodes }) => nodes !== undefined);
+  // Only its own node knows of a database without a group, such as a publication.
+  const ungrouped = all.filter(
+    ({ status }) => isPlaced && !listed.has(status.database) && !status.inGroup && status.backups.length > 0,
+  );
+  return [...asked.databases, ...ungrouped.map(({ status }) => status)].map((own) => {
+    const copies = copiesByName.get(own.database) ?? [];
+    if (own.nodes !== undefined) {
+      return placedProgress(own, own.nodes, copies);
+    }
+    const isUploader = ({ status }: Copy) => !isStandby(status) && status.appliedTxId >= own.appliedTxId;
+    return progressOf((isStandby(own) ? copies.findLast(isUploader)?.status : undefined) ?? own);
+  });
+}
+
+/** Only the primary, or a majority of the members together, knows the last transaction: the member that uploads may lag. */
+function placedProgress(
+  own: DatabaseStatus,
+  { names, primary }: DatabaseNodes,
+  copies: readonly Copy[],
+): BackupProgress {
+  const working = copies.filter(
+    ({ nodeName, status }) => names.includes(nodeName) && ['open', 'idle'].includes(status.state),
+  );
+  const silentNodes = names.filter((name) => !working.some(({ nodeName }) => nodeName === name));
+  if (!working.some(({ nodeName }) => nodeName === primary) && silentNodes.length * 2 >= names.length) {
+    return { status: own, state: 'unknown', silentNodes };
+  }
+  const statuses = working.map(({ status }) => status);
+  const lastTxId = Math.max(...statuses.map(({ commitTxId }) => commitTxId));
+  const backedUp = statuses.filter(({ backups }) => backups.length > 0);
+  const current = backedUp.filter(({ commitTxId }) => commitTxId === lastTxId);
+  const uploader = current.find((status) => !isStandby(status));
+  if (uploader !== undefined) {
+    return progressOf(uploader);
+  }
+  // The member that uploaded may have given up its copy. The others become idle only when the backup has their transactions.
+  const isComplete = backedUp.length === 0 || (current.length > 0 && current.every(({ state }) => state === 'idle'));
+  return { status: current[0] ?? statuses[0] ?? own, state: isComplete ? 'complete' : 'waiting' };
+}
+
+function progressOf(status: DatabaseStatus): BackupProgress {
+  return { status, state: isWaiting(status) ? 'waiting' : 'complete' };
+}
+
+/** Whether only other members of the group can upload the backups. */
+export function isStandby({ backups }: DatabaseStatus): boolean {
+  return backups.length > 0 && backups.every(({ state }) => state === 'standby');
+}
+
+/** Whether something will be uploaded, maybe by nobody yet. @throws QuorateError BACKUP_CONFLICT if that is impossible */
+function isWaiting(status: DatabaseStatus): boolean {
+  const { database, backups } = status;
+  if (backups.some(({ state }) => state === 'conflict')) {
+    throw new QuorateError('BACKUP_CONFLICT', `${database} is not backed up: its backup has another history`);
+  }
+  return isStandby(status) || backups.some(({ state }) => state === 'uploading' || state === 'retrying');
+}
