@@ -211,7 +211,8 @@ export class BackupUploader implements AsyncDisposable {
     const begunMs = runtime.clock.monotonicMs();
     const committed = committedTxId(source);
     try {
-      await this.#log.step();
+      const preparing = this.#options.beforeUpload?.(this.#schedule.signal);
+      await (preparing?.then(() => this.#log.step()) ?? this.#log.step());
     } catch (error) {
       this.#retryAtMs = runtime.clock.monotonicMs() + this.#backoff.nextDelayMs();
       this.#note(asQuorateError(error));

@@ -36,3 +36,4 @@ export type {
   StoredObject,
 } from './types.ts';
 export { type BackupDoubt, type BackupSpan, findUnrelated } from './unrelated-backups.ts';
+export { addZoneRule, readZoneRule } from './zone-record.ts';

@@ -11,6 +11,7 @@ import { QuorateError } from '../errors/interface.ts';
  *   DATABASE/ID/snapshot/SNAPSHOT/PART       8 MiB of a SQLite file, without a header
  *   DATABASE/ID/snapshot/SNAPSHOT/hashes     SHA-256 of each part
  *   DATABASE/ID/test/SEQ                     the result of the last test restore (`test-record.ts`)
+ *   DATABASE/ID/zones/TIME                   the zones to which the database is restricted (`zone-record.ts`)
  */
 
 /** Size of the parts of a SQLite file, except the last one. */
@@ -143,6 +144,10 @@ export function manifestKey(folder: string, generation: number): string {
 
 export function testKey(folder: string, seq: number): string {
   return `${folder}test/${padded(seq)}`;
+}
+
+export function zonesKey(folder: string, changedAtMs: number): string {
+  return `${folder}zones/${padded(changedAtMs, 15)}`;
 }
 
 export function partKey(folder: string, snapshotId: string, part: number): string {

@@ -7,6 +7,7 @@ import {
   requireFreeBytes,
   type SnapshotInbox,
   startNewHistory,
+  type ZoneRule,
 } from '../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
 import type { LogPosition, RecordBatch } from '../log/interface.ts';
@@ -32,6 +33,8 @@ export interface RestoreOptions {
   readonly statements?: readonly Statement[] | undefined;
   /** Whether it stays a hub, a member or a publication, if it is one. Otherwise it becomes an ordinary database. Default: yes. */
   readonly keepsPart?: ((restored: Database) => Promise<boolean>) | undefined;
+  /** Becomes part of its settings. */
+  readonly zoneRule?: ZoneRule | undefined;
   /** Runs when the content is complete, before it becomes visible. */
   readonly onComplete?: ((restored: Database) => Promise<void>) | undefined;
   readonly onProgress?: ((progress: RestoreProgress) => void) | undefined;
@@ -51,7 +54,7 @@ export interface RestoreReport extends RestorePlan {
  * states that can be restored instead
  */
 export async function restoreDatabase(options: RestoreOptions): Promise<RestoreReport> {
-  const { backup, context, workDirectory, statements = [], keepsPart } = options;
+  const { backup, context, workDirectory, statements = [], keepsPart, zoneRule } = options;
   const { files, random } = context.runtime;
   if (files.existsSync(context.directory)) {
     throw new QuorateError('DATABASE_EXISTS', `database ${context.name} already exists`);
@@ -72,6 +75,9 @@ export async function restoreDatabase(options: RestoreOptions): Promise<RestoreR
     }
     if ((await keepsPart?.(restored)) === false) {
       await restored.merging.endMultiPrimary();
+    }
+    if (zoneRule !== undefined) {
+      await restored.updateSettings({ ...restored.settings, zoneRule });
     }
     await options.onComplete?.(restored);
   }

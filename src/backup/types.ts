@@ -101,6 +101,8 @@ export interface BackupUploaderOptions {
   readonly acks?: UploadAcks | undefined;
   /** What the backup was found to consist of a moment ago. Default: it is read. */
   readonly knownContent?: NewestContent | undefined;
+  /** Stores what the backup must have before any transaction. If it fails, so does the upload. */
+  readonly beforeUpload?: ((signal: AbortSignal) => Promise<void> | undefined) | undefined;
 }
 
 /** For work on the backup of an open database beside its uploader, which may be another node. */

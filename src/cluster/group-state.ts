@@ -49,6 +49,7 @@ const clusterPlacementSchema = v.looseObject({
 const placementRuleSchema = v.looseObject({
   copies: v.optional(count),
   zones: v.optional(textsSchema),
+  zonesChangedAtMs: v.optional(v.number()),
   pinnedNodes: v.optional(textsSchema),
   chosenPrimary: v.optional(textSchema),
 });

@@ -95,6 +95,8 @@ export interface PlacementRule {
   readonly copies?: number | undefined;
   /** The only zones in which the database may have copies. */
   readonly zones?: readonly string[] | undefined;
+  /** Orders the versions of `zones` in backups, in milliseconds since 1970. Absent until they change. */
+  readonly zonesChangedAtMs?: number | undefined;
   /** Ids of the nodes that keep a copy, because an application that embeds them has opened the database. */
   readonly pinnedNodes?: readonly string[] | undefined;
   /** Id of the node to which somebody has switched over. While it is primary, only a drain moves its role. */

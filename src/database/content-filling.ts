@@ -45,11 +45,11 @@ export function adoptContent(
   // `content` is the number of a content folder; the settings name the current one. `promise` is the last vote in an election.
   files.renameSync(contentPath(sourceDirectory, content), contentPath(directory, nextContent));
   files.syncDirectorySync(directory);
-  const { term } = settings;
+  const { term, zoneRule } = settings;
   // The record of the last repair is dropped, because it belongs to the history that is replaced.
   writeSettings(files, directory, {
     ...stored,
-    settings: { ...stored.settings, term },
+    settings: { ...stored.settings, term, ...(zoneRule && { zoneRule }) },
     promise,
     repair: undefined,
     content: nextContent,

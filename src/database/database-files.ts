@@ -499,6 +499,13 @@ const ackSchema = v.object({
 
 const term = v.pipe(v.number(), v.integer(), v.minValue(0));
 
+/** Validates a `ZoneRule`. */
+export const zoneRuleSchema = v.object({
+  zones: v.array(v.string()),
+  copies: v.optional(positiveInteger),
+  changedAtMs: v.number(),
+});
+
 const settingsSchema = v.object({
   content: v.pipe(v.string(), v.check(isContentName, 'invalid name of a content folder')),
   role: v.picklist(['primary', 'replica']),
@@ -511,6 +518,7 @@ const settingsSchema = v.object({
   repair: v.optional(v.object({ generation: positiveInteger, txId: v.pipe(v.number(), v.integer(), v.minValue(0)) })),
   awaitedRepair: v.optional(positiveInteger),
   backupTo: v.optional(v.array(v.string())),
+  zoneRule: v.optional(zoneRuleSchema),
   acks: v.optional(ackSchema),
   replication: v.object({
     enabled: v.boolean(),

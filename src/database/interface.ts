@@ -23,6 +23,7 @@ export {
   readSettings,
   setContentAside,
   sqlitePath,
+  zoneRuleSchema,
 } from './database-files.ts';
 export type { DirectAddress } from './export/direct-frames.ts';
 export {
@@ -99,6 +100,7 @@ export type {
   UploadAcks,
   Upstream,
   Writer,
+  ZoneRule,
 } from './types.ts';
 export { type KnownReplica, nodeIdOf, type ReplicaHold, type ReplicaUser, replicaIdOf } from './types.ts';
 export type { DifferenceReport } from './verify/difference-reports.ts';

@@ -80,6 +80,8 @@ export interface DatabaseSettings {
   };
   /** Where this node backs up the database; empty for nowhere. Absent: as in the options of the node. */
   readonly backupTo?: readonly string[] | undefined;
+  /** Goes into its backups, and into a group that is created for it. A member of a group takes it from there. */
+  readonly zoneRule?: ZoneRule | undefined;
   /** For a primary. Default: `async`. */
   readonly acks?: AckSettings | undefined;
   /** Failover group of the database. A member of one always opens as a replica without an upstream. */
@@ -473,4 +475,14 @@ export interface RepairPoint {
   readonly generation: number;
   /** The last transaction of this copy when it got the repaired content. */
   readonly txId: number;
+}
+
+/** The zones to which the copies of a database are restricted. */
+export interface ZoneRule {
+  /** Empty after the restriction was lifted. */
+  readonly zones: readonly string[];
+  /** The database's own number of copies, because its zones may have too few nodes for that of the cluster. */
+  readonly copies?: number | undefined;
+  /** Orders the rules of one database, in milliseconds since 1970; 0 for the rule with which it was created. */
+  readonly changedAtMs: number;
 }

@@ -96,6 +96,7 @@ export { Summaries } from './overview/summary.ts';
 export { versionProblems } from './overview/version-problems.ts';
 export {
   awaitCurrentTemplate,
+  checkExistingDatabase,
   checkNewDatabase,
   createsReplica,
   deleteUnreachableDatabase,
@@ -103,6 +104,7 @@ export {
   forgetGrantsInCluster,
   inheritedRule,
   requestedRule,
+  requireNodeInZones,
 } from './placement/placed-lifecycle.ts';
 export { placementLimits } from './placement/placement-commands.ts';
 export {

@@ -6,7 +6,10 @@ let remaining = Number(process.env.KILL_AT_STEP);
 for (const name of ['renameSync', 'rmSync', 'openSync']) {
   const original = fs[name];
   fs[name] = (file, ...others) => {
-    const isStep = /app\.db(-wal)?$|data\.sqlite$|application-file|checkpoint\.json|\/app\/settings|\/app\/content-\d$|format|files\/app/.test(file);
+    const isStep =
+      /app\.db(-wal)?$|data\.sqlite$|application-file|checkpoint\.json|\/app\/settings|\/app\/content-\d$|format|files\/app/.test(
+        file,
+      );
     const changes = name === 'openSync' ? others[0] !== 'r' : fs.existsSync(file);
     remaining -= Number(isStep && changes);
     if (remaining === 0) {

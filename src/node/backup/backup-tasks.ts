@@ -6,6 +6,7 @@ const retryInitialMs = 1000;
 /** Longest pause between two attempts, in milliseconds. An attempt at a snapshot can upload the whole database. */
 const retryMaxMs = {
   'test result': 30_000,
+  zones: 30_000,
   'baseline snapshot': 30 * 60_000,
   'replacement snapshot': 30 * 60_000,
 } as const;
@@ -23,7 +24,7 @@ interface Task extends TaskKey {
 type Work<Result> = (signal: AbortSignal) => Promise<Result>;
 
 /**
- * Runs the backup jobs of an open database other than its uploads: storing test results and adding snapshots. Disposing of it cancels the
+ * Runs the backup jobs of an open database other than its uploads: storing zones and test results, and adding snapshots. Disposing of it cancels the
  * jobs and waits until they have ended.
  */
 export class BackupTasks implements AsyncDisposable {

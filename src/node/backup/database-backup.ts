@@ -1,11 +1,12 @@
 import {
+  addZoneRule,
   awaitUpload,
   type BackupAccess,
   type BackupStatus,
   type BackupTest,
   type BackupUploader,
 } from '../../backup/interface.ts';
-import type { Database } from '../../database/interface.ts';
+import type { Database, ZoneRule } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { AddedSnapshot } from '../../proto/interface.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
@@ -66,6 +67,8 @@ const maxFailingMs = 30_000;
 export class DatabaseBackup {
   readonly #options: DatabaseBackupOptions;
   readonly #backupsByTarget = new Map<string, TargetBackup>();
+  /** By target: the `zoneRuleId` that its backup is known to have. It outlives the open database, which saves a request at each opening. */
+  readonly #storedZoneRules = new Map<string, string>();
   /** Resolves when all backups that were stopped so far have ended. */
   #stoppedBackups: Promise<unknown> = Promise.resolve();
   #openState: OpenState | undefined;
@@ -122,6 +125,8 @@ export class DatabaseBackup {
         acknowledges: acknowledges(target),
         knownContent: acknowledges(target) ? this.bucket.takeKnownContent(database) : undefined,
         isLogAudited: () => database.settings.role === 'primary' || isUpstreamAudited(),
+        beforeUpload: (signal) =>
+          this.#missingZoneRule(database, target) && this.#storeZoneRule(database, target, signal),
         previousBackupsEnded: this.#stoppedBackups,
       });
       this.#backupsByTarget.set(target, backup);
@@ -185,11 +190,36 @@ export class DatabaseBackup {
     tasks.cancelIf(({ kind, target }) => !targets.includes(target) || (kind === 'baseline snapshot' && !isPrimary));
     for (const target of targets) {
       this.#readTestResult(target);
+      if (this.#owesZoneRule(target)) {
+        tasks.startWithRetries({ kind: 'zones', target }, (signal) => this.#storeZoneRule(database, target, signal));
+      }
       if (isPrimary) {
         tasks.startWithRetries({ kind: 'baseline snapshot', target }, (signal) =>
           baselines.addIfMissing(target, signal),
         );
       }
+    }
+  }
+
+  /** The zones of the database, unless a backup is known to have them. */
+  #missingZoneRule(database: Database, target: string): ZoneRule | undefined {
+    const rule = database.databaseId && database.settings.zoneRule;
+    return rule && this.#storedZoneRules.get(target) !== zoneRuleId(database, rule) ? rule : undefined;
+  }
+
+  /** The primary stores the zones, too, because the member that uploads may be away. */
+  #owesZoneRule(target: string): boolean {
+    const database = this.#reportsTestResults(target) ? this.#openState?.database : undefined;
+    return database !== undefined && this.#missingZoneRule(database, target) !== undefined;
+  }
+
+  /** Also stores a rule that is set meanwhile. */
+  async #storeZoneRule(database: Database, target: string, signal: AbortSignal): Promise<void> {
+    const access = await this.#accessBackup(database, target, signal);
+    for (let rule = this.#missingZoneRule(database, target); rule; rule = this.#missingZoneRule(database, target)) {
+      const id = zoneRuleId(database, rule);
+      await addZoneRule(access, rule);
+      this.#storedZoneRules.set(target, id);
     }
   }
 
@@ -333,13 +363,16 @@ export class DatabaseBackup {
     return [...this.#backupsByTarget].map(([target, backup]) => {
       const status = backup.status();
       const lastTest = this.#reportsTestResults(target) ? this.#openState?.tests.lastResult(target) : undefined;
+      if (status.state === 'current' && this.#owesZoneRule(target)) {
+        return { ...status, state: 'uploading', lastTest };
+      }
       const differs = status.state === 'current' && (lastTest?.differsAtTxId ?? 0) > 0;
       return { ...status, state: differs ? 'differs' : status.state, lastTest };
     });
   }
 
   /**
-   * Whether the database must stay open for its backup: transactions are not known to be in it, a baseline snapshot is on its way,
+   * Whether the database must stay open for its backup: transactions or zones are not known to be in it, a baseline snapshot is on its way,
    * or the last test has failed, which only the metrics of open databases show.
    */
   get needsOpenDatabase(): boolean {
@@ -348,7 +381,8 @@ export class DatabaseBackup {
         ? this.#options.node.bucketTarget !== undefined || (this.#reporter !== undefined && this.uploadDuty.isBackedUp)
         : state === 'current' && exposureTransactions === 0;
     const needsWork = (status: TestedBackupStatus) => status.lastTest?.failure !== undefined || !isBackedUp(status);
-    return this.#openState?.baselines.needsOpenDatabase === true || this.status().some(needsWork);
+    const owesZones = this.#backupsByTarget.keys().some((target) => this.#owesZoneRule(target));
+    return owesZones || this.#openState?.baselines.needsOpenDatabase === true || this.status().some(needsWork);
   }
 
   /**
@@ -365,4 +399,9 @@ export class DatabaseBackup {
     this.#openState = undefined;
     await Promise.all([this.#stoppedBackups, tasks?.[Symbol.asyncDispose]()]);
   }
+}
+
+/** A restore gives a database another id, and with it a backup that needs the same rule again. */
+function zoneRuleId({ databaseId }: Database, { changedAtMs }: ZoneRule): string {
+  return `${databaseId?.join()}/${changedAtMs}`;
 }

@@ -10,9 +10,11 @@ import {
   type ObjectStore,
   openBackup,
   type RestorePoint,
+  readZoneRule,
   restoreDatabase,
   verifyBackup,
 } from '../../backup/interface.ts';
+import type { GroupConfig, PlacementRule } from '../../cluster/interface.ts';
 import type { Database, DatabaseContext } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { BackupArchive, BackupRestorer, Receiver } from '../../grpc-client/interface.ts';
@@ -34,15 +36,17 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import { invalidateAllTokensStatements } from '../auth/user-administration.ts';
 import { type NewContent, replaceInGroup } from '../group/group-replacement.ts';
 import type { Node } from '../node.ts';
+import { requireGroupInZones, zoneRuleOf } from '../placement/zone-rules.ts';
 import { ambiguousBackupWarning, requireOneServer } from './backup-choice.ts';
 import { uploadReplacement } from './bucket-backup.ts';
 import type { NodeBackups } from './node-backups.ts';
+import { checkRestoreZones, restoredRule } from './restored-zones.ts';
 
 interface LocalRestorerOptions {
   readonly archive: LocalArchive;
   readonly node: Node;
   /** Runs the restore of a new database, and creates its failover group. */
-  readonly create?: (name: string, restore: () => Promise<void>) => Promise<void>;
+  readonly create?: (name: string, restore: () => Promise<void>, rule?: PlacementRule) => Promise<void>;
   /** Whether the node takes part in its failover groups, so that their databases can be replaced. */
   readonly participatesInGroups?: boolean;
   /** Whether all databases of a server are being restored. Publications then keep their role without a check of their source. */
@@ -73,9 +77,11 @@ export class LocalRestorer implements BackupRestorer {
     }
     const point = restorePointOf(request);
     const { backup, candidates, failures } = await archive.open(request, { signal, point });
+    const rule = await restoredRule(node, backup, candidates);
+    const zoneWarnings = await checkRestoreZones(node, { original: request.database, name, rule });
     const warnings = await this.#ambiguityWarnings(request, await findUnrelated(backup, candidates, point));
     const { end, endMs: atMs, sizeBytes } = await backup.plan(point);
-    const problems = [...failures.map(({ message }) => message), ...warnings];
+    const problems = [...failures.map(({ message }) => message), ...warnings, ...zoneWarnings];
     const plan = { newName: name, replaces, txId: end.txId, atMs, sizeBytes, problems };
     await receive({ message: { $case: 'plan', value: plan } });
     if (request.dryRun) {
@@ -89,17 +95,19 @@ export class LocalRestorer implements BackupRestorer {
         workDirectory,
         context: { ...context, signal },
         statements: name === systemDatabaseName ? invalidateAllTokensStatements : [],
+        zoneRule: databases.isInGroup(name) ? undefined : zoneRuleOf(rule),
         keepsPart: (restored) => this.#keepsPart(restored, { hasOriginalName: name === request.database }),
         onComplete: replaces ? (restored) => uploadReplacement(node.backups, restored, signal) : undefined,
         onProgress: (value) => void receive({ message: { $case: 'progress', value } }),
       });
       content = { databaseId: Buffer.from(newDatabaseId).toString('hex'), term: newTerm };
     };
+    const checkGroup = (config: GroupConfig) => requireGroupInZones(config, request.database, rule);
     // In a failover group, this member becomes the primary of the restored content, and the others copy it.
-    const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, content, swap);
+    const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, { ...content, checkGroup }, swap);
     const restore = () =>
       databases.restore(name, { replace: request.replace }, restoreInto, participatesInGroups ? swapIn : undefined);
-    await (replaces ? restore() : create(name, restore));
+    await (replaces ? restore() : create(name, restore, rule));
     await receive({ message: { $case: 'restored', value: { database: name, txId: end.txId } } });
   }
 
@@ -296,6 +304,8 @@ export class LocalArchive implements BackupArchive {
     const totals = { objects: 0, transactions: 0, damaged: [] as DamagedObject[] };
     for (const { name: target } of await this.#openStores(name.target, name.database)) {
       const { backup } = await this.open({ ...name, target }, { signal, point: { kind: 'latest' } });
+      // A restore fails if the zones are damaged.
+      await readZoneRule(backup.folder);
       const before = totals.objects;
       const report = await verifyBackup(backup, ({ objects, totalObjects }) => {
         void receive({ objects: before + objects, totalObjects: before + totalObjects });

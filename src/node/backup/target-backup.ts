@@ -1,9 +1,15 @@
-import { type BackupStatus, BackupUploader, type NewestContent, StandbyBackup } from '../../backup/interface.ts';
+import {
+  type BackupStatus,
+  BackupUploader,
+  type BackupUploaderOptions,
+  type NewestContent,
+  StandbyBackup,
+} from '../../backup/interface.ts';
 import { type Database, type DatabaseFailure, toDatabaseFailure } from '../../database/interface.ts';
 import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
 
-interface TargetBackupOptions {
+interface TargetBackupOptions extends Pick<BackupUploaderOptions, 'beforeUpload'> {
   readonly node: NodeBackups;
   readonly database: Database;
   /** URL of the backup. */
@@ -52,11 +58,13 @@ export class TargetBackup {
   }
 
   async #start(): Promise<void> {
-    const { node, database, target, uploads, isLogAudited, acknowledges, knownContent } = this.#options;
+    const { node, database, target, uploads, isLogAudited, acknowledges, knownContent, beforeUpload } = this.#options;
     try {
       const options = { ...node.uploaderOptions(database, await node.targetStores.open(target)), isLogAudited };
       const acks = acknowledges ? database.uploadAcks : undefined;
-      this.#backup = uploads ? new BackupUploader({ ...options, acks, knownContent }) : new StandbyBackup(options);
+      this.#backup = uploads
+        ? new BackupUploader({ ...options, acks, knownContent, beforeUpload })
+        : new StandbyBackup(options);
     } catch (thrown) {
       const error = asQuorateError(thrown);
       node.runtime.logger.error({ database: database.name, code: error.code }, `cannot back up: ${error.message}`);

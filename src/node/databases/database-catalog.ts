@@ -26,6 +26,7 @@ import { readIdleFile } from '../idle/idle-database.ts';
 import type { CreationMarks } from '../node-directory.ts';
 import type { FollowRequest } from '../node-options.ts';
 import { databaseContext, type NodeServices } from '../node-services.ts';
+import { restrictionOf, zoneRuleOf } from '../placement/zone-rules.ts';
 import { hasMultiPrimaryRole, partialCopyCannotLeadError } from '../publications/source-check.ts';
 import { fillDatabase, replaceDatabase, UnfinishedRestores } from './database-filling.ts';
 import { builtInDatabases, refuseBuiltIn, refuseSystemDatabase } from './database-names.ts';
@@ -576,7 +577,13 @@ export async function createFromTemplate(
         hint: `Use an ordinary database. To make one: quorate database export ${template} FILE, then quorate database import`,
       });
     }
-    const copy = { source, databaseId: runtime.random.bytes(16), settings };
+    // In a cluster, the rule of the new group takes the place of this one.
+    const zoneRule = zoneRuleOf(restrictionOf(source.settings.zoneRule));
+    const copy = {
+      source,
+      databaseId: runtime.random.bytes(16),
+      settings: { ...settings, ...(zoneRule && { zoneRule }) },
+    };
     await addCopy(databases, name, copy, ({ file }) => clearIdempotencyKeys(file));
   });
 }

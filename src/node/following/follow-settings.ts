@@ -106,10 +106,11 @@ export function changedSettings(
   if (change.primaryPassword === undefined) {
     refusePasswordReuse(upstream, settings.replication.upstream);
   }
-  const { group, backupTo } = current;
+  const { group, backupTo, zoneRule } = current;
   return {
     ...settings,
     ...(backupTo !== undefined && { backupTo }),
+    ...(zoneRule !== undefined && { zoneRule }),
     acks: changedAcks(current.acks, change.acks),
     ...(group !== undefined && { group }),
   };

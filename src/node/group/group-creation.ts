@@ -1,7 +1,9 @@
 /** Stores a new failover group in the coordinator, in place of any that a deleted database of the same name has left. */
 import { type GroupConfig, type GroupState, GroupStore } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { releaseDeletedCopies } from '../placement/placement-rules.ts';
+import { restrictionOf } from '../placement/zone-rules.ts';
 import type { GroupReconcilerOptions } from './group-reconciler.ts';
 
 type GroupCreationContext = Pick<GroupReconcilerOptions, 'coordinator' | 'identity'>;
@@ -45,4 +47,16 @@ export async function createGroup(
       return acquiredRevision;
     }
   }
+}
+
+/**
+ * Gives the new group of an existing database the zones in its settings, such as those of its backup. A cluster that begins with such a
+ * database needs placement, so that the nodes outside the zones pass on its requests.
+ */
+export function withStoredZones(config: GroupConfig, databases: DatabaseCatalog): GroupConfig {
+  if (config.newDatabases && databases.list().some(({ settings }) => restrictionOf(settings?.zoneRule))) {
+    return { ...config, clusterPlacement: {} };
+  }
+  const rule = databases.get(config.database).settings?.zoneRule;
+  return rule ? { ...config, placement: { ...restrictionOf(rule), zonesChangedAtMs: rule.changedAtMs } } : config;
 }

@@ -15,6 +15,8 @@ export interface NewContent {
   readonly databaseId: string;
   /** The term with which its log begins. */
   readonly term: number;
+  /** Throws if the group must not get it. The group cannot change between this check and the replacement. */
+  readonly checkGroup?: (config: GroupConfig) => void;
 }
 
 /**
@@ -26,7 +28,7 @@ export interface NewContent {
 export async function replaceInGroup(
   { databases, groups, identity: { nodeId }, runtime }: Node,
   name: string,
-  { databaseId, term }: NewContent,
+  { databaseId, term, checkGroup }: NewContent,
   replaceContent: () => Promise<void>,
 ): Promise<void> {
   if (groups === undefined || !databases.isInGroup(name)) {
@@ -39,6 +41,7 @@ export async function replaceInGroup(
   }
   const before = await membership.asPrimary(async (primaryTerm, state) => {
     const config = state.config as GroupConfig;
+    checkGroup?.(config);
     // Nobody else can become primary until it has the new content.
     const members = config.members.map((one) => (one.nodeId === nodeId ? one : { ...one, learner: !one.witness }));
     // The terms of a group are `termBase` plus a revision of the coordinator, so the next one exceeds that of the new content.

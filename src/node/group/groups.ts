@@ -35,10 +35,11 @@ import type { NodeIdentity } from '../node-directory.ts';
 import { Placement, type PlacementReport, type PlacementResources } from '../placement/placement.ts';
 import { isEnteredAtJoin, releaseOf } from '../placement/placement-rules.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
+import { requireGroupInZones, zoneRuleOf } from '../placement/zone-rules.ts';
 import { checkExport } from './export-rule.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
 import { emptyChangeRequest, emptyGroupConfig, inheritedConfig, newGroupConfig } from './group-changes.ts';
-import { createGroup, requireNoGroup } from './group-creation.ts';
+import { createGroup, requireNoGroup, withStoredZones } from './group-creation.ts';
 import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupEvents, roleEvent } from './group-events.ts';
@@ -619,7 +620,7 @@ export class Groups implements AsyncDisposable {
     }
     const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
     if (this.bucket === undefined) {
-      return await this.#createAndLead(newGroupConfig(request, own, database));
+      return await this.#createAndLead(withStoredZones(newGroupConfig(request, own, database), databases));
     }
     await requireNoGroup(this.#options, name);
     return await this.#createAndLead(await this.bucket.prepareGroup(newGroupConfig(request, own, database)));
@@ -667,6 +668,8 @@ export class Groups implements AsyncDisposable {
     const { clusterPlacement } = this.placement?.cluster.systemGroup ?? systemGroup;
     const placed = this.placement?.placeNewDatabase({ ...systemGroup, clusterPlacement }, { name, rule });
     const template = { ...systemGroup, ...placed };
+    // The rule has had no effect if placement is off, or if the database goes to the nodes of its source.
+    requireGroupInZones({ ...template, database: name }, name, rule);
     await this.#createAndLead(inheritedConfig(template, own, database, name));
     await awaitMajority(runtime, template, () => {
       const { config } = this.find(name) ?? {};
@@ -680,8 +683,11 @@ export class Groups implements AsyncDisposable {
     const name = config.database;
     const sinceMs = runtime.clock.monotonicMs();
     const acquiredRevision = await createGroup(this.#options, config, { isPlaced: this.placement?.isEnabled === true });
+    const zoneRule = zoneRuleOf(config.placement);
     // From here on, the group decides who is primary: this node, in a term of the group.
-    await databases.get(name).update((current) => ({ ...current, role: 'replica', group: { id: name } }));
+    await databases
+      .get(name)
+      .update((current) => ({ ...current, role: 'replica', group: { id: name }, ...(zoneRule && { zoneRule }) }));
     await this.#startMembership(name).startAsFirstPrimary(acquiredRevision, sinceMs);
     return this.#describeLoadedGroup(name);
   }

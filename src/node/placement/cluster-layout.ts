@@ -53,6 +53,11 @@ export class ClusterLayout {
     return config?.newDatabases ? config : undefined;
   }
 
+  /** Milliseconds since 1970. */
+  get nowMs(): number {
+    return this.#options.runtime.clock.nowMs();
+  }
+
   /** Call this with the groups that have changed in the map. */
   onGroupsChanged(databases: Iterable<string>): void {
     for (const database of databases) {

@@ -1,5 +1,5 @@
 /** The steps that creating and deleting a database need when not every node of the cluster has it. */
-import type { PlacementRule } from '../../cluster/interface.ts';
+import type { GroupConfig, PlacementRule } from '../../cluster/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { CreateDatabaseRequest } from '../../proto/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
@@ -7,6 +7,7 @@ import { systemDatabaseName } from '../auth/permissions.ts';
 import { checkDatabaseName } from '../following/follow-settings.ts';
 import type { Node } from '../node.ts';
 import { completeCopies, nodesOf } from './remote-databases.ts';
+import { isWithinZones, requireGroupInZones, restrictionOf, zoneRuleOf } from './zone-rules.ts';
 
 /** Milliseconds for which the copy of a template may lag behind its primary. */
 const templateWaitMs = 10_000;
@@ -20,8 +21,8 @@ export function createsReplica({ role, replication }: CreateDatabaseRequest): bo
 }
 
 /**
- * The checked rule of a request to create a database; undefined if it has none. Without zones of its own, the copy of a template gets
- * the `inheritedRule`.
+ * The checked rule of a request to create a database; undefined if it has none. The copy of a template gets the `inheritedRule`,
+ * or some of its zones.
  * @throws QuorateError INVALID_ARGUMENT, PERMISSION_DENIED, NOT_IN_GROUP …
  */
 export async function requestedRule(
@@ -30,11 +31,11 @@ export async function requestedRule(
   identity: Pick<Identity, 'isSysadmin'>,
 ): Promise<PlacementRule | undefined> {
   const { placement: own, template } = request;
-  const inherits = template !== undefined && own?.zones === undefined && !createsReplica(request);
+  const inherits = template !== undefined && node.groups?.placement?.cluster.systemGroup && !createsReplica(request);
   const inherited = inherits ? await inheritedRule(node, template) : undefined;
   const copies = own?.copies ?? inherited?.copies;
   const zones = [...(own?.zones?.names ?? inherited?.zones ?? [])];
-  if (!copies && zones.length === 0) {
+  if (!copies && zones.length === 0 && inherited === undefined) {
     return undefined;
   }
   checkDatabaseName(request.database);
@@ -48,7 +49,7 @@ export async function requestedRule(
     );
   }
   await (identity.isSysadmin ? undefined : requireEnabledPlacement(node));
-  await (template !== undefined && zones.length > 0 ? requireTemplateInZones(node, template, zones) : undefined);
+  await (template === undefined ? undefined : requireTemplateInZones(node, template, zones, inherited?.zones));
   return await node.requirePlacement().commands.prepareRule({ database: '', copies, zones: { names: zones } });
 }
 
@@ -57,14 +58,40 @@ export async function requestedRule(
  * the original. Undefined if that has none.
  * @throws QuorateError COORDINATOR_UNAVAILABLE
  */
-export async function inheritedRule({ groups }: Node, original: string): Promise<PlacementRule | undefined> {
-  if (!groups?.placement?.isEnabled) {
-    return undefined;
+export async function inheritedRule(node: Node, original: string): Promise<PlacementRule | undefined> {
+  const config = await readPlacedGroup(node, original);
+  return restrictionOf(config ? zoneRuleOf(config.placement) : node.databases.find(original)?.settings?.zoneRule);
+}
+
+/** Undefined without placement, or without a group. The map may lack a restriction that was just set through another node. */
+export async function readPlacedGroup({ groups }: Node, name: string): Promise<GroupConfig | undefined> {
+  const config = groups?.placement?.isEnabled ? (await groups.storeOf(name).read()).config : undefined;
+  return config?.deleted ? undefined : config;
+}
+
+/**
+ * Checks that a database of this node may get data of another one, which has this rule.
+ * @throws QuorateError INVALID_ARGUMENT, COORDINATOR_UNAVAILABLE
+ */
+export async function checkExistingDatabase(
+  { groups, databases }: Node,
+  name: string,
+  original: string,
+  rule: PlacementRule | undefined,
+): Promise<void> {
+  const state = rule && databases.isInGroup(name) ? await groups?.storeOf(name).read() : undefined;
+  if (state?.config !== undefined) {
+    requireGroupInZones(state.config, original, rule);
   }
-  // The map may lack a restriction that was just set through another node.
-  const { config } = await groups.storeOf(original).read();
-  const { zones, copies } = config?.placement ?? {};
-  return config?.deleted ? undefined : zones && { zones, copies };
+}
+
+/** Does nothing on a server without a coordinator, which has no zone. @throws QuorateError INVALID_ARGUMENT */
+export function requireNodeInZones({ groups, options }: Node, name: string, rule: PlacementRule | undefined): void {
+  if (groups !== undefined && rule?.zones?.includes(options.cluster?.zone ?? '') === false) {
+    throw new QuorateError('INVALID_ARGUMENT', `this node is not in the zones of the database ${name}`, {
+      hint: `Send the request to a node in ${rule.zones.join(', ')}.`,
+    });
+  }
 }
 
 /** The first rule turns placement on for all databases, which the administrator of one must not decide. */
@@ -82,15 +109,29 @@ async function requireEnabledPlacement(node: Node): Promise<void> {
   }
 }
 
-/** A template is copied on a node that has it, and that node is the first member of the new database. */
-async function requireTemplateInZones(node: Node, template: string, zones: readonly string[]): Promise<void> {
+/** A template is copied on a node that has it, and that node is the first member of the new database. @param allowed the template's zones */
+async function requireTemplateInZones(
+  node: Node,
+  template: string,
+  zones: readonly string[],
+  allowed: readonly string[] | undefined,
+): Promise<void> {
   const placement = node.requirePlacement();
   await placement.locate(template);
   const group = placement.cluster.groupOf(template);
-  if (group !== undefined && !completeCopies(group).some(({ zone }) => zones.includes(zone))) {
+  if (group !== undefined && zones.length > 0 && !completeCopies(group).some(({ zone }) => zones.includes(zone))) {
     throw new QuorateError('INVALID_ARGUMENT', `the template ${template} has no copy in ${zones.join(', ')}`, {
       hint: 'Export it, and import the file on a node there: quorate database import NAME FILE --zones ZONES',
     });
+  }
+  if (allowed !== undefined && (zones.length === 0 || !isWithinZones(zones, allowed))) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `the template ${template} is restricted to the zones ${allowed.join(', ')}`,
+      {
+        hint: `Omit the zones, or name only some of these. To allow more: quorate database placement ${template} --zones ZONES`,
+      },
+    );
   }
 }
 
@@ -99,7 +140,7 @@ async function requireTemplateInZones(node: Node, template: string, zones: reado
  * @throws QuorateError DATABASE_EXISTS if other nodes have the name; INVALID_ARGUMENT if this node is outside the zones of the rule
  */
 export async function checkNewDatabase(node: Node, name: string, rule: PlacementRule | undefined): Promise<void> {
-  const { groups, databases, options } = node;
+  const { groups, databases } = node;
   if (groups === undefined || !(groups.placement?.isEnabled || groups.bucket !== undefined)) {
     return;
   }
@@ -111,11 +152,7 @@ export async function checkNewDatabase(node: Node, name: string, rule: Placement
       hint: 'Use another name. To import into an empty database, send the file to one of these nodes.',
     });
   }
-  if (rule?.zones?.includes(options.cluster?.zone ?? '') === false) {
-    throw new QuorateError('INVALID_ARGUMENT', `this node is not in the zones of the database ${name}`, {
-      hint: `Send the request to a node in ${rule.zones.join(', ')}.`,
-    });
-  }
+  requireNodeInZones(node, name, rule);
 }
 
 /**

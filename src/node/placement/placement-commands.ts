@@ -8,6 +8,7 @@ import { builtInDatabases } from '../databases/database-names.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
 import { isPlacedMember, withRule } from './placement-rules.ts';
 import { describePlacement } from './placement-status.ts';
+import { datedZoneChange } from './zone-rules.ts';
 
 export const placementLimits = { maxCopies: 9, maxZones: 16, minRepairAfterMs: 1_000 } as const;
 
@@ -66,7 +67,10 @@ export class PlacementCommands {
     const changed = rule && changedRule(systemGroup, await this.#readGroup(rule.database), rule);
     if (!dryRun) {
       await storeOf(systemDatabaseName).amendConfig(changeSettings);
-      await (rule && storeOf(rule.database).amendConfig((config) => changedRule(systemGroup, config, rule)));
+      await (rule &&
+        storeOf(rule.database).amendConfig((config) =>
+          datedZoneChange(config, changedRule(systemGroup, config, rule), cluster.nowMs),
+        ));
     }
     return await describePlacement(cluster, systemGroup, { withPlan: true, changed });
   }

@@ -2,14 +2,22 @@
  * Keeps the backup targets of one database when it moves. Each copy stores them in its own settings, so a new copy would use the default of
  * its server, and the backup would end without notice. A cluster that moves databases therefore also stores them in the database's group,
  * from which each member takes them.
+ *
+ * The zones of a database take the same way from its group into the settings of each copy, and from there into its backups.
  */
+
+import { isDeepStrictEqual } from 'node:util';
 import type { GroupConfig, GroupStore } from '../../cluster/interface.ts';
+import type { ZoneRule } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { parseBackupSetting } from '../backup/node-backups.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
+import { hexDatabaseId } from '../group/group-changes.ts';
 import type { Placement } from './placement.ts';
+import { withRule } from './placement-rules.ts';
+import { datedZoneChange, restrictionOf, zoneRuleOf } from './zone-rules.ts';
 
 interface SharedBackupSettingsOptions {
   readonly databases: DatabaseCatalog;
@@ -42,9 +50,11 @@ export class SharedBackupSettings {
   /** Call this with databases whose groups have changed, or that were opened. After a failure, the next call tries again. */
   synchronize(databases: Iterable<string>): void {
     for (const database of this.#options.groups.placement?.isEnabled ? databases : []) {
-      const step = this.#running.has(database) ? undefined : this.#nextStep(database);
-      if (step !== undefined) {
-        void this.#run(database, step);
+      const steps = this.#running.has(database)
+        ? []
+        : [this.#zonesStep(database) ?? [], this.#targetsStep(database) ?? []].flat();
+      if (steps.length > 0) {
+        void this.#run(database, () => Promise.all(steps.map((step) => step())));
       }
     }
   }
@@ -56,7 +66,7 @@ export class SharedBackupSettings {
       await step();
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
-      const message = 'could not synchronize the backup targets of a database with its group';
+      const message = 'could not synchronize the backup targets or zones of a database with its group';
       this.#options.runtime.logger.warn({ database, code, error }, message);
     }
     this.#running.delete(database);
@@ -66,7 +76,44 @@ export class SharedBackupSettings {
   }
 
   /** Undefined if the copy on this node agrees with its group. */
-  #nextStep(database: string): (() => Promise<unknown>) | undefined {
+  #zonesStep(database: string): (() => Promise<unknown>) | undefined {
+    const { databases } = this.#options;
+    const config = databases.isInGroup(database) ? this.#configOf(database) : undefined;
+    if (config === undefined) {
+      return undefined;
+    }
+    const copy = databases.get(database);
+    const zoneRule = zoneRuleOf(config.placement);
+    const before = copy.settings?.zoneRule;
+    // The copy of a former database of this name must not store the zones of the present one in its backup.
+    const isFormer = () => copy.databaseId !== undefined && hexDatabaseId(copy) !== config.databaseId;
+    if (isDeepStrictEqual(zoneRule, before) || isFormer()) {
+      return undefined;
+    }
+    return async () => {
+      await (zoneRule && this.#passZonesToPublications(database, before, zoneRule));
+      await databases.changeSettings(database, (_name, current) => ({ ...current, zoneRule }));
+    };
+  }
+
+  /** A publication has rows of its source, so its zones change with those, unless it was given others. */
+  async #passZonesToPublications(source: string, before: ZoneRule | undefined, zoneRule: ZoneRule): Promise<void> {
+    const { databases, groups } = this.#options;
+    const { zones } = restrictionOf(zoneRule) ?? {};
+    const change = (config: GroupConfig) => datedZoneChange(config, withRule(config, { zones }), zoneRule.changedAtMs);
+    for (const { specification } of databases.list().filter(({ openDatabase }) => openDatabase !== undefined)) {
+      const { name, kind, sources, settings, isInGroup } = specification;
+      const isPublication = kind === 'publication' && sources.includes(source);
+      if (isPublication && isDeepStrictEqual(settings?.zoneRule?.zones ?? [], before?.zones ?? [])) {
+        await (isInGroup
+          ? groups.storeOf(name).amendConfig(change)
+          : databases.changeSettings(name, (_name, current) => ({ ...current, zoneRule })));
+      }
+    }
+  }
+
+  /** Undefined if the copy on this node agrees with its group. */
+  #targetsStep(database: string): (() => Promise<unknown>) | undefined {
     const { databases, groups } = this.#options;
     const config = databases.isInGroup(database) ? this.#configOf(database) : undefined;
     if (config === undefined) {

@@ -41,7 +41,8 @@ export class PublicationAdministration {
     const statements = publicationStatements(publicationOf(request));
     const settings = { role: 'primary', term: firstTerm, replication: { enabled: false } } as const;
     const createPublication = async (source: Database, context: DatabaseContext) => {
-      await using database = await Database.create(context, settings);
+      const { zoneRule } = source.settings;
+      await using database = await Database.create(context, { ...settings, ...(zoneRule && { zoneRule }) });
       await database.writer.transact(statements);
       // Reopening makes the database read from its content that it is a publication.
       await database.leadership.reopen();

@@ -1,5 +1,6 @@
 import type { PlacementRule } from '../../cluster/interface.ts';
 import {
+  checkExistingDatabase,
   checkNewDatabase,
   compareRows,
   inheritedRule,
@@ -54,11 +55,8 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
       may,
       audit: 'database.restore',
       async stream(request, send, { signal }) {
-        const { newName, rule } = await placeRestore(context, request);
-        const create = async (name: string, restore: () => Promise<void>) => {
-          await context.node.groups?.checkCanCreateGroup(name);
-          await createInGroup(context, name, restore, rule);
-        };
+        const newName = await restoredName(context, request);
+        const create = createRestored.bind(undefined, context);
         const restorer = new LocalRestorer({ archive, node: context.node, create, participatesInGroups: true });
         await restorer.restore({ ...request, newName }, send, signal);
       },
@@ -67,32 +65,45 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
       may,
       async stream(request, send, { signal }) {
         await refuseRemoteDatabase(context.node, request.database);
+        const rule = await inheritedRule(context.node, request.copy);
+        await checkExistingDatabase(context.node, request.database, request.copy, rule);
         await compareRows(context.node, request, send, signal);
       },
     },
   };
 }
 
+async function createRestored(
+  context: RpcContext,
+  name: string,
+  restore: () => Promise<void>,
+  rule?: PlacementRule,
+): Promise<void> {
+  const { groups } = context.node;
+  await groups?.checkCanCreateGroup(name);
+  if (rule !== undefined && groups?.placement?.cluster.systemGroup !== undefined) {
+    // This turns placement on in a new cluster, which would otherwise give every node a copy.
+    await groups.placement.commands.prepareRule({ database: '' });
+  }
+  await createInGroup(context, name, restore, rule);
+}
+
 /**
- * The name and the rule of a restored database. In a cluster that spreads its databases, the original may be on other nodes.
- * @throws QuorateError DATABASE_EXISTS; WRONG_ROLE or INVALID_ARGUMENT if the restore must run on another node
+ * The name of a restored database. In a cluster that spreads its databases, the original may be on other nodes.
+ * @throws QuorateError DATABASE_EXISTS; WRONG_ROLE if the restore must run on another node
  */
-async function placeRestore(
-  { node }: RpcContext,
-  { database, newName, replace }: RestoreRequest,
-): Promise<{ readonly newName: string; readonly rule?: PlacementRule | undefined }> {
+async function restoredName({ node }: RpcContext, { database, newName, replace }: RestoreRequest): Promise<string> {
   const placement = node.groups?.placement;
   if (!placement?.isEnabled) {
-    return { newName };
+    return newName;
   }
   const isElsewhere = (await placement.locate(database)) !== undefined;
   const name = newName || (isElsewhere || node.databases.has(database) ? `${database}-restored` : database);
-  const rule = await inheritedRule(node, database);
   if (replace) {
     await refuseRemoteDatabase(node, name);
   }
   if (!node.databases.has(name)) {
-    await checkNewDatabase(node, name, rule);
+    await checkNewDatabase(node, name, undefined);
   }
-  return { newName: name, rule };
+  return name;
 }

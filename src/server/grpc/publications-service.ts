@@ -1,4 +1,10 @@
-import { CollectionAdministration, PublicationAdministration, sourceDatabaseOf } from '../../node/interface.ts';
+import {
+  CollectionAdministration,
+  inheritedRule,
+  PublicationAdministration,
+  requireNodeInZones,
+  sourceDatabaseOf,
+} from '../../node/interface.ts';
 import type { PublicationRequest, PublicationsServer, SourceRequest } from '../../proto/interface.ts';
 import { type Access, type Methods, onDatabase, type RpcContext, statusAfter } from './rpc.ts';
 
@@ -10,7 +16,11 @@ export function publicationsService(context: RpcContext): Methods<PublicationsSe
     create: {
       may: mayPublish,
       audit: 'publication.create',
-      run: (request) => statusAfter(context, request.database, commands.create(request)),
+      async run(request) {
+        // A copy of the source that has yet to move into its zones would stay here for the publication.
+        requireNodeInZones(context.node, request.source, await inheritedRule(context.node, request.source));
+        return await statusAfter(context, request.database, commands.create(request));
+      },
     },
     change: {
       may: mayPublish,
