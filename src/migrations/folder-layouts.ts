@@ -110,6 +110,9 @@ const undoWord = '(?:down|downgrade|undo|rollback|revert|reverse)';
 
 /** Such as `1_a.down.sql`, `1.undo.a.sql`, `1_a/down.sql`, `rollback/1_a.sql`, `undo_1.sql`, and Flyway's `U1__a.sql`. */
 const certainUndo = new RegExp(`\\.${undoWord}\\.|(^|/)${undoWord}s?[/._-]|^U[\\d._]+__`, 'i');
+/** In `1.do.revert.sql` and `1_scale.down.up.sql`, the other word is part of the title. */
+const certainForward = /^\d+\.do\.[^/]*$|^\d[^/]*\.up\.sql$/i;
+const undoPrefix = new RegExp(`^v?[\\d._-]+${undoWord}[ _-]`, 'i');
 const undoSuffix = new RegExp(`[ _-]${undoWord}\\.sql$`, 'i');
 const directionWords = new RegExp(`[ ._-](?:${undoWord}|up|upgrade|do)(?=[ ._-])`, 'gi');
 const undoInfix = new RegExp(`[ _-]${undoWord}(?=[ ._-])`, 'i');
@@ -119,6 +122,9 @@ const undoInfix = new RegExp(`[ _-]${undoWord}(?=[ ._-])`, 'i');
  * @param partners the other files with its number
  */
 function undoRoleOf(path: string, partners: readonly string[]): 'undo' | 'unexplained' | undefined {
+  if (certainForward.test(path)) {
+    return undefined;
+  }
   if (certainUndo.test(path) || (undoSuffix.test(path) && !isNumberedSql(path))) {
     return 'undo';
   }
@@ -131,7 +137,7 @@ function undoRoleOf(path: string, partners: readonly string[]): 'undo' | 'unexpl
   }
   const forward = partners.filter((partner) => !certainUndo.test(partner) && !isUndoneBy(path, partner));
   if (!undoSuffix.test(path) || forward.length === 0) {
-    return undefined;
+    return undoPrefix.test(path) && undone.length > 0 ? 'unexplained' : undefined;
   }
   const isPair = forward.some(
     (partner) => /[._-]up\.sql$/i.test(partner) || partner === path.replace(undoSuffix, '.sql'),

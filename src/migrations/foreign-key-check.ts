@@ -5,7 +5,7 @@
 import { quoteString } from '../formats/interface.ts';
 import { isPragmaValueOn, pragmaOf } from '../sql-text/interface.ts';
 import type { Migration } from './migration-folder.ts';
-import { mentionedNames, referencedTables, type SchemaChange } from './schema-outline.ts';
+import { mentionedNames, type SchemaChange } from './schema-outline.ts';
 
 export const brokenReference = 'quorate: broken reference: ';
 
@@ -13,10 +13,10 @@ const earlierViolations = 'migration_earlier_violations';
 
 /**
  * Files by hand often lack the pragma, so it is implied if they drop a table that has children, or that they rebuild.
- * @param schema the definitions in the database
- * @param migrations those that run on that schema, up to the one in question
+ * @param schemaParents the tables that foreign keys in the database refer to
+ * @param migrations those that run on that database, up to the one in question
  */
-export function needsForeignKeysOff(schema: readonly string[], migrations: readonly Migration[]): boolean {
+export function needsForeignKeysOff(schemaParents: readonly string[], migrations: readonly Migration[]): boolean {
   const { statements, changes } = migrations.at(-1) as Migration;
   const dropped = changes.filter(({ kind, type }) => kind === 'drop' && type === 'table');
   if (statements.some(turnsForeignKeysOff)) {
@@ -25,7 +25,7 @@ export function needsForeignKeysOff(schema: readonly string[], migrations: reado
   if (dropped.length === 0) {
     return false;
   }
-  const parents = new Set(referencedTables([...schema, ...migrations.flatMap((one) => one.statements)]));
+  const parents = new Set([...schemaParents, ...migrations.flatMap((one) => one.parents)]);
   // The children of a renamed table refer to its new name, and most rebuilds rename a table.
   const newNames = new Set(
     migrations.flatMap((one) => one.changes.flatMap((change) => (change.kind === 'rename' ? [change.to] : []))),

@@ -10,7 +10,7 @@ import { decodeText } from '../formats/interface.ts';
 import type { FileSystem } from '../runtime/interface.ts';
 import { type FileRole, isNumberedSql, journalPath, type Layout, recognizeLayout, rolesOf } from './folder-layouts.ts';
 import { type MigrationText, parseMigration } from './migration-text.ts';
-import { type SchemaChange, schemaChangesOf } from './schema-outline.ts';
+import { referencedTables, type SchemaChange, schemaChangesOf } from './schema-outline.ts';
 
 export interface Migration extends MigrationText {
   readonly name: string;
@@ -21,6 +21,8 @@ export interface Migration extends MigrationText {
   /** Those of the same text with other line ends, or without a byte order mark: Git and editors change these. */
   readonly equivalentChecksums: ReadonlySet<string>;
   readonly changes: readonly SchemaChange[];
+  /** The tables that its foreign keys refer to. */
+  readonly parents: readonly string[];
 }
 
 export interface MigrationFolder {
@@ -240,6 +242,7 @@ function readMigration(files: FileSystem, file: string, tool: MigrationTool): Om
     equivalentChecksums: new Set([checksum, ...texts.flatMap((one) => [sha256(one), sha256(`\ufeff${one}`)])]),
     ...parsed,
     changes: schemaChangesOf(parsed.statements),
+    parents: referencedTables(parsed.statements),
   };
 }
 

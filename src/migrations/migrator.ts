@@ -17,6 +17,7 @@ import {
   multiPrimarySql,
 } from './migration-transaction.ts';
 import { SchemaCheck } from './schema-check.ts';
+import { referencedTables } from './schema-outline.ts';
 
 /** The methods of a database that migrations use. Those of `quorate` and `quorate/client` have them. */
 export interface MigrationTarget {
@@ -193,10 +194,12 @@ export class Migrator {
       noteEnd(progress, { isOwn: progress.doubt !== undefined });
     }
     const needsHub = pending.some(mayKeepSchema) && (await database.all(multiPrimarySql)).length > 0;
+    const hasDrop = pending.some(({ changes }) => changes.some(({ kind }) => kind === 'drop'));
+    const parents = hasDrop ? referencedTables([...state.objects.values()]) : [];
     for (const [index, migration] of pending.entries()) {
       progress.current = migration;
       const history = { rowCount: rowCount + index, sample: rows[0] };
-      const hasKeysOff = needsForeignKeysOff([...state.objects.values()], pending.slice(0, index + 1));
+      const hasKeysOff = needsForeignKeysOff(parents, pending.slice(0, index + 1));
       const statements = migrationTransaction(folder, migration, history, {
         needsHub,
         hasKeysOff,

@@ -109,6 +109,12 @@ export class SchemaCheck {
     }
     const mayBeBehind = applied.length > 0 && !applied.includes(claimed.at(-1) as Migration);
     const doubt = missing.length > 0 ? `the database lacks the ${missing[0]}` : undefined;
+    // After a squash, the history has only former names, and the schema alone shows that a database had not reached the last of them.
+    const isSquashed = applied.length === 0 && (state.history?.rows.length ?? 0) > 0;
+    if (isSquashed && doubt !== undefined) {
+      const hint = `First migrate it with the files from before the squash. If the baseline is right, delete all rows of ${table}, and pass it again.`;
+      return { conflict: new QuorateError('MIGRATION_CONFLICT', `${doubt} of the baseline ${last}`, { hint }) };
+    }
     if (mayBeBehind && (signs.length === 0 || doubt !== undefined)) {
       const message = `the history ends before the baseline ${last}, and ${doubt ?? 'the schema does not show which is right'}`;
       const hint = `Omit the baseline, or name an earlier one. If it is right, delete all rows of ${table}, and pass it again.`;

@@ -69,7 +69,7 @@ export function schemaChangesOf(statements: readonly string[]): SchemaChange[] {
   for (const { change, schema } of statements.flatMap((sql) => parseChange(sql) ?? [])) {
     const isTemporary =
       change.kind === 'create'
-        ? change.isTemporary
+        ? change.isTemporary || (schema === '' && change.table !== change.name && temporary.has(change.table))
         : schema === 'temp' || (schema === '' && temporary.has(change.name));
     if (!isTemporary) {
       changes.push(change);

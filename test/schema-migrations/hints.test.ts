@@ -112,6 +112,22 @@ const stories: Record<string, Story> = {
     remedies: [{ flags: '--baseline=0_all' }],
     check: inCents,
   },
+  'a database that was behind when the migrations were squashed': {
+    before: drizzle({ '0_a': 1 }),
+    files: drizzle({ '0_all': 3 }),
+    flags: '--baseline=0_all',
+    hint: /before the squash.*delete all rows/,
+    remedies: [
+      { files: drizzle({ '0_a': 1, '2_c': 2 }) },
+      { sql: 'DELETE FROM __drizzle_migrations', flags: '--baseline=0_all' },
+    ],
+  },
+  'a baseline with an index of a temporary table': {
+    before: first,
+    sql: note,
+    files: { ...first, '2.sql': `CREATE TEMP TABLE t (n); CREATE INDEX i ON t (n); DROP TABLE t; ${note}` },
+    flags: '--baseline=2',
+  },
   'a migration that Drizzle would skip': {
     before: drizzle({ '0_a': 1, '2_c': 3 }),
     files: drizzle({ '0_a': 1, '1_b': 2, '2_c': 3 }),

@@ -50,7 +50,7 @@ const layouts: {
   },
   {
     layout: 'golang-migrate',
-    migration: ['1_a.up.sql', '2_roll_down.up.sql'],
+    migration: ['1_a.up.sql', '2_roll_down.up.sql', '3_scale.down.up.sql'],
     undo: ['1_a.down.sql', '2_roll_down.down.sql'],
     companion: ['embed.go'],
   },
@@ -62,7 +62,7 @@ const layouts: {
   },
   {
     layout: 'Postgrator',
-    migration: ['001.do.a.sql', '002.do.sql'],
+    migration: ['001.do.a.sql', '002.do.sql', '003.do.revert.sql'],
     undo: ['001.undo.a.sql', '002.undo.sql'],
     companion: ['postgrator.json'],
   },
@@ -132,6 +132,7 @@ test('a file that could be a migration stops the run, until it is ignored', (t) 
       '2_b/up.sql',
       'R__view.sql',
       '1_b_down.sql',
+      '1_rollback_b.sql',
       '1_a copy.sql',
       '1_a (1).sql',
       '1_a.old.sql',
@@ -145,6 +146,19 @@ test('a file that could be a migration stops the run, until it is ignored', (t) 
       assert.throws(() => readMigrationFolder(nodeFileSystem, folder), names, path);
       assert.equal(readMigrationFolder(nodeFileSystem, folder, { ignoreFiles: path }).migrations.length, 1);
     }
+  }
+});
+
+test('a comment that may or may not begin an undo section is not guessed at', () => {
+  for (const [heading, comment, first] of [
+    ['', '/* Down */', ''],
+    ['', '-- Down migration for a', ''],
+    ['', '-- Down: remark', 'SELECT 1;'],
+    ['-- +goose Up', '-- Down: remark', ''],
+    ['-- Up', '-- Rollback: create it again', ''],
+  ]) {
+    const text = `${heading}\nCREATE TABLE a (n);\n${comment}\n${first}${undoSql}`;
+    assert.equal(parseMigration(text, 'plain').unclearComment, comment, text);
   }
 });
 
@@ -163,6 +177,11 @@ test('markers count only as comments of their own, with any line ends', () => {
     `# --- !Ups\n${a};\n# --- !Downs\n${undoSql}`,
     `-- Up: it's new\n${a};\n-- Down: remark\n${undoSql}`,
     `-- migrate:down\n${undoSql}\n-- migrate:up\n${a}`,
+    `-- Migrate down payments\n${a}`,
+    `-- migrate:up\n${a};\n-- migrate:down\n-- Up (above) has added it\n${undoSql}`,
+    `${a}; -- remark\n  -- +goose Down\n${undoSql}`,
+    `${a}; -- remark\n  -- Down\n${undoSql}`,
+    `${a}\n-- Down\n${undoSql}`,
     `-- Up: adds a\n-- Rollback: drop it\n${a}`,
     `/*\n-- Down\n*/\n-- Down the road, it gets more columns\n${a};\n-- Undo: drop it`,
   ];
@@ -171,6 +190,8 @@ test('markers count only as comments of their own, with any line ends', () => {
   }
   for (const sql of [
     "SELECT '\n-- Down\r--> statement-breakpoint'",
+    'CREATE TABLE votes (\n-- down\na,\n-- up\nb)',
+    'CREATE TRIGGER t INSERT ON a BEGIN\n  DELETE FROM b;\n  -- down\n  DELETE FROM c;\nEND',
     'CREATE TABLE votes (\n  -- up\n  a,\n  -- down\n  b)',
   ]) {
     assert.deepEqual(
