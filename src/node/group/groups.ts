@@ -524,6 +524,9 @@ export class Groups implements AsyncDisposable {
     const hasPrimary = () => this.find(database)?.leader !== undefined;
     const { health } = this.commands;
     const change = (one: Parameters<Groups['change']>[0]) => this.change(one);
+    // The refusal for a link on this node goes first, because it names the other database.
+    this.#options.databases.checkDeletion(database);
+    await this.placement?.refuseIfLinkedElsewhere(database);
     return await deleteOnAllMembers(this.#options, { database, change, hasPrimary, health });
   }
 

@@ -4,13 +4,19 @@
  */
 import type { GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { DatabaseSpecification } from '../databases/specification.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
+
+/** Whether a database is linked because of what it is, and not only as a source. */
+export function takesRowsFromOthers({ part, isPartial }: DatabaseSpecification): boolean {
+  return part !== undefined || isPartial;
+}
 
 /** The names of the databases that are linked on this node. */
 export function linkedDatabases(databases: Pick<DatabaseCatalog, 'list'>): ReadonlySet<string> {
   return new Set(
-    databases.list().flatMap(({ name, specification: { part, isPartial, sources } }) => {
-      return part !== undefined || isPartial ? [name, ...sources] : [];
+    databases.list().flatMap(({ name, specification }) => {
+      return takesRowsFromOthers(specification) ? [name, ...specification.sources] : [];
     }),
   );
 }

@@ -13,7 +13,7 @@ import {
   type PlacementRule,
 } from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
-import { asQuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { holdsInTime, Schedule } from '../../runtime/interface.ts';
 import { builtInDatabases } from '../databases/database-names.ts';
@@ -21,8 +21,8 @@ import type { ManagedDatabase } from '../databases/managed-database.ts';
 import type { GrpcGroupPeers } from '../group/group-peers.ts';
 import type { NodeDirectory } from '../node-directory.ts';
 import { ClusterLayout } from './cluster-layout.ts';
-import { recordLinks } from './database-links.ts';
-import { localInventory } from './inventories.ts';
+import { recordLinks, takesRowsFromOthers } from './database-links.ts';
+import { collectInventories, localInventory } from './inventories.ts';
 import { chooseFirstPrimary, chooseMembers, type NewDatabase } from './new-members.ts';
 import { PlacementCommands } from './placement-commands.ts';
 import type { NodeCounts } from './placement-index.ts';
@@ -181,6 +181,32 @@ export class Placement implements Disposable {
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
       runtime.logger.warn({ code, error }, 'could not record which databases must stay together');
+    }
+  }
+
+  /**
+   * Call this before a database is deleted. A node on which another database needs it could not delete its copy, and would keep serving
+   * its rows.
+   * @throws QuorateError WRONG_ROLE, COORDINATOR_UNAVAILABLE
+   */
+  async refuseIfLinkedElsewhere(database: string): Promise<void> {
+    const { coordination, databases, nodeId, peers } = this.#options;
+    const specification = databases.find(database)?.specification;
+    if (!this.#isPlanning || specification === undefined || takesRowsFromOthers(specification)) {
+      return;
+    }
+    const { members = [], linkedNodes = [] } = (await coordination.storeOf(database).read()).config ?? {};
+    const nodes = this.cluster.systemGroup?.members.filter((node) => members.some((one) => one.nodeId === node.nodeId));
+    for (const node of nodes?.filter((one) => one.nodeId !== nodeId && linkedNodes.includes(one.nodeId)) ?? []) {
+      // The group still lists a link for some seconds after its end, so a node that answers decides itself.
+      const { rooms, linked } = await collectInventories(peers, [node], { withDatabases: true });
+      const isAway = !rooms.has(node.nodeId);
+      if (isAway || linked.has(database)) {
+        const start = isAway ? `Start ${node.name}, or remove it from the cluster if it is lost. ` : '';
+        throw new QuorateError('WRONG_ROLE', `another database on ${node.name} takes its rows from ${database}`, {
+          hint: `${start}Delete that database first. To find it, run on ${node.name}: quorate status`,
+        });
+      }
     }
   }
 

@@ -20,8 +20,18 @@ import {
   withSubscriberTables,
 } from '../../sqlite/interface.ts';
 import { sourceDatabaseOf } from '../databases/specification.ts';
-import { firstTerm } from '../following/follow-settings.ts';
+import { checkDatabaseName, firstTerm } from '../following/follow-settings.ts';
 import type { Node } from '../node.ts';
+
+/** A database with the name of one on other nodes would never be served, and be set aside. @throws QuorateError DATABASE_EXISTS */
+async function requireUnusedName({ groups }: Pick<Node, 'groups'>, name: string): Promise<void> {
+  checkDatabaseName(name);
+  if ((await groups?.placement?.locate(name)) !== undefined) {
+    throw new QuorateError('DATABASE_EXISTS', `database ${name} already exists on other nodes of the cluster`, {
+      hint: `Use another name. To get a copy of that database: quorate group join ${name}`,
+    });
+  }
+}
 
 /** Creates and changes the publications of a node. */
 export class PublicationAdministration {
@@ -49,6 +59,7 @@ export class PublicationAdministration {
       // With `yieldsDuringCopy`, this returns after the first portion of a long copy.
       await database.merging.pullChanges(source, { isPublicationOrCollection: true, yieldsDuringCopy: true });
     };
+    await requireUnusedName(this.#node, request.database);
     // `use` keeps the source open meanwhile. The new database has the state `importing` until its folder is filled.
     await managed.use((source) =>
       databases.add(request.database, 'importing', (context) => createPublication(source, context)),
@@ -141,9 +152,9 @@ function publicationOf({ source, tables }: PublicationRequest): Publication {
 
 /** Adds and removes the sources of databases that collect several. */
 export class CollectionAdministration {
-  readonly #node: Pick<Node, 'databases'>;
+  readonly #node: Pick<Node, 'databases' | 'groups'>;
 
-  constructor(node: Pick<Node, 'databases'>) {
+  constructor(node: Pick<Node, 'databases' | 'groups'>) {
     this.#node = node;
   }
 
@@ -156,6 +167,7 @@ export class CollectionAdministration {
     const { database: name, source } = request;
     databases.get(sourceDatabaseOf(request));
     if (!databases.has(name)) {
+      await requireUnusedName(this.#node, name);
       const settings = { role: 'primary', term: firstTerm, replication: { enabled: false } } as const;
       await databases.add(name, 'importing', async (context) => {
         await using database = await Database.create(context, settings);
