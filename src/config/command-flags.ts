@@ -35,7 +35,7 @@ export function addFlags(
   for (const option of options) {
     const help = describeOption(option, showEnv);
     const flag = command.createOption(flagText(option, option.flag), help).helpGroup(`${optionGroup(option)}:`);
-    command.addOption(flag);
+    command.addOption(isList(option) ? flag.argParser(joined) : flag);
     if (option.declaration.type === 'choice') {
       choices.set(flag, option.declaration.choices);
     }
@@ -67,6 +67,15 @@ function booleanFlags(options: readonly NamedOption[]): string[] {
   return options
     .filter(({ declaration }) => declaration.type === 'boolean')
     .flatMap(({ flag, declaration }) => [flag, ...(declaration.aliases ?? [])]);
+}
+
+function isList({ declaration }: NamedOption): boolean {
+  return declaration.placeholder === 'LIST';
+}
+
+/** A list may be spread over several flags. */
+function joined(value: string, earlier: string | undefined): string {
+  return earlier === undefined ? value : `${earlier},${value}`;
 }
 
 function flagText(option: NamedOption, name: string): string {

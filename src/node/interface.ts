@@ -94,6 +94,7 @@ export {
 } from './overview/status-words.ts';
 export { Summaries } from './overview/summary.ts';
 export { versionProblems } from './overview/version-problems.ts';
+export { discardCopies } from './placement/discard-copies.ts';
 export {
   awaitCurrentTemplate,
   checkExistingDatabase,
@@ -113,7 +114,6 @@ export {
   refuseRemoteDatabase,
   refuseReplicaOfRemoteDatabase,
 } from './placement/remote-databases.ts';
-export { discardCopies } from './placement/stray-copies.ts';
 export { CollectionAdministration, PublicationAdministration } from './publications/publication-administration.ts';
 export { type ReceivedRequest, ReceivedRequests } from './received-requests.ts';
 export { RowRecovery } from './recovery/past-rows.ts';

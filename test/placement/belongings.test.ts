@@ -106,6 +106,7 @@ test('a node that was away keeps the source of its publication, and serves no re
   assert.equal(String(await three.query('restored', 'SELECT id FROM t')), '1,2');
   await statusUntil(one, /run on three: quorate database discard restored.*three +c +up, restored set aside/s);
   await run(three, 'database discard restored --yes');
+  await statusUntil(three, /quorate database discard left/);
   await run(three, 'database discard left --yes');
   assert.deepEqual(readdirSync(path.join(three.directory, 'released')), []);
   await assert.rejects(three.query('left', 'SELECT * FROM t'), { code: 'DATABASE_NOT_FOUND' });

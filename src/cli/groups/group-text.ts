@@ -48,16 +48,22 @@ function healthText(group: Group): string {
   return `${needs} Reachable now: ${reachable} of ${members.length}\n${states}${rest}`;
 }
 
-/** Unreachable members that make writes need more of the others, with the command that removes them; empty if there are none. */
+/**
+ * Unreachable members that make writes need more of the others, with the command that removes them; empty if there are none.
+ * @param runningNodes are never named, because the command would also remove them from the groups in which they work
+ */
 export function lostText(
   groups: readonly Group[],
   rules: RemovalRules = { isManaged: false, nodesNeedingForce: [] },
+  runningNodes: readonly string[] = [],
 ): string {
   // Only a primary can remove a member.
   const led = groups.filter(({ leader, health }) =>
     health?.members.some((one) => one.nodeId === leader && one.reachable),
   );
-  const names = [...new Set(led.flatMap((group) => findUnreachableQuorumMembers(group)?.names ?? []))];
+  const names = [...new Set(led.flatMap((group) => findUnreachableQuorumMembers(group)?.names ?? []))].filter(
+    (name) => !runningNodes.includes(name),
+  );
   const [first] = names;
   return first === undefined ? '' : `${names.join(', ')}, if lost for good: ${removalCommand(first, rules)}`;
 }

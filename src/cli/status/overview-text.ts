@@ -46,11 +46,12 @@ export function overviewText(description: ClusterDescription, size: OverviewSize
   const canRemove = coordinatorProblems.every(({ level }) => level !== 'broken');
   const idle = rated.filter((one) => one.status.state === 'idle').length;
   const number = idle === 0 ? rated.length : `${rated.length}, of which ${idle} idle`;
+  const running = nodes.filter(({ reachable }) => reachable).map(({ name }) => name);
   const cluster = [
     outlookLines(prediction, size),
     summaryLine('nodes', nodesText(nodes), size),
     ...coordinatorProblems.map(({ text }) => summaryLine('WARNING', text, size)),
-    summaryLine('to remove', canRemove ? lostText(groups, prediction.removal) : '', size),
+    summaryLine('to remove', canRemove ? lostText(groups, prediction.removal, running) : '', size),
     summaryLine('to upgrade', upgradeText(groups), size),
     versionWarnings(nodes, size),
   ].join('');

@@ -48,7 +48,6 @@ const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 
 
 /**
  * Rates a database as broken, at risk, busy or fine.
- * @param group the group of the database, if it is known
  * @param group its failover group, with a forecast of whether it accepts writes now and after the loss of a member
  */
 export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): Condition {
@@ -110,10 +109,16 @@ function failureOf(status: DatabaseStatus, group: GroupWithForecast | undefined)
   }
   const problem = writesProblemOf(status, group);
   if (problem !== '') {
-    const hint = group === undefined ? 'Start the missing nodes.' : writesAdvice(group);
+    const hint = group === undefined ? adviceWithoutGroup(status) : writesAdvice(group);
     return { text: `NO WRITES: ${problem}`, hint };
   }
   return consumerFailureOf(status);
+}
+
+function adviceWithoutGroup({ database, inGroup, role }: DatabaseStatus): string {
+  return inGroup && role === 'replica'
+    ? `If the cluster has deleted it, run on this node: quorate database discard ${database}`
+    : 'Start the missing nodes.';
 }
 
 function consumerFailureOf(status: DatabaseStatus): Problem | undefined {

@@ -5,7 +5,7 @@
 import type { GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { DatabaseSpecification } from '../databases/specification.ts';
-import type { ClusterLayout } from './cluster-layout.ts';
+import type { PlacementIndex } from './placement-index.ts';
 
 /** Whether a database is linked because of what it is, and not only as a source. */
 export function takesRowsFromOthers({ part, isPartial }: DatabaseSpecification): boolean {
@@ -24,7 +24,7 @@ export function linkedDatabases(databases: Pick<DatabaseCatalog, 'list'>): Reado
 interface LinkContext {
   readonly nodeId: string;
   readonly databases: Pick<DatabaseCatalog, 'list'>;
-  readonly cluster: Pick<ClusterLayout, 'index'>;
+  readonly cluster: { readonly index: PlacementIndex };
   readonly storeOf: (database: string) => GroupStore;
 }
 

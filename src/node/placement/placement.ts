@@ -28,9 +28,9 @@ import { PlacementCommands } from './placement-commands.ts';
 import type { NodeCounts } from './placement-index.ts';
 import { withChosenPrimary, withRule } from './placement-rules.ts';
 import { Rebalancer } from './rebalancer.ts';
-import { type ReleaseContext, removeReleasedCopy } from './released-copies.ts';
+import { type ReleaseContext, removeReleasedCopy, setCopyAside, strayReason } from './released-copies.ts';
 import { ReleasedFolders } from './released-folders.ts';
-import { isCompleteCopy, refuseStrayCopy, setCopyAside, strayReason } from './stray-copies.ts';
+import { isCompleteCopy, refuseStrayCopy } from './stray-copies.ts';
 
 /** What placement needs to know about the disk and the limits of its node. */
 export interface PlacementResources {

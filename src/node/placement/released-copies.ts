@@ -24,7 +24,6 @@ import type { GrpcGroupPeers } from '../group/group-peers.ts';
 import type { NodeHistory } from '../history/node-history.ts';
 import { releaseOf, withoutReleases } from './placement-rules.ts';
 import type { ReleasedFolders } from './released-folders.ts';
-import { setCopyAside, strayReason } from './stray-copies.ts';
 
 export interface ReleaseContext {
   readonly nodeId: string;
@@ -94,4 +93,16 @@ async function membersHaveEverything(
   }
   // After a long absence, no log has a common transaction any more. The release then counts if no later primary has written to this copy.
   return forkPoints.some(({ certain }) => certain) || term <= (releaseOf(config, nodeId)?.term ?? 0);
+}
+
+export const strayReason = 'belongs to a database that was replaced or deleted';
+
+/** Moves a copy to where it stays until somebody discards it. @param reason completes "the former copy of NAME …" */
+export async function setCopyAside(context: ReleaseContext, name: string, reason: string): Promise<void> {
+  const { databases, folders, history, runtime } = context;
+  const folder = folders.reserve(name, { bytes: 0, isKept: true });
+  await databases.moveAway(name, folder);
+  const text = `the former copy of ${name} ${reason}, and was kept`;
+  runtime.logger.warn({ database: name, folder }, text);
+  history.record({ kind: 'saved', level: 'at-risk', text, detail: folder, databases: [name] });
 }

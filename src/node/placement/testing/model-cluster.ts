@@ -100,7 +100,9 @@ export class ModelCluster {
   #checkCopies(before: PlannedDatabase, move: Move, after: PlannedDatabase): void {
     const check = checkOf(before, move);
     const changesCopies = move.joining.length + move.leaving.length > 0;
-    check(before.hold === undefined || (before.hold === 'linked' && !changesCopies), 'moves a database that is held');
+    // A machine that joins enters no group by itself, so the planner gives it the linked databases that belong on all nodes.
+    const keepsLinks = !changesCopies || (before.copies === 'all' && move.leaving.length === 0);
+    check(before.hold === undefined || (before.hold === 'linked' && keepsLinks), 'moves a database that is held');
     check(before.copies !== 'unchanged' || !changesCopies, 'changes copies that nobody has asked for');
     check(new Set(after.members).size === after.members.length, 'adds a member twice');
     for (const node of move.joining.map((id) => this.#node(id))) {
