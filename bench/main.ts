@@ -29,6 +29,7 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   bucket: () => import('./bucket.ts'),
   large: () => import('./large.ts'),
   sync: () => import('./sync.ts'),
+  vectors: () => import('./vectors.ts'),
   pds: () => import('./pds.ts'),
 };
 

@@ -125,9 +125,11 @@ export class PackageProject implements Place {
   }
 
   /** `npm install` in a copy of a folder whose package.json lists the archive as a file beside it. */
-  installFolder(folder: string, archive: string): void {
+  installFolder(folder: string, archive?: string): void {
     cpSync(folder, this.directory, { recursive: true });
-    this.#copy(archive);
+    if (archive !== undefined) {
+      this.#copy(archive);
+    }
     install(this);
   }
 

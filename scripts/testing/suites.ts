@@ -113,8 +113,10 @@ const interfaceTests = {
   'command line': [
     'test/admin-password.test.ts',
     'test/schema-migrations/commands.test.ts',
+    'test/schema-migrations/layouts.test.ts',
     'test/sqlite-files.test.ts',
   ],
+  vectors: ['test/vectors/libsql.test.ts'],
   dashboard: ['test/dashboard/dashboard.test.ts'],
   metrics: ['test/metrics.test.ts'],
   'change streams': ['test/changes/consumers.test.ts', 'test/changes/nats-sink.test.ts'],

@@ -2,6 +2,7 @@
  * A read-only connection for clients' queries. It hides Quorate's internal tables, and shows a replica's *suspended* triggers as if they
  * were in the schema: a replica keeps them in an internal table, so that they do not fire.
  */
+
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { type Row, type RowOptions, rowObject, rowsOf } from '../api/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
@@ -51,6 +52,7 @@ import type {
   StatementResult,
   TransactionPragmas,
 } from './types.ts';
+import { withVectorSyntax } from './vectors/vector-syntax.ts';
 import { prepareWithoutNulTruncation } from './whole-text.ts';
 import { withMappedErrors } from './writing-connection.ts';
 
@@ -231,7 +233,7 @@ export class ReadConnection implements Disposable {
       const sql = singleStatement(text);
       return (
         classifyStatement(sql) === 'read' &&
-        isKeyLookup(this.#db, withInternalTablesHidden(sql, { suspendedTriggers: true }))
+        isKeyLookup(this.#db, withInternalTablesHidden(withVectorSyntax(this.#db, sql), { suspendedTriggers: true }))
       );
     });
   }
@@ -366,7 +368,7 @@ export class ReadConnection implements Disposable {
     const sql =
       kind === 'pragma' ? this.#rewritePragma(text) : withInternalTablesHidden(text, { suspendedTriggers: true });
     // node:sqlite lacks LIMIT on UPDATE and DELETE, so it becomes a subquery. The callback makes SQLite notice a newer schema.
-    const supportedSql = withLimitAsSubquery(this.#db, sql, () => this.#stateTable.read());
+    const supportedSql = withLimitAsSubquery(this.#db, withVectorSyntax(this.#db, sql), () => this.#stateTable.read());
     const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) =>
       this.#prepareForClient(query, pragmas),
     );

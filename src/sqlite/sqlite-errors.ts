@@ -137,11 +137,21 @@ export function isDiskFull(error: unknown): boolean {
 function fromResultCode(error: SqliteError): QuorateError {
   const code = errorCodesByExtendedCode[error.errcode] ?? errorCodesByResultCode[error.errcode & 0xff] ?? 'SQL_ERROR';
   const sqliteCode = constraintNames[error.errcode] ?? error.errstr;
-  return new QuorateError(code, error.message, {
+  return new QuorateError(code, withVectorMessage(error.message), {
     cause: error,
     hint: hintFor(code, error),
     details: { sqliteCode, sqliteErrorNumber: error.errcode },
   });
+}
+
+/** A vector index raises its errors as invalid JSON paths; see `vector-index.ts`. */
+function withVectorMessage(message: string): string {
+  return message
+    .replace(/^bad JSON path: '(vector index\(insert\): .*)'$/, '$1')
+    .replace(
+      /^no such function: vector(8|b?16|1bit)$/i,
+      '$&: the element type float$1 is not supported; use vector32()',
+    );
 }
 
 function hintFor(code: ErrorCode, error: SqliteError): string | undefined {

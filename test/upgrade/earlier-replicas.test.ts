@@ -33,7 +33,12 @@ test('what an earlier replica cannot follow is refused until its node is upgrade
   const former = await fixture.startWith('two', { command: released, args });
   const missing = {
     replicas: ['two'],
-    refused: ['multi-primary replication', 'strings in double quotes in a schema', 'transactions in chunks'],
+    refused: [
+      'multi-primary replication',
+      'strings in double quotes in a schema',
+      'transactions in chunks',
+      'vector functions in a schema',
+    ],
   };
   assert.deepEqual((await primary.until(name, ({ upgrade }) => upgrade !== undefined)).upgrade, missing);
   assert.match(
@@ -50,6 +55,9 @@ test('what an earlier replica cannot follow is refused until its node is upgrade
   const refused = { code: 'UNSUPPORTED_STATEMENT', message: /two/ };
   await assert.rejects(primary.execute(name, index), refused);
   await assert.rejects((await primary.client()).multi.create(name), refused);
+  await primary.execute(name, 'CREATE TABLE note (embedding F32_BLOB(2))');
+  const vectorIndex = 'CREATE INDEX near ON note (libsql_vector_idx(embedding))';
+  await assert.rejects(primary.execute(name, vectorIndex), refused);
   const results = await keyedInsert(primary, 'before');
   // Also while the replica is away.
   await former.stop();
@@ -64,7 +72,7 @@ test('what an earlier replica cannot follow is refused until its node is upgrade
   assert.deepEqual(await keyedInsert(primary, 'before'), results);
   assert.deepEqual(await keyedInsert(primary, 'after'), await keyedInsert(primary, 'after'));
   assert.equal(hasOwnResults(primary), true);
-  await upgraded.until(name, shows(await primary.execute(name, index)));
+  await upgraded.until(name, shows(await primary.execute(name, index, vectorIndex)));
   assert.equal(await upgraded.digest(name), await primary.digest(name));
 });
 

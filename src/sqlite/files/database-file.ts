@@ -1,11 +1,13 @@
 /**
  * Operations on a SQLite file as a whole: opening it, also on a full or read-only disk, checkpointing its WAL, and checking its integrity.
  */
+
 import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage, nodeFileSystem } from '../../runtime/interface.ts';
 import { lacksSharedMemory, mapSqliteError } from '../sqlite-errors.ts';
+import { registerVectorFunctions } from '../vectors/vector-functions.ts';
 
 /**
  * Opens a file that may contain a client's schema, and restores two defaults of SQLite that node:sqlite changes. A name in double
@@ -19,6 +21,7 @@ export function openDatabaseFile(path: string, options: DatabaseSyncOptions = {}
     ...options,
   });
   useFullFsync(db);
+  registerVectorFunctions(db);
   return db;
 }
 

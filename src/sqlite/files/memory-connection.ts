@@ -4,6 +4,8 @@ import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import { withLimitAsSubquery } from '../statements/limited-write.ts';
 import { PreparedStatement } from '../statements/prepared-statement.ts';
 import type { ProgramFunction } from '../statements/program-functions.ts';
+import { registerVectorFunctions } from '../vectors/vector-functions.ts';
+import { withVectorSyntax } from '../vectors/vector-syntax.ts';
 import { openDatabaseFile } from './database-file.ts';
 
 export interface MemoryOptions {
@@ -33,6 +35,7 @@ export class MemoryConnection implements Disposable {
       return new MemoryConnection(openDatabaseFile(file, { readOnly: true, timeout }));
     }
     const db = new DatabaseSync(':memory:', { defensive: true, allowBareNamedParameters: false, timeout });
+    registerVectorFunctions(db);
     if (content !== undefined && content.length > 0) {
       requireSerialization(db);
       db.deserialize(withoutWalMode(content));
@@ -49,7 +52,7 @@ export class MemoryConnection implements Disposable {
 
   prepare(sql: string): PreparedStatement {
     // node:sqlite lacks `ORDER BY` and `LIMIT` on UPDATE and DELETE, so `withLimitAsSubquery` moves them into a subquery.
-    return new PreparedStatement(this.#db.prepare(withLimitAsSubquery(this.#db, sql)), sql);
+    return new PreparedStatement(this.#db.prepare(withLimitAsSubquery(this.#db, withVectorSyntax(this.#db, sql))), sql);
   }
 
   /** Registers SQL functions that the application has written in JavaScript. */

@@ -2,6 +2,7 @@
  * Converts between SQLite files and SQL dumps: writes a file as statements, and runs the statements of a dump into a temporary file that
  * can then be imported.
  */
+
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
@@ -25,6 +26,7 @@ import { withCopiedColumnsBackquoted } from '../statements/rewritten-statement.t
 import { descriptionOf } from '../statements/sqlite-statement.ts';
 import { bindParameters, listParameters } from '../statements/value-binding.ts';
 import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../types.ts';
+import { withVectorSyntax } from '../vectors/vector-syntax.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 import { DumpAdapter, rebuildFullTextIndexIfDamaged } from './dump-adapter.ts';
 import { ImportSource, virtualTableModule } from './import-source.ts';
@@ -261,7 +263,9 @@ export class DumpLoader implements Disposable {
       }
       // Backquotes keep SQLite from taking a missing column of INSERT … SELECT for a string.
       // LIMIT on UPDATE and DELETE, which node:sqlite lacks, becomes a subquery.
-      const statement = this.#db.prepare(withLimitAsSubquery(this.#db, withCopiedColumnsBackquoted(this.#db, sql)));
+      const statement = this.#db.prepare(
+        withLimitAsSubquery(this.#db, withCopiedColumnsBackquoted(this.#db, withVectorSyntax(this.#db, sql))),
+      );
       const bound = bindParameters(listParameters(sql), parameters) as SqlValue[];
       const description = descriptionOf(statement);
       if (description.columns.length > 0) {

@@ -19,6 +19,7 @@ import type { TableShape } from '../schema/table-shape.ts';
 import { mapSqliteError, resultCodeOf } from '../sqlite-errors.ts';
 import { moduleRefusal } from '../statements/statement-authorizer.ts';
 import type { SqlValue } from '../types.ts';
+import { convertLibsqlIndexes, hasLibsqlIndexes } from '../vectors/vector-index.ts';
 import { withMappedErrors } from '../writing-connection.ts';
 
 interface VirtualTableRow {
@@ -74,7 +75,7 @@ export class ImportSource implements Disposable {
    */
   canCopyVerbatim(maxValueBytes: number | undefined): boolean {
     const largeRowQuery = this.#db.prepare('SELECT 1 FROM dbstat WHERE mx_payload > ? LIMIT 1');
-    const omitsNothing = this.#omittedTables.size === 0;
+    const omitsNothing = this.#omittedTables.size === 0 && !this.#file.isConverted;
     return (
       omitsNothing &&
       !this.#hasRowsPredatingSchema &&
@@ -219,15 +220,18 @@ const resultCodes = { busy: 5, readOnly: 8, cannotOpen: 14, notADatabase: 26 } a
  * an unfinished one whose undo pages are in its `-journal`.
  *
  * The file is opened read-only. If SQLite must recover it first (after a crash that left a journal, or if the `-wal` is in a
- * read-only folder), a copy is recovered instead.
+ * read-only folder), a copy is recovered instead. The vector indexes of libSQL are converted in a copy, too.
  */
 class SourceFile implements Disposable {
   readonly db: DatabaseSync;
+  /** Whether its schema differs from that of the original. */
+  readonly isConverted: boolean;
   readonly #scratch: ScratchFolder | undefined;
 
-  private constructor(db: DatabaseSync, scratch?: ScratchFolder) {
+  private constructor(db: DatabaseSync, copy?: { readonly scratch: ScratchFolder; readonly isConverted: boolean }) {
     this.db = db;
-    this.#scratch = scratch;
+    this.isConverted = copy?.isConverted ?? false;
+    this.#scratch = copy?.scratch;
   }
 
   /** @throws QuorateError DATABASE_CORRUPT, DATABASE_LOCKED, INVALID_ARGUMENT, IO_ERROR, DISK_FULL */
@@ -237,7 +241,13 @@ class SourceFile implements Disposable {
       throw new QuorateError('INVALID_ARGUMENT', 'the file is empty', { hint: 'Use the path of a SQLite file.' });
     }
     try {
-      return new SourceFile(beginReading(realPath, { readOnly: true }));
+      using closing = new DisposableStack();
+      const db = closing.use(beginReading(realPath, { readOnly: true }));
+      if (hasLibsqlIndexes(db)) {
+        return SourceFile.#openRecovered(realPath);
+      }
+      closing.move();
+      return new SourceFile(db);
     } catch (error) {
       const code = resultCodeOf(error);
       if (code === resultCodes.readOnly || code === resultCodes.cannotOpen) {
@@ -253,7 +263,13 @@ class SourceFile implements Disposable {
       for (const suffix of ['', '-journal', '-wal']) {
         scratch.copy(`${realPath}${suffix}`, `recovered${suffix}`);
       }
-      return new SourceFile(beginReading(scratch.file('recovered'), { readOnly: false }), scratch);
+      return initializeOrClose(beginReading(scratch.file('recovered'), { readOnly: false }), (db) => {
+        const isConverted = hasLibsqlIndexes(db);
+        if (isConverted) {
+          convertLibsqlIndexes(db);
+        }
+        return new SourceFile(db, { scratch, isConverted });
+      });
     } catch (error) {
       scratch[Symbol.dispose]();
       throw openError(error);

@@ -6,14 +6,18 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { operationKinds } from './operation-format.ts';
 
+/** Vectors need no operation of their own. This number only marks the versions that have them, so the next kind is 13. */
+const vectorsKind = 12;
+
 /** Highest kind of operation that this version can apply. */
-export const latestOperation: number = Math.max(...Object.values(operationKinds));
+export const latestOperation: number = Math.max(vectorsKind, ...Object.values(operationKinds));
 
 /** The features that replicas of earlier versions cannot apply, each with the highest kind of operation of the first version that can. */
 const versionedFeatures = [
   { name: 'multi-primary replication', firstOperationKind: operationKinds.merge },
   { name: 'strings in double quotes in a schema', firstOperationKind: operationKinds.merge },
   { name: 'transactions in chunks', firstOperationKind: operationKinds.chunk },
+  { name: 'vector functions in a schema', firstOperationKind: vectorsKind },
 ] as const;
 
 export type VersionedFeature = (typeof versionedFeatures)[number]['name'];

@@ -23,6 +23,7 @@ export const operationKinds = {
   merge: 10,
   /** The first operation of each record of a transaction that has several; see `chunks.ts`. */
   chunk: 11,
+  // 12 is taken; see `later-features.ts`.
 } as const;
 
 /** First byte of every item of a rows payload: one of these, or a change with its flags. */

@@ -1,7 +1,9 @@
 /** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
+
 import { QuorateError } from '../../errors/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { type ReplicaCapabilities, requireReplicaSupport } from '../operations/later-features.ts';
+import { needsVectorFunctions } from '../vectors/vector-syntax.ts';
 import type { SchemaRow } from './schema-hash.ts';
 import { requireCompatibleSqlite } from './sqlite-differences.ts';
 import type { SchemaSnapshot } from './table-catalogue.ts';
@@ -55,6 +57,7 @@ export function requireReplicasSupportSchema(
   requireReplicaSupport('strings in double quotes in a schema', replicas, () =>
     hasDoubleQuotedStrings(before.rows.all, sql),
   );
+  requireReplicaSupport('vector functions in a schema', replicas, () => needsVectorFunctions(sql));
   requireCompatibleSqlite({ sql, tables: before.tables }, replicas);
 }
 

@@ -1,11 +1,20 @@
 /** Knows which SQL functions are built into SQLite, and which may return another result when a statement runs again. */
+
 import { DatabaseSync } from 'node:sqlite';
 import { isInternalName } from '../schema/internal-schema.ts';
+import { searchFunction, vectorFunctionNames } from '../vectors/vector-functions.ts';
 
 /** How long a function returns the same result for the same arguments. */
 export type Stability = 'always' | 'statement' | 'call';
 
-const volatileFunctions = new Set(['random', 'randomblob', 'changes', 'total_changes', 'last_insert_rowid']);
+const volatileFunctions = new Set([
+  'random',
+  'randomblob',
+  'changes',
+  'total_changes',
+  'last_insert_rowid',
+  searchFunction,
+]);
 
 /** Functions that can read the clock, which SQLite stops during a statement: https://www.sqlite.org/lang_datefunc.html */
 const clockFunctionPattern =
@@ -16,10 +25,10 @@ let cachedBuiltInNames: ReadonlySet<unknown> | undefined;
 function readBuiltInNames(): ReadonlySet<unknown> {
   using db = new DatabaseSync(':memory:');
   const rows = db.prepare('SELECT name FROM pragma_function_list').all();
-  return new Set(rows.map(({ name }) => name));
+  return new Set([...rows.map(({ name }) => name), ...vectorFunctionNames]);
 }
 
-/** Whether SQLite has a function with this name, which is in lower case. */
+/** Whether every connection has a function with this name, which is in lower case. */
 export function isBuiltIn(name: string): boolean {
   cachedBuiltInNames ??= readBuiltInNames();
   return cachedBuiltInNames.has(name);

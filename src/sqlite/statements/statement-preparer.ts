@@ -16,6 +16,7 @@ import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.t
 import type { TableShape } from '../schema/table-shape.ts';
 import { pragmaToRun } from '../sql/pragmas.ts';
 import type { IntegerType, SqlValue, Statement, StatementKind, StatementResult } from '../types.ts';
+import { withVectorSyntax } from '../vectors/vector-syntax.ts';
 import { resultStabilityOf } from './built-in-functions.ts';
 import { withLimitAsSubquery } from './limited-write.ts';
 import { type LimitedRunner, StatementMemoryLimit } from './resource-limits.ts';
@@ -108,7 +109,7 @@ export class StatementPreparer {
     if (kind === 'schema') {
       refuseNamesOfPragmaFunctions(single);
     }
-    const rewritten = this.#rewrite(single, kind);
+    const rewritten = this.#rewrite(withVectorSyntax(this.#db, single), kind);
     // Clients share this connection, so `total_changes()` is rewritten to count only the changes of the calling client.
     const withTotalRewritten = kind === 'read' || kind === 'write' ? withClientTotalChanges(rewritten) : rewritten;
     // A column without an alias is named after the text of its expression, so the names must come from the text before this rewrite.

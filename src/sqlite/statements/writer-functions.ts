@@ -9,11 +9,13 @@
  * generated columns itself, with SQLite's functions. A primary that used the program's `lower` for an index would get other entries,
  * although two copies at the same position must have the same content (invariant I7).
  */
+
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword, foldCase } from '../../sql-text/interface.ts';
 import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
 import { sqlError } from '../sqlite-errors.ts';
+import { vectorFunctionNames } from '../vectors/vector-functions.ts';
 import { isBuiltIn } from './built-in-functions.ts';
 import {
   calledFunctions,
@@ -163,7 +165,7 @@ export class WriterFunctions {
 
 /** Whether a function would replace one that Quorate relies on: one that the capture calls, or any built-in aggregate. */
 function isReserved({ name, isAggregate }: ProgramFunction): boolean {
-  return usedByCapture.has(name) || (isAggregate && isBuiltIn(name));
+  return usedByCapture.has(name) || (isAggregate && isBuiltIn(name) && !vectorFunctionNames.has(name));
 }
 
 function throwingStub({ name, length }: ProgramFunction): ProgramFunction {

@@ -1,0 +1,107 @@
+/** Rewrites what libSQL adds to SQL for vectors: its indexes, and `vector_top_k`, because node:sqlite cannot define a table-valued function. */
+import type { DatabaseSync } from 'node:sqlite';
+import {
+  foldCase,
+  identifierOf,
+  rowidNames,
+  type TextEdit,
+  type Token,
+  tokenize,
+  withEdits,
+} from '../../sql-text/interface.ts';
+import { calledFunctions } from '../statements/program-functions.ts';
+import { searchFunction, vectorFunctionNames } from './vector-functions.ts';
+import { isVectorIndex, withPlainVectorIndex } from './vector-index.ts';
+
+/** Words that end a FROM clause, and those that can follow a table within it. */
+const clauseWords = new Set(
+  'WHERE GROUP HAVING WINDOW ORDER LIMIT UNION INTERSECT EXCEPT RETURNING SELECT SET ;'.split(' '),
+);
+const joinWords = new Set('JOIN INNER CROSS LEFT RIGHT FULL NATURAL ON USING'.split(' '));
+
+/** @throws QuorateError SQL_ERROR or UNSUPPORTED_STATEMENT for an invalid index */
+export function withVectorSyntax(db: DatabaseSync, sql: string): string {
+  if (!/vector_(top_k|idx)/i.test(sql)) {
+    return sql;
+  }
+  const tokens = tokenize(sql);
+  const calls = findSearches(tokens);
+  const names = tokens.map((token) => foldCase(identifierOf(sql, token)));
+  const rowidUses = new Set(
+    names.flatMap((name, at) =>
+      rowidNames.includes(name) ? [`${names[at - 1] === '.' ? names[at - 2] : ''}.${name}`] : [],
+    ),
+  );
+  const edits = calls.flatMap((call) => subqueryEdits({ tokens, names, rowidUses }, call));
+  return calls.length === 0
+    ? withPlainVectorIndex(db, sql, tokens)
+    : withEdits(
+        sql,
+        edits.sort((a, b) => a.start - b.start),
+      );
+}
+
+/** The indexes of the tokens with the name and the closing bracket of a call. */
+type Search = readonly [name: number, close: number];
+
+function findSearches(tokens: readonly Token[]): Search[] {
+  const searches: Search[] = [];
+  // One entry for each open bracket.
+  const levels: { isInFrom: boolean; readonly search?: number | undefined }[] = [{ isInFrom: false }];
+  for (const [at, { text }] of tokens.entries()) {
+    const level = levels.at(-1) ?? { isInFrom: false };
+    if (text === '(') {
+      levels.push({ isInFrom: false, search: level.isInFrom ? searchBefore(tokens, at) : undefined });
+    } else if (text === ')') {
+      const { search } = levels.pop() ?? {};
+      if (search !== undefined) {
+        searches.push([search, at]);
+      }
+    } else {
+      level.isInFrom = isInFromAfter(text, level);
+    }
+  }
+  return searches;
+}
+
+function isInFromAfter(word: string, { isInFrom }: { readonly isInFrom: boolean }): boolean {
+  return word === 'FROM' || word === 'JOIN' || (isInFrom && !clauseWords.has(word));
+}
+
+/** The index of the name, if a bracket in a FROM clause opens the arguments of a search. */
+function searchBefore(tokens: readonly Token[], open: number): number | undefined {
+  const isTable = ['FROM', 'JOIN', ','].includes(tokens[open - 2]?.text ?? '');
+  return isTable && tokens[open - 1]?.text === 'VECTOR_TOP_K' ? open - 1 : undefined;
+}
+
+interface NamedTokens {
+  readonly tokens: readonly Token[];
+  readonly names: readonly string[];
+  /** Such as `t.rowid`, or `.rowid` without a table. */
+  readonly rowidUses: ReadonlySet<string>;
+}
+
+/** OFFSET keeps SQLite from merging the subquery into a join, in which it could search once for each row. */
+function subqueryEdits({ tokens, names, rowidUses }: NamedTokens, [name, close]: Search): TextEdit[] {
+  const { start } = tokens[name] as Token;
+  const { end } = tokens[close] as Token;
+  const { kind = 'symbol', text = '' } = tokens[close + 1] ?? {};
+  const hasAlias = kind !== 'symbol' && !clauseWords.has(text) && !joinWords.has(text);
+  const alias = hasAlias ? names[close + (text === 'AS' ? 2 : 1)] : searchFunction;
+  // A subquery has no rowid of its own. A bare one before the search belongs to it only if that is the whole query.
+  const isAlone =
+    tokens[name - 1]?.text === 'FROM' &&
+    names.indexOf('from') === names.lastIndexOf('from') &&
+    tokens[0]?.text === 'SELECT';
+  const rowids = rowidNames.filter((one) => rowidUses.has(`${alias}.${one}`) || (isAlone && rowidUses.has(`.${one}`)));
+  const columns = ['id', ...rowids].map((column) => `iif(type = 'array', unhex(value ->> 0), value) AS ${column}`);
+  return [
+    { start, end: start, text: `(SELECT ${columns.join(', ')} FROM json_each(` },
+    { start: end, end, text: `) LIMIT -1 OFFSET 0)${hasAlias ? '' : ` AS ${searchFunction}`} ` },
+  ];
+}
+
+/** Whether a schema statement needs a version of Quorate with vectors, to be applied or to be of use. */
+export function needsVectorFunctions(sql: string): boolean {
+  return isVectorIndex(sql) || [...calledFunctions(sql)].some((name) => vectorFunctionNames.has(name));
+}
