@@ -255,3 +255,4 @@ export type {
 } from './types.ts';
 export { cutsTextAtNul } from './whole-text.ts';
 export type { WritingConnection } from './writing-connection.ts';
+export { withVectorMessage } from './sqlite-errors.ts';

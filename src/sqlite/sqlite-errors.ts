@@ -145,7 +145,7 @@ function fromResultCode(error: SqliteError): QuorateError {
 }
 
 /** A vector index raises its errors as invalid JSON paths; see `vector-index.ts`. */
-function withVectorMessage(message: string): string {
+export function withVectorMessage(message: string): string {
   return message
     .replace(/^bad JSON path: '(vector index\(insert\): .*)'$/, '$1')
     .replace(

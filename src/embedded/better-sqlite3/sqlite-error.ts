@@ -1,3 +1,4 @@
+import { withVectorMessage } from '../../sqlite/interface.ts';
 import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { resultCodeName } from './result-codes.ts';
 
@@ -55,7 +56,7 @@ export function sqliteError(error: unknown): unknown {
     return ofQuorate(error);
   }
   const { errcode, message } = (error ?? {}) as { readonly errcode?: unknown; readonly message?: string };
-  return typeof errcode === 'number' ? new SqliteError(message ?? '', resultCodeName(errcode)) : error;
+  return typeof errcode === 'number' ? new SqliteError(withVectorMessage(message ?? ''), resultCodeName(errcode)) : error;
 }
 
 /** Runs an action and converts its errors. */
