@@ -109,6 +109,10 @@ const statements = [
   "SELECT name FROM vector_top_k('near', '[0,1]', 2) JOIN e ON e.rowid = id",
   "SELECT name FROM e, vector_top_k('near', '[0,1]', 2) k WHERE k.rowid = e.rowid",
   "SELECT name FROM e WHERE rowid IN (SELECT * FROM vector_top_k('near', '[0,1]', 1))",
+  "SELECT name FROM e WHERE rowid IN (SELECT rowid FROM vector_top_k('near', '[0,1]', 1))",
+  "SELECT * FROM (SELECT max(rowid) FROM vector_top_k('near', (SELECT v FROM e WHERE rowid = 1), 1))",
+  "SELECT (SELECT id FROM vector_top_k('near', value, 1)) FROM (SELECT '[0,1]' AS value)",
+  "SELECT (SELECT json_group_array(id) FROM vector_top_k('near', e.v, 3)) FROM e WHERE v NOTNULL",
   "CREATE VIEW northern AS SELECT vector_top_k.id FROM vector_top_k('near', '[0,1]', 1)",
   'BEGIN',
   'DELETE FROM e WHERE rowid IN northern',
@@ -119,6 +123,10 @@ const statements = [
   `INSERT INTO w VALUES ('a\n"', vector('[2]')), ('1', vector('[1]')), (x'00ff', vector('[3]'))`,
   "SELECT quote(id), n FROM vector_top_k('keyed', '[3]', 5) JOIN w ON w.k = id",
   'DROP INDEX keyed',
+  'CREATE TABLE r (_rowid_, v F32_BLOB(1))',
+  'CREATE INDEX hidden ON r (libsql_vector_idx(v))',
+  "INSERT INTO r VALUES (7, vector('[1]'))",
+  "SELECT id FROM vector_top_k('hidden', '[1]', 1)",
 ];
 
 test('statements give the results and errors of libSQL, in a file and in memory', (t) => {
@@ -136,7 +144,9 @@ test('statements give the results and errors of libSQL, in a file and in memory'
     ]) {
       assert.match(String(outcome(ours, sql)), /element type \w+ is not supported/);
     }
-    assert.match(String(outcome(ours, `INSERT INTO e (v) VALUES ('[null, 1]')`)), /no vector/);
+for (const text of ['[null, 1]', '[[1], [2]]', '[1, 2, ]']) {
+assert.match(String(outcome(ours, `INSERT INTO e (v) VALUES ('${text}')`)), /no vector/);
+}
     ours.function('vector', { varargs: true }, () => 'own').exec("INSERT INTO e (name) VALUES (vector('[1]'))");
     assert.deepEqual(outcome(ours, 'SELECT name FROM e WHERE name = vector(1)'), [['own']]);
     ours.close();

@@ -3,6 +3,7 @@
  * concatenates the vectors of many rows into one.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { rowidNames } from '../../sql-text/interface.ts';
 import { sqlError } from '../sqlite-errors.ts';
 import { closeStatement } from '../statements/sqlite-statement.ts';
 import type { SqlValue } from '../types.ts';
@@ -120,7 +121,7 @@ function batchSql(
   { table, column, key, condition }: VectorIndex,
   { rowBytes, size, range }: { readonly rowBytes: number; readonly size: number; readonly range: string },
 ): string {
-  const keyJson = key === '_rowid_' ? 'k' : "iif(typeof(k) = 'blob', json_array(hex(k)), json_quote(k))";
+  const keyJson = rowidNames.includes(key) ? 'k' : "iif(typeof(k) = 'blob', json_array(hex(k)), json_quote(k))";
   const elements = `CASE WHEN typeof(${column}) = 'text' THEN vector32(${column})
     WHEN length(${column}) = ${rowBytes} THEN ${column} ELSE substr(${column}, 1, ${rowBytes}) END`;
   return `SELECT count(*), max(k), group_concat(${keyJson}, char(10)), CAST(group_concat(v, '') AS BLOB)

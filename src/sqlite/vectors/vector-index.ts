@@ -5,7 +5,7 @@
  *   CREATE INDEX i ON t (v ‹comment›) WHERE CASE WHEN (the user's condition) IS NOT TRUE … THEN 0 WHEN ‹v does not fit› THEN ‹error› END
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { identifierOf, quoteIdentifier, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
+import { foldCase, identifierOf, quoteIdentifier, rowidNames, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
 import { hasTable } from '../schema/internal-schema.ts';
 import { sqlError } from '../sqlite-errors.ts';
 import type { Metric } from './distances.ts';
@@ -87,11 +87,17 @@ function checkSql(column: string, condition: string, { type, dimensions }: Vecto
   const actualType = `iif(${isBlob} AND length(${column}) % 2, CAST(hex(substr(${column}, -1)) AS INT), 1)`;
   const elementBytes = blobSize(type, 1) - blobSize(type, 0);
   const actualDimensions = `iif(${isBlob}, length(${column}) / ${elementBytes}, json_array_length(${column}))`;
+  // One stored text that is JSON but no vector, such as `[null]`, `[[1]]` or `[1,]`, would make every search fail.
+  const isOtherJson = [
+    `${column} GLOB '*[^][0-9eE.,+ ' || char(9, 10, 13) || '-]*'`,
+    `${column} GLOB '*]*]*'`,
+    `rtrim(${column}, '] ' || char(9, 10, 13)) GLOB '*,'`,
+  ].join(' OR ');
   return [
     `CASE WHEN (${condition}) IS NOT TRUE OR ${column} IS NULL THEN 0`,
     `WHEN ${actualType} <> ${type} THEN ${fail(`vector type differs from column type: ' || ${actualType} || ' != ${type}`)}`,
     `WHEN ${actualDimensions} <> ${dimensions} THEN ${fail(`dimensions are different: ' || ${actualDimensions} || ' != ${dimensions}`)}`,
-    `WHEN iif(${isBlob}, length(${column}) % ${elementBytes} > 1, ${column} GLOB '*[^][0-9eE.,+ ' || char(9, 10, 13) || '-]*') THEN ${fail('the value is no vector')} END`,
+    `WHEN iif(${isBlob}, length(${column}) % ${elementBytes} > 1, ${isOtherJson}) THEN ${fail('the value is no vector')} END`,
   ].join('\n  ');
 }
 
@@ -109,7 +115,12 @@ function readVectorColumn(db: DatabaseSync, table: string, name: string): Vector
   if (!hasRowid && keys.length > 1) {
     throw sqlError('vector index: unsupported for tables without ROWID and composite primary key');
   }
-  return { ...parseColumnType(declared), key: hasRowid ? '_rowid_' : (keys[0] as string) };
+  const names = columns.map((column) => foldCase(String(column['name'])));
+  const key = hasRowid ? rowidNames.find((one) => !names.includes(one)) : keys[0];
+  if (key === undefined) {
+    throw sqlError('vector index: unsupported for tables whose columns hide the ROWID');
+  }
+  return { ...parseColumnType(declared), key };
 }
 
 function parseColumnType(declared: string): Omit<VectorColumn, 'key'> {

@@ -27,18 +27,35 @@ export function withVectorSyntax(db: DatabaseSync, sql: string): string {
   const tokens = tokenize(sql);
   const calls = findSearches(tokens);
   const names = tokens.map((token) => foldCase(identifierOf(sql, token)));
+  const selects = enclosingSelects(tokens);
   const rowidUses = new Set(
     names.flatMap((name, at) =>
-      rowidNames.includes(name) ? [`${names[at - 1] === '.' ? names[at - 2] : ''}.${name}`] : [],
+      rowidNames.includes(name) ? [names[at - 1] === '.' ? `${names[at - 2]}.${name}` : `${name}@${selects[at]}`] : [],
     ),
   );
-  const edits = calls.flatMap((call) => subqueryEdits({ tokens, names, rowidUses }, call));
+  const edits = calls.flatMap((call) => subqueryEdits({ tokens, names, selects, rowidUses }, call));
   return calls.length === 0
     ? withPlainVectorIndex(db, sql, tokens)
     : withEdits(
         sql,
         edits.sort((a, b) => a.start - b.start),
       );
+}
+
+/** For each token, the index of the innermost SELECT that it belongs to, or -1. */
+function enclosingSelects(tokens: readonly Token[]): number[] {
+  const outer: number[] = [];
+  let select = -1;
+  return tokens.map(({ text }, at) => {
+    if (text === '(') {
+      outer.push(select);
+    } else if (text === ')' || text === ';') {
+      select = outer.pop() ?? -1;
+    } else if (text === 'SELECT') {
+      select = at;
+    }
+    return select;
+  });
 }
 
 /** The indexes of the tokens with the name and the closing bracket of a call. */
@@ -77,27 +94,26 @@ function searchBefore(tokens: readonly Token[], open: number): number | undefine
 interface NamedTokens {
   readonly tokens: readonly Token[];
   readonly names: readonly string[];
-  /** Such as `t.rowid`, or `.rowid` without a table. */
+  readonly selects: readonly number[];
+  /** Such as `t.rowid`, or `rowid@0` without a table in the SELECT at index 0. */
   readonly rowidUses: ReadonlySet<string>;
 }
 
 /** OFFSET keeps SQLite from merging the subquery into a join, in which it could search once for each row. */
-function subqueryEdits({ tokens, names, rowidUses }: NamedTokens, [name, close]: Search): TextEdit[] {
+function subqueryEdits({ tokens, names, selects, rowidUses }: NamedTokens, [name, close]: Search): TextEdit[] {
   const { start } = tokens[name] as Token;
   const { end } = tokens[close] as Token;
   const { kind = 'symbol', text = '' } = tokens[close + 1] ?? {};
   const hasAlias = kind !== 'symbol' && !clauseWords.has(text) && !joinWords.has(text);
   const alias = hasAlias ? names[close + (text === 'AS' ? 2 : 1)] : searchFunction;
-  // A subquery has no rowid of its own. A bare one before the search belongs to it only if that is the whole query.
-  const isAlone =
-    tokens[name - 1]?.text === 'FROM' &&
-    names.indexOf('from') === names.lastIndexOf('from') &&
-    tokens[0]?.text === 'SELECT';
-  const rowids = rowidNames.filter((one) => rowidUses.has(`${alias}.${one}`) || (isAlone && rowidUses.has(`.${one}`)));
+  // A subquery has no rowid of its own, so a bare one would mean that of an outer table, and `rowid IN (…)` would match all rows.
+  const isFirstTable = tokens[name - 1]?.text === 'FROM' && selects[name] !== -1;
+  const rowids = rowidNames.filter((one) => rowidUses.has(`${alias}.${one}`) || (isFirstTable && rowidUses.has(`${one}@${selects[name]}`)));
   const columns = ['id', ...rowids].map((column) => `iif(type = 'array', unhex(value ->> 0), value) AS ${column}`);
+  // The call stands outside json_each, whose columns, such as `value`, would hide those of an outer query.
   return [
-    { start, end: start, text: `(SELECT ${columns.join(', ')} FROM json_each(` },
-    { start: end, end, text: `) LIMIT -1 OFFSET 0)${hasAlias ? '' : ` AS ${searchFunction}`} ` },
+    { start, end: start, text: `(SELECT ${columns.join(', ')} FROM (SELECT ` },
+    { start: end, end, text: ` AS found), json_each(found) LIMIT -1 OFFSET 0)${hasAlias ? '' : ` AS ${searchFunction}`} ` },
   ];
 }
 
