@@ -250,3 +250,19 @@ test('VACUUM does not turn auto-vacuum on, with which a takeover would have to c
   using db = new DatabaseSync(file);
   assert.equal(db.prepare('PRAGMA auto_vacuum').get()?.['auto_vacuum'], 0);
 });
+
+test('every kind of schema change works beside the hidden tables, in the program and in other tools', (t) => {
+  const changes = `CREATE TABLE next (a, b); CREATE INDEX sorted ON next (a); CREATE VIEW seen AS SELECT a FROM next;
+    CREATE TRIGGER noted AFTER DELETE ON next BEGIN SELECT old.a; END;
+    INSERT INTO next SELECT text, 1 FROM note; DROP TABLE note; ALTER TABLE next RENAME TO note;
+    ALTER TABLE note RENAME a TO text; ALTER TABLE note ADD c; ALTER TABLE note DROP b; ALTER TABLE note DROP c;
+    CREATE VIRTUAL TABLE words USING fts5 (text); ALTER TABLE words RENAME TO search; DROP TABLE search;
+    ANALYZE; REINDEX; DROP VIEW seen; DROP INDEX sorted; DROP TRIGGER noted;`;
+  const file = new Workplace(t).file();
+  use(file, `${insert('a')}; ${changes}`);
+  for (const run of [use, usePlain, use]) {
+    assert.equal(run(file, `${changes} VACUUM; ${changes}`), 'a');
+    using plain = new DatabaseSync(copyOf(file));
+    assert.equal(plain.prepare('PRAGMA integrity_check').get()?.['integrity_check'], 'ok');
+  }
+});

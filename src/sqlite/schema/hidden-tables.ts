@@ -3,9 +3,12 @@
  *
  * SQLite ignores the case of the column `type` in `sqlite_schema`, whereas tools select `type = 'table'`. So a hidden table has the type
  * `TABLE`. VACUUM selects in the same way and would drop it, and earlier versions do not know that, so snapshots never have hidden tables.
+ *
+ * `ALTER TABLE … RENAME TO` would move an index with the type `INDEX` to the renamed table. It skips names that begin with `sqlite_`, so a
+ * hidden index gets such a name.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { internalPrefix, stateTable } from './internal-schema.ts';
+import { internalPrefix, keyIndexNames, stateTable } from './internal-schema.ts';
 
 export function hasHiddenTables(db: DatabaseSync): boolean {
   return (
@@ -29,9 +32,14 @@ export function revealInternalTables(db: DatabaseSync): void {
 }
 
 function changeTypes(db: DatabaseSync, letterCase: 'upper' | 'lower'): void {
+  const { visible, hidden } = keyIndexNames;
+  const names = letterCase === 'upper' ? { old: visible, new: hidden } : { old: hidden, new: visible };
   db.exec('PRAGMA writable_schema = ON');
   try {
     db.exec(`UPDATE main.sqlite_schema SET type = ${letterCase}(type) WHERE tbl_name GLOB '${internalPrefix}*'`);
+    db.exec(
+      `UPDATE main.sqlite_schema SET name = '${names.new}', sql = replace(sql, name, '${names.new}') WHERE name = '${names.old}'`,
+    );
   } finally {
     db.exec('PRAGMA writable_schema = OFF');
   }

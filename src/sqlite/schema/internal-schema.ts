@@ -18,6 +18,9 @@ export const suspendedTriggersTable = '_quorate_trigger';
 /** Idempotency keys of the last day. */
 export const idempotencyKeyTable = '_quorate_key';
 
+/** The only index of an internal table, and its name while that is hidden; see `hidden-tables.ts`. */
+export const keyIndexNames = { visible: '_quorate_key_age', hidden: 'sqlite_autoindex__quorate_key_age' } as const;
+
 /** First transactions of terms, for positions that clients wait for. */
 export const termTable = '_quorate_term';
 
@@ -54,7 +57,6 @@ const createSql = `
     position INTEGER PRIMARY KEY, name TEXT NOT NULL, tbl_name TEXT NOT NULL, sql TEXT NOT NULL) STRICT;
   CREATE TABLE IF NOT EXISTS main.${idempotencyKeyTable} (
     key TEXT PRIMARY KEY, tx_id INTEGER NOT NULL, term INTEGER NOT NULL, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-  CREATE INDEX IF NOT EXISTS main.${idempotencyKeyTable}_age ON ${idempotencyKeyTable} (at_ms);
   CREATE TABLE IF NOT EXISTS main.${schemaHistoryTable} (
     number INTEGER PRIMARY KEY, hash INTEGER NOT NULL, next_hash INTEGER NOT NULL, tables TEXT NOT NULL)
     STRICT, WITHOUT ROWID;
@@ -69,6 +71,9 @@ const createSql = `
 /** Creates missing internal tables and upgrades others, inside a transaction. @throws QuorateError FORMAT_VERSION */
 export function createInternalTables(db: DatabaseSync): void {
   db.exec(createSql);
+  if (!hasTable(db, keyIndexNames.hidden)) {
+    db.exec(`CREATE INDEX IF NOT EXISTS main.${keyIndexNames.visible} ON ${idempotencyKeyTable} (at_ms)`);
+  }
   // This runs the migration steps after the stored version on `target`. `place` names the file in errors.
   upgradeStored(internalTablesFormat, {
     version: Number(db.prepare(`SELECT format FROM main.${stateTable}`).get()?.format),
