@@ -90,6 +90,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Backups/Restore': forRoot(badRequest),
   '/quorate.v1.Backups/CompareRows': forRoot(missing, { database }),
   '/quorate.v1.Query/Execute': onGhost(reads),
+  '/quorate.v1.Query/Forward': { allowed: [], answer: 'ok' },
   '/quorate.v1.Query/Transaction': onGhost(['writer', ...owners], {
     request: { $case: 'begin', value: { database, foreignKeysOff: false } },
   }),

@@ -55,6 +55,7 @@ import { RemotePublications } from './remote-publications.ts';
 import { RemoteRecovery } from './remote-recovery.ts';
 import { RemoteUsers } from './remote-users.ts';
 import { RemoteVerification } from './remote-verification.ts';
+import { type ExecuteCallback, sendOnStream } from './request-stream.ts';
 import { fromWireResult, type QueryResult, toWirePragmas, toWireStatement } from './value-codec.ts';
 import { executeError, writeError } from './write-errors.ts';
 
@@ -89,6 +90,8 @@ export interface NodeClientOptions {
   readonly security?: ConnectionSecurity | undefined;
   /** For short-lived clients that share their connections. Default: it has a channel of its own. */
   readonly connections?: ConnectionPool | undefined;
+  /** Whether SQL shares a stream with the other clients of its connection. Only nodes of a cluster may. Default false. */
+  readonly sharesStream?: boolean | undefined;
 }
 
 export interface ExecuteOptions {
@@ -142,12 +145,14 @@ export class NodeClient implements Disposable {
   readonly publications: RemotePublications;
   readonly recovery: RemoteRecovery;
   readonly #clock: Clock;
+  readonly #sharesStream: boolean;
   readonly #pooled: PooledConnection | undefined;
 
   /** @throws QuorateError INVALID_ARGUMENT for plain text to another machine; TLS_FAILED, IO_ERROR */
   constructor(options: NodeClientOptions) {
     const { host, port, token, security } = options;
     this.#clock = options.clock ?? createNodeRuntime().clock;
+    this.#sharesStream = options.sharesStream ?? false;
     const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
     const settings = (): ConstructorParameters<typeof Channel> => {
       const secure = channelSecurity(host, security);
@@ -359,7 +364,7 @@ export class NodeClient implements Disposable {
     const wire = statements.map(toWireStatement);
     const request = { database, statements: wire, waitForTxId: 0n, timeoutMs: 0, acks, keepResults: keepsResults };
     const keyed = { ...request, idempotencyKey: key ?? '', lockTimeoutMs, integersAsReals, stopToken };
-    return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, signal, this.#forwarding(user));
+    return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, signal, user);
   }
 
   /** Passes on the read of a user. Each of the signals cancels it. */
@@ -375,7 +380,7 @@ export class NodeClient implements Disposable {
       signal?.aborted ? cancel() : signal?.addEventListener('abort', cancel);
     }
     try {
-      return await this.#execute({ ...request, ...withoutWrite }, cancellation.signal, this.#forwarding(user));
+      return await this.#execute({ ...request, ...withoutWrite }, cancellation.signal, user);
     } finally {
       for (const signal of signals) {
         signal?.removeEventListener('abort', cancel);
@@ -388,12 +393,25 @@ export class NodeClient implements Disposable {
     return user ? withHeaders(this.#metadata, { [forwardedUserHeader]: user }) : this.#metadata;
   }
 
-  #execute(request: ExecuteRequest, signal?: AbortSignal, plain = this.#metadata): Promise<ExecuteResponse> {
+  #execute(request: ExecuteRequest, signal?: AbortSignal, user = ''): Promise<ExecuteResponse> {
     return inSpan(
       () => callSpan(QueryService.execute.path, request.database),
       (span) => {
-        const metadata = span === undefined ? plain : withHeaders(plain, span.headers);
-        return unary<ExecuteResponse>((callback) => this.#query.execute(request, metadata, callback), {
+        const start = (callback: ExecuteCallback) => {
+          const sendAlone = () => {
+            const plain = this.#forwarding(user);
+            return this.#query.execute(
+              request,
+              span === undefined ? plain : withHeaders(plain, span.headers),
+              callback,
+            );
+          };
+          // A trace continues only through the headers of a call.
+          return this.#sharesStream && span === undefined && !signal?.aborted
+            ? sendOnStream(this.#query, this.#metadata, { request, user, callback, sendAlone })
+            : sendAlone();
+        };
+        return unary<ExecuteResponse>(start, {
           signal,
           toError: (error) => (request.read === undefined ? executeError(error, request) : errorFromGrpc(error)),
         });

@@ -12,6 +12,10 @@ export type FastPath =
   | 'program-writer'
   /** The first transaction of a commit batch runs without a savepoint. */
   | 'no-first-savepoint'
+  /** A companion process ends the lease of a node that has exited, and renews that of a busy one. */
+  | 'companion'
+  /** The SQL that one node passes to another shares a stream. */
+  | 'request-stream'
   /** The clock of a store shows that an upload has continued its backup, which otherwise takes a further request. */
   | 'store-clock'
   /** A node that restores itself from a bucket keeps recent uploads in memory, instead of downloading them twice. */

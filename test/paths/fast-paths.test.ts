@@ -41,8 +41,8 @@ async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): P
   return statements.filter((sql) => pattern.test(sql)).length;
 }
 
-/** SQL cannot show the fast paths of backups, which `src/backup/acknowledging-backup.test.ts` compares. */
-type SqlFastPath = Exclude<FastPath, 'store-clock' | 'upload-cache'>;
+/** The others need a backup or a cluster: see `acknowledging-backup.test.ts`, `forwarded-user.test.ts` and the simulation of groups. */
+type SqlFastPath = Exclude<FastPath, 'companion' | 'request-stream' | 'store-clock' | 'upload-cache'>;
 
 /** Each runs the program, and counts the uses of its fast path. */
 const measures: Readonly<Record<SqlFastPath, (t: TestContext, sites: Sites) => Promise<number>>> = {

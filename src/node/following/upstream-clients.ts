@@ -8,7 +8,8 @@ import {
   type WriterConnection,
 } from '../../grpc-client/interface.ts';
 import { ConnectionPool, type GrpcReplicationTransport } from '../../replication/interface.ts';
-import type { Runtime } from '../../runtime/interface.ts';
+import { isFastPathOn, type Runtime } from '../../runtime/interface.ts';
+import { clusterUserName } from '../auth/user-directory.ts';
 import { type NodeAddress, resolveUpstream } from './follow-settings.ts';
 
 export interface UpstreamClientsOptions {
@@ -39,6 +40,7 @@ export class UpstreamClients {
   readonly #options: UpstreamClientsOptions;
   /** For forwarded writes and other single requests, which would otherwise each set up a channel. */
   readonly #connections: ConnectionPool;
+  readonly #sharesStreams = isFastPathOn('request-stream');
 
   constructor(options: UpstreamClientsOptions) {
     this.#options = options;
@@ -124,6 +126,7 @@ export class UpstreamClients {
       clock: runtime.clock,
       security: transport.security,
       connections,
+      sharesStream: this.#sharesStreams && connections !== undefined && upstream.username === clusterUserName,
     });
     return { client, database: upstream.database, tokenRefused: () => transport.tokens.reportRefused(upstream, token) };
   }

@@ -3,10 +3,15 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { TcpProxy } from '../../../test/faults/tcp-proxy.ts';
 import { clusterDefaults, nodeDefaults } from '../../../test/node-options.ts';
-import { patienceMs } from '../../../test/until.ts';
-import { NodeClient, RemoteWriter } from '../../grpc-client/interface.ts';
+import { RandomSource } from '../../../test/random-source.ts';
+import { firstSeed } from '../../../test/seeds.ts';
+import { patienceMs, until } from '../../../test/until.ts';
+import { NodeClient, RemoteDatabase, RemoteWriter } from '../../grpc-client/interface.ts';
 import { Node } from '../../node/interface.ts';
+import { QueryClient } from '../../proto/interface.ts';
+import { ConnectionPool } from '../../replication/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
 import { keyWithOwner } from '../../sqlite/interface.ts';
 import { GrpcServer } from './grpc-server.ts';
@@ -49,7 +54,7 @@ async function primary(t: TestContext) {
     const connection = async () => ({ client: connect(), database, tokenRefused: () => {} });
     return new RemoteWriter(connection, { ...node.runtime, waitMs: patienceMs });
   };
-  return { node, loggedIn, forwarder };
+  return { node, server, loggedIn, forwarder };
 }
 
 test('a forwarded write counts for its user if a member of the cluster forwards it, and else for the user who sent it', async (t) => {
@@ -88,4 +93,85 @@ test('a forwarded write counts for its user if a member of the cluster forwards 
     begin.mock.calls.map(({ arguments: [options] }) => options?.user),
     ['bob', 'eve'],
   );
+});
+
+/** A database as another node of the cluster reaches it. */
+async function remote(t: TestContext, { sharesStream }: { sharesStream: boolean }) {
+  const { node, server, loggedIn } = await primary(t);
+  const { token } = await loggedIn('$cluster', clusterSecret);
+  const link = await TcpProxy.listen({ targetPort: server.address.port });
+  t.after(() => link[Symbol.asyncDispose]());
+  const options = { host: '127.0.0.1', port: link.port, token, connections: new ConnectionPool(runtime), sharesStream };
+  const connect = async () => ({ client: new NodeClient(options), database, tokenRefused: () => {} });
+  const db = new RemoteDatabase(connect, { ...runtime, waitMs: patienceMs });
+  await db.transact([{ sql: 'CREATE TABLE t (id INTEGER PRIMARY KEY, v)' }]);
+  return { node, server, link, db };
+}
+
+test('random requests have the same outcomes on a shared stream as in calls of their own', async (t) => {
+  const calls = t.mock.method(QueryClient.prototype, 'execute').mock;
+  const count = 150;
+  const outcomesOf = async (sharesStream: boolean) => {
+    const { db } = await remote(t, { sharesStream });
+    const random = new RandomSource(firstSeed);
+    const outcomes: unknown[] = [];
+    for (let step = 0; step < count; step += 1) {
+      const id = random.pick([1, 2, 3, 4, 5]);
+      const value = random.pick([null, 1.5, 2n ** 60n, 'é', new Uint8Array(3), 'x'.repeat(70_000)]);
+      const statement = random.pick([
+        { sql: 'INSERT INTO t VALUES (?, ?) RETURNING *', parameters: [id, value] },
+        { sql: `DELETE FROM t WHERE id = ${id}` },
+        { sql: 'SELECT * FROM t' },
+        { sql: 'SELECT missing' },
+      ]);
+      const user = random.pick(['ada', 'bob']);
+      const key = random.pick([undefined, undefined, keyWithOwner(`key-${id}`, user)]);
+      const send = random.pick([() => db.read([statement], { user }), () => db.transact([statement], { user, key })]);
+      outcomes.push(await send().catch((error) => error.serialize()));
+    }
+    return outcomes;
+  };
+  const streamed = await outcomesOf(true);
+  assert.ok(calls.callCount() < count / 2);
+  assert.deepEqual(streamed, await outcomesOf(false));
+});
+
+test('a write runs once if the shared stream closes before it, and is in doubt if the stream breaks', async (t) => {
+  const { node, server, link, db } = await remote(t, { sharesStream: true });
+  const calls = t.mock.method(QueryClient.prototype, 'execute').mock;
+  const count = async () =>
+    (await db.read([{ sql: 'SELECT count(*) FROM t' }], { user: 'ada' })).results[0]?.rows[0]?.[0];
+  const untilStreamed = () =>
+    until('the stream is used', async () => {
+      calls.resetCalls();
+      await count();
+      return calls.callCount() === 0;
+    });
+  const insert = () => db.transact([{ sql: 'INSERT INTO t DEFAULT VALUES' }]);
+
+  await untilStreamed();
+  link.block('toTarget');
+  const late = insert();
+  await until('the idle stream has closed', () => calls.callCount() === 1);
+  link.heal();
+  await late;
+  assert.equal(await count(), 1n);
+
+  await untilStreamed();
+  const endless = { sql: 'WITH RECURSIVE n AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT count(*) FROM n' };
+  const cancellation = new AbortController();
+  const reading = db.read([endless], { user: 'ada', signal: cancellation.signal });
+  assert.equal(await count(), 1n);
+  cancellation.abort();
+  await assert.rejects(reading, { code: 'CANCELLED' });
+  await until('nothing runs', () => server.usage.calls === 0);
+
+  await untilStreamed();
+  const committed = () => node.databases.require(database).positions().commit;
+  const before = committed();
+  link.block('toClient');
+  const unanswered = insert();
+  await until('the write is committed', () => committed() > before);
+  link.reset();
+  await assert.rejects(unanswered, { code: 'COMMIT_IN_DOUBT' });
 });

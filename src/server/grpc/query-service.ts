@@ -5,6 +5,7 @@ import { fromWirePragmas, fromWireStatement, toWireResult } from '../../grpc-cli
 import { DatabaseAccess, decodeAckLevel, executeSql } from '../../node/interface.ts';
 import type { QueryServer, TransactionBegin, TransactionRequest, TransactionResponse } from '../../proto/interface.ts';
 import { type Span, tracing } from '../../tracing/interface.ts';
+import { forwardRpc } from './forwarded-requests.ts';
 import { answerProxiedRead, proxiedAccess } from './proxied-reads.ts';
 import { type Methods, noteFailure, onDatabase, type RpcContext, rpcSpan } from './rpc.ts';
 import { receivedBytes } from './served-calls.ts';
@@ -12,39 +13,41 @@ import { ServerChannel, serveStream } from './server-channel.ts';
 
 /** The Query service: SQL over gRPC. */
 export function queryService(context: RpcContext): Methods<QueryServer> {
+  const execute = executeOperation(context);
+  return { transaction: transactionRpc(context), execute, forward: forwardRpc(context, execute) };
+}
+
+function executeOperation(context: RpcContext): Methods<QueryServer>['execute'] {
   return {
-    transaction: transactionRpc(context),
-    execute: {
-      may: onDatabase('read'),
-      tracedDatabase: ({ database }) => database,
-      async run(request, { signal, identity, address: remoteAddress, port: remotePort }) {
-        const client = { remoteAddress, remotePort };
-        if (request.read !== undefined) {
-          const access = proxiedAccess(context, request.database, { identity, client }, request.read);
-          return await answerProxiedRead(access, request, signal);
-        }
-        const access = new DatabaseAccess(context.sql, request.database, identity, client);
-        access.stopToken = request.stopToken;
-        const answer = await executeSql(access, {
-          statements: request.statements.map(fromWireStatement),
-          waitFor: { txId: Number(request.waitForTxId), term: Number(request.waitForTerm ?? 0) },
-          timeoutMs: request.timeoutMs,
-          signal,
-          scheduler: context.longWork,
-          acks: decodeAckLevel(request.acks),
-          key: request.idempotencyKey || undefined,
-          keepsResults: request.keepResults,
-          pragmas: fromWirePragmas(request),
-          lockTimeoutMs: request.lockTimeoutMs,
-          bigint: request.integersAsReals !== true,
-        });
-        return {
-          results: answer.results.map(toWireResult),
-          txId: BigInt(answer.position.txId),
-          term: BigInt(answer.position.term),
-          acks: answer.acks,
-        };
-      },
+    may: onDatabase('read'),
+    tracedDatabase: ({ database }) => database,
+    async run(request, { signal, identity, address: remoteAddress, port: remotePort }) {
+      const client = { remoteAddress, remotePort };
+      if (request.read !== undefined) {
+        const access = proxiedAccess(context, request.database, { identity, client }, request.read);
+        return await answerProxiedRead(access, request, signal);
+      }
+      const access = new DatabaseAccess(context.sql, request.database, identity, client);
+      access.stopToken = request.stopToken;
+      const answer = await executeSql(access, {
+        statements: request.statements.map(fromWireStatement),
+        waitFor: { txId: Number(request.waitForTxId), term: Number(request.waitForTerm ?? 0) },
+        timeoutMs: request.timeoutMs,
+        signal,
+        scheduler: context.longWork,
+        acks: decodeAckLevel(request.acks),
+        key: request.idempotencyKey || undefined,
+        keepsResults: request.keepResults,
+        pragmas: fromWirePragmas(request),
+        lockTimeoutMs: request.lockTimeoutMs,
+        bigint: request.integersAsReals !== true,
+      });
+      return {
+        results: answer.results.map(toWireResult),
+        txId: BigInt(answer.position.txId),
+        term: BigInt(answer.position.term),
+        acks: answer.acks,
+      };
     },
   };
 }

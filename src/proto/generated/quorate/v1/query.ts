@@ -23,6 +23,31 @@ import {
 
 /** SQL over gRPC. */
 
+export interface ForwardRequest {
+  /** Unique among the requests without an answer. */
+  id: number;
+  /** The user whose request this is; empty for the node itself. */
+  user: string;
+  /** An ExecuteRequest. If it is absent, the request with this id is cancelled. */
+  request?: Buffer | undefined;
+}
+
+export interface ForwardResponse {
+  id: number;
+  answer?:
+    | //
+    /** An ExecuteResponse. */
+    { $case: "response"; value: Buffer }
+    | { $case: "errorJson"; value: string }
+    | //
+    /** The first message: requests may follow. */
+    { $case: "ready"; value: boolean }
+    | //
+    /** The last message: no request without an answer was begun. */
+    { $case: "closed"; value: boolean }
+    | undefined;
+}
+
 export interface Value {
   kind?:
     | { $case: "null"; value: boolean }
@@ -214,6 +239,191 @@ export interface TransactionDone {
   txId: bigint;
   term: bigint;
 }
+
+function createBaseForwardRequest(): ForwardRequest {
+  return { id: 0, user: "", request: undefined };
+}
+
+export const ForwardRequest: MessageFns<ForwardRequest> = {
+  encode(message: ForwardRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0) {
+      writer.uint32(8).uint32(message.id);
+    }
+    if (message.user !== "") {
+      writer.uint32(18).string(message.user);
+    }
+    if (message.request !== undefined) {
+      writer.uint32(26).bytes(message.request);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ForwardRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseForwardRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.request = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ForwardRequest {
+    return {
+      id: isSet(object.id) ? globalThis.Number(object.id) : 0,
+      user: isSet(object.user) ? globalThis.String(object.user) : "",
+      request: isSet(object.request) ? Buffer.from(bytesFromBase64(object.request)) : undefined,
+    };
+  },
+};
+
+function createBaseForwardResponse(): ForwardResponse {
+  return { id: 0, answer: undefined };
+}
+
+export const ForwardResponse: MessageFns<ForwardResponse> = {
+  encode(message: ForwardResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0) {
+      writer.uint32(8).uint32(message.id);
+    }
+    switch (message.answer?.$case) {
+      case "response":
+        writer.uint32(18).bytes(message.answer.value);
+        break;
+      case "errorJson":
+        writer.uint32(26).string(message.answer.value);
+        break;
+      case "ready":
+        writer.uint32(32).bool(message.answer.value);
+        break;
+      case "closed":
+        writer.uint32(40).bool(message.answer.value);
+        break;
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ForwardResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseForwardResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.answer = { $case: "response", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.answer = { $case: "errorJson", value: reader.string() };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.answer = { $case: "ready", value: reader.bool() };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.answer = { $case: "closed", value: reader.bool() };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ForwardResponse {
+    return {
+      id: isSet(object.id) ? globalThis.Number(object.id) : 0,
+      answer: isSet(object.response)
+        ? { $case: "response", value: Buffer.from(bytesFromBase64(object.response)) }
+        : isSet(object.errorJson)
+        ? { $case: "errorJson", value: globalThis.String(object.errorJson) }
+        : isSet(object.error_json)
+        ? { $case: "errorJson", value: globalThis.String(object.error_json) }
+        : isSet(object.ready)
+        ? { $case: "ready", value: globalThis.Boolean(object.ready) }
+        : isSet(object.closed)
+        ? { $case: "closed", value: globalThis.Boolean(object.closed) }
+        : undefined,
+    };
+  },
+};
 
 function createBaseValue(): Value {
   return { kind: undefined };
@@ -1830,6 +2040,15 @@ export const QueryDefinition = {
       responseStream: true,
       options: {},
     },
+    /** Only for nodes of the cluster: many calls of Execute on one stream, answered in any order. */
+    forward: {
+      name: "Forward",
+      requestType: ForwardRequest as typeof ForwardRequest,
+      requestStream: true,
+      responseType: ForwardResponse as typeof ForwardResponse,
+      responseStream: true,
+      options: {},
+    },
   },
 } as const;
 
@@ -1858,6 +2077,16 @@ export const QueryService = {
     responseSerialize: (value: TransactionResponse): Buffer => Buffer.from(TransactionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): TransactionResponse => TransactionResponse.decode(value),
   },
+  /** Only for nodes of the cluster: many calls of Execute on one stream, answered in any order. */
+  forward: {
+    path: "/quorate.v1.Query/Forward" as const,
+    requestStream: true as const,
+    responseStream: true as const,
+    requestSerialize: (value: ForwardRequest): Buffer => Buffer.from(ForwardRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ForwardRequest => ForwardRequest.decode(value),
+    responseSerialize: (value: ForwardResponse): Buffer => Buffer.from(ForwardResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ForwardResponse => ForwardResponse.decode(value),
+  },
 } as const;
 
 export interface QueryServer extends UntypedServiceImplementation {
@@ -1868,6 +2097,8 @@ export interface QueryServer extends UntypedServiceImplementation {
    * rolled back when the stream ends.
    */
   transaction: handleBidiStreamingCall<TransactionRequest, TransactionResponse>;
+  /** Only for nodes of the cluster: many calls of Execute on one stream, answered in any order. */
+  forward: handleBidiStreamingCall<ForwardRequest, ForwardResponse>;
 }
 
 export interface QueryClient extends Client {
@@ -1897,6 +2128,10 @@ export interface QueryClient extends Client {
     metadata: Metadata,
     options?: Partial<CallOptions>,
   ): ClientDuplexStream<TransactionRequest, TransactionResponse>;
+  /** Only for nodes of the cluster: many calls of Execute on one stream, answered in any order. */
+  forward(): ClientDuplexStream<ForwardRequest, ForwardResponse>;
+  forward(options: Partial<CallOptions>): ClientDuplexStream<ForwardRequest, ForwardResponse>;
+  forward(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<ForwardRequest, ForwardResponse>;
 }
 
 export const QueryClient = makeGenericClientConstructor(QueryService, "quorate.v1.Query") as unknown as {
