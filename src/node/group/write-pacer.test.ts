@@ -71,3 +71,17 @@ test('a queue that lasts refuses the writes that have waited long, without start
   assert.deepEqual(started.slice(16), [1_008, 1_009]);
   assert.deepEqual(refused, Array(992).fill('OVERLOADED'));
 });
+
+test('under lasting overload, a write that would wait long is refused on arrival', async () => {
+  const { started, refused, send, tickAfter } = pacedThread();
+  for (let tick = 0; tick < 250; tick += 1) {
+    send(10);
+    await tickAfter(100);
+  }
+  const before = { started: started.length, refused: refused.length };
+  send(100);
+  await nextTurn();
+  assert.ok(refused.length >= before.refused + 90);
+  await tickAfter(100);
+  assert.equal(started.length, before.started + 4);
+});

@@ -7,7 +7,8 @@
  * grows again while it is on time. A node that keeps up never makes a write wait.
  *
  * A queue absorbs a burst. Under lasting overload it only grows, and keeps all writes slow long after the load has ended. So a queue that has
- * not been empty for a while refuses the writes that have waited long. Source: Maurer, "Fail at Scale", 2015, on controlled delay.
+ * not been empty for a while refuses the writes that would wait long, on arrival where it can tell.
+ * Source: Maurer, "Fail at Scale", 2015, on controlled delay.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
@@ -42,6 +43,7 @@ export class WritePacer {
   #writesPerTickLimit: number = writesPerTick.max;
   /** Writes that have started since the last tick. */
   #startedThisTick = 0;
+  #lastTickMs = tickMs;
 
   constructor(runtime: Pick<Runtime, 'clock' | 'timers'>) {
     this.#runtime = runtime;
@@ -62,6 +64,10 @@ export class WritePacer {
     if (this.#waitingWrites.length === 0) {
       this.#queueEmptyAtMs = sinceMs;
     }
+    const expectedWaitMs = Math.floor(this.#waitingWrites.length / this.#writesPerTickLimit) * this.#lastTickMs;
+    if (this.#isShedding(sinceMs) && expectedWaitMs > loadShedding.maxWaitMs) {
+      return Promise.reject(overloadedError());
+    }
     return new Promise((start, refuse) => this.#waitingWrites.push({ sinceMs, start, refuse }));
   }
 
@@ -80,6 +86,7 @@ export class WritePacer {
       this.#writesPerTickLimit = Math.min(writesPerTick.max, Math.ceil(this.#writesPerTickLimit * limitGrowthFactor));
     }
     this.#startedThisTick = 0;
+    this.#lastTickMs = tickMs + delayMs;
     this.#shedLoad();
     for (const { start } of this.#waitingWrites.splice(0, this.#writesPerTickLimit)) {
       this.#countStart();
@@ -87,24 +94,28 @@ export class WritePacer {
     }
   }
 
+  #isShedding(nowMs: number): boolean {
+    return nowMs - this.#queueEmptyAtMs >= loadShedding.afterMs;
+  }
+
   #shedLoad(): void {
     const nowMs = this.#runtime.clock.monotonicMs();
-    if (nowMs - this.#queueEmptyAtMs < loadShedding.afterMs) {
+    if (!this.#isShedding(nowMs)) {
       return;
     }
     const firstKept = this.#waitingWrites.findIndex(({ sinceMs }) => nowMs - sinceMs <= loadShedding.maxWaitMs);
     const refused = this.#waitingWrites.splice(0, firstKept < 0 ? this.#waitingWrites.length : firstKept);
     if (refused.length > 0) {
-      const error = new QuorateError(
-        'OVERLOADED',
-        'this node gets more writes than it can handle; nothing was written',
-        {
-          hint: 'Retry in a moment. If it lasts, send fewer writes, or give the node more processor time.',
-        },
-      );
+      const error = overloadedError();
       for (const { refuse } of refused) {
         refuse(error);
       }
     }
   }
+}
+
+function overloadedError(): QuorateError {
+  return new QuorateError('OVERLOADED', 'this node gets more writes than it can handle; nothing was written', {
+    hint: 'Retry in a moment. If it lasts, send fewer writes, or give the node more processor time.',
+  });
 }
