@@ -10,7 +10,7 @@ import { PatroniCluster, type PatroniTimes, patroniTimes } from './peers/patroni
 const maxPeerRounds = 5;
 
 /** The faults that need no network of their own. */
-const processFaults: readonly Fault[] = ['kill', 'stop'];
+const processFaults: readonly Fault[] = ['kill', 'container', 'stop'];
 
 interface Coordinated {
   readonly name: string;

@@ -24,6 +24,7 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
     'compare-rows-main': 'node/backup/compare-rows-main',
     'past-work-main': 'node/recovery/past-work-main',
     'test-restore-main': 'node/backup/test-restore-main',
+    'companion-main': 'cluster/companion/companion-main',
     'snapshot-thread': 'replication/snapshot-thread',
   },
   {

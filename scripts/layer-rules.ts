@@ -49,8 +49,8 @@ export const guardedModules: readonly GuardedModule[] = [
   },
   {
     module: 'node:child_process',
-    allowed: ['src/cluster/managed-etcd/', 'src/database/', 'src/node/', 'src/cli/'],
-    remedy: 'processes belong to database, node, cli and the managed etcd',
+    allowed: ['src/cluster/managed-etcd/', 'src/cluster/companion/', 'src/database/', 'src/node/', 'src/cli/'],
+    remedy: 'processes belong to database, node, cli, the companion and the managed etcd',
   },
   {
     module: '@opentelemetry/api',

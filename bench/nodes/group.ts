@@ -6,7 +6,7 @@ import { startManagedGroup } from '../../test/failover/managed-group.ts';
 import type { NetworkNamespaces } from '../../test/faults/namespaces.ts';
 import type { ServerProcess } from '../../test/server-process.ts';
 import { eventually, until } from '../../test/until.ts';
-import { microsecondsEach, processorSeconds } from './process-memory.ts';
+import { microsecondsEach, processorSeconds, processTree } from './process-memory.ts';
 
 const names = ['one', 'two', 'three'] as const;
 
@@ -14,8 +14,8 @@ const names = ['one', 'two', 'three'] as const;
 const patienceMs = 60_000;
 const probeIntervalMs = 20;
 
-/** `cut`: nothing goes to or from the primary's node, with the member of etcd there; only in a network of its own. */
-export type Fault = 'kill' | 'stop' | 'cut';
+/** `container`: all child processes of the primary are killed with it. `cut`: nothing goes to or from the primary's node, with the member of etcd there; only in a network of its own. */
+export type Fault = 'kill' | 'container' | 'stop' | 'cut';
 
 interface Member {
   readonly name: string;
@@ -195,7 +195,9 @@ export class BenchGroup implements AsyncDisposable {
       this.#network?.isolate(name);
       return;
     }
-    process.kill(server.processId, fault === 'kill' ? 'SIGKILL' : 'SIGSTOP');
+    for (const processId of fault === 'container' ? processTree(server.processId) : [server.processId]) {
+      process.kill(processId, fault === 'stop' ? 'SIGSTOP' : 'SIGKILL');
+    }
     // The processor time of a process that has ended is that of its parent.
     await until('the fault has happened', () => fault === 'stop' || !existsSync(`/proc/${server.processId}`));
   }
@@ -205,7 +207,7 @@ export class BenchGroup implements AsyncDisposable {
       this.#network?.heal();
       // The returning member of etcd causes an election there, during which a switchover fails. That is over when it answers reads.
       await untilDecisions(member.server);
-    } else if (fault === 'kill') {
+    } else if (fault !== 'stop') {
       await member.server.stop('SIGKILL');
       const { grpc, http } = member.server.ready;
       member.server = await this.#fixture.start(member.name, `--port=${grpc.port}`, `--http-port=${http.port}`);

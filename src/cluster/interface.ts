@@ -2,6 +2,7 @@
 
 export { coordinatorFolder } from './bucket/commit-log.ts';
 export type { MapChange } from './cluster-map.ts';
+export { CompanionProcess } from './companion/companion-process.ts';
 export {
   type CommitAnswer,
   type Coordinator,
@@ -33,6 +34,7 @@ export {
 export { type GroupState, groupConfigSchema } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
 export type { KnownLeader } from './leader-tracker.ts';
+export type { OpenCompanion } from './leases/companion-link.ts';
 export { beatsPrefix, epochsPrefix, type NodeEntry, nodesPrefix } from './leases/node-store.ts';
 export { installedEtcdVersion } from './managed-etcd/etcd-process.ts';
 export type { EtcdProgram } from './managed-etcd/etcd-program.ts';

@@ -3,6 +3,7 @@
  * memberships, one state machine for each group; a membership reconciles by comparing its database with the coordinator's state. A node
  * lease lets the node be primary of many groups, for one epoch: a period in which the lease was never ended.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, assertInvariant } from '../errors/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
@@ -10,6 +11,7 @@ import { ClusterMap, type MapChange } from './cluster-map.ts';
 import type { Coordinator } from './coordinator.ts';
 import { ElectionQueue } from './election-queue.ts';
 import { GroupStore } from './group-store.ts';
+import type { CompanionLink, OpenCompanion } from './leases/companion-link.ts';
 import { HeartbeatBatch } from './leases/heartbeat-batch.ts';
 import { LeaseMonitor } from './leases/lease-monitor.ts';
 import { NodeLease } from './leases/node-lease.ts';
@@ -25,6 +27,8 @@ export interface NodeCoordinationOptions {
   readonly nodeLease: boolean;
   /** Whether the coordinator charges for each request. Default: false. */
   readonly isMetered?: boolean | undefined;
+  /** Default: the node has no companion. */
+  readonly openCompanion?: OpenCompanion | undefined;
   /** Name and addresses of this node. @throws QuorateError UNAVAILABLE if it does not listen */
   readonly describeNode: () => Omit<NodeEntry, 'nodeLease'>;
   /** Whether a writer of this node is at work, so that it may be stalled. Default: always. */
@@ -88,6 +92,7 @@ export class NodeCoordination implements AsyncDisposable {
   readonly #schedule: Schedule;
   readonly #store: NodeStore;
   readonly #heartbeats: HeartbeatBatch;
+  readonly #companion: CompanionLink | undefined;
   /** Random for each start of the node, so that it does not take an epoch of an earlier run for its own. */
   readonly #incarnation: string;
   /** By duration in milliseconds. */
@@ -111,6 +116,7 @@ export class NodeCoordination implements AsyncDisposable {
     this.#schedule = new Schedule(runtime.timers);
     this.#store = new NodeStore(coordinator);
     this.#heartbeats = new HeartbeatBatch(coordinator, runtime);
+    this.#companion = options.openCompanion?.((beat) => this.#leases.get(beat.leaseMs)?.onBeat(beat));
     this.#incarnation = Buffer.from(runtime.random.bytes(8)).toString('hex');
     this.map = new ClusterMap(coordinator, runtime, (change) => this.#onMapChanged(change));
     this.elections = new ElectionQueue(runtime);
@@ -210,6 +216,7 @@ export class NodeCoordination implements AsyncDisposable {
         runtime,
         incarnation: this.#incarnation,
         address: describeNode,
+        companion: this.#companion,
         isMetered: this.#options.isMetered,
         onValid: () => this.#retryOpenGroups(),
       });
@@ -352,6 +359,7 @@ export class NodeCoordination implements AsyncDisposable {
   async release(): Promise<void> {
     this.#schedule[Symbol.dispose]();
     this.monitor[Symbol.dispose]();
+    this.#companion?.[Symbol.dispose]();
     for (const membership of this.#memberships.values()) {
       membership.halt();
     }

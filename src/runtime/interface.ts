@@ -64,7 +64,7 @@ export {
   type StoredFormat,
   upgradeStored,
 } from './stored-files.ts';
-export { systemThreadId, type ThreadActivity, threadActivity } from './thread-activity.ts';
+export { isProcessSuspended, systemThreadId, type ThreadActivity, threadActivity } from './thread-activity.ts';
 export { answerInTime, type Backoff, createBackoff, holdsInTime, inTime, isoTime, Schedule } from './time.ts';
 export {
   type Clock,

@@ -41,6 +41,15 @@ export function threadActivity(threadId: number): ThreadActivity {
   return { isRunnable: fields[0] === 'R', workCount: counts.reduce((sum, count) => sum + Number(count), 0) };
 }
 
+/** Whether a signal or a debugger has stopped a process. Only Linux tells; elsewhere this is false. */
+export function isProcessSuspended(processId: number): boolean {
+  try {
+    return /^State:\s*t/im.test(readFileSync(`/proc/${processId}/status`, 'latin1'));
+  } catch {
+    return false;
+  }
+}
+
 function readThreadFile(threadId: number, name: 'stat' | 'io'): string | undefined {
   try {
     return threadId === 0 ? undefined : readFileSync(`/proc/self/task/${threadId}/${name}`, 'latin1');

@@ -174,6 +174,28 @@ test(
     }),
 );
 
+test('connections that are reset and refused while the primary runs cause no election', { skip: noAddresses }, (t) =>
+  withHistory({ capacity }, async (recorder) => {
+    const links = await LateLinks.open(t, names);
+    const place = (name: string) => ({ args: [...links.flags(name), shortWait] });
+    const trial = await Trial.start(new GroupFixture(t, undefined, place), recorder);
+    const { primary } = await trial.roles();
+    const term = async () => (await untilGroup(trial.server(primary), () => true)).term;
+    const before = await term();
+    const failures = () => recorder.events.filter(({ type }) => type === 'fail' || type === 'info').length;
+    for (const count of [1, 5, 20]) {
+      const wanted = failures() + count;
+      {
+        using _refusal = links.refuse(primary);
+        await until('clients have noticed', () => failures() >= wanted);
+      }
+      await trial.workload.more(20, names);
+    }
+    assert.equal(await term(), before);
+    await trial.judge();
+  }),
+);
+
 const missing = NetworkNamespaces.unavailable() ?? etcdMissing;
 const skip = missing === false ? false : `${missing}; a primary is killed and stopped, but not cut off`;
 

@@ -41,6 +41,14 @@ export class LateLinks {
     }
   }
 
+  /** Resets the connections to a server, and refuses new ones until the result is disposed of. */
+  refuse(name: string): Disposable {
+    const link = this.#link(name);
+    link.refuse();
+    link.reset();
+    return { [Symbol.dispose]: () => link.heal() };
+  }
+
   /** Connections that go through the proxies. */
   get connections(): number {
     return [...this.#links.values()].reduce((sum, link) => sum + link.connections, 0);

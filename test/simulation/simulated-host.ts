@@ -21,7 +21,7 @@ export interface HostedProcess {
   /** Ends the process in order. */
   stop(): Promise<unknown>;
   /** Ends the process in this very moment. */
-  abandon(): void;
+  abandon(crash?: Crash): void;
 }
 
 /** What a machine gives to each of its processes. */
@@ -30,6 +30,8 @@ export interface ProcessParts extends Pick<HostedProcess, 'life' | 'thread'> {
   readonly machine: SimulatedMachine;
   readonly chance: Chance;
   readonly runtime: Runtime;
+  /** For another process on the same machine. */
+  readonly runtimeOf: (life: Life) => Runtime;
   /** @param life of the writer: its thread, or something that ends with it */
   readonly newWriter: (life: Life) => InlineWriter;
   /** Called when a snapshot is about to be installed. */
@@ -112,6 +114,15 @@ export abstract class SimulatedHost<Process extends HostedProcess> {
     }
   }
 
+  /** Like `pause`, but only for the main thread. */
+  blockEventLoop(durationMs: number): void {
+    const { thread } = this.#process ?? {};
+    this.pause(durationMs);
+    if (thread !== undefined) {
+      thread.pausedUntilMs = 0;
+    }
+  }
+
   /** Like `pause`, but the clocks stand still, as those of a virtual machine can. */
   suspend(durationMs: number): void {
     const { nowMs } = this.#world.time;
@@ -147,6 +158,7 @@ export abstract class SimulatedHost<Process extends HostedProcess> {
       life,
       thread,
       runtime: this.#runtime(life, this.#world.mutation.hostFiles(files)),
+      runtimeOf: (other) => this.#runtime(other, files),
       newWriter: (writer) => this.#newWriter(life, writer),
       onInstall: () => this.#planStopWhileInstalling(),
     });
@@ -321,18 +333,18 @@ export abstract class SimulatedHost<Process extends HostedProcess> {
     const process = this.#process;
     if (process !== undefined) {
       this.machine.freeze();
-      this.#abandon(process);
+      this.#abandon(process, kind);
       network.lose(process.life, kind === 'kill' ? 'told' : 'silent');
       trace.add(this.name, `goes down (${this.machine.crash(kind)})`);
       time.after(downMs, world, () => this.start());
     }
   }
 
-  #abandon(process: Process): void {
+  #abandon(process: Process, crash?: Crash): void {
     this.#process = undefined;
     this.#planned = undefined;
     this.#plannedEnd = undefined;
-    process.abandon();
+    process.abandon(crash);
   }
 
   /** Ends the process in order; it starts again after `downMs`. */

@@ -11,10 +11,12 @@
  * A beat is one renewal in the coordinator (etcd or a shared folder), and an epoch is a period in which the lease was never ended. In
  * failsafe mode, the coordinator is unreachable, and the other members of a group instead confirm that they will not replace its primary.
  */
+
 import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { GroupPeers, LeaseEpoch, NodeContact } from '../types.ts';
+import type { AnsweredBeat, CompanionLink } from './companion-link.ts';
 import type { LeaseName, LeaseState, NodeStore } from './node-store.ts';
 import { leaseEnd, meteredRenewalPauseMs, renewalPauseMs, type TermLease } from './term-lease.ts';
 
@@ -28,6 +30,7 @@ export interface NodeLeaseOptions extends LeaseName {
   readonly address: () => Pick<NodeContact, 'host' | 'port'>;
   /** Called when the coordinator has renewed a lease that was not valid. */
   readonly onValid: () => void;
+  readonly companion?: Pick<CompanionLink, 'send'> | undefined;
   /** Whether the coordinator charges for each renewal. Default: false. */
   readonly isMetered?: boolean | undefined;
 }
@@ -169,6 +172,7 @@ export class NodeLease {
     this.#isRenewing = true;
     await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
     this.#isRenewing = false;
+    this.#notifyCompanion();
     const renewal = { elapsedMs: this.#nowMs - startMs, isFailsafe: this.#isFailsafe };
     const { leaseMs, isMetered } = this.#options;
     const hasFailed = this.#renewedUntilMs < leaseEnd(startMs, leaseMs);
@@ -238,14 +242,9 @@ export class NodeLease {
     this.#beatCount += 1;
     const lastRevision = this.#beatRevision;
     // An answer that comes after the time limit still extends the lease, from the time at which the beat was sent.
-    const beat = this.#sendBeat(epoch).then((revision) => {
-      // A coordinator whose revisions have gone back was restored. It may know this epoch, but not the terms that were attached since.
-      if (revision === undefined || revision <= lastRevision) {
-        return this.#endEpoch(epoch);
-      }
-      this.#extendLease(epoch, startMs);
-      this.#beatRevision = epoch === this.#epoch ? Math.max(this.#beatRevision, revision) : this.#beatRevision;
-    });
+    const beat = this.#sendBeat(epoch).then((revision) =>
+      this.onBeat({ epoch, sentAtMs: startMs, lastRevision, revision }),
+    );
     try {
       await answerInTime(runtime.timers, leaseMs / (isMetered ? 3 : 2), 'the coordinator', beat);
       this.#renewalsOnTimeSinceMs = Math.min(this.#renewalsOnTimeSinceMs, this.#nowMs);
@@ -254,6 +253,23 @@ export class NodeLease {
       this.#renewalsOnTimeSinceMs = Infinity;
       await this.#requestConfirmations(epoch, asQuorateError(error));
     }
+  }
+
+  /** Call this with the answer to a beat of this node or of its companion. */
+  onBeat({ epoch, sentAtMs, lastRevision, revision }: AnsweredBeat): void {
+    // A coordinator whose revisions have gone back was restored. It may know this epoch, but not the terms that were attached since.
+    if (revision === undefined || revision <= lastRevision) {
+      this.#endEpoch(epoch);
+    } else if (epoch === this.#epoch) {
+      this.#beatRevision = Math.max(this.#beatRevision, revision);
+      this.#extendLease(epoch, sentAtMs);
+    }
+  }
+
+  #notifyCompanion(): void {
+    const { companion, nodeId, leaseMs, incarnation } = this.#options;
+    const renewal = { renewedAtMs: this.#renewedUntilMs - leaseEnd(0, leaseMs), beatRevision: this.#beatRevision };
+    companion?.send({ nodeId, leaseMs, incarnation, atMs: this.#nowMs, epoch: this.#epoch, ...renewal });
   }
 
   /**
@@ -384,6 +400,7 @@ export class NodeLease {
     this.#confirmedUntilMs.clear();
     this.#holders.clear();
     this.#openHolders.clear();
+    this.#notifyCompanion();
   }
 
   /** Renews nothing any more, and leaves the end of the epoch to other nodes. */

@@ -33,7 +33,7 @@ export type NodeEntry = v.InferOutput<typeof nodeSchema>;
 const epochSchema = v.variant('state', [
   // `incarnation` is random for each start of the node.
   v.object({ state: v.literal('held'), host: v.string(), port: v.number(), incarnation: v.string() }),
-  // Another node has seen no beat for a whole lease.
+  // Another node has seen no beat for a whole lease, or the companion has seen the process exit.
   v.object({ state: v.literal('ended') }),
   // The node has stopped cleanly.
   v.object({ state: v.literal('released'), releasedEpoch: v.number() }),
@@ -118,9 +118,21 @@ export class NodeStore {
 
   /** Whether the epoch of a lease was begun by this start of its node, whatever its revision is. */
   async isHeldBy(name: LeaseName, incarnation: string): Promise<boolean> {
+    return (await this.#epochOf(name, incarnation)) !== undefined;
+  }
+
+  /** Ends the epoch of a process that has exited, whatever its beats say. That of a later start of the node stays. */
+  async endEpochOf(name: LeaseName, incarnation: string): Promise<void> {
+    const epoch = await this.#epochOf(name, incarnation);
+    if (epoch !== undefined) {
+      await this.#writeEpoch(name, [epochCondition(name, epoch)], { state: 'ended' });
+    }
+  }
+
+  async #epochOf(name: LeaseName, incarnation: string): Promise<number | undefined> {
     const stored = await this.#coordinator.get(epochsPrefix + leaseKey(name));
     const entry = stored && epochEntryOf(stored);
-    return entry?.state === 'held' && entry.incarnation === incarnation;
+    return entry?.state === 'held' && entry.incarnation === incarnation ? stored?.changedRevision : undefined;
   }
 
   /** Renews a lease of this node. Returns the revision of the beat; undefined if the epoch has ended. */

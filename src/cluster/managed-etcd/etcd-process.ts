@@ -26,10 +26,11 @@ const maxFailedJoins = 12;
 const stopTimeoutMs = 10_000;
 
 /**
- * Ensures that etcd never outlives this process. The shell is replaced by etcd, so both have one process id. A background job reads from a
- * pipe, which closes however this process ends, and then kills etcd. A line on the pipe says that etcd has already ended.
+ * Ensures that etcd ends with this process. The shell is replaced by etcd. A background job reads from a pipe, which closes however this
+ * process ends, and then kills their process group. It leaves the companion a second to hand over the leadership of etcd. A line on the pipe
+ * says that etcd has already ended.
  */
-const killWithParentScript = '{ read -r line <&3 || kill -KILL $$; } & exec etcd "$@" 3<&-';
+const killWithParentScript = '{ read -r line <&3 || { sleep 1; kill -KILL 0; }; } & exec etcd "$@" 3<&-';
 
 export interface EtcdProcessOptions {
   /** Command-line flags of etcd. */

@@ -272,6 +272,11 @@ export class ManagedEtcd implements AsyncDisposable {
     return this.#addresses;
   }
 
+  /** Where the member of this node listens, if it has one. */
+  get ownAddress(): EtcdAddress {
+    return addressOf(urlOf(this.#options.host, this.#options.clientPort), this.#options);
+  }
+
   /** All members with their health. Also answers while there is no majority. */
   async members(): Promise<EtcdMemberStatus[]> {
     await this.#refreshMembers();

@@ -18,6 +18,7 @@ import {
   type LeaseConfirmation,
   Membership,
   NodeCoordination,
+  type OpenCompanion,
   type PlacementRule,
 } from '../../cluster/interface.ts';
 import type { DataThreads } from '../../database/interface.ts';
@@ -76,6 +77,7 @@ export interface GroupsOptions {
   readonly history: Pick<NodeHistory, 'record'>;
   /** Whether this node renews one lease for many groups, instead of sending a heartbeat for each. */
   readonly nodeLease: boolean;
+  readonly openCompanion?: OpenCompanion | undefined;
   /**
    * The data folder, if the nodes run the coordinator themselves. It then also stores what recovery needs after a folder or etcd was lost
    * or restored from an old copy.

@@ -2,10 +2,16 @@
  * Builds the failover machinery of a node from its options at startup: the connection to the coordinator (etcd or a shared folder, where
  * failover groups store who is primary), the clients for other nodes, and the role-change hooks.
  */
-import { type CoordinatorClient, type ManagedEtcd, openCoordinator } from '../../cluster/interface.ts';
+import {
+  CompanionProcess,
+  type CoordinatorClient,
+  type ManagedEtcd,
+  type OpenCompanion,
+  openCoordinator,
+} from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { GrpcReplicationTransport } from '../../replication/interface.ts';
-import type { Runtime } from '../../runtime/interface.ts';
+import { isFastPathOn, type Runtime } from '../../runtime/interface.ts';
 import { httpUrlOf } from '../advertised-address.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { NodeAddress } from '../following/follow-settings.ts';
@@ -82,6 +88,10 @@ export async function openGroups(
   const hooks = new RoleHooks({ command, webhook, listener, nodeName: identity.nodeName, runtime });
   // With `nodeLease`, the node renews one lease for many groups, instead of sending a heartbeat for each.
   const shared = { ...options, coordinator, peers, self, hooks, nodeLease: settings.nodeLease };
-  // In a bucket, every node has every database.
-  return new Groups(bucketCoordinator === undefined ? shared : { ...shared, bucket: settings, placement: undefined });
+  if (bucketCoordinator !== undefined) {
+    // In a bucket, every node has every database.
+    return new Groups({ ...shared, bucket: settings, placement: undefined });
+  }
+  const openCompanion: OpenCompanion = (onBeat) => new CompanionProcess({ settings, etcd, runtime, onBeat });
+  return new Groups(isFastPathOn('companion') ? { ...shared, openCompanion } : shared);
 }

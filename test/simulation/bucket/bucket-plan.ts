@@ -38,6 +38,7 @@ export function planBucket(seed: number): BucketPlan {
     hasStoreClock: chance.happens(0.5),
     databases: [system, shop],
     lateDatabase: undefined,
+    hasCompanions: false,
     nodeLeaseShare: 1,
     clockRates: Object.fromEntries(nodes.map((name) => [name, chance.between(0.97, 1.03)])),
     hasOperator: false,

@@ -41,6 +41,7 @@ export class Calls {
   readonly #time: SimulatedTime;
   readonly #chance: Chance;
   readonly #cuts = new Map<string, number>();
+  readonly #refusingUntilMs = new Map<string, number>();
   readonly #pending = new Set<Pending>();
   /** Milliseconds that one message takes at most. */
   maxDelayMs = 2;
@@ -57,6 +58,11 @@ export class Calls {
   /** Nothing gets from one to the other for a while. */
   cut(from: string, to: string, durationMs: number): void {
     this.#cuts.set(`${from} ${to}`, this.#time.nowMs + durationMs);
+  }
+
+  /** For a while, a firewall refuses the calls over cut links to a node, as if its process had ended. */
+  refuse(to: string, durationMs: number): void {
+    this.#refusingUntilMs.set(to, this.#time.nowMs + durationMs);
   }
 
   /** All links carry again. */
@@ -89,7 +95,8 @@ export class Calls {
     const { from, to, limitMs, silence } = options;
     const caller = from.process ?? world;
     const target = to.process;
-    if (target === undefined && !this.isCut(from.name, to.name)) {
+    const isRefusing = (this.#refusingUntilMs.get(to.name) ?? 0) > this.#time.nowMs;
+    if (this.isCut(from.name, to.name) ? isRefusing : target === undefined) {
       return this.#refuse(caller, to.name);
     }
     return new Promise<T>((resolve, reject) => {

@@ -101,6 +101,7 @@ export class GroupFaults {
     const copy = this.#victim(mainFault === undefined ? 0.5 : 1);
     // A witness has no copy.
     const node = chance.happens(0.9) ? copy.node : chance.pick(nodes);
+    const falseExitWeight = shared.plan.hasCompanions ? 6 : 0;
     const faults: readonly (readonly [weight: number, name: string, run: () => void])[] = [
       [3, 'kill', () => node.crash('kill', this.#downMs())],
       [3, 'power', () => node.crash('power', this.#downMs())],
@@ -117,7 +118,7 @@ export class GroupFaults {
       [2, 'network', () => shared.nodes.trace.add('network', network.disturb())],
       [3, 'partition', () => this.#part(node, chance.pick(nodes))],
       [3, 'one-way partition', () => this.#partOneWay(node, chance.pick(nodes))],
-      [6, 'isolation', () => this.#isolate([node], true)],
+      [6, 'isolation', () => this.#isolateCompletely(node)],
       [2, 'isolation of members', () => this.#isolate([node], false)],
       [5, 'split', () => this.#isolate(this.#minority(node, copy.name), chance.happens(0.8))],
       [4, 'isolation with a clock that goes back', () => this.#isolateInThePast(node)],
@@ -126,6 +127,8 @@ export class GroupFaults {
       [3, 'coordinator link', () => this.#cutCoordinator(node)],
       [3, 'coordinator outage', () => shared.coordinator.fail(this.#longMs())],
       [3, 'weather', () => this.#weather()],
+      [falseExitWeight, 'blocked event loop', () => node.blockEventLoop(this.#longMs())],
+      [falseExitWeight, 'refused connections', () => this.#refuseMembers(node)],
     ];
     const [, what, run] = faults.find(([, name]) => name === mainFault) ?? pickWeighted(chance, faults);
     shared.nodes.trace.add('fault', `${what} ${node.name}`);
@@ -165,6 +168,19 @@ export class GroupFaults {
     const [furthest] = others;
     const second = chance.happens(0.7) && furthest !== undefined ? furthest : chance.pick(others);
     return nodes.length < 4 ? [victim] : [victim, second];
+  }
+
+  #refuseMembers(victim: MemberNode): void {
+    this.#isolate([victim], false);
+    this.#options.world.calls.refuse(victim.name, this.#longMs());
+  }
+
+  #isolateCompletely(victim: MemberNode): void {
+    const { plan, calls } = this.#options.world;
+    this.#isolate([victim], true);
+    if (plan.hasCompanions) {
+      calls.refuse(victim.name, this.#longMs());
+    }
   }
 
   /** Somebody sets the clock of a machine that has just been cut off. */

@@ -1,7 +1,7 @@
 import { Candidacy } from '../../../src/cluster/election.ts';
 import { GroupStore } from '../../../src/cluster/interface.ts';
 import { NodeLease } from '../../../src/cluster/leases/node-lease.ts';
-import { NodeStore } from '../../../src/cluster/leases/node-store.ts';
+import { epochsPrefix, NodeStore } from '../../../src/cluster/leases/node-store.ts';
 import { PrimaryLease } from '../../../src/cluster/leases/primary-lease.ts';
 import type { GroupAcks } from '../../../src/cluster/types.ts';
 import { DatabaseFiles, readSettings } from '../../../src/database/database-files.ts';
@@ -10,10 +10,14 @@ import { Lease } from '../../../src/database/leadership/terms.ts';
 import { ReplicaRole } from '../../../src/database/replica/replica-role.ts';
 import { SharedPositions } from '../../../src/database/writer/shared-positions.ts';
 import { WriterClient } from '../../../src/database/writer/writer-client.ts';
+import type { Groups } from '../../../src/node/group/groups.ts';
 import { LocalMember } from '../../../src/node/group/local-member.ts';
+import { Schedule } from '../../../src/runtime/interface.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { all, delegating, patch, patchGetter } from '../mutation-tools.ts';
 import { earlyAcknowledgement, tailKept } from '../mutations.ts';
+import { MemberProcess } from './member-process.ts';
+import type { SimulatedPeers } from './simulated-peers.ts';
 
 const anyTerm = Number.MAX_SAFE_INTEGER;
 
@@ -123,6 +127,34 @@ export const returningEpoch: Mutation = {
       }),
     ]),
 };
+
+export const trustedRefusal: Mutation = {
+  ...faithful,
+  name: 'an election that trusts a refused connection',
+  install: () =>
+    patch(MemberProcess.prototype, 'open', (open) => {
+      return async function (this: MemberProcess) {
+        await open.call(this);
+        new Schedule(this.parts.runtime.timers).every(200, () => void endEpochsOfRefusingNodes(this.groups as Groups));
+      };
+    }),
+};
+
+function endEpochsOfRefusingNodes(groups: Groups): Promise<unknown> {
+  const { coordinator } = groups;
+  const probes = groups.otherNodes().map(async (node) => {
+    const { entries } = await coordinator.list(epochsPrefix + node.nodeId);
+    const answer = await (groups.peers as SimulatedPeers).probe(node, 200).catch(String);
+    if (answer?.endsWith('is down')) {
+      const held = entries.filter(({ value }) => value.includes('held'));
+      await coordinator.commit(
+        held,
+        held.map(({ key }) => ({ key, value: '{"state":"ended"}' })),
+      );
+    }
+  });
+  return Promise.allSettled(probes);
+}
 
 const lateByMs = 750;
 
@@ -241,6 +273,7 @@ export const groupMutations: readonly Mutation[] = [
   tooFewAnswers,
   lateRenewal,
   returningEpoch,
+  trustedRefusal,
   lateNodeLease,
   termAfterCrash,
   termAfterRestart,

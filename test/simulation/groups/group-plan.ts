@@ -27,6 +27,8 @@ export interface GroupPlan {
   readonly lateDatabase: DatabasePlan | undefined;
   /** Probability that a node starts with the option `node-lease`. */
   readonly nodeLeaseShare: number;
+  /** Whether nodes have companions. The faults then include what looks like an exit, but is none. */
+  readonly hasCompanions: boolean;
   /** How fast the clock of each node runs. */
   readonly clockRates: Readonly<Record<string, number>>;
   /** Whether people change the groups and their primaries. */
@@ -77,6 +79,7 @@ export function planGroups(seed: number): GroupPlan {
     lateDatabase: system && { ...system, name: 'late', isRarelyUsed: chance.happens(0.5) },
     nodeLeaseShare: chance.pick([1, 1, 1, 1, 0.7, 0]),
     clockRates: Object.fromEntries(nodes.map((name) => [name, chance.between(0.97, 1.03)])),
+    hasCompanions: [1, 2, 3].includes(seed % 7),
     hasOperator,
     losesCoordinator,
     endsWithStall: chance.happens(0.2),

@@ -11,6 +11,7 @@ import {
   returningEpoch,
   termAfterRestart,
   tooFewAnswers,
+  trustedRefusal,
   wallClockLease,
 } from './group-mutations.ts';
 import { type DatabasePlan, type GroupPlan, planGroups } from './group-plan.ts';
@@ -28,6 +29,7 @@ const knownSeeds: Readonly<Record<string, number>> = {
   'a primary that goes on when its lease has ended': 467,
   'a node lease that ends too late': 467,
   'a term that is kept after a restart': 28,
+  'an election that trusts a refused connection': 654,
   'a log that is cut before SQLite has on disk that it went back': 851,
   'a lease of an old epoch that returns when the node beats again': 483,
   'a term that is kept after an unclean close': 12,
@@ -80,7 +82,10 @@ function* seedsFor(mutation: Mutation): Generator<number> {
 }
 
 /** Some defects do harm only after particular faults. */
-function canHarm(mutation: Mutation, { databases, mainFault, faultIntervalMs, nodeLeaseShare }: GroupPlan): boolean {
+function canHarm(
+  mutation: Mutation,
+  { databases, mainFault, faultIntervalMs, nodeLeaseShare, hasCompanions }: GroupPlan,
+): boolean {
   const areFaultsApart = faultIntervalMs > 1_000;
   switch (mutation) {
     case noTermCheck:
@@ -93,6 +98,8 @@ function canHarm(mutation: Mutation, { databases, mainFault, faultIntervalMs, no
     case lateNodeLease:
     case returningEpoch:
       return mainFault === 'isolation' && areFaultsApart && nodeLeaseShare === 1;
+    case trustedRefusal:
+      return hasCompanions && mainFault === 'isolation' && areFaultsApart && nodeLeaseShare === 1;
     case tooFewAnswers:
       return mainFault === 'split' && areFaultsApart && databases.some(isWide);
     case forgetful:

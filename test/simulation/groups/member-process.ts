@@ -30,19 +30,21 @@ import {
 import { Slots } from '../../../src/runtime/interface.ts';
 import type { Life } from '../node-life.ts';
 import type { HostedProcess, ProcessParts } from '../simulated-host.ts';
+import type { Crash } from '../simulated-machine.ts';
 import type { Endpoint } from './calls.ts';
 import type { CoordinatorEndpoint } from './coordinator-server.ts';
 import { nodeIdOf, nodePort } from './group-plan.ts';
 import type { GroupWorld } from './group-world.ts';
 import { MemberServer, nodeIdentity, partial } from './member-server.ts';
 import { MemberWriters } from './member-writers.ts';
+import { SimulatedCompanion } from './simulated-companion.ts';
 import { SimulatedCoordinator } from './simulated-coordinator.ts';
 import { SimulatedPeers, SimulatedUpstreams } from './simulated-peers.ts';
 
 /** Milliseconds that a write waits for a primary. */
 const groupWriteWaitMs = 2_000;
 
-export type CoordinatorAccess = Pick<GroupsOptions, 'coordinator' | 'managedDirectory' | 'bucket'>;
+export type CoordinatorAccess = Pick<GroupsOptions, 'coordinator' | 'managedDirectory' | 'bucket' | 'openCompanion'>;
 
 /**
  * What runs on the machine of a member. It is put together as `Node` is, from the real catalog of databases, the real groups and the
@@ -61,6 +63,7 @@ export class MemberProcess implements HostedProcess {
   #databases: DatabaseCatalog | undefined;
   #groups: Groups | undefined;
   #sqlProxy: SqlProxy | undefined;
+  #companion: SimulatedCompanion | undefined;
   #server: MemberServer | undefined;
 
   constructor(parts: ProcessParts, groupWorld: GroupWorld) {
@@ -79,6 +82,10 @@ export class MemberProcess implements HostedProcess {
   /** Undefined while the process starts or stops. */
   get server(): MemberServer | undefined {
     return this.#server;
+  }
+
+  get groups(): Groups | undefined {
+    return this.#groups;
   }
 
   get databases(): DatabaseCatalog | undefined {
@@ -119,7 +126,12 @@ export class MemberProcess implements HostedProcess {
 
   /** Called when the databases are open, before the node takes part in its groups. */
   protected async reachCoordinator(_services: NodeServices, _databases: DatabaseCatalog): Promise<CoordinatorAccess> {
-    return { coordinator: this.connect(this.#world.coordinator) };
+    const coordinator = this.connect(this.#world.coordinator);
+    const openCompanion: GroupsOptions['openCompanion'] = (onBeat) => {
+      this.#companion = new SimulatedCompanion(this.parts, this.#world, onBeat);
+      return this.#companion;
+    };
+    return this.#world.plan.hasCompanions ? { coordinator, openCompanion } : { coordinator };
   }
 
   /** The coordinator as this process reaches it. */
@@ -276,7 +288,8 @@ export class MemberProcess implements HostedProcess {
     await this.#databases?.closeAll();
   }
 
-  abandon(): void {
+  abandon(crash?: Crash): void {
+    this.#companion?.onNodeEnded(crash);
     this.life.alive = false;
     this.thread.alive = false;
     this.writers.abandon();
