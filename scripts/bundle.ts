@@ -21,8 +21,8 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
   {
     main: 'cli/main',
     'host-thread': 'embedded/host-thread',
-    'compare-rows-main': 'node/backup/compare-rows-main',
-    'past-work-main': 'node/recovery/past-work-main',
+    'compare-rows-main': 'node/restore/compare-rows-main',
+    'past-work-main': 'node/past-states/past-work-main',
     'test-restore-main': 'node/backup/test-restore-main',
     'companion-main': 'cluster/companion/companion-main',
     'snapshot-thread': 'replication/snapshot-thread',

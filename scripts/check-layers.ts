@@ -10,6 +10,7 @@ import {
   guardedModules,
   layers,
   maxFileLines,
+  sublayers,
 } from './layer-rules.ts';
 import { type Import, isTest, layerOf, readSourceTree, type SourceFile } from './source-tree.ts';
 
@@ -54,13 +55,29 @@ function layerViolations(file: SourceFile, target: string): string[] {
     return [`${file.path}: imports ${target}, which is outside src`];
   }
   if (layer === file.layer) {
-    return [];
+    return sublayerViolations(file, target);
   }
   const found: string[] = [];
   if (!mayUse(file.layer, layer)) {
     found.push(`${file.path}: the layer "${file.layer}" must not use "${layer}" (${target})`);
   }
   return [...found, ...doorViolations(file, target)];
+}
+
+function sublayerViolations({ path, layer }: SourceFile, target: string): string[] {
+  const order = sublayers[layer];
+  if (order === undefined) {
+    return [];
+  }
+  const [from = '', to = ''] = [path, target].map((name) => name.split('/')[2]);
+  const ranks = [...order, doorFile];
+  const unknown = [from, to].find((name) => !ranks.includes(name));
+  if (unknown !== undefined) {
+    return [`${path}: "${unknown}" is not a sublayer of "${layer}" in scripts/layer-rules.ts`];
+  }
+  return ranks.indexOf(to) > ranks.indexOf(from)
+    ? [`${path}: the sublayer "${from}" must not use "${to}" (${target})`]
+    : [];
 }
 
 function doorViolations(file: SourceFile, target: string): string[] {

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
-import { progressExtensionName } from '../src/sqlite/statements/progress-handler.ts';
+import { progressExtensionName } from '../src/sqlite/driver/progress-handler.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
@@ -12,7 +12,7 @@ export function buildExtension(folder: string): string[] {
   // Without a reference to a C library, the file uses that of the process, be it glibc or musl.
   const linking = process.platform === 'linux' ? ['-nostdlib'] : [];
   const headers = 'node_modules/original-better-sqlite3/deps/sqlite3';
-  const files = ['-o', path.resolve(root, folder, progressExtensionName), 'src/sqlite/statements/progress-handler.c'];
+  const files = ['-o', path.resolve(root, folder, progressExtensionName), 'src/sqlite/driver/progress-handler.c'];
   const flags = ['-shared', '-fPIC', '-O2', ...linking, `-I${headers}`];
   const { status } = spawnSync('cc', [...flags, ...files], { cwd: root, stdio: ['ignore', 'ignore', 'inherit'] });
   if (status !== 0) {

@@ -45,7 +45,7 @@ function endWhenSilent(): void {
   };
 }
 
-/** Makes each primary of this file replay its records on a copy (src/sqlite/capture/replay-check.ts). A difference fails the file. */
+/** Makes each primary of this file replay its records on a copy (src/sqlite/apply/replay-check.ts). A difference fails the file. */
 function checkReplays(): void {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-replay-'));
   process.env['QUORATE_REPLAY_REPORTS'] = directory;

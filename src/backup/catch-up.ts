@@ -46,7 +46,9 @@ export async function catchUpWithBackup(options: CatchUpOptions): Promise<Rejoin
   } else if (!(await backup.leadsTo(tip, plan.end))) {
     const common = await forkPoint(wholeLogOf(database.source), backup.folder, currentHistory(backup.content.logs));
     saved = await database.rejoin({ commonTxId: common?.txId, mayRewind: true });
-    await (saved.snapshot ? installSnapshot(options, plan) : undefined);
+    if (saved.snapshot) {
+      await installSnapshot(options, plan);
+    }
   }
   await appendRecords(options, plan.end);
   return saved;

@@ -47,7 +47,11 @@ export class Budget {
     };
     this.#waiting.add(entry);
     signal?.addEventListener('abort', cancel, { once: true });
-    signal?.aborted ? cancel() : this.#startNext();
+    if (signal?.aborted) {
+      cancel();
+    } else {
+      this.#startNext();
+    }
     try {
       await promise;
     } finally {

@@ -142,7 +142,11 @@ export class NodeLink {
       end: (isClean) => {
         if (!hasEnded) {
           hasEnded = true;
-          isClean ? open.streams.give(stream) : open.streams.discard(stream);
+          if (isClean) {
+            open.streams.give(stream);
+          } else {
+            open.streams.discard(stream);
+          }
         }
       },
     };

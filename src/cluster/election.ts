@@ -318,7 +318,9 @@ class Election {
       await this.#runTimedStep('take', () => this.#acquireRole());
       const promises = await this.#runTimedStep('promise', () => this.#collectPromises());
       await this.#runTimedStep('fetch', () => this.#fetchMissingRecords(promises));
-      await (this.#isFetching ? this.#catchUpWithBucket() : undefined);
+      if (this.#isFetching) {
+        await this.#catchUpWithBucket();
+      }
       await this.#runTimedStep('lead', () => this.#startLeading());
       return this.#buildDecision(undefined);
     } catch (error) {

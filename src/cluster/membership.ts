@@ -115,7 +115,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#idleGroup = new IdleGroup(options);
     this.#candidacy = new Candidacy(runtime, options.onDecision);
     this.#leaderTracker = new LeaderTracker(runtime.timers, (leader) => {
-      leader && this.#candidacy.recordPrimary(leader.term);
+      if (leader) {
+        this.#candidacy.recordPrimary(leader.term);
+      }
       options.onLeader(leader);
     });
     this.#jobs = new MemberJobs({
@@ -216,13 +218,17 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     this.#term?.lease.onDatabaseOpened();
     this.#idleGroup.onDatabaseOpened();
-    this.leader && this.#idleGroup.markPrimaryKnown();
+    if (this.leader) {
+      this.#idleGroup.markPrimaryKnown();
+    }
     this.#jobs.retryNow();
   }
 
   /** Takes part again because the database of the idle group is used. */
   cancelIdleClose(): void {
-    this.#idleGroup.cancelClose() && this.scheduleReconcile();
+    if (this.#idleGroup.cancelClose()) {
+      this.scheduleReconcile();
+    }
   }
 
   /** Call this, and repeat it, while a client waits for a primary. The database must be open. */
@@ -567,7 +573,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const { ownMember } = this.#group;
     const hasEnded = term.hasEnded || !term.lease.matchesTermIn(state);
     // A primary that was removed from its group resigns, so that the others need not wait for its lease to expire.
-    await (hasEnded || ownMember !== undefined ? undefined : term.resign().catch(() => {}));
+    if (!hasEnded && ownMember === undefined) {
+      await term.resign().catch(() => {});
+    }
     if (hasEnded || config === undefined || ownMember === undefined) {
       return await this.#stepDown(ownMember === undefined ? 'it left the group' : 'another member became primary');
     }
@@ -588,7 +596,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     if (local?.isIdle) {
       // An idle copy waits for changes at the last primary, which knows whether the copy lacks transactions.
-      await (member === undefined || member.nodeId === nodeId ? undefined : local.follow(member));
+      if (member !== undefined && member.nodeId !== nodeId) {
+        await local.follow(member);
+      }
     }
   }
 
@@ -723,7 +733,9 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /** Records the current primary. Unless the previous one has fallen silent, it gets time to answer pending requests. */
   #setLeader(leader: Omit<KnownLeader, 'goneSignal'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
-    leader && this.#idleGroup.markPrimaryKnown();
+    if (leader) {
+      this.#idleGroup.markPrimaryKnown();
+    }
     this.#leaderTracker.update(leader, this.#group.isLeaderSilent ? 0 : leaseMs);
   }
 

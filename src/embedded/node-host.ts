@@ -332,9 +332,11 @@ export class NodeHost {
   }
 
   async #delete(name: string, source: string | undefined): Promise<undefined> {
-    await (source === undefined
-      ? deleteEverywhere({ node: this.#node }, name)
-      : this.#collections.remove({ database: name, source }));
+    if (source === undefined) {
+      await deleteEverywhere({ node: this.#node }, name);
+    } else {
+      await this.#collections.remove({ database: name, source });
+    }
     return undefined;
   }
 

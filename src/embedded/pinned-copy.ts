@@ -11,7 +11,7 @@ const copyPolling = { limitMs: 60_000, tickMs: 20 } as const;
 
 /** Waits until a database of the bucket is on this node, if that is its coordinator. @throws QuorateError UNAVAILABLE with the reason */
 export async function awaitRestored({ groups }: Node, name: string): Promise<void> {
-  await groups?.bucket?.gate.wait(name, { limitMs: applicationWaitMs, outlastsCopy: true });
+  await groups?.policy.gate.wait(name, { limitMs: applicationWaitMs, outlastsCopy: true });
 }
 
 /**
@@ -100,14 +100,18 @@ export class PendingPins implements Disposable {
     this.#isRunning = true;
     while (this.#names.size > 0 && (await this.#schedule.pause(pendingPinsIntervalMs))) {
       // The coordinator reports its own failures, and the next round tries again.
-      await (this.#node.groups?.placement?.isEnabled ? this.#pinAll().catch(() => {}) : undefined);
+      if (this.#node.groups?.placement?.isEnabled) {
+        await this.#pinAll().catch(() => {});
+      }
     }
     this.#isRunning = false;
   }
 
   async #pinAll(): Promise<void> {
     for (const name of this.#names) {
-      await (this.#node.databases.isInGroup(name) ? addPin(this.#node, name) : undefined);
+      if (this.#node.databases.isInGroup(name)) {
+        await addPin(this.#node, name);
+      }
       this.#names.delete(name);
     }
   }

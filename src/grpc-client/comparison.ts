@@ -113,7 +113,11 @@ export async function compareNodes(options: ComparisonOptions): Promise<Comparis
         hint: 'Compare a replica with its primary, or with another replica of the same primary.',
       });
     }
-    await (still ? Promise.all(nodes.map((node) => node.pin(marker))) : writer.writeMarker(marker));
+    if (still) {
+      await Promise.all(nodes.map((node) => node.pin(marker)));
+    } else {
+      await writer.writeMarker(marker);
+    }
     return await new SnapshotComparison(options).run();
   } finally {
     // A snapshot that cannot be released now expires when it is no longer queried.

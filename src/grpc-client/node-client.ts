@@ -377,7 +377,11 @@ export class NodeClient implements Disposable {
     const cancellation = new AbortController();
     const cancel = () => cancellation.abort();
     for (const signal of signals) {
-      signal?.aborted ? cancel() : signal?.addEventListener('abort', cancel);
+      if (signal?.aborted) {
+        cancel();
+      } else {
+        signal?.addEventListener('abort', cancel);
+      }
     }
     try {
       return await this.#execute({ ...request, ...withoutWrite }, cancellation.signal, user);

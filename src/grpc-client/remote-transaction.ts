@@ -70,7 +70,9 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
     const begin = { database, deferred, lockTimeoutMs, staysOpen, snapshot, stopToken, ...toWirePragmas(pragmas) };
     try {
       transaction.position = positionOf(await transaction.#ask({ request: { $case: 'begin', value: begin } }));
-      await (begin.legacyAlterTable ? transaction.#requireLegacyAlterTable() : undefined);
+      if (begin.legacyAlterTable) {
+        await transaction.#requireLegacyAlterTable();
+      }
       return transaction;
     } catch (error) {
       transaction.#call.cancel();

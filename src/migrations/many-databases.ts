@@ -15,7 +15,9 @@ export async function forEachDatabase(
   const slots = new Slots(maxConcurrency);
   const run = async (database: SelectedDatabase) => {
     using _slot = await slots.acquire();
-    await (signal?.aborted ? undefined : action(database));
+    if (!signal?.aborted) {
+      await action(database);
+    }
   };
   const byNode = Map.groupBy(databases, ({ node }) => node);
   await Promise.all([...byNode.values()].map((ofNode) => mapConcurrently(ofNode, concurrency, run)));

@@ -100,9 +100,11 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
   }
   await send({ $case: 'header', value: headerMessage(header, offset) });
   for (const part of parts) {
-    await (part.isEqual
-      ? send({ $case: 'reuse', value: { offset: part.offset, sizeBytes: part.sizeBytes } })
-      : sendPart(lease, part, pacing, { ...options, isCompressed: refresh !== undefined }));
+    if (part.isEqual) {
+      await send({ $case: 'reuse', value: { offset: part.offset, sizeBytes: part.sizeBytes } });
+      continue;
+    }
+    await sendPart(lease, part, pacing, { ...options, isCompressed: refresh !== undefined });
   }
   // The log of a partial database has data that is no longer published.
   if (request.withHistory && !source.isPartial()) {

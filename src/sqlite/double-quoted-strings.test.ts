@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { logicalDigest, PinnedSnapshot } from './files/pinned-snapshot.ts';
-import { checkSnapshot, copySnapshot, exportDatabase } from './files/snapshot.ts';
+import { ReadConnection } from './connections/read-connection.ts';
 import { dumpStatements } from './import/dump.ts';
 import { importDatabase } from './import/import.ts';
-import { ReadConnection } from './read-connection.ts';
+import { logicalDigest, PinnedSnapshot } from './snapshots/pinned-snapshot.ts';
+import { checkSnapshot, copySnapshot, exportDatabase } from './snapshots/snapshot.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
 
 /** A schema of an application that writes strings in double quotes, as SQLite takes them. */

@@ -3,10 +3,10 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { logicalDigest } from './files/pinned-snapshot.ts';
-import { exportDatabase } from './files/snapshot.ts';
 import { dumpStatements } from './import/dump.ts';
 import { type ImportOptions, importDatabase } from './import/import.ts';
+import { logicalDigest } from './snapshots/pinned-snapshot.ts';
+import { exportDatabase } from './snapshots/snapshot.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
 
 function makeSource(pair: ReplicatedPair, sql: string, name = 'source.sqlite'): string {

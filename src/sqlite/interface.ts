@@ -33,50 +33,96 @@ export {
   restartStreamHint,
   type StreamedTable,
 } from './changes/streamed-tables.ts';
+export { MemoryConnection, type MemoryOptions } from './connections/memory-connection.ts';
+export { PrimaryConnection } from './connections/primary-connection.ts';
+export { type QueryOptions, ReadConnection, type ReadOptions } from './connections/read-connection.ts';
+export {
+  isContentError,
+  type MemberRecord,
+  mergeRecords,
+  RecordMerger,
+  splitIntoMergeRuns,
+} from './connections/record-merger.ts';
+export { ReplicaConnection } from './connections/replica-connection.ts';
+export { pragmaColumns } from './driver/pragma-columns.ts';
+export type { PreparedStatement } from './driver/prepared-statement.ts';
+export {
+  type AggregateFunction,
+  aggregateFunction,
+  hasSameSignature,
+  noFunctions,
+  type ProgramFunction,
+  scalarFunction,
+} from './driver/program-functions.ts';
+export {
+  leavesTransactionOpen,
+  newerSqliteHint,
+  sqlError,
+  withOpenTransaction,
+  withVectorMessage,
+} from './driver/sqlite-errors.ts';
+export { rowBytes } from './driver/sqlite-statement.ts';
+export type {
+  AppliedPosition,
+  CapturedTransaction,
+  ConnectionCounters,
+  EarlierChunks,
+  SqlParameters,
+  SqlValue,
+  Statement,
+  StatementDescription,
+  StatementKind,
+  StatementResult,
+  TransactionPragmas,
+} from './driver/types.ts';
+export { acceptsValueCount, boundValues, type ParameterList } from './driver/value-binding.ts';
+export { cutsTextAtNul } from './driver/whole-text.ts';
+export { RawText } from './encoding/byte-reader.ts';
+export {
+  type Chunk,
+  chunkOf,
+  endsTransaction,
+  lastWholeTxId,
+  outcomeOfChunk,
+  wholeTransactions,
+} from './encoding/chunks.ts';
+export {
+  latestOperation,
+  type MissingUpgrade,
+  missingUpgrade,
+  type ReplicaCapabilities,
+  requireReplicaSupport,
+} from './encoding/later-features.ts';
+export { decodeResults, encodeResults } from './encoding/logged-results.ts';
+export {
+  markerIdBytes,
+  markerOf,
+  markerOperations,
+  operationKinds,
+  termStartOperations,
+} from './encoding/operation-format.ts';
+export { isCompaction } from './files/compaction.ts';
+export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
+export { checkpointFile, contentSizeSql, holdWalOpen, requireNodeFeatures } from './files/database-file.ts';
+export { moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
+export {
+  collectionSourcesOf,
+  hubReplicaNameOf,
+  isPartial,
+  type MultiPart,
+  sourceDatabaseNameOf,
+} from './files/multi-part.ts';
+export type { CaptureProgress, PrimaryOptions } from './files/primary-options.ts';
+export { FileLock, SharedFile } from './files/shared-file.ts';
+export { type LastWriter, WalObserver } from './files/wal-observer.ts';
+export type { WritingConnection } from './files/writing-connection.ts';
 export {
   adoptInPlace,
   type InPlaceAdoption,
   positionWithoutWal,
   prepareApplicationFile,
   removeWal,
-} from './files/application-file.ts';
-export { isCompaction } from './files/compaction.ts';
-export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
-export { checkpointFile, contentSizeSql, holdWalOpen, requireNodeFeatures } from './files/database-file.ts';
-export { moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
-export { MemoryConnection, type MemoryOptions } from './files/memory-connection.ts';
-export {
-  type KeyRange,
-  type LogicalDigest,
-  logicalDigest,
-  PinnedSnapshot,
-  type RangeDigest,
-  type RangeLimits,
-  type RowLimits,
-  type RowPage,
-  SnapshotConnection,
-  type SnapshotOverview,
-  type SnapshotRow,
-  type SnapshotTable,
-} from './files/pinned-snapshot.ts';
-export { FileLock, SharedFile } from './files/shared-file.ts';
-export {
-  checkIntegrity,
-  checkSnapshot,
-  compactSnapshot,
-  copySnapshot,
-  exportDatabase,
-  FrozenFile,
-} from './files/snapshot.ts';
-export { type LastWriter, WalObserver } from './files/wal-observer.ts';
-export {
-  idempotencyWindowMs,
-  type KeyedTransaction,
-  keyWithOwner,
-  readLoggedResults,
-  splitKeyAndOwner,
-  validateIdempotencyKey,
-} from './idempotency-keys.ts';
+} from './import/application-file.ts';
 export {
   batchByLength,
   DumpLoader,
@@ -93,7 +139,6 @@ export {
   type ImportProgress,
   importDatabase,
 } from './import/import.ts';
-export type { ConsumerRow, LogRetentionNeeds } from './log-needs.ts';
 export type { ApplyContinuation, ComparedRows } from './merge/apply-round.ts';
 export { ownersTableSql } from './merge/client-rules.ts';
 export { provenClockOffsetMs, toHubClock } from './merge/clock-offset.ts';
@@ -101,7 +146,6 @@ export { addWritersColumnSql, conflictsTableSql, membersTableSql } from './merge
 export type { CopyProgress } from './merge/hub-change-applier.ts';
 export { type ApplyResult, HubChangeApplier, maxUnstoredTransactions } from './merge/hub-change-applier.ts';
 export { type AppliedHubPositions, hubPositionsInRecord } from './merge/hub-changes.ts';
-export type { HubReplica } from './merge/hub-file.ts';
 export {
   continuesMerged,
   isForkedMemberError,
@@ -111,13 +155,6 @@ export {
   toMergedTransaction,
 } from './merge/member-history.ts';
 export {
-  lastMergedTxId,
-  type MergedTransaction,
-  type MergePosition,
-  MergePositions,
-  noTransaction,
-} from './merge/merge-positions.ts';
-export {
   clearIdempotencyKeys,
   initializeMemberFile,
   type LastKey,
@@ -126,54 +163,28 @@ export {
   readMultiPartOfFile,
   removeMultiPrimaryState,
 } from './merge/part.ts';
-export {
-  isContentError,
-  type MemberRecord,
-  mergeRecords,
-  RecordMerger,
-  splitIntoMergeRuns,
-} from './merge/record-merger.ts';
 export type { PlainRow, ResolverCallback, RowConflict } from './merge/row-resolver.ts';
 export { resolversTableSql, tablesWithRules } from './merge/row-resolver.ts';
 export { type BrokenRule, brokenRuleIn } from './merge/table-rules.ts';
 export {
-  collectionSourcesOf,
-  hubReplicaNameOf,
-  isPartial,
-  type MultiPart,
-  sourceDatabaseNameOf,
-} from './multi-part.ts';
-export { RawText } from './operations/byte-reader.ts';
+  idempotencyWindowMs,
+  type KeyedTransaction,
+  keyWithOwner,
+  readLoggedResults,
+  splitKeyAndOwner,
+  validateIdempotencyKey,
+} from './operations/idempotency-keys.ts';
 export {
-  type Chunk,
-  chunkOf,
-  endsTransaction,
-  lastWholeTxId,
-  outcomeOfChunk,
-  wholeTransactions,
-} from './operations/chunks.ts';
-export {
-  latestOperation,
-  type MissingUpgrade,
-  missingUpgrade,
-  type ReplicaCapabilities,
-  requireReplicaSupport,
-} from './operations/later-features.ts';
-export { decodeResults, encodeResults } from './operations/logged-results.ts';
-export {
-  markerIdBytes,
-  markerOf,
-  markerOperations,
-  operationKinds,
-  termStartOperations,
-} from './operations/operation-format.ts';
-export type { ReadableChange, RecordDescriber } from './operations/readable-operations.ts';
-export { type RecordSummary, summarizeRecord } from './operations/readable-operations.ts';
+  lastMergedTxId,
+  type MergedTransaction,
+  type MergePosition,
+  MergePositions,
+  noTransaction,
+} from './operations/merge-positions.ts';
 export type { RecordHistory } from './operations/row-changes.ts';
 export { hasLocalChanges, listOperations, type SourceRecord } from './operations/row-changes.ts';
-export { PrimaryConnection } from './primary-connection.ts';
-export type { CaptureProgress, PrimaryOptions } from './primary-options.ts';
 export { collectionStatements } from './publications/collection.ts';
+export type { HubReplica } from './publications/hub-file.ts';
 export {
   type CollectedSource,
   type ColumnList,
@@ -190,7 +201,6 @@ export {
   subscriberTables,
   withSubscriberTables,
 } from './publications/subscribers.ts';
-export { type QueryOptions, ReadConnection, type ReadOptions } from './read-connection.ts';
 export { describeRecord } from './recovery/described-record.ts';
 export { type PresentNames, renameToPresentNames } from './recovery/present-names.ts';
 export {
@@ -200,12 +210,32 @@ export {
   rowKinds,
 } from './recovery/row-comparison.ts';
 export { rowWrites, triggerPause } from './recovery/row-writes.ts';
-export { ReplicaConnection } from './replica-connection.ts';
-export { lacksInternalTables } from './schema/hidden-tables.ts';
-export { isDatabaseEmptySql, suspendedTriggersTable } from './schema/internal-schema.ts';
+export type { ReadableChange, RecordDescriber } from './schema/readable-operations.ts';
+export { type RecordSummary, summarizeRecord } from './schema/readable-operations.ts';
 export { sqliteVersion } from './schema/sqlite-differences.ts';
+export {
+  type KeyRange,
+  type LogicalDigest,
+  logicalDigest,
+  PinnedSnapshot,
+  type RangeDigest,
+  type RangeLimits,
+  type RowLimits,
+  type RowPage,
+  SnapshotConnection,
+  type SnapshotOverview,
+  type SnapshotRow,
+  type SnapshotTable,
+} from './snapshots/pinned-snapshot.ts';
+export {
+  checkIntegrity,
+  checkSnapshot,
+  compactSnapshot,
+  copySnapshot,
+  exportDatabase,
+  FrozenFile,
+} from './snapshots/snapshot.ts';
 export { ConnectionSettings, enforcesForeignKeys, isClientScopedPragma } from './sql/pragmas.ts';
-export { sqlLiteral } from './sql/sql-literal.ts';
 export { sqlWithValues } from './sql/sql-with-values.ts';
 export { sqlWithoutValues } from './sql/sql-without-values.ts';
 export {
@@ -220,39 +250,14 @@ export {
   savepointsAfter,
   type TransactionCommand,
 } from './sql/statement-text.ts';
-export { leavesTransactionOpen, newerSqliteHint, sqlError, withOpenTransaction } from './sqlite-errors.ts';
 export {
   counterFunctions,
   countersAfter,
   countersAfterFailure,
   initialCounters,
 } from './statements/connection-counters.ts';
-export { pragmaColumns } from './statements/pragma-columns.ts';
-export type { PreparedStatement } from './statements/prepared-statement.ts';
-export {
-  type AggregateFunction,
-  aggregateFunction,
-  hasSameSignature,
-  noFunctions,
-  type ProgramFunction,
-  scalarFunction,
-} from './statements/program-functions.ts';
-export { rowBytes } from './statements/sqlite-statement.ts';
-export { acceptsValueCount, boundValues, type ParameterList } from './statements/value-binding.ts';
 export { functionOnlyInQueriesError } from './statements/writer-functions.ts';
-export type {
-  AppliedPosition,
-  CapturedTransaction,
-  ConnectionCounters,
-  EarlierChunks,
-  SqlParameters,
-  SqlValue,
-  Statement,
-  StatementDescription,
-  StatementKind,
-  StatementResult,
-  TransactionPragmas,
-} from './types.ts';
-export { cutsTextAtNul } from './whole-text.ts';
-export type { WritingConnection } from './writing-connection.ts';
-export { withVectorMessage } from './sqlite-errors.ts';
+export { lacksInternalTables } from './tables/hidden-tables.ts';
+export { isDatabaseEmptySql, suspendedTriggersTable } from './tables/internal-schema.ts';
+export type { ConsumerRow, LogRetentionNeeds } from './tables/log-needs.ts';
+export { sqlLiteral } from './tables/sql-literal.ts';

@@ -4,8 +4,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { PrimaryConnection } from './primary-connection.ts';
-import { ReplicaConnection } from './replica-connection.ts';
+import { PrimaryConnection } from './connections/primary-connection.ts';
+import { ReplicaConnection } from './connections/replica-connection.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
 
 /** Processor time of an action, which other processes on the machine change less than its duration. */

@@ -4,8 +4,8 @@ import fs from 'node:fs';
 import { test } from 'node:test';
 import { fc } from '../../test/fast-check.ts';
 import { isQuorateError } from '../errors/interface.ts';
-import { ByteReader, RawText, type StoredValue } from './operations/byte-reader.ts';
-import { ByteWriter } from './operations/byte-writer.ts';
+import { ByteReader, RawText, type StoredValue } from './encoding/byte-reader.ts';
+import { ByteWriter } from './encoding/byte-writer.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
 
 const limitBytes = 1 << 24;

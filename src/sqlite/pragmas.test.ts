@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { ReadConnection } from './read-connection.ts';
+import { ReadConnection } from './connections/read-connection.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
 
 const legacySchema = [

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fc } from '../../test/fast-check.ts';
+import type { SqlValue } from './driver/types.ts';
 import { ReplicatedPair } from './testing/replicated-pair.ts';
-import type { SqlValue } from './types.ts';
 
 /** Rows with their values as SQL literals, so that types and bytes show. */
 const quoted = (table: string) =>

@@ -3,9 +3,9 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { inverseOperations } from './apply/operation-applier.ts';
 import type { RowCorrection } from './apply/row-repair.ts';
-import { logicalDigest, PinnedSnapshot, type SnapshotRow } from './files/pinned-snapshot.ts';
+import type { CapturedTransaction } from './driver/types.ts';
+import { logicalDigest, PinnedSnapshot, type SnapshotRow } from './snapshots/pinned-snapshot.ts';
 import { ReplicatedPair, type Sql } from './testing/replicated-pair.ts';
-import type { CapturedTransaction } from './types.ts';
 
 const nothing = new Uint8Array(0);
 

@@ -7,7 +7,7 @@ import { QuorateError } from '../../src/errors/interface.ts';
 import { DatabaseBackup } from '../../src/node/backup/database-backup.ts';
 import type { NodeBackups } from '../../src/node/backup/node-backups.ts';
 import { UploadReporter } from '../../src/node/backup/upload-reports.ts';
-import { DatabaseSpecification } from '../../src/node/databases/specification.ts';
+import { DatabaseSpecification } from '../../src/node/settings/specification.ts';
 import type { ReportUploadsRequest } from '../../src/proto/interface.ts';
 import { createSeededRandom, SimulatedFileSystem } from '../../src/runtime/interface.ts';
 

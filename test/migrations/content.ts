@@ -1,7 +1,7 @@
 /** All that a database holds, in a form that can be compared. */
 import { isUtf8 } from 'node:buffer';
 import type { DatabaseSync, SQLOutputValue } from 'node:sqlite';
-import { suspendedTriggersTable } from '../../src/sqlite/schema/internal-schema.ts';
+import { suspendedTriggersTable } from '../../src/sqlite/tables/internal-schema.ts';
 
 /** Lines of text by the name of the object that they describe. */
 export type Content = ReadonlyMap<string, readonly string[]>;

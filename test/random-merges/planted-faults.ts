@@ -1,12 +1,13 @@
 /** Faults of merging that have lost or misplaced writes. Each is planted until it is disposed of. */
+
+import { rowItems } from '../../src/sqlite/encoding/operation-format.ts';
 import { LastChanges } from '../../src/sqlite/merge/last-changes.ts';
-import { MergePositions } from '../../src/sqlite/merge/merge-positions.ts';
 import { RowResolver } from '../../src/sqlite/merge/row-resolver.ts';
 import { SchemaTranslator } from '../../src/sqlite/merge/schema-translator.ts';
 import { MergeNode } from '../../src/sqlite/merge/testing/merge-node.ts';
-import { rowItems } from '../../src/sqlite/operations/operation-format.ts';
+import { MergePositions } from '../../src/sqlite/operations/merge-positions.ts';
 import { changedValues, isRekeyed, type RowChange } from '../../src/sqlite/operations/row-changes.ts';
-import type { TableShape } from '../../src/sqlite/schema/table-shape.ts';
+import type { TableShape } from '../../src/sqlite/tables/table-shape.ts';
 import { all, patch } from '../simulation/mutation-tools.ts';
 import type { HistoryOptions } from './history.ts';
 

@@ -4,9 +4,9 @@ import { CaptureAudit } from '../../src/sqlite/capture/capture-audit.ts';
 import { CaptureBuffer } from '../../src/sqlite/capture/capture-buffer.ts';
 import { ShadowCapture } from '../../src/sqlite/capture/shadow-capture.ts';
 import { TriggerInstaller } from '../../src/sqlite/capture/trigger-installer.ts';
-import { ByteWriter } from '../../src/sqlite/operations/byte-writer.ts';
-import { PrimaryConnection } from '../../src/sqlite/primary-connection.ts';
-import type { Statement } from '../../src/sqlite/types.ts';
+import { PrimaryConnection } from '../../src/sqlite/connections/primary-connection.ts';
+import type { Statement } from '../../src/sqlite/driver/types.ts';
+import { ByteWriter } from '../../src/sqlite/encoding/byte-writer.ts';
 import { all, patch } from '../simulation/mutation-tools.ts';
 
 export interface PlantedFault {

@@ -1,5 +1,5 @@
-import type { PrimaryOptions } from '../../src/sqlite/primary-options.ts';
-import type { TransactionPragmas } from '../../src/sqlite/types.ts';
+import type { TransactionPragmas } from '../../src/sqlite/driver/types.ts';
+import type { PrimaryOptions } from '../../src/sqlite/files/primary-options.ts';
 import { RandomSource } from '../random-source.ts';
 import { RandomSql, type RandomStatement } from '../random-sql.ts';
 import { RandomPrepared } from './random-parameters.ts';

@@ -1,5 +1,5 @@
 import { type Token, tokenize } from '../../src/sql-text/interface.ts';
-import type { SqlValue, Statement } from '../../src/sqlite/types.ts';
+import type { SqlValue, Statement } from '../../src/sqlite/driver/types.ts';
 import type { RandomSource } from '../random-source.ts';
 
 /** Values that SQLite converts, or that are at the edge of a type or of an encoding in the log. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
-import type { PrimaryOptions } from '../../src/sqlite/primary-options.ts';
+import type { PrimaryOptions } from '../../src/sqlite/files/primary-options.ts';
 import { Difference } from '../../src/sqlite/testing/sqlite-comparison.ts';
 import { RandomApplication, randomLimits } from './random-application.ts';
 import { Session, type Step } from './session.ts';

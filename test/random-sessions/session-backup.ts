@@ -11,8 +11,8 @@ import { contentPath, readSettings, sqlitePath } from '../../src/database/databa
 import { fileWorkOnThisThread, writerOnThisThread } from '../../src/database/testing/on-this-thread.ts';
 import { genesisHash, type LogPosition, RecordEncoder } from '../../src/log/interface.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
+import { termStartOperations } from '../../src/sqlite/encoding/operation-format.ts';
 import { type CapturedTransaction, logicalDigest } from '../../src/sqlite/interface.ts';
-import { termStartOperations } from '../../src/sqlite/operations/operation-format.ts';
 import type { ReplicatedPair } from '../../src/sqlite/testing/replicated-pair.ts';
 
 const name = 'random';

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
-import type { PrimaryOptions } from '../../src/sqlite/primary-options.ts';
+import type { Statement } from '../../src/sqlite/driver/types.ts';
+import type { PrimaryOptions } from '../../src/sqlite/files/primary-options.ts';
 import { noChanges, type Outcome } from '../../src/sqlite/testing/plain-sqlite.ts';
 import { type ClientOptions, Difference, SqliteComparison } from '../../src/sqlite/testing/sqlite-comparison.ts';
-import type { Statement } from '../../src/sqlite/types.ts';
 import { SessionBackup } from './session-backup.ts';
 
 /** One thing that happens to a primary. Any list of steps can run, so a failing one can be shrunk by leaving steps out. */

@@ -75,6 +75,16 @@ const caught: readonly { name: string; files: Record<string, string>; message: R
     message: /src\/database\/a\.ts: imports src\/log\/b\.ts instead of src\/log\/interface\.ts/,
   },
   {
+    name: 'an import of a higher sublayer, also of types',
+    files: { 'node/auth/a.ts': "import type { B } from '../groups/b.ts';\n" },
+    message: /the sublayer "auth" must not use "groups"/,
+  },
+  {
+    name: 'a file outside the sublayers',
+    files: { 'node/loose.ts': "import { b } from './groups/b.ts';\n" },
+    message: /"loose.ts" is not a sublayer of "node"/,
+  },
+  {
     name: 'a dynamic import of a higher layer',
     files: { 'log/a.ts': "const door = await import('../database/interface.ts');\n" },
     message: /must not use "database"/,

@@ -144,9 +144,9 @@ test('statements give the results and errors of libSQL, in a file and in memory'
     ]) {
       assert.match(String(outcome(ours, sql)), /element type \w+ is not supported/);
     }
-for (const text of ['[null, 1]', '[[1], [2]]', '[1, 2, ]']) {
-assert.match(String(outcome(ours, `INSERT INTO e (v) VALUES ('${text}')`)), /no vector/);
-}
+    for (const text of ['[null, 1]', '[[1], [2]]', '[1, 2, ]']) {
+      assert.match(String(outcome(ours, `INSERT INTO e (v) VALUES ('${text}')`)), /no vector/);
+    }
     ours.function('vector', { varargs: true }, () => 'own').exec("INSERT INTO e (name) VALUES (vector('[1]'))");
     assert.deepEqual(outcome(ours, 'SELECT name FROM e WHERE name = vector(1)'), [['own']]);
     ours.close();

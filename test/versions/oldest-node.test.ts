@@ -61,7 +61,7 @@ test('a schema statement is refused exactly if the older SQLite fails at it or c
 });
 
 test('queries read text whole', () => {
-  assert.match(onOldNode('--test-reporter=tap', fileOf('../../src/sqlite/whole-text.test.ts')), /^# fail 0$/m);
+  assert.match(onOldNode('--test-reporter=tap', fileOf('../../src/sqlite/driver/whole-text.test.ts')), /^# fail 0$/m);
 });
 
 const setNotNull = 'ALTER TABLE item ALTER COLUMN weight SET NOT NULL';

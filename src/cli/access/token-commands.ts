@@ -86,7 +86,11 @@ function addRevoke(group: Command, context: CommandContext): void {
         hint: 'The ID was printed with the token. It is also the field "jti" in the token.',
       });
     }
-    await (id === undefined ? client.users.revokeTokens(user ?? '') : client.users.revokeToken(id));
+    if (id === undefined) {
+      await client.users.revokeTokens(user ?? '');
+    } else {
+      await client.users.revokeToken(id);
+    }
     context.print(json, { id, user, revoked: true }, () => `revoked ${id ?? `all tokens of ${user}`}\n`);
   });
 }

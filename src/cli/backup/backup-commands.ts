@@ -242,7 +242,9 @@ async function verified(
   let result: BackupReport | undefined;
   await archive.verify(request, ({ objects, totalObjects, report }) => {
     result = report;
-    isSilent || line.show('verify', `${request.database}: read ${objects} of ${totalObjects} objects`);
+    if (!isSilent) {
+      line.show('verify', `${request.database}: read ${objects} of ${totalObjects} objects`);
+    }
   });
   if (result === undefined) {
     throw new QuorateError('UNAVAILABLE', 'the check of the backup was interrupted', {

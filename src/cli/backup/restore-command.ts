@@ -180,7 +180,9 @@ async function restore(
     request,
     ({ message }) => {
       if (message?.$case === 'progress') {
-        json || line.show(message.value.phase, progressText(message.value));
+        if (!json) {
+          line.show(message.value.phase, progressText(message.value));
+        }
         return;
       }
       line.end();

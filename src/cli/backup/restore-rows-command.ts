@@ -213,7 +213,9 @@ async function runPast(
       return { database, source: name, tables: answer.tables, rows, txId: answer.restoredTxId || undefined };
     }
     const { phase, fraction } = answer.progress;
-    json || line.show(phase, `preparing the earlier state: ${phase} ${Math.round(fraction * 100)} %`);
+    if (!json) {
+      line.show(phase, `preparing the earlier state: ${phase} ${Math.round(fraction * 100)} %`);
+    }
   }
 }
 

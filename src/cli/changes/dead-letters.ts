@@ -78,13 +78,15 @@ export class DeadLetters {
   }
 
   async #note(key: readonly [Uint8Array, string], error: string): Promise<void> {
-    await (error === ''
-      ? this.#database.run('DELETE FROM quorate_delivery_problems WHERE database_id = ? AND consumer = ?', key)
-      : this.#database.run(
-          `INSERT INTO quorate_delivery_problems (database_id, consumer, error) VALUES (?, ?, ?)
+    if (error === '') {
+      await this.#database.run('DELETE FROM quorate_delivery_problems WHERE database_id = ? AND consumer = ?', key);
+    } else {
+      await this.#database.run(
+        `INSERT INTO quorate_delivery_problems (database_id, consumer, error) VALUES (?, ?, ?)
           ON CONFLICT DO UPDATE SET error = excluded.error`,
-          [...key, error],
-        ));
+        [...key, error],
+      );
+    }
   }
 
   /** @throws QuorateError OVERLOADED if the queue is full */

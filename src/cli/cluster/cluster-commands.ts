@@ -129,7 +129,9 @@ function addCreate(group: Command, context: CommandContext): void {
     await prepareFirstNode(node);
     const prepared = { json, dir, prepareOnly };
     await runPrepared(context, prepared, async (server) => {
-      await (placement && setPlacement(server, placement));
+      if (placement) {
+        await setPlacement(server, placement);
+      }
       await printTokens(context, server, { json, dir, joinTokenTtlMs });
     });
   });

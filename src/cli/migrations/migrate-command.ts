@@ -66,9 +66,11 @@ export function addMigrateCommand(program: Command, context: CommandContext): vo
     if (flags.status) {
       return await showStatus(context, { client, json, folder, concurrency }, options);
     }
-    await (given.dryRun
-      ? dryRun(context, { client, json, folder, concurrency, sample }, options)
-      : rollOut(context, given, folder, options));
+    if (given.dryRun) {
+      await dryRun(context, { client, json, folder, concurrency, sample }, options);
+    } else {
+      await rollOut(context, given, folder, options);
+    }
   });
 }
 

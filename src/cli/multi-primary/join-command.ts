@@ -66,7 +66,9 @@ export async function createMember(
     printDatabase(context, isQuiet, await joinHub(context, client, request, isQuiet));
   } catch (error) {
     // The server refuses this if the member exists, for example after a lost connection.
-    await (isNew ? client.deleteDatabase(hub).catch(() => {}) : undefined);
+    if (isNew) {
+      await client.deleteDatabase(hub).catch(() => {});
+    }
     throw error;
   }
 }

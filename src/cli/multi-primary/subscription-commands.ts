@@ -80,9 +80,11 @@ function addCreate(group: Command, context: CommandContext): void {
     const upstream = { primaryHost: address.host, primaryPort: address.port, primaryDatabase };
     const replication = { enabled: true, ...upstream, ...credentials };
     const replica = source === undefined ? database : databaseOf(database, source);
-    await (source === undefined
-      ? client.createDatabase({ database, role: 'replica', replication })
-      : addSource(client, database, source, replication));
+    if (source === undefined) {
+      await client.createDatabase({ database, role: 'replica', replication });
+    } else {
+      await addSource(client, database, source, replication);
+    }
     await waitForReplica(context, client, replica, json).catch(async (error: unknown) => {
       throw await refusalOf(client, database, { ...subscription, address }, error);
     });
@@ -105,9 +107,11 @@ async function addSource(
 ): Promise<void> {
   const replica = databaseOf(database, source);
   const { primaryUsername, primaryPassword } = replication;
-  await ((await isUnused(client, database, replica, replication))
-    ? client.updateDatabase({ database: replica, primaryUsername, primaryPassword })
-    : client.createDatabase({ database: replica, role: 'replica', replication }));
+  if (await isUnused(client, database, replica, replication)) {
+    await client.updateDatabase({ database: replica, primaryUsername, primaryPassword });
+  } else {
+    await client.createDatabase({ database: replica, role: 'replica', replication });
+  }
   try {
     await client.publications.addSource(database, source);
   } catch (error) {

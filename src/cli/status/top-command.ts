@@ -26,7 +26,11 @@ export function addTopCommand(program: Command, context: CommandContext): void {
     );
   const examples = ['top', 'top defaultdb', 'top --end 4007', 'top --json'];
   onServer(context, command, options, examples).run(async ({ client, json, end }, database: string | undefined) => {
-    await (end > 0 ? endOne(context, client, { json, id: end }) : watch(context, client, { json, database }));
+    if (end > 0) {
+      await endOne(context, client, { json, id: end });
+    } else {
+      await watch(context, client, { json, database });
+    }
   });
 }
 

@@ -73,8 +73,16 @@ export class CoordinatorState {
   #set(key: string, entry: CoordinatorEntry | undefined): void {
     const name = folderOf(key);
     const folder = this.#folders.get(name) ?? new Map<string, CoordinatorEntry>();
-    entry === undefined ? folder.delete(key) : folder.set(key, entry);
-    folder.size === 0 ? this.#folders.delete(name) : this.#folders.set(name, folder);
+    if (entry === undefined) {
+      folder.delete(key);
+    } else {
+      folder.set(key, entry);
+    }
+    if (folder.size === 0) {
+      this.#folders.delete(name);
+    } else {
+      this.#folders.set(name, folder);
+    }
   }
 
   /** Adds a mirror, which gets its first update from the next `publish`. */

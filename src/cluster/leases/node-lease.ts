@@ -170,7 +170,11 @@ export class NodeLease {
   async #renewOrBeginEpoch(): Promise<void> {
     const startMs = this.#nowMs;
     this.#isRenewing = true;
-    await (this.#epoch === undefined ? this.#beginEpoch() : this.#renew(this.#epoch));
+    if (this.#epoch === undefined) {
+      await this.#beginEpoch();
+    } else {
+      await this.#renew(this.#epoch);
+    }
     this.#isRenewing = false;
     this.#notifyCompanion();
     const renewal = { elapsedMs: this.#nowMs - startMs, isFailsafe: this.#isFailsafe };
@@ -321,7 +325,9 @@ export class NodeLease {
     if (epoch === this.#epoch) {
       this.#notifyHolders();
       const isConfirmed = [...this.#holders].some((holder) => this.#leaseEndFor(holder) >= untilMs);
-      isConfirmed && this.#setFailsafe(reason);
+      if (isConfirmed) {
+        this.#setFailsafe(reason);
+      }
     }
   }
 

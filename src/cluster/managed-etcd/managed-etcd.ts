@@ -486,7 +486,11 @@ export class ManagedEtcd implements AsyncDisposable {
         return await this.#fillVacancy();
       }
       const reason = this.#reasonToReplace;
-      await (reason === undefined ? this.#maintainMember() : this.#discardOwnMember(reason));
+      if (reason === undefined) {
+        await this.#maintainMember();
+      } else {
+        await this.#discardOwnMember(reason);
+      }
     } catch (error) {
       // Errors are normal while there is no majority, or a member has not caught up. The next round tries again.
       this.#runtime.logger.debug({ reason: describeEtcdError(error as EtcdError) }, 'cannot look after etcd now');

@@ -105,7 +105,11 @@ export class Leadership {
       if (isSameRole && settings.role === 'primary') {
         return this.#options.client().call('setAcks', settings.acks);
       }
-      await (isPromoted ? this.#promote(before) : this.#setRole());
+      if (isPromoted) {
+        await this.#promote(before);
+      } else {
+        await this.#setRole();
+      }
     });
   }
 

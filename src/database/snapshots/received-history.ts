@@ -73,7 +73,11 @@ export class ReceivedHistory {
     };
     try {
       const isSmall = this.#sizeBytes <= smallFileBytes;
-      await (isSmall ? buildLog(runtime.files, build) : runMaintenance({ task: 'build log', ...build }));
+      if (isSmall) {
+        await buildLog(runtime.files, build);
+      } else {
+        await runMaintenance({ task: 'build log', ...build });
+      }
       return build.target;
     } catch (error) {
       this.#giveUp(error);

@@ -580,7 +580,9 @@ class PlacedWriter {
     if (this.#thread?.has(this.#writerId)) {
       const isFenced = fenceWriter(this.#positions) !== undefined;
       const discarded = this.#thread.discard(this.#writerId);
-      await (isFenced ? undefined : discarded);
+      if (!isFenced) {
+        await discarded;
+      }
     }
   }
 }

@@ -650,7 +650,9 @@ export class WriterCore {
     }
     try {
       // Refused writes must not use up the space that is left.
-      this.#freeSpace.isBelowMinimum || this.#log?.prepareNextSegment(segmentPreallocationBytes);
+      if (!this.#freeSpace.isBelowMinimum) {
+        this.#log?.prepareNextSegment(segmentPreallocationBytes);
+      }
     } catch {
       // The next write reports an error of the log; until then this thread must continue to answer.
     }

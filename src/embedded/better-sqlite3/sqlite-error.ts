@@ -1,5 +1,5 @@
-import { withVectorMessage } from '../../sqlite/interface.ts';
 import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { withVectorMessage } from '../../sqlite/interface.ts';
 import { resultCodeName } from './result-codes.ts';
 
 /** An error of SQLite, as better-sqlite3 throws it. If Quorate refused something, `cause` is its own error. */
@@ -56,7 +56,9 @@ export function sqliteError(error: unknown): unknown {
     return ofQuorate(error);
   }
   const { errcode, message } = (error ?? {}) as { readonly errcode?: unknown; readonly message?: string };
-  return typeof errcode === 'number' ? new SqliteError(withVectorMessage(message ?? ''), resultCodeName(errcode)) : error;
+  return typeof errcode === 'number'
+    ? new SqliteError(withVectorMessage(message ?? ''), resultCodeName(errcode))
+    : error;
 }
 
 /** Runs an action and converts its errors. */

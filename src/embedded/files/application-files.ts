@@ -94,7 +94,11 @@ export class ApplicationFiles implements Disposable {
     const ofCopy = isInPlace ? [] : this.#noteCopy(request);
     this.#needingSnapshot.add(name);
     if (hasContent) {
-      await (isInPlace ? this.#adopt(name) : this.#host.handle('import', { name, path: file }));
+      if (isInPlace) {
+        await this.#adopt(name);
+      } else {
+        await this.#host.handle('import', { name, path: file });
+      }
     } else if (upstream === undefined) {
       await this.#host.handle('ensure', { name });
     }
@@ -175,7 +179,11 @@ export class ApplicationFiles implements Disposable {
         await managed.open();
       }
       const { applicationFile } = await managed.wake();
-      await (isKnownChanged ? applicationFile?.check() : applicationFile?.checkIfTouched());
+      if (isKnownChanged) {
+        await applicationFile?.check();
+      } else {
+        await applicationFile?.checkIfTouched();
+      }
       return undefined;
     } catch (thrown) {
       const error = asQuorateError(thrown);
@@ -224,7 +232,11 @@ export class ApplicationFiles implements Disposable {
     const uploaded = this.#list === undefined ? this.#node.databases.list() : ofRoot;
     await Promise.all(uploaded.map(({ backup }) => backup.flush(uploadWaitMs)));
     const released = this.#release(managed, { isFinal: false });
-    await (managed.isInUse ? this.#inTime(released) : released);
+    if (managed.isInUse) {
+      await this.#inTime(released);
+    } else {
+      await released;
+    }
   }
 
   async #release({ openDatabase }: ManagedDatabase, options: { readonly isFinal: boolean }): Promise<void> {

@@ -126,7 +126,9 @@ export class FileNodes {
     }
     try {
       // A socket would keep programs from copying the directory.
-      await (isRoot ? undefined : own?.processes.close());
+      if (!isRoot) {
+        await own?.processes.close();
+      }
       node.unused = isAlone
         ? { mark: UnusedMark.create(directory), sinceMs: this.#runtime.clock.monotonicMs() }
         : undefined;
@@ -182,7 +184,9 @@ export class FileNodes {
     const prepare = async ({ hosted, options, unused }: FileNode) => {
       const warnings = unused?.mark.state === 'gone' ? [] : await hosted.prepareExit(exit);
       // After a handover, the files are open as replicas, without their triggers.
-      await (options.bucket !== undefined && !exit.mayWriteLater ? this.#stop(options.directory) : undefined);
+      if (options.bucket !== undefined && !exit.mayWriteLater) {
+        await this.#stop(options.directory);
+      }
       return warnings;
     };
     const prepared = [...this.#nodes.values()].map((node) =>

@@ -22,7 +22,9 @@ export function forwardedWrites(node: Node, database: Database): SurvivingWriter
       return clock.monotonicMs() - lostMs < patienceMs();
     };
     return async () => {
-      await (lostMs === undefined ? undefined : timers.sleep(retryMs));
+      if (lostMs !== undefined) {
+        await timers.sleep(retryMs);
+      }
       return { writer: writerOf(node, database, 'client'), hasEnded };
     };
   }, node.runtime);

@@ -60,7 +60,9 @@ export class JoinedDatabase {
     const { port1, port2 } = this.#channel;
     const find: FindWriter = async (continues) => {
       const { session, writer: present, isCalm } = await this.#present();
-      await (continues ? undefined : isCalm);
+      if (!continues) {
+        await isCalm;
+      }
       return { writer: present, hasEnded: () => session.hasEnded };
     };
     const writer = new SurvivingWriter(() => find, this.#runtime);

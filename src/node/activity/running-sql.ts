@@ -3,7 +3,7 @@ import type { StopRead } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import type { Identity } from '../auth/authenticator.ts';
-import type { ConnectionAddresses } from '../connections.ts';
+import type { ConnectionAddresses } from '../connections/connections.ts';
 
 /** Where SQL comes from; `name` is the database. */
 export interface SqlSource {

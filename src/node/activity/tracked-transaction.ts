@@ -8,7 +8,7 @@ import {
   type StatementResult,
   sqlWithoutValues,
 } from '../../sqlite/interface.ts';
-import { addressText } from '../connections.ts';
+import { addressText } from '../connections/connections.ts';
 import { type EndOutcome, type RunningSql, type SqlSource, stoppedOnRequestError } from './running-sql.ts';
 
 export type TransactionLimits = Pick<DatabaseLimits, 'transactionIdleTimeoutMs' | 'transactionTotalTimeoutMs'>;

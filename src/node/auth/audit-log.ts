@@ -8,7 +8,7 @@ import {
   type Runtime,
   refusesWrites,
 } from '../../runtime/interface.ts';
-import type { NodeIdentity } from '../node-directory.ts';
+import type { NodeIdentity } from '../data-directory/node-directory.ts';
 
 /** An administrative action, successful or not. */
 export interface AuditedAction {

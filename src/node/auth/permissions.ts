@@ -1,8 +1,7 @@
 /** The permissions that a user can have on a database, which of them imply others, and the validation of grants. */
-import { QuorateError } from '../../errors/interface.ts';
 
-/** The database that contains the users; replicated like any other. */
-export const systemDatabaseName = 'systemdb';
+import { QuorateError } from '../../errors/interface.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 
 /** In a grant: all databases except `systemdb`. */
 export const everyDatabase = '*';

@@ -1,11 +1,11 @@
-import type { OptionValues, securityOptions } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { RelayedUser, TokenUse } from '../../proto/interface.ts';
 import { type Runtime, Schedule, type Timer, type Timers } from '../../runtime/interface.ts';
+import type { NodeIdentity } from '../data-directory/node-directory.ts';
 import type { NodeHistory } from '../history/node-history.ts';
-import type { NodeIdentity } from '../node-directory.ts';
-import { retryIfDiskRefusesWrites } from '../storage-retry.ts';
+import type { SecurityLimits } from '../settings/node-options.ts';
+import { retryIfDiskRefusesWrites } from '../tasks/storage-retry.ts';
 import { AuditLog } from './audit-log.ts';
 import type { Authenticator, Identity, Login } from './authenticator.ts';
 import { LoginCodes, throwInvalidLoginCode } from './login-codes.ts';
@@ -28,8 +28,6 @@ const maxScopePermissions = 32;
 
 /** The name of a token is sent with each request, too, and is printed in terminals. */
 const tokenNamePattern = /^\P{Cc}{0,100}$/u;
-
-export type SecurityLimits = OptionValues<typeof securityOptions>;
 
 interface SecurityOptions {
   readonly runtime: Runtime;

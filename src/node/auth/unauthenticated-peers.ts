@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Runtime, Timer } from '../../runtime/interface.ts';
-import { type ConnectionAddresses, connectionKey } from '../connections.ts';
+import { type ConnectionAddresses, connectionKey } from '../connections/connections.ts';
 import { networkOf } from './login-limiter.ts';
 
 /** Maximum number of unauthenticated connections to all ports of a node. */

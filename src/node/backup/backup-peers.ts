@@ -2,8 +2,8 @@ import type { Database, Upstream } from '../../database/interface.ts';
 import type { RemoteBackups } from '../../grpc-client/interface.ts';
 import type { BackupSnapshotResponse } from '../../proto/interface.ts';
 import { answerInTime, holdsInTime, type Runtime } from '../../runtime/interface.ts';
-import type { DatabaseSpecification } from '../databases/specification.ts';
-import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { DatabaseSpecification } from '../settings/specification.ts';
+import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import type { DatabaseBackup } from './database-backup.ts';
 import { UploadReporter } from './upload-reports.ts';
 

@@ -8,7 +8,7 @@ import { until } from '../../../test/until.ts';
 import { BackupReader, readZoneRule } from '../../backup/interface.ts';
 import { Database } from '../../database/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
-import { DatabaseSpecification } from '../databases/specification.ts';
+import { DatabaseSpecification } from '../settings/specification.ts';
 import { DatabaseBackup } from './database-backup.ts';
 import { NodeBackups } from './node-backups.ts';
 

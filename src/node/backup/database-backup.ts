@@ -9,7 +9,7 @@ import {
 import type { Database, ZoneRule } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { AddedSnapshot } from '../../proto/interface.ts';
-import type { DatabaseSpecification } from '../databases/specification.ts';
+import type { DatabaseSpecification } from '../settings/specification.ts';
 import { BackupTasks } from './backup-tasks.ts';
 import { BaselineSnapshots } from './baseline-snapshots.ts';
 import { BucketBackup } from './bucket-backup.ts';

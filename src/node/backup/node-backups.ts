@@ -15,7 +15,7 @@ import { backupOptions, limitValues } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import type { BackupOptions } from '../node-options.ts';
+import type { BackupOptions } from '../settings/node-options.ts';
 
 /** Number of new replicas that read from backups at the same time. Each can take more than 64 MiB of memory. */
 const maxConcurrentSeedings = 2;

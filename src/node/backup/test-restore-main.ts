@@ -3,7 +3,7 @@ import path from 'node:path';
 import { BackupReader, openObjectStore, restoreDatabase } from '../../backup/interface.ts';
 import { Database } from '../../database/interface.ts';
 import { createNodeRuntime, lowerThreadPriority } from '../../runtime/interface.ts';
-import { serveWork } from '../work-process.ts';
+import { serveWork } from '../tasks/work-process.ts';
 import type { RestoredState, TestRestoreRequest } from './test-restore.ts';
 
 async function restoredDigest(request: TestRestoreRequest): Promise<RestoredState> {

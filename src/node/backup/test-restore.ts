@@ -1,7 +1,7 @@
 /** Starts a child process that restores a backup and hashes the result, so that the backup can be compared with the live database. */
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { siblingModule } from '../../runtime/interface.ts';
-import { runInWorkProcess } from '../work-process.ts';
+import { runInWorkProcess } from '../tasks/work-process.ts';
 
 export interface TestRestoreRequest {
   /** URL of the backup. */

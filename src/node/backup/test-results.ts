@@ -12,7 +12,7 @@ import {
 import { type Database, toDatabaseFailure } from '../../database/interface.ts';
 import { type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import { OptionalFile, type Runtime } from '../../runtime/interface.ts';
-import { SerialQueue } from '../serial-queue.ts';
+import { SerialQueue } from '../tasks/serial-queue.ts';
 import type { RestoredState } from './test-restore.ts';
 
 export type TestVerdict =

@@ -5,7 +5,7 @@
 import { beatsPrefix, epochsPrefix, nodesPrefix } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { holdsInTime, mapConcurrently, Schedule } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 import type { MemberUpkeep } from './member-upkeep.ts';
 

@@ -11,13 +11,16 @@ import {
   mayLeadFromBucket,
   type NodeEntry,
 } from '../../cluster/interface.ts';
+import type { Writer } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { CreateGroupRequest } from '../../proto/interface.ts';
 import { holdsInTime, Schedule } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
-import type { ProcessExit } from '../request-types.ts';
+import { type AutomaticMembership, GroupPolicy } from '../groups/group-policy.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
+import type { ProcessExit } from '../settings/request-types.ts';
 import { AbsentNodes } from './absent-nodes.ts';
 import type { BucketContext } from './bucket-context.ts';
+import { reportingBucketFailures } from './bucket-errors.ts';
 import { ContentGate } from './content-gate.ts';
 import { flushAll, handOver, prepareTakeOver } from './handover.ts';
 import { HandoverRequestStore } from './handover-request.ts';
@@ -37,11 +40,12 @@ const leasePolling = { limitMs: 30_000, tickMs: 5 } as const;
 const watchIntervalMs = 200;
 
 /** See the top of this file. */
-export class BucketGroups implements AsyncDisposable {
+export class BucketGroups extends GroupPolicy implements AutomaticMembership {
+  override readonly automaticMembership: AutomaticMembership = this;
   readonly #context: BucketContext;
   readonly upkeep: MemberUpkeep;
   readonly absentNodes: AbsentNodes;
-  readonly gate: ContentGate;
+  override readonly gate: ContentGate;
   readonly #contact: PrimaryContact;
   readonly #requests: HandoverRequestStore;
   readonly #predecessor: Predecessor;
@@ -51,6 +55,7 @@ export class BucketGroups implements AsyncDisposable {
   #handover: Promise<void> | undefined;
 
   constructor(context: BucketContext) {
+    super();
     this.#context = context;
     this.upkeep = new MemberUpkeep(context);
     this.absentNodes = new AbsentNodes(context, this.upkeep);
@@ -64,7 +69,7 @@ export class BucketGroups implements AsyncDisposable {
     this.#schedule = new Schedule(context.runtime.timers);
   }
 
-  start(): void {
+  override start(startCoordination: () => void): void {
     const { coordination, identity } = this.#context;
     this.#requests.start(() => this.#schedule.after(0, () => this.#watchOtherNodes(), 'request'));
     this.#schedule.every(watchIntervalMs, () => {
@@ -74,10 +79,37 @@ export class BucketGroups implements AsyncDisposable {
       }
       return true;
     });
+    startCoordination();
+  }
+
+  override mayPromote(database: string, nodeId: string): boolean {
+    return this.upkeep.mayPromote(database, nodeId);
+  }
+
+  override onNodeChanged(): void {
+    this.absentNodes.checkSoon();
+  }
+
+  override onPrimaryChanged(database: string): void {
+    this.gate.refresh(database);
+  }
+
+  override onLeading(database: string): void {
+    this.upkeep.run(database);
+  }
+
+  override onDatabaseClosed(database: string): void {
+    this.upkeep.forget(database);
+  }
+
+  override explainFailures(database: string, writer: Writer): Writer {
+    return this.#context.databases.isInGroup(database)
+      ? reportingBucketFailures(writer, () => this.failure(database))
+      : writer;
   }
 
   /** What this node adds to its entry in the coordinator. */
-  get announcement(): Pick<NodeEntry, 'startRevision'> {
+  override get announcement(): Pick<NodeEntry, 'startRevision'> {
     const { startRevision } = this.#successor;
     return startRevision === undefined ? {} : { startRevision };
   }
@@ -108,7 +140,7 @@ export class BucketGroups implements AsyncDisposable {
   }
 
   /** Whether this node takes part in elections. Beside a primary that it cannot reach, each of them would get some of the databases. */
-  get isCandidate(): boolean {
+  override get isCandidate(): boolean {
     return (
       this.#handover === undefined && !this.#predecessor.hasSuccessor && !this.#contact.isCutOff(systemDatabaseName)
     );
@@ -145,7 +177,7 @@ export class BucketGroups implements AsyncDisposable {
   }
 
   /** See `confirmTerm`. */
-  confirmTerm(name: string): Promise<void> {
+  override confirmTerm(name: string): Promise<void> {
     return confirmTerm(this.#context, name);
   }
 
@@ -249,7 +281,7 @@ export class BucketGroups implements AsyncDisposable {
   }
 
   /** Call this when another node is about to hand over. Never fails. */
-  prepareTakeOver(): Promise<void> {
+  override prepareTakeOver(): Promise<void> {
     return prepareTakeOver(this.#context);
   }
 
@@ -266,10 +298,14 @@ export class BucketGroups implements AsyncDisposable {
     if (hasFailed) {
       await this.#predecessor.recordFailure().catch(() => {});
     }
-    await (mayWriteLater ? flushAll(this.#context) : this.handOver());
+    if (mayWriteLater) {
+      await flushAll(this.#context);
+    } else {
+      await this.handOver();
+    }
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  override async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
     this.#requests[Symbol.dispose]();
     this.gate[Symbol.dispose]();

@@ -15,18 +15,17 @@ import {
 } from '../../cluster/interface.ts';
 import { asQuorateError, type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { alertFields, holdsInTime, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
 import type { Security } from '../auth/security.ts';
 import type { NodeBackups } from '../backup/node-backups.ts';
+import type { NodeIdentity } from '../data-directory/node-directory.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import { builtInDatabases, defaultDatabaseName } from '../databases/database-names.ts';
-import { requireNoLocalData } from '../group/cluster-joining.ts';
-import { forEachGroup } from '../group/each-group.ts';
-import { hexDatabaseId } from '../group/group-changes.ts';
-import { withoutGroup } from '../group/group-joining.ts';
-import type { Groups } from '../group/groups.ts';
-import type { NodeIdentity } from '../node-directory.ts';
-import type { ClusterSettings, NodeOptions } from '../node-options.ts';
+import { hexDatabaseId } from '../group-config/group-changes.ts';
+import { forEachGroup } from '../groups/each-group.ts';
+import type { Groups } from '../groups/groups.ts';
+import { withoutGroup } from '../membership/group-joining.ts';
+import { requireNoLocalData } from '../modes/cluster-joining.ts';
+import { builtInDatabases, defaultDatabaseName, systemDatabaseName } from '../settings/database-names.ts';
+import type { ClusterSettings, NodeOptions } from '../settings/node-options.ts';
 import type { BucketGroups } from './bucket-groups.ts';
 
 /** The key in the coordinator with the secret that nodes use if they are given none. */
@@ -131,7 +130,11 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
   if (requiredDatabase !== undefined && !known.has(requiredDatabase) && !node.databases.has(requiredDatabase)) {
     throw new QuorateError('DATABASE_NOT_FOUND', `${node.backups.bucketTarget} has no database ${requiredDatabase}`);
   }
-  await (config === undefined ? prepareFounding(node, coordinator) : checkMembership(node, config));
+  if (config === undefined) {
+    await prepareFounding(node, coordinator);
+  } else {
+    await checkMembership(node, config);
+  }
   for (const { name, specification } of node.databases.list()) {
     if (specification.isInGroup && !known.has(name) && name !== systemDatabaseName) {
       await node.databases.unload(name);
@@ -169,7 +172,9 @@ async function checkMembership(node: UngroupedNode, { databaseId, members, moved
       },
     );
   }
-  await (isSame || system === undefined ? undefined : requireNoLocalData(node));
+  if (!isSame && system !== undefined) {
+    await requireNoLocalData(node);
+  }
 }
 
 /** Decides whether this node may create the groups in a bucket that has none for the users. */
@@ -244,13 +249,15 @@ export async function enterBucket(
   const create = async (database: string) => {
     const { config } = await groups.storeOf(database).read();
     if ((config === undefined || config.deleted) && databases.find(database)?.specification.mayCreateGroup) {
-      await groups.create(bucket.requestFor(database)).then(() => created.add(database), ignoreLostRace);
+      await groups.creator.create(bucket.requestFor(database)).then(() => created.add(database), ignoreLostRace);
     }
   };
   const names = databases.list().flatMap(({ name, specification }) => (specification.mayCreateGroup ? [name] : []));
   // The group of the users shows that all data has arrived, so it is the last. Empty nodes that start together race for it instead.
   const isEmpty = names.every((name) => builtInDatabases.has(name)) && (await hasNoTables(node));
-  await (isEmpty && names.includes(systemDatabaseName) ? create(systemDatabaseName) : undefined);
+  if (isEmpty && names.includes(systemDatabaseName)) {
+    await create(systemDatabaseName);
+  }
   await forEachGroup({ runtime, signal, activity: 'uploading the databases to the bucket' }, names, create);
   await awaitUsers(node, bucket, signal);
   return created.has(systemDatabaseName);
@@ -274,7 +281,9 @@ async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: Ab
   const cancel = () => gate[Symbol.dispose]();
   signal?.addEventListener('abort', cancel, { once: true });
   try {
-    signal?.aborted && cancel();
+    if (signal?.aborted) {
+      cancel();
+    }
     for (let reportMs: number = waitReportMs.first; !gate.isOpen(systemDatabaseName) && !gate.hasEnded; ) {
       const limitMs = isApplication ? applicationWaitMs : reportMs;
       reportMs = waitReportMs.further;
@@ -283,9 +292,13 @@ async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: Ab
         if (isApplication || code !== 'UNAVAILABLE') {
           throw thrown;
         }
-        gate.hasEnded || runtime.logger.warn({ hint }, `waiting: ${message}`);
+        if (!gate.hasEnded) {
+          runtime.logger.warn({ hint }, `waiting: ${message}`);
+        }
         // A node that has been replaced meanwhile is refused without a wait.
-        await (gate.refusal(systemDatabaseName) && gate.pause(waitReportMs.first));
+        if (gate.refusal(systemDatabaseName)) {
+          await gate.pause(waitReportMs.first);
+        }
       });
     }
   } finally {

@@ -7,9 +7,9 @@ import { countsForAcks, countsInQuorumSize, type GroupConfig, mayLeadFromBucket 
 import { outdatedCopyError, unreachableInstancesHint } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { Schedule } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { hexDatabaseId } from '../group/group-changes.ts';
+import { hexDatabaseId } from '../group-config/group-changes.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 import type { Predecessor } from './predecessor.ts';
 import type { PrimaryContact } from './primary-contact.ts';

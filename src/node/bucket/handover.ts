@@ -12,7 +12,7 @@ import {
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { answerInTime, holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 
 /** Milliseconds for an open transaction to end, and then for the last uploads. */
@@ -112,7 +112,9 @@ async function giveUpRoles(
   await mapConcurrently(complete, maxConcurrentCommits, ({ name, term }) => recordCompletion(context, name, term));
   await Promise.allSettled([release(), ...withHeartbeat.map(({ term }) => term.resign())]);
   for (const membership of led.flatMap(({ name }) => memberships.get(name) ?? [])) {
-    membership.isIdle || membership.scheduleReconcile();
+    if (!membership.isIdle) {
+      membership.scheduleReconcile();
+    }
   }
 }
 

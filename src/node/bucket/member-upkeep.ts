@@ -5,7 +5,7 @@
 import { countsInQuorumSize, type GroupConfig, type GroupMember, type Membership } from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
-import { hexDatabaseId } from '../group/group-changes.ts';
+import { hexDatabaseId } from '../group-config/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 
 /** The part of a lease for which a member may acknowledge nothing before it loses its vote. */
@@ -67,7 +67,9 @@ export class MemberUpkeep implements Disposable {
     if (!config.acks.hasBucket) {
       // The group has moved here from another coordinator.
       const adopt = (current: GroupConfig) => withBucket(current, hexDatabaseId(managed));
-      (uploader?.savedTxId ?? 0) > 0 && this.#start(name, watch, () => this.#change(membership, adopt));
+      if ((uploader?.savedTxId ?? 0) > 0) {
+        this.#start(name, watch, () => this.#change(membership, adopt));
+      }
     } else if (uploader?.hasOtherHistory) {
       // A former primary has won an upload. The next election applies it.
       this.#start(name, watch, () => membership.asPrimary((current) => current.resign()));
@@ -142,7 +144,9 @@ export class MemberUpkeep implements Disposable {
       (error: unknown) => {
         const { code, message } = asQuorateError(error);
         watch.notBeforeMs = clock.monotonicMs() + retryMs;
-        this.#hasEnded || logger.warn({ database: name, code, error: message }, 'could not change the group; retrying');
+        if (!this.#hasEnded) {
+          logger.warn({ database: name, code, error: message }, 'could not change the group; retrying');
+        }
       },
     );
   }

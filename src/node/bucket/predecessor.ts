@@ -1,8 +1,8 @@
 /** What a node does when a successor has asked for its lease; see `handover-request.ts`. */
 
 import { asQuorateError } from '../../errors/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
-import { notListeningPort } from '../group/group-changes.ts';
+import { notListeningPort } from '../group-config/group-changes.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { handOverAndStay } from './handover.ts';
 import type { HandoverRequest, HandoverRequestStore } from './handover-request.ts';

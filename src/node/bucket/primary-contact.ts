@@ -4,7 +4,7 @@
  */
 import { isInContactWithUpstream } from '../../replication/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
-import { notListeningPort } from '../group/group-changes.ts';
+import { notListeningPort } from '../group-config/group-changes.ts';
 import type { BucketContext } from './bucket-context.ts';
 
 /**

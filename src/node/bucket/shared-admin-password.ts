@@ -46,7 +46,9 @@ export class SharedAdminPassword {
     // Otherwise a node that has started later has set its password.
     if ((await coordinator.get(key))?.value === this.#hashAtStart) {
       const value = await security.applySharedAdminPassword(password, this.#hashAtStart);
-      await (value === this.#hashAtStart ? undefined : coordinator.commit([], [{ key, value }]));
+      if (value !== this.#hashAtStart) {
+        await coordinator.commit([], [{ key, value }]);
+      }
     }
   }
 }

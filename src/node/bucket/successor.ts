@@ -4,8 +4,8 @@ import { countsForAcks, type GroupConfig, type LeaseEpoch } from '../../cluster/
 import { unreachableInstancesHint } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
-import { notListeningPort } from '../group/group-changes.ts';
+import { notListeningPort } from '../group-config/group-changes.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { maxPreparedDatabases, prepareTakeOver } from './handover.ts';
 import type { HandoverRequest, HandoverRequestStore } from './handover-request.ts';

@@ -15,7 +15,7 @@ import {
 import { type Database, encodePosition, type Position } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { countUsers, exceedsShare, type Runtime } from '../../runtime/interface.ts';
-import { version } from '../version.ts';
+import { version } from '../settings/version.ts';
 import type { ConsumerPosition } from './consumer-position.ts';
 
 interface SubscriptionOptions {

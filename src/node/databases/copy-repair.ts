@@ -5,7 +5,7 @@ import type { AttachedReplica, Exporter } from '../../replication/interface.ts';
 import { answerInTime, type Runtime } from '../../runtime/interface.ts';
 import { markerIdBytes } from '../../sqlite/interface.ts';
 import type { DatabaseBackup } from '../backup/database-backup.ts';
-import type { DatabaseSpecification } from './specification.ts';
+import type { DatabaseSpecification } from '../settings/specification.ts';
 
 /**
  * How long the start of a repair waits for its marker (a record that is written only to advance the log) to commit, in milliseconds. The
@@ -53,7 +53,11 @@ export class CopyRepair {
       const generation = lastRepair?.generation ?? 0;
       if (replicaId === '') {
         const [ownReport] = reports;
-        ownReport === undefined ? differences.clearOwnReport() : differences.setOwnReport(ownReport.message);
+        if (ownReport === undefined) {
+          differences.clearOwnReport();
+        } else {
+          differences.setOwnReport(ownReport.message);
+        }
         return generation;
       }
       const owner = differences.receivedReports.find((report) => report.replicaId === replicaId)?.user ?? user.name;

@@ -13,23 +13,27 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { UpdateDatabaseRequest } from '../../proto/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { clearIdempotencyKeys, contentSizeSql, hubReplicaNameOf, isDatabaseEmptySql } from '../../sqlite/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
 import { parseBackupSetting } from '../backup/node-backups.ts';
+import type { CreationMarks } from '../data-directory/node-directory.ts';
+import { restrictionOf, zoneRuleOf } from '../group-config/zone-rules.ts';
+import { readIdleFile } from '../idle/idle-database.ts';
+import { hasMultiPrimaryRole, partialCopyCannotLeadError } from '../publications/source-check.ts';
+import { databaseContext, type NodeServices } from '../services/node-services.ts';
+import {
+  builtInDatabases,
+  refuseBuiltIn,
+  refuseSystemDatabase,
+  systemDatabaseName,
+} from '../settings/database-names.ts';
 import {
   changedSettings,
   checkDatabaseName,
   type NodeAddress,
   newDatabaseSettings,
   thisNodeHost,
-} from '../following/follow-settings.ts';
-import { readIdleFile } from '../idle/idle-database.ts';
-import type { CreationMarks } from '../node-directory.ts';
-import type { FollowRequest } from '../node-options.ts';
-import { databaseContext, type NodeServices } from '../node-services.ts';
-import { restrictionOf, zoneRuleOf } from '../placement/zone-rules.ts';
-import { hasMultiPrimaryRole, partialCopyCannotLeadError } from '../publications/source-check.ts';
+} from '../settings/follow-settings.ts';
+import type { FollowRequest } from '../settings/node-options.ts';
 import { fillDatabase, replaceDatabase, UnfinishedRestores } from './database-filling.ts';
-import { builtInDatabases, refuseBuiltIn, refuseSystemDatabase } from './database-names.ts';
 import { ManagedDatabase } from './managed-database.ts';
 
 /**

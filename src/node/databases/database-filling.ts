@@ -6,7 +6,7 @@ import path from 'node:path';
 import { adoptContent, type Database, type DatabaseContext, fillContent } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
-import { databaseContext, type NodeServices } from '../node-services.ts';
+import { databaseContext, type NodeServices } from '../services/node-services.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
 /**

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 
 /** Stops a node whose only database has a stuck writer, while nothing else keeps the process alive. */
 const program = `
-  import { HungWriters } from ${JSON.stringify(new URL('./writer-watch.ts', import.meta.url))};
+  import { HungWriters } from ${JSON.stringify(new URL('../services/writer-watch.ts', import.meta.url))};
   import { createNodeRuntime } from ${JSON.stringify(new URL('../../runtime/interface.ts', import.meta.url))};
   const abandonWriter = () => { console.log('abandoned'); hung[Symbol.dispose](); };
   const databases = [{ name: 'shop', writerBusyMs: () => 60_000, abandonWriter }];

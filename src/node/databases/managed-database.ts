@@ -22,20 +22,20 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type AttachedReplica, Exporter, type ForkPoint, type ReplicatorStatus } from '../../replication/interface.ts';
 import type { MultiPart } from '../../sqlite/interface.ts';
 import { DatabaseBackup, type TestedBackupStatus } from '../backup/database-backup.ts';
-import { DatabaseFollower, type InboundStream } from '../following/following.ts';
-import { findForkPointOf, planRejoin } from '../following/rejoining.ts';
 import { DatabaseUse } from '../idle/database-use.ts';
 import { type IdleDatabase, removeIdleFile, writeIdleFile } from '../idle/idle-database.ts';
-import { databaseContext, type NodeServices } from '../node-services.ts';
 import { lacksSource } from '../publications/source-check.ts';
-import { SerialQueue } from '../serial-queue.ts';
-import { retryIfDiskRefusesWrites } from '../storage-retry.ts';
-import { versions } from '../version.ts';
+import { databaseContext, type NodeServices } from '../services/node-services.ts';
+import { builtInDatabases } from '../settings/database-names.ts';
+import { type DatabaseState, notOpenError } from '../settings/database-state.ts';
+import { DatabaseSpecification } from '../settings/specification.ts';
+import { versions } from '../settings/version.ts';
+import { SerialQueue } from '../tasks/serial-queue.ts';
+import { retryIfDiskRefusesWrites } from '../tasks/storage-retry.ts';
+import { findForkPointOf, planRejoin } from '../upstream/rejoining.ts';
+import type { Scrubber } from '../upstream/scrubber.ts';
 import { CopyRepair } from './copy-repair.ts';
-import { builtInDatabases } from './database-names.ts';
-import { type DatabaseState, notOpenError } from './database-state.ts';
-import type { Scrubber } from './scrubber.ts';
-import { DatabaseSpecification } from './specification.ts';
+import { DatabaseFollower, type InboundStream } from './following.ts';
 import { WriterRestarts } from './writer-restarts.ts';
 
 /** Failures of a disk that refuses writes. */
@@ -474,7 +474,9 @@ export class ManagedDatabase {
 
   /** Call this when its creation is complete. */
   onCreated(): void {
-    this.openDatabase && this.backup.update(this.openDatabase);
+    if (this.openDatabase) {
+      this.backup.update(this.openDatabase);
+    }
   }
 
   /** Whether the database has work of its own, or others depend on it, so that it must not be closed however long it is unused. */
@@ -561,7 +563,9 @@ export class ManagedDatabase {
   closeWithGroup(): Promise<boolean> {
     return this.#lifecycleQueue.run(async () => {
       const mayClose = this.unusedMs !== undefined;
-      await (mayClose ? this.#close('idle') : undefined);
+      if (mayClose) {
+        await this.#close('idle');
+      }
       return mayClose;
     });
   }

@@ -6,11 +6,11 @@ import { lookup } from 'node:dns/promises';
 import { type DatabaseSettings, readSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import { type FollowRequest, type NodeOptions, standalonePrimary } from '../node-options.ts';
-import type { NodeServices } from '../node-services.ts';
-import { firstTerm, type NodeAddress, newDatabaseSettings } from './follow-settings.ts';
+import type { NodeServices } from '../services/node-services.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
+import { firstTerm, type NodeAddress, newDatabaseSettings } from '../settings/follow-settings.ts';
+import { type FollowRequest, type NodeOptions, standalonePrimary } from '../settings/node-options.ts';
 
 /** Converts the server's replication options into a request for one of its databases. @param database its name on the upstream */
 function followRequest({ replication }: NodeOptions, database: string): FollowRequest {

@@ -6,7 +6,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { ListDatabasesResponse } from '../../proto/interface.ts';
 import { createNodeRuntime, nullLogger } from '../../runtime/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { DatabaseSpecification } from '../databases/specification.ts';
+import { DatabaseSpecification } from '../settings/specification.ts';
 import { ServerFollower } from './server-follower.ts';
 
 const refuse = () => Promise.reject(new Error('not asked for'));

@@ -5,8 +5,8 @@ import type { ErrorInfo, ListDatabasesResponse, ServerFollowerStatus } from '../
 import type { UpstreamDirectory } from '../../replication/interface.ts';
 import { type Backoff, createBackoff, mapConcurrently, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import { builtInDatabases } from '../databases/database-names.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
+import { builtInDatabases } from '../settings/database-names.ts';
 import { type FollowPlan, type LocalDatabase, planFollowing } from './follow-plan.ts';
 
 /** Minimum time between two polls for each database of the server, in milliseconds: long lists cost both nodes time. */

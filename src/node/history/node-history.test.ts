@@ -4,9 +4,9 @@ import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createNodeRuntime, type Runtime } from '../../runtime/interface.ts';
+import { type Problem, ProblemRecorder } from '../status/problem-recorder.ts';
 import { electionEvent } from './election-event.ts';
 import { NodeHistory } from './node-history.ts';
-import { type Problem, ProblemRecorder } from './problem-recorder.ts';
 
 /** A runtime whose clock and timers move only when the test says so. */
 function controlled(t: TestContext) {

@@ -1,8 +1,8 @@
 import type { Upstream } from '../../database/interface.ts';
 import type { ReplicaIdentity, ReplicatorStatus } from '../../replication/interface.ts';
 import { holdsInTime, type Runtime } from '../../runtime/interface.ts';
+import type { UpstreamChanges, UpstreamChangesPool } from '../upstream/upstream-changes.ts';
 import type { IdleDatabase } from './idle-database.ts';
-import type { UpstreamChanges, UpstreamChangesPool } from './upstream-changes.ts';
 
 /** How long a replica may hold a catch-up slot, and how often its progress is checked, in milliseconds. */
 const catchUpPolling = { limitMs: 5_000, tickMs: 10 };

@@ -9,11 +9,11 @@ import { until } from '../../../test/until.ts';
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { createNodeRuntime, type FileSystem } from '../../runtime/interface.ts';
+import { mergePushed } from '../administration/hub.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { checkCanCreateReplica } from '../group/group-joining.ts';
-import { mergePushed } from '../multi-primary/hub.ts';
-import { Node } from '../node.ts';
-import { standalonePrimary } from '../node-options.ts';
+import { Node } from '../lifecycle/node.ts';
+import { checkCanCreateReplica } from '../membership/group-joining.ts';
+import { standalonePrimary } from '../settings/node-options.ts';
 
 const runtime = createNodeRuntime();
 const { files } = runtime;

@@ -7,9 +7,9 @@ import { defaultMaxGroups } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { mapConcurrently, noteClosedDatabase, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
-import type { Scrubber } from '../databases/scrubber.ts';
-import type { DatabaseSpecification } from '../databases/specification.ts';
-import type { NodeOptions } from '../node-options.ts';
+import type { NodeOptions } from '../settings/node-options.ts';
+import type { DatabaseSpecification } from '../settings/specification.ts';
+import type { Scrubber } from '../upstream/scrubber.ts';
 
 /** How many databases are opened or closed in parallel; each uses a core for a moment. */
 const maxConcurrency = 4;

@@ -9,7 +9,7 @@ import type { QuorateError } from '../../errors/interface.ts';
 import type { WaitingReplica } from '../../proto/interface.ts';
 import type { AttachedReplica } from '../../replication/interface.ts';
 import { Schedule, type Timers } from '../../runtime/interface.ts';
-import type { DatabaseState } from '../databases/database-state.ts';
+import type { DatabaseState } from '../settings/database-state.ts';
 import type { IdleDatabase } from './idle-database.ts';
 
 /** Maximum number of replicas that wait. Further ones need a stream of their own, whose number is limited, too. */

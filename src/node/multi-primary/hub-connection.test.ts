@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Database } from '../../database/interface.ts';
 import type { PushResponse, PushStart } from '../../proto/interface.ts';
 import { noTransaction, provenClockOffsetMs } from '../../sqlite/interface.ts';
-import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { HubConnection } from './hub-connection.ts';
 
 /** A line between a member and a hub, whose clocks move only when a message is on its way. */

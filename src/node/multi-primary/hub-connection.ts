@@ -7,7 +7,7 @@ import type { Database, Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import type { MergedTransaction } from '../../sqlite/interface.ts';
-import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { type MemberPush, mergeIntoHub } from './merge-into.ts';
 
 type Connection = Awaited<ReturnType<UpstreamClients['connect']>>;

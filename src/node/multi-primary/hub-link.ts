@@ -16,8 +16,8 @@ import {
   type MergedTransaction,
   noTransaction,
 } from '../../sqlite/interface.ts';
-import type { OtherDatabase } from '../node-services.ts';
-import { CoalescingTask } from './coalescing-task.ts';
+import type { OtherDatabase } from '../services/node-services.ts';
+import { CoalescingTask } from '../tasks/coalescing-task.ts';
 import type { HubConnection } from './hub-connection.ts';
 import type { HubNodes } from './hub-nodes.ts';
 import type { HubSharing } from './hub-sharing.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Upstream } from '../../database/interface.ts';
 import { createNodeRuntime } from '../../runtime/interface.ts';
-import type { OtherDatabase } from '../node-services.ts';
+import type { OtherDatabase } from '../services/node-services.ts';
 import { HubNodes, type HubNodesOptions } from './hub-nodes.ts';
 
 test('a new primary of a member that has never reached the hub tries the nodes that the former primary knew', async () => {

@@ -8,9 +8,9 @@ import * as v from 'valibot';
 import type { Database } from '../../database/interface.ts';
 import { isInContactWithUpstream } from '../../replication/interface.ts';
 import { type Backoff, createBackoff, OptionalFile, type Runtime } from '../../runtime/interface.ts';
-import type { NodeAddress } from '../following/follow-settings.ts';
-import type { UpstreamClients } from '../following/upstream-clients.ts';
-import type { OtherDatabase } from '../node-services.ts';
+import type { OtherDatabase } from '../services/node-services.ts';
+import type { NodeAddress } from '../settings/follow-settings.ts';
+import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 
 /** How long the node of the hub must be unreachable before another one is tried, and the longest time between two attempts. */
 const defaultSwitchDelayMs = 3_000;
@@ -81,7 +81,9 @@ export class HubNodes {
     if (isInContactWithUpstream(status)) {
       this.#switchAtMs = undefined;
       this.#backoff.reset();
-      await (this.#areAddressesCurrent ? undefined : this.#discoverNodes(hub.openDatabase));
+      if (!this.#areAddressesCurrent) {
+        await this.#discoverNodes(hub.openDatabase);
+      }
       return;
     }
     const code = status.state === 'backing-off' ? status.lastError?.code : undefined;

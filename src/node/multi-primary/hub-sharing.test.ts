@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Upstream } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import type { OtherDatabase } from '../node-services.ts';
+import type { OtherDatabase } from '../services/node-services.ts';
 import { HubSharing, type HubSharingOptions } from './hub-sharing.ts';
 
 const upstream: Upstream = { host: 'first', port: 3322, database: 'shop', username: 'admin', password: 'secret' };

@@ -8,9 +8,9 @@ import type { Upstream } from '../../database/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import type { Logger } from '../../runtime/interface.ts';
-import type { NodeAddress } from '../following/follow-settings.ts';
-import type { UpstreamClients } from '../following/upstream-clients.ts';
-import type { OtherDatabase, OtherNode } from '../node-services.ts';
+import type { OtherDatabase, OtherNode } from '../services/node-services.ts';
+import type { NodeAddress } from '../settings/follow-settings.ts';
+import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 
 export interface HubSharingOptions {
   /** Name of the member. */
@@ -140,7 +140,9 @@ export async function deleteHubReplicasOnOtherNodes(
   for (const { upstream } of otherNodes) {
     try {
       using client = (await upstreams.connectTo(upstream)).client;
-      await ((await hasReplica(client, replica)) ? client.deleteDatabase(replica.name) : undefined);
+      if (await hasReplica(client, replica)) {
+        await client.deleteDatabase(replica.name);
+      }
     } catch (thrown) {
       const { message: error } = asQuorateError(thrown);
       const { host, port } = upstream;

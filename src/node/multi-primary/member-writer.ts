@@ -19,7 +19,7 @@ import {
   type StatementKind,
   type StatementResult,
 } from '../../sqlite/interface.ts';
-import type { UpstreamClients } from '../following/upstream-clients.ts';
+import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { attributeToHub } from './hub-connection.ts';
 
 interface MemberWriterOptions {
@@ -69,14 +69,16 @@ export class MemberWriter implements Writer {
    */
   async #withForwardedKey<Result>(key: string | undefined, action: () => Promise<Result>): Promise<Result> {
     const { merging } = this.#options.database;
-    await (key === undefined ? undefined : merging.markForwardedKey(key, { mayCommit: true }));
+    if (key !== undefined) {
+      await merging.markForwardedKey(key, { mayCommit: true });
+    }
     try {
       return await action();
     } catch (error) {
       const isCertainlyNotCommitted = errorCodes[asQuorateError(error).code].outcome !== 'unknown';
-      await (key !== undefined && isCertainlyNotCommitted
-        ? merging.markForwardedKey(key, { mayCommit: false })
-        : undefined);
+      if (key !== undefined && isCertainlyNotCommitted) {
+        await merging.markForwardedKey(key, { mayCommit: false });
+      }
       throw error;
     }
   }

@@ -1,13 +1,12 @@
 import type { GroupConfig, GroupMember, GroupState, NodeCoordination } from '../../cluster/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
-import { builtInDatabases } from '../databases/database-names.ts';
-import type { GrpcGroupPeers } from '../group/group-peers.ts';
+import { defaultRepairAfterMs, isPlacedMember } from '../group-config/placement-rules.ts';
+import type { GrpcGroupPeers } from '../peers/group-peers.ts';
+import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import { planCluster } from './cluster-plan.ts';
 import { type ClusterInventory, collectInventories } from './inventories.ts';
 import { NodePresence } from './node-presence.ts';
 import { type IndexedGroup, PlacementIndex } from './placement-index.ts';
-import { defaultRepairAfterMs, isPlacedMember } from './placement-rules.ts';
 import { isSuspended } from './planner/placement-plan.ts';
 import type { PlacementPlan } from './planner/types.ts';
 

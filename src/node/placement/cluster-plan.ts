@@ -7,10 +7,10 @@ import {
   mayBeElected,
 } from '../../cluster/interface.ts';
 import type { Timers } from '../../runtime/interface.ts';
+import { defaultRepairAfterMs, isPlacedMember, machineNameOf, wantedCopies } from '../group-config/placement-rules.ts';
 import type { ClusterInventory } from './inventories.ts';
 import type { NodePresence } from './node-presence.ts';
 import type { IndexedGroup } from './placement-index.ts';
-import { defaultRepairAfterMs, isPlacedMember, machineNameOf, wantedCopies } from './placement-rules.ts';
 import { planPlacement } from './planner/placement-plan.ts';
 import { planWithoutBlocking } from './planner/threaded-planner.ts';
 import type { Move, PlacementPlan, PlannedDatabase, PlannedNode } from './planner/types.ts';

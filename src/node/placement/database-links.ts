@@ -4,7 +4,7 @@
  */
 import type { GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import type { DatabaseSpecification } from '../databases/specification.ts';
+import type { DatabaseSpecification } from '../settings/specification.ts';
 import type { PlacementIndex } from './placement-index.ts';
 
 /** Whether a database is linked because of what it is, and not only as a source. */

@@ -3,7 +3,7 @@
 import type { GroupMember } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import type { GrpcGroupPeers } from '../group/group-peers.ts';
+import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import { linkedDatabases } from './database-links.ts';
 
 /** Maximum number of databases in one answer. */
@@ -74,9 +74,15 @@ export async function collectInventories(
       if (database.logBytes !== undefined) {
         logBytes.set(database.name, Math.max(database.logBytes, logBytes.get(database.name) ?? 0));
       }
-      database.linked && linked.add(database.name);
+      if (database.linked) {
+        linked.add(database.name);
+      }
     }
-    await (hasMore ? collect(node, databases.at(-1)?.name) : rooms.set(node.nodeId, room));
+    if (hasMore) {
+      await collect(node, databases.at(-1)?.name);
+    } else {
+      await rooms.set(node.nodeId, room);
+    }
   };
   await Promise.allSettled(nodes.map((node) => collect(node)));
   return { rooms, bytes, logBytes, linked };

@@ -1,8 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupConfig, MoveTarget } from '../../cluster/interface.ts';
+import {
+  beginMove,
+  exchangeMembers,
+  promoteJoiningMembers,
+  withChosenPrimary,
+} from '../group-config/placement-rules.ts';
 import { nextMoveStep } from './move-steps.ts';
-import { beginMove, exchangeMembers, promoteJoiningMembers, withChosenPrimary } from './placement-rules.ts';
 import { describeMembers, groupConfig, groupMember } from './testing/groups.ts';
 
 function moving(members: Parameters<typeof groupConfig>[0], target: Partial<MoveTarget>): GroupConfig {

@@ -19,8 +19,8 @@ import {
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
-import type { CatchUpCheck } from '../group/catch-up.ts';
-import { exchangeMembers, promoteJoiningMembers } from './placement-rules.ts';
+import { exchangeMembers, promoteJoiningMembers } from '../group-config/placement-rules.ts';
+import type { CatchUpCheck } from '../membership/catch-up.ts';
 
 /** What the primary knows about a member. */
 export interface MemberProgress {

@@ -1,8 +1,8 @@
 /** Chooses the nodes of a new database. It needs no inventory, so that creating a database asks no other node; the planner corrects the rest. */
 import { countsForAcks, type GroupConfig, type GroupMember, type PlacementRule } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import { defaultRepairAfterMs, isPlacedMember, wantedCopies } from '../group-config/placement-rules.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
-import { defaultRepairAfterMs, isPlacedMember, wantedCopies } from './placement-rules.ts';
 import { chooseNode, isInService, isZoneAllowed, type NodeLoad, PlacedDatabase } from './planner/layout.ts';
 
 export interface NewDatabase {

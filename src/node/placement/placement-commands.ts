@@ -3,12 +3,11 @@ import type { ClusterPlacement, GroupConfig, GroupMember, GroupStore } from '../
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { Slots } from '../../runtime/interface.ts';
-import { systemDatabaseName } from '../auth/permissions.ts';
-import { builtInDatabases } from '../databases/database-names.ts';
+import { isPlacedMember, withRule } from '../group-config/placement-rules.ts';
+import { datedZoneChange } from '../group-config/zone-rules.ts';
+import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
-import { isPlacedMember, withRule } from './placement-rules.ts';
 import { describePlacement } from './placement-status.ts';
-import { datedZoneChange } from './zone-rules.ts';
 
 export const placementLimits = { maxCopies: 9, maxZones: 16, minRepairAfterMs: 1_000 } as const;
 
@@ -67,10 +66,11 @@ export class PlacementCommands {
     const changed = rule && changedRule(systemGroup, await this.#readGroup(rule.database), rule);
     if (!dryRun) {
       await storeOf(systemDatabaseName).amendConfig(changeSettings);
-      await (rule &&
-        storeOf(rule.database).amendConfig((config) =>
+      if (rule) {
+        await storeOf(rule.database).amendConfig((config) =>
           datedZoneChange(config, changedRule(systemGroup, config, rule), cluster.nowMs),
-        ));
+        );
+      }
     }
     return await describePlacement(cluster, systemGroup, { withPlan: true, changed });
   }

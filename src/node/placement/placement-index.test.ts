@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupConfig } from '../../cluster/interface.ts';
+import { beginMove, exchangeMembers } from '../group-config/placement-rules.ts';
 import { PlacementIndex } from './placement-index.ts';
-import { beginMove, exchangeMembers } from './placement-rules.ts';
 import { groupConfig, groupMember, ledBy } from './testing/groups.ts';
 
 const group = groupConfig('abc');

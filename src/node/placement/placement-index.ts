@@ -1,6 +1,6 @@
 import type { GroupConfig, GroupState } from '../../cluster/interface.ts';
-import { builtInDatabases } from '../databases/database-names.ts';
-import { isPlacedMember } from './placement-rules.ts';
+import { isPlacedMember } from '../group-config/placement-rules.ts';
+import { builtInDatabases } from '../settings/database-names.ts';
 
 /** What a node has, or is about to get or give up. */
 export interface NodeCounts {
@@ -87,10 +87,22 @@ export class PlacementIndex {
       this.#count({ config, primary }, 1);
       this.#addToKind({ config, primary });
     }
-    config?.target === undefined ? this.#moving.delete(database) : this.#moving.add(database);
+    if (config?.target === undefined) {
+      this.#moving.delete(database);
+    } else {
+      this.#moving.add(database);
+    }
     const isCopying = config?.target === undefined && config?.members.some(({ learner }) => learner) === true;
-    isCopying ? this.#copying.add(database) : this.#copying.delete(database);
-    config?.released === undefined ? this.#releasing.delete(database) : this.#releasing.add(database);
+    if (isCopying) {
+      this.#copying.add(database);
+    } else {
+      this.#copying.delete(database);
+    }
+    if (config?.released === undefined) {
+      this.#releasing.delete(database);
+    } else {
+      this.#releasing.add(database);
+    }
   }
 
   #addToKind(group: IndexedGroup): void {

@@ -1,10 +1,10 @@
 /** Describes for users what each node has, and what is moving. */
 import type { GroupConfig } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
+import { defaultRepairAfterMs } from '../group-config/placement-rules.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
 import { describeNodes } from './cluster-plan.ts';
 import type { ClusterInventory } from './inventories.ts';
-import { defaultRepairAfterMs } from './placement-rules.ts';
 import type { Move, PlacementPlan } from './planner/types.ts';
 
 /** Maximum number of moves, and of obstacles, in an answer. The totals count all. */

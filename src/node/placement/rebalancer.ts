@@ -8,9 +8,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { GroupConfig, GroupState, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { BoundedCache, mapConcurrently, type Runtime } from '../../runtime/interface.ts';
+import { beginMove, cancelMove, withoutReleases } from '../group-config/placement-rules.ts';
 import type { ClusterLayout } from './cluster-layout.ts';
 import type { ClusterInventory } from './inventories.ts';
-import { beginMove, cancelMove, withoutReleases } from './placement-rules.ts';
 import type { Move } from './planner/types.ts';
 
 /** Maximum number of running moves that a node sends, receives or will lead. */
@@ -164,7 +164,9 @@ export class Rebalancer {
         ? beginMove(config, { joining, leaving, primary }, systemGroup.members)
         : undefined,
     );
-    isStarted && this.#options.runtime.logger.debug({ database, joining, leaving, primary, reason }, 'started a move');
+    if (isStarted) {
+      this.#options.runtime.logger.debug({ database, joining, leaving, primary, reason }, 'started a move');
+    }
   }
 
   async #cancelStuckMoves(): Promise<void> {

@@ -19,10 +19,10 @@ import type { ForkPoint } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { hexDatabaseId } from '../group/group-changes.ts';
-import type { GrpcGroupPeers } from '../group/group-peers.ts';
+import { hexDatabaseId } from '../group-config/group-changes.ts';
+import { releaseOf, withoutReleases } from '../group-config/placement-rules.ts';
 import type { NodeHistory } from '../history/node-history.ts';
-import { releaseOf, withoutReleases } from './placement-rules.ts';
+import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import type { ReleasedFolders } from './released-folders.ts';
 
 export interface ReleaseContext {

@@ -13,11 +13,11 @@ import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { parseBackupSetting } from '../backup/node-backups.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import { builtInDatabases } from '../databases/database-names.ts';
-import { hexDatabaseId } from '../group/group-changes.ts';
+import { hexDatabaseId } from '../group-config/group-changes.ts';
+import { withRule } from '../group-config/placement-rules.ts';
+import { datedZoneChange, restrictionOf, zoneRuleOf } from '../group-config/zone-rules.ts';
+import { builtInDatabases } from '../settings/database-names.ts';
 import type { Placement } from './placement.ts';
-import { withRule } from './placement-rules.ts';
-import { datedZoneChange, restrictionOf, zoneRuleOf } from './zone-rules.ts';
 
 interface SharedBackupSettingsOptions {
   readonly databases: DatabaseCatalog;
@@ -91,7 +91,9 @@ export class SharedBackupSettings {
       return undefined;
     }
     return async () => {
-      await (zoneRule && this.#passZonesToPublications(database, before, zoneRule));
+      if (zoneRule) {
+        await this.#passZonesToPublications(database, before, zoneRule);
+      }
       await databases.changeSettings(database, (_name, current) => ({ ...current, zoneRule }));
     };
   }
@@ -105,9 +107,11 @@ export class SharedBackupSettings {
       const { name, kind, sources, settings, isInGroup } = specification;
       const isPublication = kind === 'publication' && sources.includes(source);
       if (isPublication && isDeepStrictEqual(settings?.zoneRule?.zones ?? [], before?.zones ?? [])) {
-        await (isInGroup
-          ? groups.storeOf(name).amendConfig(change)
-          : databases.changeSettings(name, (_name, current) => ({ ...current, zoneRule })));
+        if (isInGroup) {
+          await groups.storeOf(name).amendConfig(change);
+        } else {
+          await databases.changeSettings(name, (_name, current) => ({ ...current, zoneRule }));
+        }
       }
     }
   }

@@ -5,7 +5,7 @@
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { hexDatabaseId } from '../group/group-changes.ts';
+import { hexDatabaseId } from '../group-config/group-changes.ts';
 
 /** Whether a node has the content of a live group, and a vote in it. */
 export function isCompleteCopy(config: GroupConfig, nodeId: string, copy: ManagedDatabase | undefined): boolean {

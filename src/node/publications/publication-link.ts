@@ -9,9 +9,9 @@ import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { isInContactWithUpstream } from '../../replication/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { type CopyProgress, maxUnstoredTransactions } from '../../sqlite/interface.ts';
-import { DatabaseSpecification } from '../databases/specification.ts';
-import { CoalescingTask } from '../multi-primary/coalescing-task.ts';
-import type { OtherDatabase } from '../node-services.ts';
+import type { OtherDatabase } from '../services/node-services.ts';
+import { DatabaseSpecification } from '../settings/specification.ts';
+import { CoalescingTask } from '../tasks/coalescing-task.ts';
 
 /** Minimum time between two pulls, in milliseconds. Each has a fixed cost, which the pause spreads over more rows. */
 const pauseMs = 10;

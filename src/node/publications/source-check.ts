@@ -5,7 +5,7 @@
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { readMergedTransaction, sourceDatabaseNameOf } from '../../sqlite/interface.ts';
-import type { OtherDatabase } from '../node-services.ts';
+import type { OtherDatabase } from '../services/node-services.ts';
 
 /** Whether a database is a hub, member, publication or collection, or a replica of one, which would exchange rows once it is primary. */
 export function hasMultiPrimaryRole({ merging, gauges }: Database): boolean {

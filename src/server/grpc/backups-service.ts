@@ -27,7 +27,9 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
     test: {
       may,
       async stream({ database }, send, { signal }) {
-        await (database && refuseRemoteDatabase(context.node, database));
+        if (database) {
+          await refuseRemoteDatabase(context.node, database);
+        }
         await backupTester.test(database, send, signal);
       },
     },
@@ -80,7 +82,7 @@ async function createRestored(
   rule?: PlacementRule,
 ): Promise<void> {
   const { groups } = context.node;
-  await groups?.checkCanCreateGroup(name);
+  await groups?.creator.checkCanCreateGroup(name);
   if (rule !== undefined && groups?.placement?.cluster.systemGroup !== undefined) {
     // This turns placement on in a new cluster, which would otherwise give every node a copy.
     await groups.placement.commands.prepareRule({ database: '' });

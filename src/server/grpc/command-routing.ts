@@ -6,8 +6,8 @@
  * belong to the replication of its own copy.
  */
 import type { GroupMember } from '../../cluster/interface.ts';
-import { asQuorateError } from '../../errors/interface.ts';
 import {
+  askInTurn,
   createsReplica,
   type Identity,
   isNotStarted,
@@ -85,7 +85,9 @@ const toCreator: Route<CreateDatabaseRequest> = {
     }
     const rule = await requestedRule(node, request, identity);
     const placement = node.groups?.placement;
-    await (template && placement?.locate(template));
+    if (template) {
+      await placement?.locate(template);
+    }
     const creator = placement?.creatorOf({ name, rule }, template);
     if (creator === undefined || creator.nodeId === node.identity.nodeId) {
       return undefined;
@@ -190,21 +192,15 @@ async function runElsewhere(
   const database = route.database(request);
   const locate = async () => (database === '' ? undefined : await placement.locate(database));
   const members = await (route.choose === undefined ? locate() : route.choose(node, request, caller.identity));
-  const reasons: string[] = [];
-  for (const member of members ?? []) {
-    try {
-      return await relayToMember(context, member, { service, method, request }, caller);
-    } catch (error) {
-      if (!isNotStarted(error)) {
-        throw error;
-      }
-      reasons.push(`${member.name}: ${asQuorateError(error).message}`);
-    }
+  const ask = (member: GroupMember) => relayToMember(context, member, { service, method, request }, caller);
+  const outcome = await askInTurn(members ?? [], ask, isNotStarted);
+  if ('answer' in outcome) {
+    return outcome.answer;
   }
   if (members === undefined || (route.hasLocalFallback && (await locate()) === undefined)) {
     return undefined;
   }
-  throw noCopyAnswersError(database, reasons);
+  throw noCopyAnswersError(database, outcome.reasons);
 }
 
 /** If the coordinator is a bucket, waits for a database that this node has yet to get from there. @throws QuorateError UNAVAILABLE */
@@ -215,8 +211,10 @@ async function awaitRestored(
   caller: Caller,
 ): Promise<void> {
   const database = route.database(request);
-  const mustWait = node.groups?.bucket !== undefined && (route.readsContent || !node.databases.has(database));
-  await (mustWait && isAllowed(operation, request, caller) ? node.awaitContent(database) : undefined);
+  const mustWait = route.readsContent || !node.databases.has(database);
+  if (mustWait && isAllowed(operation, request, caller)) {
+    await node.awaitContent(database);
+  }
 }
 
 function isAllowed(operation: Operation<object, object>, request: object, { identity }: Caller): boolean {

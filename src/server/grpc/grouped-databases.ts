@@ -23,20 +23,24 @@ export async function createInGroup(
 ): Promise<void> {
   const { node } = context;
   requireJoined(node);
-  await node.groups?.awaitOwnPromotion();
+  await node.groups?.creator.awaitOwnPromotion();
   await checkNewDatabase(node, name, rule);
   const createAll = async () => {
     await create();
     await includeInGroup(context, name, rule);
   };
   const { databases, groups } = node;
-  await (groups === undefined ? createAll() : databases.createWithCrashMarker(name, createAll));
+  if (groups === undefined) {
+    await createAll();
+  } else {
+    await databases.createWithCrashMarker(name, createAll);
+  }
 }
 
 /** Adds a new database to a group if there is one for all databases; deletes the database if that fails. */
 export async function includeInGroup({ node }: Context, name: string, rule?: PlacementRule): Promise<void> {
   try {
-    await node.groups?.createInheritedGroup(name, rule);
+    await node.groups?.creator.createInheritedGroup(name, rule);
   } catch (error) {
     if (!node.databases.isInGroup(name)) {
       await node.databases.delete(name);

@@ -1,5 +1,11 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { checkNodeId, everyDatabase, forgetGrantsAsPrimary, toWirePosition } from '../../node/interface.ts';
+import {
+  checkNodeId,
+  everyDatabase,
+  forgetGrantsAsPrimary,
+  GroupSurveyor,
+  toWirePosition,
+} from '../../node/interface.ts';
 import type { ChangeGroupRequest, GroupsServer, MembershipServer } from '../../proto/interface.ts';
 import { type Methods, onDatabase, type RpcContext, sysadminOnly } from './rpc.ts';
 
@@ -14,7 +20,7 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
     }
   };
   return {
-    create: { may, audit: 'group.create', run: (request) => node.requireGroups().create(request) },
+    create: { may, audit: 'group.create', run: (request) => node.requireGroups().creator.create(request) },
     join: {
       may,
       audit: 'group.join',
@@ -44,10 +50,10 @@ export function groupsService({ node }: RpcContext): Methods<GroupsServer> {
         const all = node.requireGroups();
         const etcd = () => node.etcdMembers().catch(() => []);
         if (survey && health && database === '' && !everywhere) {
-          return await all.surveyor.survey(etcd());
+          return await new GroupSurveyor(node).survey(etcd());
         }
         const groups = everywhere ? await all.listAll() : await all.list(database);
-        return { groups: health ? await all.surveyor.addHealth(groups, etcd()) : groups, survey: undefined };
+        return { groups: health ? await new GroupSurveyor(node).addHealth(groups, etcd()) : groups, survey: undefined };
       },
     },
     switchover: {
@@ -98,7 +104,9 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
       may,
       async run({ database, isCandidate }) {
         const membership = await wake(database);
-        isCandidate && membership.onAskedByCandidate();
+        if (isCandidate) {
+          membership.onAskedByCandidate();
+        }
         return await node.requireGroups().commands.view(database);
       },
     },
@@ -109,7 +117,7 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
         views: await node.requireGroups().commands.views(databases),
         ...(unsharedWith === undefined
           ? { unshared: undefined }
-          : await node.requireGroups().surveyor.reportFor(unsharedWith)),
+          : await new GroupSurveyor(node).reportFor(unsharedWith)),
       }),
     },
     forgetDatabase: {
@@ -146,7 +154,7 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
     prepareTakeOver: {
       may,
       async run() {
-        await node.requireGroups().bucket?.prepareTakeOver();
+        await node.requireGroups().policy.prepareTakeOver();
         return {};
       },
     },

@@ -68,9 +68,11 @@ export async function runImport(
     return await runAs(context, importAccess, { identity, address, request }, async () => {
       const { database } = request;
       const fill = async () => void (await node.databases.import(database, followRequestOf(request), workPath));
-      await (node.databases.has(database)
-        ? fill()
-        : createInGroup(context, database, fill, await requestedRule(node, request, identity)));
+      if (node.databases.has(database)) {
+        await fill();
+      } else {
+        await createInGroup(context, database, fill, await requestedRule(node, request, identity));
+      }
       return node.databaseStatus(database);
     });
   } finally {

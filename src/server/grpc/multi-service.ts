@@ -41,7 +41,7 @@ export function multiService(context: RpcContext): Methods<MultiServer> {
       audit: 'multi.join',
       async run(request) {
         const { database } = request;
-        await node.groups?.awaitOwnPromotion();
+        await node.groups?.creator.awaitOwnPromotion();
         await commands.join(request);
         return await statusAfter(context, database, includeInGroup(context, database));
       },

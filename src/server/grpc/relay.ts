@@ -144,7 +144,9 @@ export function relayedMethod(context: RpcContext, services: object): Operation<
       }
       const relayed = operation as Operation<object, object>;
       const message = requestDeserialize(request);
-      await (routing && acceptRouted(context, routing, relayed.neededDatabase?.(message) ?? ''));
+      if (routing) {
+        await acceptRouted(context, routing, relayed.neededDatabase?.(message) ?? '');
+      }
       const caller = { identity: node.security.identityOfRelayedUser(user), address, signal, isFinalNode: true };
       const answer = await perform(context, relayed, message, caller);
       return { response: responseSerialize(answer) };

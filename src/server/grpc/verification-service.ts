@@ -173,7 +173,11 @@ function copyMethods(context: RpcContext): CopyMethods {
         if (step !== 'begin' && step !== 'copy') {
           throw new QuorateError('INVALID_ARGUMENT', `invalid repair step: ${JSON.stringify(step)}`);
         }
-        await (step === 'begin' ? copyRepair.begin() : copyRepair.recopyReplica(replicaId));
+        if (step === 'begin') {
+          await copyRepair.begin();
+        } else {
+          await copyRepair.recopyReplica(replicaId);
+        }
         return { backups: 0 };
       },
     },

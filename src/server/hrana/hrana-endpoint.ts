@@ -224,7 +224,11 @@ export class HranaEndpoint {
     } finally {
       remember(answer);
       release();
-      await (next === undefined ? stream.close() : this.#streams.keep(next, stream));
+      if (next === undefined) {
+        await stream.close();
+      } else {
+        await this.#streams.keep(next, stream);
+      }
     }
   }
 
@@ -304,7 +308,11 @@ async function answerCursor(
     response.end();
   } finally {
     release();
-    await (keeps && next !== undefined ? streams.keep(next, stream) : stream.close());
+    if (keeps && next !== undefined) {
+      await streams.keep(next, stream);
+    } else {
+      await stream.close();
+    }
   }
 }
 

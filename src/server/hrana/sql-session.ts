@@ -350,7 +350,9 @@ export class SqlSession {
       throw sqlError(`no such savepoint: ${command.name}`);
     }
     const execution = await this.#runInside(statement).catch(async (error: unknown) => {
-      await (begins ? this.#rollBack() : undefined);
+      if (begins) {
+        await this.#rollBack();
+      }
       throw error;
     });
     if (this.#state.kind === 'open' && savepoints !== undefined) {

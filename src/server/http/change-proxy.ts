@@ -8,8 +8,8 @@ import https from 'node:https';
 import { pipeline } from 'node:stream/promises';
 import { WebSocket } from 'ws';
 import type { GroupMember } from '../../cluster/interface.ts';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { type Identity, type Node, noCopyAnswersError } from '../../node/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import { askInTurn, type Identity, type Node, noCopyAnswersError } from '../../node/interface.ts';
 import { inTime, Schedule } from '../../runtime/interface.ts';
 import { socketSecurity, upstreamSecurity } from '../../tls/interface.ts';
 
@@ -133,8 +133,8 @@ type Connect = (
 async function withFirstMember(proxied: ProxiedChanges, connect: Connect): Promise<void> {
   const { node, database, members } = proxied;
   const { timers } = node.runtime;
-  const reasons: string[] = [];
-  for (const member of members) {
+  let passOn: (() => Promise<void>) | undefined;
+  const ask = async (member: GroupMember) => {
     const ended = new AbortController();
     using checks = new Schedule(timers);
     checks.every(checkIntervalMs, () => {
@@ -142,22 +142,19 @@ async function withFirstMember(proxied: ProxiedChanges, connect: Connect): Promi
         ended.abort();
       }
     });
-    let passOn: (() => Promise<void>) | undefined;
     try {
       const late = () => new Error('it did not answer in time');
       passOn = await inTime(timers, answerTimeoutMs, connectTo(proxied, member, connect, ended.signal), late);
       return await passOn();
-    } catch (error) {
-      if (passOn !== undefined) {
-        // The next member would send the same changes again.
-        throw error;
-      }
-      reasons.push(`${member.name}: ${error instanceof Error ? error.message : asQuorateError(error).message}`);
     } finally {
       ended.abort();
     }
+  };
+  // Once a member has begun to answer, the next one would send the same changes again.
+  const outcome = await askInTurn(members, ask, () => passOn === undefined);
+  if ('reasons' in outcome) {
+    throw noCopyAnswersError(database, outcome.reasons);
   }
-  throw noCopyAnswersError(database, reasons);
 }
 
 async function connectTo(

@@ -78,7 +78,7 @@ function verdict(reason: string | undefined, role?: string): Answer {
 }
 
 function unready(node: Node): string | undefined {
-  if (node.groups?.bucket?.gate.isNodeReplaced) {
+  if (node.groups?.policy.gate.isNodeReplaced) {
     return 'another server holds the lease in the bucket, and this one cannot reach it';
   }
   return node.isReady ? undefined : 'the server is starting or stopping';

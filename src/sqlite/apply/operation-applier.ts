@@ -9,11 +9,10 @@ import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword } from '../../sql-text/interface.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
 import { schemaOperationsOf } from '../capture/chunk-spool.ts';
-import { compactionMarker, compactionSql } from '../files/compaction.ts';
-import { decodeKeyedTransaction, IdempotencyKeys } from '../idempotency-keys.ts';
-import { decodeMerge, encodeMerge, MergePositions } from '../merge/merge-positions.ts';
-import { ByteReader, malformedRecordError, RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { type Chunk, chunkOf } from '../operations/chunks.ts';
+import { mapSqliteError, newerSqliteHint } from '../driver/sqlite-errors.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { ByteReader, malformedRecordError, RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { type Chunk, chunkOf } from '../encoding/chunks.ts';
 import {
   changeFlags,
   markerIdBytes,
@@ -21,8 +20,11 @@ import {
   pragmaCodes,
   rowItems,
   sequenceFlags,
-} from '../operations/operation-format.ts';
-import { RecordDescriber } from '../operations/readable-operations.ts';
+} from '../encoding/operation-format.ts';
+import { compactionMarker, compactionSql } from '../files/compaction.ts';
+import { dropSuspendedTriggers, restoreTriggers, suspendTriggers } from '../files/suspended-triggers.ts';
+import { decodeKeyedTransaction, IdempotencyKeys } from '../operations/idempotency-keys.ts';
+import { decodeMerge, encodeMerge, MergePositions } from '../operations/merge-positions.ts';
 import {
   isRekeyed,
   listOperations,
@@ -30,16 +32,14 @@ import {
   RowChangeReader,
   type TableReference,
 } from '../operations/row-changes.ts';
-import { hasTable } from '../schema/internal-schema.ts';
+import { RecordDescriber } from '../schema/readable-operations.ts';
 import { LoggedStatementRunner, SchemaHistory } from '../schema/schema-history.ts';
-import { parseDrop } from '../schema/schema-statements.ts';
-import { incrementSchemaVersion, isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
-import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import { mapSqliteError, newerSqliteHint } from '../sqlite-errors.ts';
-import type { SqlValue } from '../types.ts';
+import { hasTable } from '../tables/internal-schema.ts';
+import { parseDrop } from '../tables/schema-statements.ts';
+import { incrementSchemaVersion, isSequencesSql, isStatisticsSql } from '../tables/sqlite-tables.ts';
+import { type SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
 import { type DivergedRowHandler, RowApplier } from './row-applier.ts';
 import { type RepairOutcome, type RowCorrection, repairRows } from './row-repair.ts';
-import { dropSuspendedTriggers, restoreTriggers, suspendTriggers } from './suspended-triggers.ts';
 
 export interface UndoOptions {
   /** Leaves AUTOINCREMENT values and pragmas as they are, instead of refusing a record that changes them. Default false. */

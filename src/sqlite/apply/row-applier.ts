@@ -1,12 +1,12 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { readRow, readRowWhere, type StoredRow } from '../digest/stored-rows.ts';
-import { type ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import { type ByteReader, RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { isRekeyed, type RowChange, RowChangeReader, type TableReference } from '../operations/row-changes.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
+import { readRow, readRowWhere, type StoredRow } from '../tables/stored-rows.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { describeRepairedRow, type RepairedRow } from './row-repair.ts';
 import { TableWriter, wholeRowChange } from './table-writer.ts';
 

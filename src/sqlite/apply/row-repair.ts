@@ -5,15 +5,15 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ReadableValue } from '../../formats/interface.ts';
-import { isSameRow, RowReader, type StoredRow } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
-import { decodeValues, isSameStoredValue, readableValues } from '../operations/row-image.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { decodeValues, isSameStoredValue, readableValues } from '../encoding/row-image.ts';
+import { isSameRow, RowReader, type StoredRow } from '../tables/stored-rows.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { TableWriter, wholeRowChange } from './table-writer.ts';
 
-export { isSameStoredValue } from '../operations/row-image.ts';
+export { isSameStoredValue } from '../encoding/row-image.ts';
 
 /** The intended content of a row. Encoded as in docs/operations-format.md. */
 export interface RowCorrection {

@@ -1,12 +1,12 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
-import type { StoredRow } from '../digest/stored-rows.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import { StatementCache } from '../driver/sqlite-statement.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
 import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
-import { type ColumnShape, collateClause, type TableShape, withKeyCollations } from '../schema/table-shape.ts';
-import { StatementCache } from '../statements/sqlite-statement.ts';
-import type { SqlValue } from '../types.ts';
+import type { StoredRow } from '../tables/stored-rows.ts';
+import { type ColumnShape, collateClause, type TableShape, withKeyCollations } from '../tables/table-shape.ts';
 
 /** Maximum number of prepared statements per table. */
 const maxStatements = 100;

@@ -10,8 +10,8 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /** The row of the `…_stat` table that stores the setting: https://www.sqlite.org/fts3.html#shadow_tables */
 const automergeRowId = 2;

@@ -13,7 +13,7 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /** Which of SQLite's counters has only rows that triggers must capture: https://www.sqlite.org/c3ref/total_changes.html */
 export type ChangeCounter =

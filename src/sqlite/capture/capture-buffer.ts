@@ -5,13 +5,13 @@
  */
 
 import { assertInvariant } from '../../errors/interface.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { ByteWriter } from '../operations/byte-writer.ts';
-import { chunkOperation } from '../operations/chunks.ts';
-import { changeFlags, operationKinds, rowItems, tableFlags } from '../operations/operation-format.ts';
+import type { EarlierChunks, SqlValue } from '../driver/types.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { ByteWriter } from '../encoding/byte-writer.ts';
+import { chunkOperation } from '../encoding/chunks.ts';
+import { changeFlags, operationKinds, rowItems, tableFlags } from '../encoding/operation-format.ts';
 import type { ChangedValue } from '../operations/row-changes.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
-import type { EarlierChunks, SqlValue } from '../types.ts';
+import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
 import type { ValueForm } from './capture-triggers.ts';
 import { type ChunkLayout, type ChunkLimits, ChunkSpool, openHeaderBytes, schemaOperationsOf } from './chunk-spool.ts';
 

@@ -1,15 +1,14 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
-import { rowItems } from '../operations/operation-format.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
-import { resultCodeOf } from '../sqlite-errors.ts';
+import { resultCodeOf } from '../driver/sqlite-errors.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { rowsPerProgressReport, spillProgressFunctionName } from '../statements/internal-functions.ts';
+import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
 import {
   type CapturedRows,
   type CaptureTrigger,
   captureSql,
-  rowsPerProgressReport,
-  spillProgressFunctionName,
   triggerEvents,
   unchangedColumnSql,
 } from './capture-triggers.ts';

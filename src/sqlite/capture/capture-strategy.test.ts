@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { rowItems } from '../operations/operation-format.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { rowChanges } from '../operations/row-changes.ts';
 import { ReplicatedPair, type Sql } from '../testing/replicated-pair.ts';
 import { testFunction } from '../testing/test-function.ts';

@@ -12,12 +12,12 @@ import {
   tokenize,
   topLevelTokenIndexes,
 } from '../../sql-text/interface.ts';
-import { parseDrop } from '../schema/schema-statements.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { StatementKind } from '../driver/types.ts';
 import { resultStabilityOf } from '../statements/built-in-functions.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
-import type { StatementKind } from '../types.ts';
+import { parseDrop } from '../tables/schema-statements.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import type { ChangeCounter } from './capture-audit.ts';
 import { computesUniqueFromRowid } from './conflict-triggers.ts';
 import { reorderedTable } from './update-order.ts';

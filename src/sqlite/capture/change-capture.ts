@@ -27,41 +27,38 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
+import { runInterruptibly } from '../driver/progress-handler.ts';
+import { rethrowIfTransactionEnded } from '../driver/sqlite-errors.ts';
+import { iterateStatement } from '../driver/sqlite-statement.ts';
+import type { SqlValue, StatementResult } from '../driver/types.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
 import { contentSizeSql } from '../files/database-file.ts';
-import type { KeyBlocks } from '../merge/key-blocks.ts';
-import { hasHiddenRowid } from '../merge/row-identity.ts';
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
 import {
   allowsChunks,
   type HeldBytesLimits,
   heldBytesLimitsOf,
   maxRecordBytesOf,
   type PrimaryOptions,
-} from '../primary-options.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { rethrowIfTransactionEnded } from '../sqlite-errors.ts';
-import { runInterruptibly } from '../statements/progress-handler.ts';
-import { iterateStatement } from '../statements/sqlite-statement.ts';
-import type { SqlValue, StatementResult } from '../types.ts';
+} from '../files/primary-options.ts';
+import { hasHiddenRowid } from '../operations/row-identity.ts';
+import {
+  captureChunksFunctionName,
+  captureFunctionName,
+  captureRawFunctionName,
+  mayReplaceFunctionName,
+  rowsPerProgressReport,
+  spillProgressFunctionName,
+  storeChunkFunctionName,
+} from '../statements/internal-functions.ts';
+import type { KeyBlocks } from '../tables/key-blocks.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { AutomaticMerges } from './automatic-merges.ts';
 import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
 import { type BufferOptions, CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
 import { CaptureSpill, canSpill } from './capture-spill.ts';
 import { internalWriteSet, type ScanOrderStrategy, type WriteSet } from './capture-strategy.ts';
-import {
-  captureAllRowsSql,
-  captureChunksFunctionName,
-  captureFunctionName,
-  captureRawFunctionName,
-  captureRowSql,
-  dryRunUpdateTrigger,
-  mayReplaceFunctionName,
-  rowsPerProgressReport,
-  spillProgressFunctionName,
-  storeChunkFunctionName,
-  type ValueForm,
-} from './capture-triggers.ts';
+import { captureAllRowsSql, captureRowSql, dryRunUpdateTrigger, type ValueForm } from './capture-triggers.ts';
 import { virtualRowFunctionName } from './large-virtual-writes.ts';
 import { NetEffectCapture } from './net-capture.ts';
 import { ReplacedRows } from './replaced-rows.ts';

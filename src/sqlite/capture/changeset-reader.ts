@@ -1,5 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 
 /** One change of a changeset. Unchanged columns of an update are undefined in both images. */
 export interface ChangesetChange {

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
 import { firstSeed } from '../../../test/seeds.ts';
-import { chunkOf, lastWholeTxId, wholeTransactions } from '../operations/chunks.ts';
-import { markerOperations, operationKinds, rowItems } from '../operations/operation-format.ts';
+import { chunkOf, lastWholeTxId, wholeTransactions } from '../encoding/chunks.ts';
+import { markerOperations, operationKinds, rowItems } from '../encoding/operation-format.ts';
 import { ReplicatedPair, recordsOf } from '../testing/replicated-pair.ts';
 import { CaptureBuffer, type CaptureMark } from './capture-buffer.ts';
 

@@ -4,13 +4,13 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import type { EarlierChunks } from '../driver/types.ts';
+import { ByteWriter } from '../encoding/byte-writer.ts';
+import { chunkOperation } from '../encoding/chunks.ts';
+import { type ReplicaCapabilities, replicasWithout } from '../encoding/later-features.ts';
+import { operationKinds } from '../encoding/operation-format.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { ByteWriter } from '../operations/byte-writer.ts';
-import { chunkOperation } from '../operations/chunks.ts';
-import { type ReplicaCapabilities, replicasWithout } from '../operations/later-features.ts';
-import { operationKinds } from '../operations/operation-format.ts';
 import { listOperations } from '../operations/row-changes.ts';
-import type { EarlierChunks } from '../types.ts';
 
 /** Size of the changes in a chunk, in bytes, unless the threshold is lower. */
 const maxChunkBytes = 1024 * 1024;

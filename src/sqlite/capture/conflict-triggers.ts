@@ -9,11 +9,12 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { Affinity } from '../../formats/interface.ts';
 import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
-import { rowItems } from '../operations/operation-format.ts';
-import { parseTableDefinition } from '../schema/schema-statements.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import { columnNames, type TableShape } from '../schema/table-shape.ts';
-import { type CapturedRows, type CaptureTrigger, captureSql, mayReplaceFunctionName } from './capture-triggers.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { mayReplaceFunctionName } from '../statements/internal-functions.ts';
+import { parseTableDefinition } from '../tables/schema-statements.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import { columnNames, type TableShape } from '../tables/table-shape.ts';
+import { type CapturedRows, type CaptureTrigger, captureSql } from './capture-triggers.ts';
 
 /** A key column of an index. */
 interface IndexColumn {

@@ -4,14 +4,14 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier, tokenize, verbOf } from '../../sql-text/interface.ts';
-import { keyCondition } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { hasTable } from '../schema/internal-schema.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import type { ForeignKeyShape, TableShape } from '../schema/table-shape.ts';
-import { foreignKeyViolationError } from '../sqlite-errors.ts';
-import { deferredProbeFunctionName } from './capture-triggers.ts';
-import { convertsParentKey } from './net-tables.ts';
+import { foreignKeyViolationError } from '../driver/sqlite-errors.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { deferredProbeFunctionName } from '../statements/internal-functions.ts';
+import { hasTable } from '../tables/internal-schema.ts';
+import { convertsParentKey } from '../tables/net-tables.ts';
+import { keyCondition } from '../tables/stored-rows.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import type { ForeignKeyShape, TableShape } from '../tables/table-shape.ts';
 
 const parentTable = 'temp._quorate_parent';
 const childTable = 'temp._quorate_child';

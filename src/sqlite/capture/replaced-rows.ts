@@ -6,8 +6,8 @@
  * deleted row, so a session runs beside such statements. It is too slow to use for all statements.
  */
 import type { DatabaseSync, Session } from 'node:sqlite';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { ChangesetReader } from './changeset-reader.ts';
 
 /** A row that existed before a statement, and that it has changed or deleted. */

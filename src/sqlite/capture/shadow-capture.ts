@@ -1,9 +1,9 @@
 import type { DatabaseSync, Session } from 'node:sqlite';
 import { assertInvariant } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import { rowItems } from '../operations/operation-format.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import type { CaptureBuffer } from './capture-buffer.ts';
 import { type ChangesetChange, ChangesetReader } from './changeset-reader.ts';
 

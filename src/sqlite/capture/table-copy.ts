@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import {
   type ColumnShape,
   collateClause,
@@ -12,7 +12,7 @@ import {
   type TableShape,
   uniqueColumns,
   withKeyCollations,
-} from '../schema/table-shape.ts';
+} from '../tables/table-shape.ts';
 import { captureSql, equalColumnSql, unchangedColumnSql } from './capture-triggers.ts';
 
 /** The rows of a table before a statement. A rollback removes the copy, too. */

@@ -1,7 +1,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { firstKeyword } from '../../sql-text/interface.ts';
-import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import {
   afterTriggers,
   type CaptureTrigger,

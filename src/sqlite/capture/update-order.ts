@@ -4,10 +4,10 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, tokenize } from '../../sql-text/interface.ts';
-import { parseTableDefinition } from '../schema/schema-statements.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import { type TableShape, uniqueColumns } from '../schema/table-shape.ts';
 import type { StatementEffects } from '../statements/statement-authorizer.ts';
+import { parseTableDefinition } from '../tables/schema-statements.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import { type TableShape, uniqueColumns } from '../tables/table-shape.ts';
 
 interface UpdateStatement {
   readonly sql: string;

@@ -1,8 +1,8 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
 import { checkRowCondition, RowExpression } from '../sql/row-condition.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import type { RowEvent, RowImage } from './row-event.ts';
 import {
   findTableIgnoringCase,

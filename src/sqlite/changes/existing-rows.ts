@@ -2,10 +2,10 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import { keyCondition, readRows } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { decodeValues, encodeValues } from '../operations/row-image.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { decodeValues, encodeValues } from '../encoding/row-image.ts';
 import { RowExpression } from '../sql/row-condition.ts';
+import { keyCondition, readRows } from '../tables/stored-rows.ts';
 import type { RowEvent, RowImage } from './row-event.ts';
 import { restartStreamHint, type StreamedTable, type StreamedTables } from './streamed-tables.ts';
 

@@ -1,6 +1,6 @@
 /** The events of a change stream (change data capture), and their encoding as JSON. */
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { readableValue } from '../operations/row-image.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { readableValue } from '../encoding/row-image.ts';
 import type { StreamedTable } from './streamed-tables.ts';
 
 /** A row at one moment. */

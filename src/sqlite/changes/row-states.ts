@@ -1,8 +1,8 @@
 /** Where `ChangeReader` keeps the rows whose updates lack columns: in memory up to a limit, and in a temporary file beyond it. */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { decodeValues, encodeValues } from '../encoding/row-image.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { decodeValues, encodeValues } from '../operations/row-image.ts';
 
 /** The content of a row that some record of a range updates without all columns. */
 export interface RowState {

@@ -5,15 +5,15 @@
 
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { chunkOf } from '../operations/chunks.ts';
-import { changeFlags, operationKinds, rowItems } from '../operations/operation-format.ts';
+import { ByteReader, RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { chunkOf } from '../encoding/chunks.ts';
+import { changeFlags, operationKinds, rowItems } from '../encoding/operation-format.ts';
+import { encodeValues } from '../encoding/row-image.ts';
 import { listOperations, RowChangeReader, rowChanges, type TableReference } from '../operations/row-changes.ts';
-import { encodeValues } from '../operations/row-image.ts';
-import { isInternalName } from '../schema/internal-schema.ts';
 import { PastSchema, type TableDefinitions } from '../schema/schema-history.ts';
-import { applyColumnRenames, parseRename, type Rename } from '../schema/schema-statements.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import { isInternalName } from '../tables/internal-schema.ts';
+import { applyColumnRenames, parseRename, type Rename } from '../tables/schema-statements.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /** A table at one record of the log. */
 export interface StreamedTable {

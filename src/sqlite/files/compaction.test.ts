@@ -3,11 +3,11 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { PrimaryConnection } from '../primary-connection.ts';
-import { ReadConnection } from '../read-connection.ts';
-import { ReplicaConnection } from '../replica-connection.ts';
+import { PrimaryConnection } from '../connections/primary-connection.ts';
+import { ReadConnection } from '../connections/read-connection.ts';
+import { ReplicaConnection } from '../connections/replica-connection.ts';
+import { FrozenFile } from '../snapshots/snapshot.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
-import { FrozenFile } from './snapshot.ts';
 
 /** Tables of all kinds; the rows of the first ones have nothing but their rowids. */
 const declarations = [

@@ -3,10 +3,10 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { identifierOf, pragmaOf, quoteIdentifier, startsWithKeyword, tokenize } from '../../sql-text/interface.ts';
-import { markerIdBytes } from '../operations/operation-format.ts';
-import { hasHiddenTables, hideInternalTables, revealInternalTables } from '../schema/hidden-tables.ts';
-import { internalPrefix } from '../schema/internal-schema.ts';
-import type { Statement } from '../types.ts';
+import type { Statement } from '../driver/types.ts';
+import { markerIdBytes } from '../encoding/operation-format.ts';
+import { hasHiddenTables, hideInternalTables, revealInternalTables } from '../tables/hidden-tables.ts';
+import { internalPrefix } from '../tables/internal-schema.ts';
 import { inTransaction } from './database-file.ts';
 
 /** The log represents a VACUUM as a marker (an operation that changes no rows) with this id. Replicas of earlier versions ignore it. */

@@ -6,7 +6,7 @@ import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage, nodeFileSystem } from '../../runtime/interface.ts';
-import { lacksSharedMemory, mapSqliteError } from '../sqlite-errors.ts';
+import { lacksSharedMemory, mapSqliteError } from '../driver/sqlite-errors.ts';
 import { registerVectorFunctions } from '../vectors/vector-functions.ts';
 
 /**

@@ -3,10 +3,10 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
+import { exportDatabase } from '../snapshots/snapshot.ts';
 import { abandonedFile, committedRows } from '../testing/abandoned-file.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
 import { moveDatabaseFile } from './file-placement.ts';
-import { exportDatabase } from './snapshot.ts';
 
 const countSql = 'SELECT count(*) AS n FROM t';
 

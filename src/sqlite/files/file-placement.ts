@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem } from '../../runtime/interface.ts';
-import { resultCodeOf } from '../sqlite-errors.ts';
+import { resultCodeOf } from '../driver/sqlite-errors.ts';
 import { openDatabaseFile } from './database-file.ts';
 
 /** https://www.sqlite.org/rescode.html#busy */

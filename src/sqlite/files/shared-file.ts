@@ -5,9 +5,9 @@ import path from 'node:path';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage } from '../../runtime/interface.ts';
-import type { SqlValue } from '../types.ts';
-import { withMappedErrors } from '../writing-connection.ts';
+import type { SqlValue } from '../driver/types.ts';
 import { initializeOrClose, useFullFsync } from './database-file.ts';
+import { withMappedErrors } from './writing-connection.ts';
 
 /** Number of pages in the WAL (4 KiB each) at which a commit runs a checkpoint, which costs two fsyncs. */
 const checkpointPages = 100;

@@ -1,9 +1,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { nodeFileSystem } from '../../runtime/interface.ts';
-import { defaultBusyTimeoutMs } from '../primary-options.ts';
-import { hasTable, StateTable, stateTable } from '../schema/internal-schema.ts';
-import type { AppliedPosition } from '../types.ts';
-import { withMappedErrors } from '../writing-connection.ts';
+import type { AppliedPosition } from '../driver/types.ts';
+import { hasTable, StateTable, stateTable } from '../tables/internal-schema.ts';
 import {
   frameHeaderBytes,
   initializeOrClose,
@@ -11,6 +9,8 @@ import {
   runCheckpoint,
   walHeaderBytes,
 } from './database-file.ts';
+import { defaultBusyTimeoutMs } from './primary-options.ts';
+import { withMappedErrors } from './writing-connection.ts';
 
 /** Who has made the last commit in a WAL; `nobody` if it has none. */
 export type LastWriter = 'quorate' | 'other' | 'nobody';

@@ -1,8 +1,8 @@
 import { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, identifierOf, keywordsOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
-import { hasTable } from '../schema/internal-schema.ts';
-import { foreignKeyViolationError, mapSqliteError } from '../sqlite-errors.ts';
+import { foreignKeyViolationError, mapSqliteError } from '../driver/sqlite-errors.ts';
+import { hasTable } from '../tables/internal-schema.ts';
 import { type DumpStatement, isSqliteTable, parseDumpStatement, virtualTableOfShadow } from './dump-statements.ts';
 
 /** Virtual tables that only show the index of another one. */

@@ -15,19 +15,19 @@ import {
   type Token,
   tokenize,
 } from '../../sql-text/interface.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import { descriptionOf } from '../driver/sqlite-statement.ts';
+import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
+import { bindParameters, listParameters } from '../driver/value-binding.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
+import { withLimitAsSubquery } from '../sql/limited-write.ts';
 import { pragmaStatements } from '../sql/pragmas.ts';
-import { sqlLiteral } from '../sql/sql-literal.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
-import { withLimitAsSubquery } from '../statements/limited-write.ts';
-import { withCopiedColumnsBackquoted } from '../statements/rewritten-statement.ts';
-import { descriptionOf } from '../statements/sqlite-statement.ts';
-import { bindParameters, listParameters } from '../statements/value-binding.ts';
-import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../types.ts';
+import { withCopiedColumnsBackquoted } from '../sql/rewritten-statement.ts';
+import { sqlLiteral } from '../tables/sql-literal.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { withVectorSyntax } from '../vectors/vector-syntax.ts';
-import { withMappedErrors } from '../writing-connection.ts';
 import { DumpAdapter, rebuildFullTextIndexIfDamaged } from './dump-adapter.ts';
 import { ImportSource, virtualTableModule } from './import-source.ts';
 

@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { checkSnapshot, copySnapshot, exportDatabase } from '../files/snapshot.ts';
+import { checkSnapshot, copySnapshot, exportDatabase } from '../snapshots/snapshot.ts';
 import { abandonedFile, committedRows } from '../testing/abandoned-file.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
 import { streamFileForImport } from './dump.ts';

@@ -5,22 +5,22 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
 import { TableWriter, wholeRowChange } from '../apply/table-writer.ts';
 import { internalWriteSet, type WriteSet } from '../capture/capture-strategy.ts';
-import type { StoredRow } from '../digest/stored-rows.ts';
+import type { PrimaryConnection } from '../connections/primary-connection.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import type { AppliedPosition, CapturedTransaction, SqlValue } from '../driver/types.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { compactFile } from '../files/compaction.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { removeInternalTables } from '../files/snapshot.ts';
-import type { MergeConnection } from '../merge/captured-rows.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
-import type { PrimaryConnection } from '../primary-connection.ts';
-import { StateTable } from '../schema/internal-schema.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { sqlLiteral } from '../sql/sql-literal.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
-import type { AppliedPosition, CapturedTransaction, SqlValue } from '../types.ts';
-import { openForWriting, withMappedErrors } from '../writing-connection.ts';
+import { openForWriting, withMappedErrors } from '../files/writing-connection.ts';
+import { removeInternalTables } from '../snapshots/snapshot.ts';
+import { StateTable } from '../tables/internal-schema.ts';
+import { sqlLiteral } from '../tables/sql-literal.ts';
+import type { StoredRow } from '../tables/stored-rows.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { ImportSource } from './import-source.ts';
 
 /** Progress of an import. */

@@ -10,21 +10,13 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
+import { type CapturedRows, type MergeConnection, retireKey } from '../apply/captured-rows.ts';
 import { conflictingRow } from '../apply/row-applier.ts';
 import { wholeRowChange } from '../apply/table-writer.ts';
 import { orphanSql } from '../capture/foreign-keys.ts';
-import {
-  isSameRow,
-  type KeyInterval,
-  keyCondition,
-  RowReader,
-  readRows,
-  readRowsWithStrings,
-  readRowWhere,
-  type StoredRow,
-} from '../digest/stored-rows.ts';
-import { ByteReader, RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { ByteReader, RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import type { MergePosition } from '../operations/merge-positions.ts';
 import {
   buildUpdate,
   keyBytesOfRowId,
@@ -34,11 +26,19 @@ import {
   tableOfRowId,
   valueChanges,
 } from '../operations/row-changes.ts';
-import { type ForeignKeyShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
-import { type CapturedRows, type MergeConnection, retireKey } from './captured-rows.ts';
+import type { HubSnapshot } from '../publications/hub-file.ts';
+import {
+  isSameRow,
+  type KeyInterval,
+  keyCondition,
+  RowReader,
+  readRows,
+  readRowsWithStrings,
+  readRowWhere,
+  type StoredRow,
+} from '../tables/stored-rows.ts';
+import { type ForeignKeyShape, type TableShape, uniqueColumns } from '../tables/table-shape.ts';
 import type { PendingRows } from './hub-changes.ts';
-import type { HubSnapshot } from './hub-file.ts';
-import type { MergePosition } from './merge-positions.ts';
 import { SameKeyRows } from './same-key-rows.ts';
 
 interface RoundContext {

@@ -3,11 +3,11 @@
  * one, its foreign-key actions (such as ON DELETE CASCADE) can change other rows than they did on the member. This file finds these
  * differences.
  */
-import { rowItems } from '../operations/operation-format.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { encodeValues, readableValues } from '../encoding/row-image.ts';
 import { changedValues, isRekeyed } from '../operations/row-changes.ts';
-import { encodeValues, readableValues } from '../operations/row-image.ts';
+import { rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
 import { type Conflict, readableColumns, readableRowValues } from './conflict-log.ts';
-import { rowIdentityOf, type TableChange } from './row-identity.ts';
 
 /**
  * Compares the effects of foreign-key actions on the hub with those in the member's transaction. An action can change children that the

@@ -25,13 +25,23 @@
  */
 import type { QuorateError } from '../../errors/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
+import { type CapturedRows, changesCapturedSince, type MergeConnection } from '../apply/captured-rows.ts';
 import { wholeRowChange } from '../apply/table-writer.ts';
-import { readRow, type StoredRow } from '../digest/stored-rows.ts';
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
+import { isSameStoredValue, readableValues } from '../encoding/row-image.ts';
 import { buildUpdate, isRekeyed, type RowChange } from '../operations/row-changes.ts';
-import { isSameStoredValue, readableValues } from '../operations/row-image.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { type CapturedRows, changesCapturedSince, type MergeConnection } from './captured-rows.ts';
+import {
+  declaredKeyOf,
+  isSameKey,
+  type MergedChange,
+  type MergeTableShape,
+  primaryKeyShape,
+  rowIdentityOf,
+  type TableChange,
+  toPrimaryKeyChange,
+} from '../operations/row-identity.ts';
+import { readRow, type StoredRow } from '../tables/stored-rows.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { CascadeTracker } from './cascades.ts';
 import {
   type Conflict,
@@ -43,16 +53,6 @@ import {
 import type { UnseenChanges } from './last-changes.ts';
 import { findTemporaryRows } from './net-changes.ts';
 import { ParkedChanges, type ParkedMergeChange, swapUniqueValues } from './parked-changes.ts';
-import {
-  declaredKeyOf,
-  isSameKey,
-  type MergedChange,
-  type MergeTableShape,
-  primaryKeyShape,
-  rowIdentityOf,
-  type TableChange,
-  toPrimaryKeyChange,
-} from './row-identity.ts';
 import type { RowResolver } from './row-resolver.ts';
 import type { SubscriberLimits } from './subscriber-limits.ts';
 

@@ -9,29 +9,24 @@ import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
 import type { CaptureBuffer } from '../capture/capture-buffer.ts';
-import type { ClientTransaction } from '../client-transaction.ts';
-import { readRow } from '../digest/stored-rows.ts';
-import type { MultiPart } from '../multi-part.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import type { ClientTransaction } from '../capture/client-transaction.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { readableValue } from '../encoding/row-image.ts';
+import type { MultiPart } from '../files/multi-part.ts';
+import { publicationTable } from '../files/multi-part.ts';
 import { isRekeyed, keysOfChange, type RowChange, rowChanges } from '../operations/row-changes.ts';
-import { readableValue } from '../operations/row-image.ts';
-import {
-  hasPublication,
-  type Publication,
-  type PublishedTable,
-  publicationTable,
-  readPublication,
-} from '../publications/publication.ts';
+import { hasHiddenRowid } from '../operations/row-identity.ts';
+import { hasPublication, type Publication, type PublishedTable, readPublication } from '../publications/publication.ts';
 import { PublishedRows, resolvePublishedTables } from '../publications/published-schema.ts';
 import { isReservedChange } from '../publications/subscribers.ts';
-import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
-import type { MergeConnection } from './captured-rows.ts';
+import { readRow } from '../tables/stored-rows.ts';
+import type { SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
+import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
 import { markStaleConflictRowids } from './conflict-log.ts';
-import { hasHiddenRowid } from './row-identity.ts';
 import { applyRenamesToRules } from './table-rules.ts';
 
 /** What clients may change in a database with several primaries. */

@@ -6,14 +6,19 @@
 import { formerRowid, type Writer, type Writers } from '../../admin/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
 import { quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
-import type { StoredRow } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { readableValues } from '../encoding/row-image.ts';
 import { buildUpdate, changedValues, type RowChange } from '../operations/row-changes.ts';
-import { readableValues } from '../operations/row-image.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import type { MergeConnection } from './captured-rows.ts';
-import { type MergedChange, type MergeTableShape, type TableChange, toPrimaryKeyChange } from './row-identity.ts';
+import {
+  type MergedChange,
+  type MergeTableShape,
+  type TableChange,
+  toPrimaryKeyChange,
+} from '../operations/row-identity.ts';
+import type { StoredRow } from '../tables/stored-rows.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /**
  * The members of a multi-primary database. It is an ordinary table, which is replicated to members. `publication` is the database that a

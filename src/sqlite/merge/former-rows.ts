@@ -5,8 +5,9 @@
 import type { ReadableRow } from '../../formats/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { isSameStoredValue } from '../encoding/row-image.ts';
 import {
   changesSchema,
   isRekeyed,
@@ -15,9 +16,8 @@ import {
   rowChanges,
   type SourceRecord,
 } from '../operations/row-changes.ts';
-import { isSameStoredValue } from '../operations/row-image.ts';
-import type { TableShape } from '../schema/table-shape.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { readableColumns } from './conflict-log.ts';
 
 /** Maximum size of the records that are read for a table, because clients of the hub wait while they are read. */

@@ -17,13 +17,28 @@ import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { locate, type Position, type TermStart, termAt, type VisibleHistory } from '../../position/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
-import { operationKinds } from '../operations/operation-format.ts';
+import { CapturedRows, type MergeConnection } from '../apply/captured-rows.ts';
+import { operationKinds } from '../encoding/operation-format.ts';
+import { encodeValues } from '../encoding/row-image.ts';
+import { publicationTable } from '../files/multi-part.ts';
+import {
+  initialMergePosition,
+  isSamePosition,
+  lastMergedTxId,
+  type MergePosition,
+  MergePositions,
+  mergePositionId,
+  noTransaction,
+  removePositions,
+  toStoredMemberPosition,
+} from '../operations/merge-positions.ts';
 import { decodeAllValues, type RecordHistory, tableOfRowId } from '../operations/row-changes.ts';
-import { encodeValues } from '../operations/row-image.ts';
+import { hasHiddenRowid } from '../operations/row-identity.ts';
 import { CollectedContent } from '../publications/collection.ts';
-import { publicationSource, publicationTable, readPublication } from '../publications/publication.ts';
+import { HubFile, type HubReplica, type HubSnapshot } from '../publications/hub-file.ts';
+import { publicationSource, readPublication } from '../publications/publication.ts';
 import { PublishedContent } from '../publications/published-content.ts';
-import { StateTable } from '../schema/internal-schema.ts';
+import { StateTable } from '../tables/internal-schema.ts';
 import {
   type ApplyContinuation,
   ApplyRound,
@@ -37,23 +52,9 @@ import {
   resumeRound,
   rowCostFraction,
 } from './apply-round.ts';
-import { CapturedRows, type MergeConnection } from './captured-rows.ts';
 import { HubChanges, PendingRows } from './hub-changes.ts';
-import { HubFile, type HubReplica, type HubSnapshot } from './hub-file.ts';
 import { HubSchemaApplier } from './hub-schema-applier.ts';
 import { isForkedMemberError, isSameTransaction, requireMergedInLog, withForkPoint } from './member-history.ts';
-import {
-  initialMergePosition,
-  isSamePosition,
-  lastMergedTxId,
-  type MergePosition,
-  MergePositions,
-  mergePositionId,
-  noTransaction,
-  removePositions,
-  toStoredMemberPosition,
-} from './merge-positions.ts';
-import { hasHiddenRowid } from './row-identity.ts';
 import { tablesWithRules } from './row-resolver.ts';
 import { SchemaTranslator } from './schema-translator.ts';
 

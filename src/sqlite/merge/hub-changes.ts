@@ -7,10 +7,10 @@
 import { rethrowIfFatal } from '../../errors/interface.ts';
 import { locate, type Position, type VisibleHistory } from '../../position/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import type { StoredRow } from '../digest/stored-rows.ts';
-import { ByteReader } from '../operations/byte-reader.ts';
-import { chunkOf } from '../operations/chunks.ts';
-import { operationKinds, rowItems } from '../operations/operation-format.ts';
+import { ByteReader } from '../encoding/byte-reader.ts';
+import { chunkOf } from '../encoding/chunks.ts';
+import { operationKinds, rowItems } from '../encoding/operation-format.ts';
+import { decodeMerge, type MergeOperation } from '../operations/merge-positions.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
   isRekeyed,
@@ -25,11 +25,11 @@ import {
   type SourceRecord,
   tableOfRowId,
 } from '../operations/row-changes.ts';
+import { primaryKeyShape, rowIdentityOf } from '../operations/row-identity.ts';
+import type { HubReplica, HubSnapshot } from '../publications/hub-file.ts';
 import { tableSuccessors } from '../schema/table-successors.ts';
-import type { HubReplica, HubSnapshot } from './hub-file.ts';
+import type { StoredRow } from '../tables/stored-rows.ts';
 import { alteredNamesIn, alterStatementsIn } from './hub-schema-applier.ts';
-import { decodeMerge, type MergeOperation } from './merge-positions.ts';
-import { primaryKeyShape, rowIdentityOf } from './row-identity.ts';
 import type { SchemaTranslator, TranslatedTable } from './schema-translator.ts';
 
 interface ChangeSource {

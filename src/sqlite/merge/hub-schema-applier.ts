@@ -4,19 +4,19 @@
  */
 
 import { firstKeyword, foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
-import { operationKinds } from '../operations/operation-format.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import { operationKinds } from '../encoding/operation-format.ts';
 import { schemaStatements } from '../operations/row-changes.ts';
-import { isUserDeclared, type SchemaRow } from '../schema/schema-hash.ts';
+import type { HubSnapshot } from '../publications/hub-file.ts';
+import { isUserDeclared, type SchemaRow } from '../tables/schema-hash.ts';
 import {
   alterationsTo,
   definitionUpdateSql,
   differsOnlyInForeignKeys,
   withoutForeignKeys,
-} from '../schema/schema-statements.ts';
-import { incrementSchemaVersion } from '../schema/sqlite-tables.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
-import type { MergeConnection } from './captured-rows.ts';
-import type { HubSnapshot } from './hub-file.ts';
+} from '../tables/schema-statements.ts';
+import { incrementSchemaVersion } from '../tables/sqlite-tables.ts';
 
 /**
  * Gives a member or publication the hub's schema. Tables are changed before the rows are applied. Indexes, triggers and views are created

@@ -6,13 +6,13 @@
  * key. A note is an extra entry in the log for a decision that changes no row (merge-notes.ts).
  */
 import { isDeepStrictEqual } from 'node:util';
+import type { MergeConnection } from '../apply/captured-rows.ts';
+import { type ChangeTime, isLater } from '../operations/merge-positions.ts';
 import type { TableReference } from '../operations/row-changes.ts';
 import { type RecordHistory, recordAt, type SourceRecord, tableOfRowId } from '../operations/row-changes.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import type { MergeConnection } from './captured-rows.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { type MemberView, type MergeNote, type NoteContent, notesIn } from './merge-notes.ts';
-import { type ChangeTime, isLater } from './merge-positions.ts';
 import {
   appendRowHistory,
   historyAfterKeyChange,

@@ -5,9 +5,9 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';
+import type { MergedTransaction } from '../operations/merge-positions.ts';
 import { type RecordHistory, recordAt, type SourceRecord } from '../operations/row-changes.ts';
 import { mergeOperationOf } from './hub-changes.ts';
-import type { MergedTransaction } from './merge-positions.ts';
 
 type HashedPosition = Position & { readonly hash?: Uint8Array | undefined };
 

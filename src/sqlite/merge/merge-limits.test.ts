@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { PrimaryOptions } from '../files/primary-options.ts';
 import { hasLocalChanges } from '../operations/row-changes.ts';
-import type { PrimaryOptions } from '../primary-options.ts';
 import { conflictsTableSql, membersTableSql } from './conflict-log.ts';
 import { MergeNode } from './testing/merge-node.ts';
 

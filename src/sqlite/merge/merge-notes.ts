@@ -5,11 +5,11 @@
  *
  * A merge applies the transaction of a member, which is a writable copy of a multi-primary database, to its hub.
  */
-import { ByteReader } from '../operations/byte-reader.ts';
-import { ByteWriter } from '../operations/byte-writer.ts';
-import { tableFlags } from '../operations/operation-format.ts';
+import { ByteReader } from '../encoding/byte-reader.ts';
+import { ByteWriter } from '../encoding/byte-writer.ts';
+import { tableFlags } from '../encoding/operation-format.ts';
+import { decodeMerge } from '../operations/merge-positions.ts';
 import { keyBytesOfRowId, mergePayload, type TableReference } from '../operations/row-changes.ts';
-import { decodeMerge } from './merge-positions.ts';
 
 /** How a row of a member relates to the hub's row with the same key, until the member has applied the hub's version. */
 export interface MemberView {

@@ -2,11 +2,11 @@
  * Finds the changes of one transaction that belong together: a row that is deleted and inserted again, or inserted and deleted again. A
  * multi-primary hub needs their net effect when it merges the transaction of a member, which is a writable copy of the hub.
  */
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
+import { isSameStoredValue } from '../encoding/row-image.ts';
 import { buildUpdate, changedValues, isRekeyed, type RowChange, valueChanges } from '../operations/row-changes.ts';
-import { isSameStoredValue } from '../operations/row-image.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { isSameKey, type MergedChange, rowIdentityOf, type TableChange } from './row-identity.ts';
+import { isSameKey, type MergedChange, rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /** A row that a transaction has deleted and inserted again, with the positions of both changes. */
 interface Reinsertion {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { QuorateError } from '../../errors/interface.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { buildUpdate } from '../operations/row-changes.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { ParkedChanges } from './parked-changes.ts';
 
 const cause = new QuorateError('CONSTRAINT_VIOLATION', 'FOREIGN KEY constraint failed');

@@ -4,14 +4,14 @@
  * the cause.
  */
 import type { QuorateError } from '../../errors/interface.ts';
+import { type CapturedRows, changesCapturedSince, type MergeConnection } from '../apply/captured-rows.ts';
 import { wholeRowChange } from '../apply/table-writer.ts';
-import type { StoredRow } from '../digest/stored-rows.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { isSameStoredValue } from '../encoding/row-image.ts';
 import { isRekeyed, type RowChange, rowId } from '../operations/row-changes.ts';
-import { isSameStoredValue } from '../operations/row-image.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { type CapturedRows, changesCapturedSince, type MergeConnection } from './captured-rows.ts';
-import { newIdentityOf, rowIdentityOf, type TableChange } from './row-identity.ts';
+import { newIdentityOf, rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
+import type { StoredRow } from '../tables/stored-rows.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /** A change that violates a constraint now, but may succeed after other changes of its transaction. */
 export interface ParkedMergeChange extends TableChange {

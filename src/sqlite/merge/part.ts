@@ -7,29 +7,29 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Position } from '../../position/interface.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
+import { operationKinds } from '../encoding/operation-format.ts';
 import { type FallbackAccess, openDatabaseFile, openReadable } from '../files/database-file.ts';
-import { hubReplicaNameOf, type MultiPart } from '../multi-part.ts';
-import { operationKinds } from '../operations/operation-format.ts';
-import type { DatabaseIdentity } from '../primary-options.ts';
-import { collectedSources } from '../publications/collection.ts';
-import { publicationSource, publicationTable } from '../publications/publication.ts';
-import {
-  createInternalTables,
-  hasTable,
-  idempotencyKeyTable,
-  mergeProgressTable,
-  StateTable,
-} from '../schema/internal-schema.ts';
-import { withMappedErrors } from '../writing-connection.ts';
-import type { MergeConnection } from './captured-rows.ts';
-import { raiseSequence } from './key-blocks.ts';
+import { hubReplicaNameOf, type MultiPart, publicationTable } from '../files/multi-part.ts';
+import type { DatabaseIdentity } from '../files/primary-options.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
 import {
   initialMergePosition,
   type MergedTransaction,
   type MergePosition,
   MergePositions,
   removePositions,
-} from './merge-positions.ts';
+} from '../operations/merge-positions.ts';
+import { collectedSources } from '../publications/collection.ts';
+import { publicationSource } from '../publications/publication.ts';
+import {
+  createInternalTables,
+  hasTable,
+  idempotencyKeyTable,
+  mergeProgressTable,
+  StateTable,
+} from '../tables/internal-schema.ts';
+import { raiseSequence } from '../tables/key-blocks.ts';
 
 const roleTables = ['quorate_members', 'quorate_conflicts', 'quorate_owners', 'quorate_resolvers', publicationTable];
 

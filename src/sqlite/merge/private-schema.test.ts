@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { summarizeChanges } from '../operations/readable-operations.ts';
+import { summarizeChanges } from '../schema/readable-operations.ts';
 import { ReplicatedPair, type Sql } from '../testing/replicated-pair.ts';
 import { membersTableSql } from './conflict-log.ts';
 

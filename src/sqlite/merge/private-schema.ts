@@ -5,13 +5,13 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { type TextEdit, tokenize, topLevelTokenIndexes, withEdits } from '../../sql-text/interface.ts';
-import type { SavepointStack } from '../savepoint-stack.ts';
-import { suspendedTriggersTable } from '../schema/internal-schema.ts';
-import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import { triggerParts } from '../schema/trigger-traits.ts';
+import type { SavepointStack } from '../capture/savepoint-stack.ts';
+import { definitionWithClientTotalChanges } from '../capture/writer-counters.ts';
 import { triggersPragma } from '../sql/pragmas.ts';
-import { definitionWithClientTotalChanges } from '../statements/writer-counters.ts';
-import type { KeyBlocks } from './key-blocks.ts';
+import { suspendedTriggersTable } from '../tables/internal-schema.ts';
+import type { KeyBlocks } from '../tables/key-blocks.ts';
+import type { SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
+import { triggerParts } from '../tables/trigger-traits.ts';
 
 /**
  * Adds a column that only the private schema has, so that a query can probe which schema SQLite uses. The table is the internal one in

@@ -4,8 +4,9 @@
  */
 
 import { foldCase } from '../../sql-text/interface.ts';
-import { ByteReader, type StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { ByteReader, type StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { type ChangeTime, decodeMerge } from '../operations/merge-positions.ts';
 import {
   changesSchema,
   mergePayload,
@@ -16,10 +17,9 @@ import {
   schemaStatements,
   valueChanges,
 } from '../operations/row-changes.ts';
-import { createdTableName } from '../schema/schema-statements.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import { type ChangeTime, decodeMerge } from './merge-positions.ts';
-import { newIdentityOf, primaryKeyShape, rowIdentityOf, shapeForMerging } from './row-identity.ts';
+import { newIdentityOf, primaryKeyShape, rowIdentityOf, shapeForMerging } from '../operations/row-identity.ts';
+import { createdTableName } from '../tables/schema-statements.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
 import type { SchemaTranslator, TranslatedTable } from './schema-translator.ts';
 
 /** Who has changed something, and when. */

@@ -10,19 +10,19 @@ import type { Writer, Writers } from '../../admin/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { isSameStoredValue, readableValues } from '../encoding/row-image.ts';
+import { publicationTable } from '../files/multi-part.ts';
+import { type ChangeTime, isLater } from '../operations/merge-positions.ts';
 import { allColumns, type ChangedValue, changedValues, type RowChange } from '../operations/row-changes.ts';
-import { isSameStoredValue, readableValues } from '../operations/row-image.ts';
-import { publicationTable } from '../publications/publication.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import type { SqlValue } from '../types.ts';
-import type { MergeConnection } from './captured-rows.ts';
+import { type MergedChange, newIdentityOf, rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { LastChanges, UnseenChanges } from './last-changes.ts';
-import { type ChangeTime, isLater } from './merge-positions.ts';
 import type { WriteStamp } from './row-history.ts';
-import { type MergedChange, newIdentityOf, rowIdentityOf, type TableChange } from './row-identity.ts';
 
 /** A row of the hub that a member and another writer have changed. */
 interface ContestedRow {

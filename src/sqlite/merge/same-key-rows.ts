@@ -7,21 +7,22 @@
  *
  * A member is a writable copy of a multi-primary hub. A row or key is pending while it has a local write that the hub has not merged yet.
  */
-import { RowReader, type StoredRow } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
+
+import type { CapturedRows, MergeConnection } from '../apply/captured-rows.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { decodeValues } from '../encoding/row-image.ts';
 import { keyBytesOfRowId, rowId, tableOfRowId } from '../operations/row-changes.ts';
-import { decodeValues } from '../operations/row-image.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import type { CapturedRows, MergeConnection } from './captured-rows.ts';
-import type { PendingRows } from './hub-changes.ts';
-import type { HubSnapshot } from './hub-file.ts';
 import {
   declaredKeyOf,
   type MergeTableShape,
   primaryKeyShape,
   rowIdentityOf,
   rowidLookupShape,
-} from './row-identity.ts';
+} from '../operations/row-identity.ts';
+import type { HubSnapshot } from '../publications/hub-file.ts';
+import { RowReader, type StoredRow } from '../tables/stored-rows.ts';
+import type { TableShape } from '../tables/table-shape.ts';
+import type { PendingRows } from './hub-changes.ts';
 
 interface SameKeyContext {
   readonly connection: MergeConnection;

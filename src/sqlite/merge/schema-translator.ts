@@ -9,8 +9,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Affinity, ReadableRow } from '../../formats/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { CapturedRows, type MergeConnection } from '../apply/captured-rows.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import type { RecordHistory } from '../operations/row-changes.ts';
 import {
   buildUpdate,
@@ -22,14 +23,6 @@ import {
   type SourceRecord,
   type TableReference,
 } from '../operations/row-changes.ts';
-import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
-import { applyColumnRenames, type ColumnRename } from '../schema/schema-statements.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import { type ColumnShape, type TableShape, uniqueColumns } from '../schema/table-shape.ts';
-import { CapturedRows, type MergeConnection } from './captured-rows.ts';
-import { type Conflict, droppedColumnConflicts, renumberedRowConflict, unknownTableConflict } from './conflict-log.ts';
-import { FormerRows } from './former-rows.ts';
-import { coalesceReinserts } from './net-changes.ts';
 import {
   declaredKeyOf,
   hasHiddenRowid,
@@ -38,7 +31,14 @@ import {
   type TableChange,
   TransactionKeyTracker,
   toPrimaryKeyChange,
-} from './row-identity.ts';
+} from '../operations/row-identity.ts';
+import { PastSchema, replacesTables, SchemaHistory } from '../schema/schema-history.ts';
+import { applyColumnRenames, type ColumnRename } from '../tables/schema-statements.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import { type ColumnShape, type TableShape, uniqueColumns } from '../tables/table-shape.ts';
+import { type Conflict, droppedColumnConflicts, renumberedRowConflict, unknownTableConflict } from './conflict-log.ts';
+import { FormerRows } from './former-rows.ts';
+import { coalesceReinserts } from './net-changes.ts';
 
 /** A table that a record refers to, as it is now. */
 export interface TranslatedTable {

@@ -5,18 +5,18 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import type { CapturedRows, MergeConnection } from '../apply/captured-rows.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
+import { readableValues } from '../encoding/row-image.ts';
 import { keysOfChange, type RecordHistory } from '../operations/row-changes.ts';
-import { readableValues } from '../operations/row-image.ts';
+import { rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
 import { PublishedRows, resolvePublishedTables, type SourceTable } from '../publications/published-schema.ts';
 import { conflictTagOf, isReservedChange, type SubscriberScope } from '../publications/subscribers.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import type { CapturedRows, MergeConnection } from './captured-rows.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { ownedRowConditions } from './client-rules.ts';
 import { type Conflict, writtenValuesOf } from './conflict-log.ts';
-import { rowIdentityOf, type TableChange } from './row-identity.ts';
 import { SchemaTranslator } from './schema-translator.ts';
 
 /** Why a subscriber may not write a row. A `hidden` row is not published, and must look to the subscriber as if it did not exist. */

@@ -5,13 +5,13 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { foldCase } from '../../sql-text/interface.ts';
+import type { MergeConnection } from '../apply/captured-rows.ts';
+import type { SqlValue } from '../driver/types.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { hasTable } from '../schema/internal-schema.ts';
-import { applyColumnRenames } from '../schema/schema-statements.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
 import type { TableSuccessor } from '../schema/table-successors.ts';
-import type { SqlValue } from '../types.ts';
-import { withMappedErrors } from '../writing-connection.ts';
-import type { MergeConnection } from './captured-rows.ts';
+import { hasTable } from '../tables/internal-schema.ts';
+import { applyColumnRenames } from '../tables/schema-statements.ts';
 
 /** The first column of both tables is the name of a table. `columnListAt` is the position of the one with names of its columns. */
 const ruleTables = [

@@ -4,13 +4,13 @@
  * its *value columns*, which are all others.
  */
 import { hash } from 'node:crypto';
+import { ByteReader, malformedRecordError, type StoredValue } from '../encoding/byte-reader.ts';
+import { changeFlags, operationKinds, rowItemKindMask, rowItems, tableFlags } from '../encoding/operation-format.ts';
+import { encodeValuesAsText, isSameStoredValue } from '../encoding/row-image.ts';
 import { compactionSql } from '../files/compaction.ts';
-import type { ChangeTime } from '../merge/merge-positions.ts';
-import { isSequencesSql, isStatisticsSql } from '../schema/sqlite-tables.ts';
-import type { ColumnShape, TableShape } from '../schema/table-shape.ts';
-import { ByteReader, malformedRecordError, type StoredValue } from './byte-reader.ts';
-import { changeFlags, operationKinds, rowItemKindMask, rowItems, tableFlags } from './operation-format.ts';
-import { encodeValuesAsText, isSameStoredValue } from './row-image.ts';
+import { isSequencesSql, isStatisticsSql } from '../tables/sqlite-tables.ts';
+import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
+import type { ChangeTime } from './merge-positions.ts';
 
 /** A table definition in a rows payload. */
 export interface TableReference {

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
+import { ReplicaConnection } from '../connections/replica-connection.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
-import { ReplicaConnection } from '../replica-connection.ts';
 
 test('a subscriber knows that it lacks rows until it has all that the publication copies at first', () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'quorate-incomplete-'));

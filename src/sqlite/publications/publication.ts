@@ -3,11 +3,13 @@
  * and stores that in the publication's own content. A collection, which combines several sources, has its definition in a table of the same
  * name.
  */
+
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, identifierOf, quoteString, type Token, tokenize } from '../../sql-text/interface.ts';
-import type { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { Statement } from '../types.ts';
+import type { Statement } from '../driver/types.ts';
+import { publicationTable } from '../files/multi-part.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
 
 /** A database that contains a part of another one on the same node. */
 export interface Publication {
@@ -36,9 +38,6 @@ export interface CollectedSource {
    */
   readonly change?: 'empty' | 'removed' | undefined;
 }
-
-/** A publication contains its own definition in this table. */
-export const publicationTable = 'quorate_publication';
 
 /** `columns` is a JSON array, or NULL for all. `progress` says how far an unfinished copy of the rows has got. */
 export const publicationTableSql = `CREATE TABLE ${publicationTable} (

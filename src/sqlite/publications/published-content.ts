@@ -5,14 +5,15 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
-import { isSameRow, keyCondition, prepareKeyQuery, RowReader, readKeys } from '../digest/stored-rows.ts';
-import type { HubSnapshot, PublicationContext } from '../merge/hub-file.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
+import { closeStatement } from '../driver/sqlite-statement.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { publicationTable } from '../files/multi-part.ts';
 import { keyOfRowId, rowId, tableOfRowId } from '../operations/row-changes.ts';
-import { type SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { closeStatement } from '../statements/sqlite-statement.ts';
-import { type Publication, publicationTable, publicationValuesSql } from './publication.ts';
+import { isSameRow, keyCondition, prepareKeyQuery, RowReader, readKeys } from '../tables/stored-rows.ts';
+import { type SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
+import type { HubSnapshot, PublicationContext } from './hub-file.ts';
+import { type Publication, publicationValuesSql } from './publication.ts';
 import {
   createPublishedSchema,
   parentJoinSql,

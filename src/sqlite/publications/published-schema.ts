@@ -5,20 +5,15 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
-import { keyCondition } from '../digest/stored-rows.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
 import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
-import type { HubSnapshot } from '../merge/hub-file.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { withoutColumns, withoutForeignKeys } from '../schema/schema-statements.ts';
-import { columnNames, type ForeignKeyShape, type TableShape } from '../schema/table-shape.ts';
+import { publicationTable } from '../files/multi-part.ts';
 import { checkRowCondition, rowMatchesSql } from '../sql/row-condition.ts';
-import {
-  type Publication,
-  type PublishedTable,
-  publicationTable,
-  publicationTableSql,
-  refuseDuplicateTables,
-} from './publication.ts';
+import { withoutColumns, withoutForeignKeys } from '../tables/schema-statements.ts';
+import { keyCondition } from '../tables/stored-rows.ts';
+import { columnNames, type ForeignKeyShape, type TableShape } from '../tables/table-shape.ts';
+import type { HubSnapshot } from './hub-file.ts';
+import { type Publication, type PublishedTable, publicationTableSql, refuseDuplicateTables } from './publication.ts';
 import { subscriberTables } from './subscribers.ts';
 
 /** A published table as the source declares it. */

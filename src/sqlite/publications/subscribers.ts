@@ -6,13 +6,13 @@
 import { createHash } from 'node:crypto';
 import { assertInvariant } from '../../errors/interface.ts';
 import { quoteString } from '../../sql-text/interface.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { rowItems } from '../operations/operation-format.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
 import { changedValues, type RowChange } from '../operations/row-changes.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
-import { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { withMappedErrors } from '../writing-connection.ts';
+import { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { type Publication, type PublishedTable, readPublication } from './publication.ts';
 
 const membersTable = { name: 'quorate_members', columns: ['slot', 'name', 'database_id', 'joined_at'] };

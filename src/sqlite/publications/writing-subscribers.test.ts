@@ -7,13 +7,13 @@ import { test } from 'node:test';
 import { RandomSource } from '../../../test/random-source.ts';
 import { seedRange } from '../../../test/seeds.ts';
 import { CaptureBuffer } from '../capture/capture-buffer.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { ownersTableSql } from '../merge/client-rules.ts';
 import { conflictsTableSql, membersTableSql } from '../merge/conflict-log.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { rowItems } from '../operations/operation-format.ts';
 import { hasLocalChanges } from '../operations/row-changes.ts';
-import type { TableShape } from '../schema/table-shape.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import type { PublishedTable } from './publication.ts';
 import { subscriberScope, withSubscriberTables } from './subscribers.ts';
 

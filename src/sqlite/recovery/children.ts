@@ -3,7 +3,7 @@
  * undone together with the deletion of their parent. `missing` rows are only in the copy, `new` ones only in the live database.
  */
 import { QuorateError } from '../../errors/interface.ts';
-import { changesChildren } from '../schema/table-shape.ts';
+import { changesChildren } from '../tables/table-shape.ts';
 import type { ChosenRows } from './chosen-rows.ts';
 import { type ChildRule, copyRowAlias, liveRowAlias } from './table-pair.ts';
 

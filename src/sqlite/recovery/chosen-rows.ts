@@ -3,8 +3,8 @@
  * chosen. SQLite does the comparison, on a connection to which both files are attached.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { readCells } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { readCells } from '../tables/stored-rows.ts';
 import type { LaterChanges } from './later-changes.ts';
 import { keyColumnNames, RowHistory } from './row-history.ts';
 import {

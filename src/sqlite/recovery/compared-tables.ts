@@ -1,13 +1,13 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
+import type { AppliedPosition } from '../driver/types.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { stateTable, termTable } from '../schema/internal-schema.ts';
-import type { SchemaRow } from '../schema/schema-hash.ts';
-import { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import type { AppliedPosition } from '../types.ts';
-import { withMappedErrors } from '../writing-connection.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
+import { stateTable, termTable } from '../tables/internal-schema.ts';
+import type { SchemaRow } from '../tables/schema-hash.ts';
+import { TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { copySchema, pairTables, type TablePair } from './table-pair.ts';
 
 /**

@@ -1,8 +1,8 @@
+import type { CapturedTransaction } from '../driver/types.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { type ReadableChange, RecordDescriber } from '../operations/readable-operations.ts';
+import { type ReadableChange, RecordDescriber } from '../schema/readable-operations.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
-import { TableCatalogue } from '../schema/table-catalogue.ts';
-import type { CapturedTransaction } from '../types.ts';
+import { TableCatalogue } from '../tables/table-catalogue.ts';
 
 /**
  * The changes of an earlier record of the log, with the names that tables and columns had at that time.

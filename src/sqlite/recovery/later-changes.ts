@@ -6,9 +6,9 @@
  * the copy as `o0`, `o1` ….
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
 import { isRekeyed, type RowChange, type TableReference } from '../operations/row-changes.ts';
-import type { SqlValue } from '../types.ts';
 import { keyColumnNames, keyParameterSql, keyParameterValues } from './row-history.ts';
 import { columnsEqualSql, copyRowAlias, keyMatchesSql, liveRowAlias, type TablePair } from './table-pair.ts';
 
@@ -84,18 +84,19 @@ export class LaterChanges {
     change: RowChange,
     { txId, isUndone, isNetEffect, contentHash }: TrackedChangeContext,
   ): void {
-    const { kind, flags, key, newKey } = change;
+    const { kind, key, newKey } = change;
     if (key.length !== this.#pair.logKey.live.length) {
       return;
     }
     const addMark = (mark: Mark, rowKey: RowChange['key']) =>
       this.#markStatements[mark].run(...rowKey.flatMap((value): SqlValue[] => keyParameterValues(value)), txId);
-    // An update can be written as a deletion and an insertion.
-    const isNew = kind === rowItems.insert && !isNetEffect && (flags & changeFlags.replace) === 0;
-    const columns = kind === rowItems.update && !isRekeyed(change) ? this.#changedColumns(table, change) : undefined;
+    const isNew = insertsNewRow(change, { isNetEffect });
+    const columns = this.#changedColumns(table, change);
     if (isUndone) {
       addMark('undone', key);
-      isRekeyed(change) && addMark('undone', newKey);
+      if (isRekeyed(change)) {
+        addMark('undone', newKey);
+      }
       this.#trackColumns(columns, isNew || kind === rowItems.delete);
     } else if (kind === rowItems.delete) {
       addMark('gone', key);
@@ -107,8 +108,12 @@ export class LaterChanges {
       addMark('added', key);
     } else {
       addMark('later', key);
-      (columns?.some((name) => this.hasUpdated(name)) ?? true) && addMark('clash', key);
-      isRekeyed(change) && addMark('added', newKey);
+      if (columns?.some((name) => this.hasUpdated(name)) ?? true) {
+        addMark('clash', key);
+      }
+      if (isRekeyed(change)) {
+        addMark('added', newKey);
+      }
     }
   }
 
@@ -126,11 +131,14 @@ export class LaterChanges {
     }
   }
 
-  /** Undefined if the table had other columns at that time. */
-  #changedColumns({ valueCount }: TableReference, { changedColumns }: RowChange): readonly string[] | undefined {
+  /** Undefined unless this is an update that keeps its key, or if the table had other columns at that time. */
+  #changedColumns({ valueCount }: TableReference, change: RowChange): readonly string[] | undefined {
+    if (change.kind !== rowItems.update || isRekeyed(change)) {
+      return undefined;
+    }
     const { live, copy } = this.#pair.logValues;
     const names = [copy, live].find(({ length }) => length === valueCount);
-    return names && changedColumns.map((i) => names[i] as string);
+    return names && change.changedColumns.map((i) => names[i] as string);
   }
 
   /** Keeps only those chosen rows that the undone transaction has changed. @param chosen TEMP table of `ChosenRows` */
@@ -162,4 +170,12 @@ export class LaterChanges {
     return `SELECT ${value} FROM ${table} AS ${row} CROSS JOIN ${this.#tempTable} AS ${marksAlias}
       ON ${keyMatchesSql(marksAlias, keyColumnNames('k', logKey[side]), row, logKey[side])} WHERE ${columnsEqualSql(row, key, 'chosen', keyColumnNames(prefix, key))}`;
   }
+}
+
+/** An update can be written as a deletion and an insertion. */
+function insertsNewRow(
+  { kind, flags }: RowChange,
+  { isNetEffect }: Pick<TrackedChangeContext, 'isNetEffect'>,
+): boolean {
+  return kind === rowItems.insert && !isNetEffect && (flags & changeFlags.replace) === 0;
 }

@@ -6,8 +6,8 @@ import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
-import { type ColumnRename, parseRename } from '../schema/schema-statements.ts';
-import { TableCatalogue } from '../schema/table-catalogue.ts';
+import { type ColumnRename, parseRename } from '../tables/schema-statements.ts';
+import { TableCatalogue } from '../tables/table-catalogue.ts';
 
 /** Present names of tables by their names in an earlier state, both in lower case. */
 export type PresentNames = readonly (readonly [before: string, now: string])[];

@@ -2,8 +2,10 @@ import type { DifferentRow } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { isSameStoredValue } from '../apply/row-repair.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { chunkOf } from '../operations/chunks.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { chunkOf } from '../encoding/chunks.ts';
+import { readableValue } from '../encoding/row-image.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
 import {
   changesRows,
   RowChangeReader,
@@ -12,10 +14,8 @@ import {
   schemaStatements,
   type TableReference,
 } from '../operations/row-changes.ts';
-import { readableValue } from '../operations/row-image.ts';
-import { parseDrop } from '../schema/schema-statements.ts';
 import { checkRowCondition } from '../sql/row-condition.ts';
-import { withMappedErrors } from '../writing-connection.ts';
+import { parseDrop } from '../tables/schema-statements.ts';
 import { addChildRows } from './children.ts';
 import { type ChosenRow, ChosenRows, type Difference, type RowGroup } from './chosen-rows.ts';
 import { ComparedTables } from './compared-tables.ts';
@@ -143,7 +143,9 @@ export class RowComparison implements Disposable {
           this.#laterChanges.get(name) ??
           new LaterChanges(this.tables.db, pair, { number: this.#laterChanges.size, isUndo });
         this.#laterChanges.set(name, later);
-        isUndone && this.#undoneTables?.add(name);
+        if (isUndone) {
+          this.#undoneTables?.add(name);
+        }
         const content = () => this.#reader.contentHash();
         later.trackChange(table, change, {
           txId,
@@ -183,11 +185,12 @@ export class RowComparison implements Disposable {
     for (const { history } of this.chosenByTable.values()) {
       history.finish();
     }
-    const names = tables.length === 0 ? this.chosenByTable.keys() : tables.map((name) => this.tables.requirePair(name));
-    for (const name of [...names].filter((candidate) => this.#undoneTables?.has(candidate) ?? true)) {
+    for (const name of this.#candidateTables(tables)) {
       this.#selectedTables.add(name);
       const rows = this.chosenByTable.get(name) as ChosenRows;
-      requiresRowOnlyCondition && requireRowOnlyCondition(rows.pair, where);
+      if (requiresRowOnlyCondition) {
+        requireRowOnlyCondition(rows.pair, where);
+      }
       if (rows.pair.isDropped && kinds.includes('missing')) {
         this.recreatedTables.add(name);
       }
@@ -214,6 +217,11 @@ export class RowComparison implements Disposable {
     this.#applyLaterChanges({ isUndo: this.#undoneTables !== undefined });
     addChildRows(this.chosenByTable);
     this.#applyLaterChanges({ isUndo: false });
+  }
+
+  #candidateTables(tables: RowChoice['tables']): string[] {
+    const names = tables.length === 0 ? this.chosenByTable.keys() : tables.map((name) => this.tables.requirePair(name));
+    return [...names].filter((candidate) => this.#undoneTables?.has(candidate) ?? true);
   }
 
   #applyLaterChanges({ isUndo }: { readonly isUndo: boolean }): void {

@@ -1,8 +1,8 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import { changeFlags, rowItems } from '../operations/operation-format.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
 import type { RowChange } from '../operations/row-changes.ts';
-import type { SqlValue } from '../types.ts';
 import { columnsEqualSql, copyRowAlias, keyMatchesSql, liveRowAlias, type TablePair } from './table-pair.ts';
 
 /** Aliases in SQL conditions: for a row of the TEMP tables, and for another row of the compared table. */

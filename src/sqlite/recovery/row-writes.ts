@@ -4,7 +4,7 @@
  */
 
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
-import { triggerTraits } from '../schema/trigger-traits.ts';
+import { triggerTraits } from '../tables/trigger-traits.ts';
 import { requireNoUnchosenChildren } from './children.ts';
 import type { ChosenRows } from './chosen-rows.ts';
 import type { RowComparison } from './row-comparison.ts';

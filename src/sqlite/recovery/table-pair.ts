@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
-import { type ColumnShape, changesChildren, type ForeignKeyShape, type TableShape } from '../schema/table-shape.ts';
+import { type ColumnShape, changesChildren, type ForeignKeyShape, type TableShape } from '../tables/table-shape.ts';
 
 /** A column that both sides store. */
 export interface PairedColumn {

@@ -1,7 +1,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { batchByLength, maxInsertLength, valuesTupleSql } from '../import/dump.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
 import { type ChosenRow, type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
 import { keyColumnNames } from './row-history.ts';
 import { columnsEqualSql, copyRowAlias, copySchema, liveRowAlias, type PairedColumn } from './table-pair.ts';

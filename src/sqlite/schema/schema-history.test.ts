@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import type { ReadableChange } from '../operations/readable-operations.ts';
+import type { CapturedTransaction } from '../driver/types.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
-import type { CapturedTransaction } from '../types.ts';
+import type { ReadableChange } from './readable-operations.ts';
 
 /** Runs transactions on the primary and the replica, and returns their records. */
 function record(pair: ReplicatedPair, ...transactions: string[][]): CapturedTransaction[] {

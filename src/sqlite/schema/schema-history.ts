@@ -8,10 +8,10 @@ import { foldCase, tokenize } from '../../sql-text/interface.ts';
 import { clearAuthorizerAndClose, openDatabaseFile } from '../files/database-file.ts';
 import { changesSchema, type TableReference } from '../operations/row-changes.ts';
 import { pragmaRefusal } from '../sql/pragmas.ts';
-import { createInternalTables, schemaHistoryTable } from './internal-schema.ts';
-import type { ColumnRename } from './schema-statements.ts';
-import { type SchemaSnapshot, TableCatalogue } from './table-catalogue.ts';
-import type { TableShape } from './table-shape.ts';
+import { createInternalTables, schemaHistoryTable } from '../tables/internal-schema.ts';
+import type { ColumnRename } from '../tables/schema-statements.ts';
+import { type SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { type TableSuccessor, tableSuccessors } from './table-successors.ts';
 
 /** Number of schema changes that are kept. */

@@ -1,12 +1,12 @@
 /** Checks of a schema change on the primary. They run after the statement, inside its savepoint, so that a refusal undoes it. */
 
 import { QuorateError } from '../../errors/interface.ts';
+import { type ReplicaCapabilities, requireReplicaSupport } from '../encoding/later-features.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { type ReplicaCapabilities, requireReplicaSupport } from '../operations/later-features.ts';
+import type { SchemaRow } from '../tables/schema-hash.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import { needsVectorFunctions } from '../vectors/vector-syntax.ts';
-import type { SchemaRow } from './schema-hash.ts';
 import { requireCompatibleSqlite } from './sqlite-differences.ts';
-import type { SchemaSnapshot } from './table-catalogue.ts';
 
 /** Refuses problems that only the changed schema reveals, such as the new name after RENAME TO. */
 export function validateSchemaChange(

@@ -5,10 +5,10 @@
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, identifierOf, type Token, tokenize } from '../../sql-text/interface.ts';
-import type { ReplicaCapabilities } from '../operations/later-features.ts';
-import { alterTokens, parseAddColumn, parseDropColumn, parseRename } from './schema-statements.ts';
+import type { ReplicaCapabilities } from '../encoding/later-features.ts';
+import { alterTokens, parseAddColumn, parseDropColumn, parseRename } from '../tables/schema-statements.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 import { realConversions } from './stored-expressions.ts';
-import type { TableShape } from './table-shape.ts';
 
 /** The version of SQLite in this process, such as `3.53.4`. */
 export const sqliteVersion: string = process.versions.sqlite ?? '';

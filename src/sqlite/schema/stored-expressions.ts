@@ -7,7 +7,12 @@
 
 import { type Affinity, affinityOf } from '../../formats/interface.ts';
 import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
-import { createdTableName, type DefinitionPart, parseAddColumn, parseTableDefinition } from './schema-statements.ts';
+import {
+  createdTableName,
+  type DefinitionPart,
+  parseAddColumn,
+  parseTableDefinition,
+} from '../tables/schema-statements.ts';
 
 /** What a real is turned into. SQLite formats reals in JSON with separate code. */
 export type RealConversion = 'text' | 'json';

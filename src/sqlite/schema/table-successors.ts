@@ -5,7 +5,13 @@
 
 import { foldCase, tokenize } from '../../sql-text/interface.ts';
 import { schemaStatements } from '../operations/row-changes.ts';
-import { type ColumnRename, createdTableName, parseDrop, parseDropColumn, parseRename } from './schema-statements.ts';
+import {
+  type ColumnRename,
+  createdTableName,
+  parseDrop,
+  parseDropColumn,
+  parseRename,
+} from '../tables/schema-statements.ts';
 
 /** What became of a table. */
 export interface TableSuccessor {

@@ -13,7 +13,7 @@ import {
   type Token,
   tokenize,
 } from '../../sql-text/interface.ts';
-import type { Statement, StatementResult, TransactionPragmas } from '../types.ts';
+import type { Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
 
 /** Pragmas that only read, with or without an argument. */
 const readOnlyPragmas = new Set([

@@ -5,11 +5,11 @@
 import { DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
+import { isValueError, mapSqliteError } from '../driver/sqlite-errors.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
-import { RawText, type StoredValue } from '../operations/byte-reader.ts';
-import type { TableShape } from '../schema/table-shape.ts';
-import { isValueError, mapSqliteError } from '../sqlite-errors.ts';
-import type { SqlValue } from '../types.ts';
+import type { TableShape } from '../tables/table-shape.ts';
 
 /** Functions that can depend on the current time or the time zone, which SQLite notices only when it evaluates them. */
 const timeFunctions = new Set(['DATE', 'TIME', 'DATETIME', 'JULIANDAY', 'UNIXEPOCH', 'STRFTIME', 'TIMEDIFF']);

@@ -1,7 +1,7 @@
 import { nextToken } from '../../sql-text/interface.ts';
-import type { ParameterList } from '../statements/value-binding.ts';
-import type { SqlValue } from '../types.ts';
-import { sqlLiteral } from './sql-literal.ts';
+import type { SqlValue } from '../driver/types.ts';
+import type { ParameterList } from '../driver/value-binding.ts';
+import { sqlLiteral } from '../tables/sql-literal.ts';
 
 /**
  * The text of a statement with its bound values in place of the parameters, for display, like sqlite3_expanded_sql. `values` are in the

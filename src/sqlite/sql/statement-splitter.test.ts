@@ -3,8 +3,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
 import { classifyStatement, splitScript, splitStatements, tokenize } from '../../sql-text/interface.ts';
-import { bindParameters } from '../statements/value-binding.ts';
-import type { SqlValue } from '../types.ts';
+import type { SqlValue } from '../driver/types.ts';
+import { bindParameters } from '../driver/value-binding.ts';
 import { readStatements } from './statement-text.ts';
 
 /** SQLite accepts all of these. Many of its keywords are also names. */

@@ -18,9 +18,9 @@ import {
   tokenize,
   verbOf,
 } from '../../sql-text/interface.ts';
-import { isInternalName } from '../schema/internal-schema.ts';
-import { listParameters, type ParameterList } from '../statements/value-binding.ts';
-import type { Statement, StatementKind } from '../types.ts';
+import type { Statement, StatementKind } from '../driver/types.ts';
+import { listParameters, type ParameterList } from '../driver/value-binding.ts';
+import { isInternalName } from '../tables/internal-schema.ts';
 import { isClientScopedPragma, isContentPragma, isReadPragma } from './pragmas.ts';
 
 /** A parsed BEGIN, COMMIT, ROLLBACK or savepoint statement. */

@@ -1,7 +1,7 @@
 /** Knows which SQL functions are built into SQLite, and which may return another result when a statement runs again. */
 
 import { DatabaseSync } from 'node:sqlite';
-import { isInternalName } from '../schema/internal-schema.ts';
+import { isInternalName } from '../tables/internal-schema.ts';
 import { searchFunction, vectorFunctionNames } from '../vectors/vector-functions.ts';
 
 /** How long a function returns the same result for the same arguments. */

@@ -3,8 +3,8 @@
  * statements of a client run on connections that others use, too.
  */
 import { verbOf } from '../../sql-text/interface.ts';
-import type { ConnectionCounters, StatementResult } from '../types.ts';
-import { type ProgramFunction, scalarFunction } from './program-functions.ts';
+import { type ProgramFunction, scalarFunction } from '../driver/program-functions.ts';
+import type { ConnectionCounters, StatementResult } from '../driver/types.ts';
 
 /** The counters of a new connection. */
 export const initialCounters: ConnectionCounters = { changes: 0, totalChanges: 0, lastInsertRowid: 0n };

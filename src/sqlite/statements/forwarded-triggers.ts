@@ -5,8 +5,8 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, identifierOf, tokenize } from '../../sql-text/interface.ts';
-import { suspendedTriggersTable } from '../schema/internal-schema.ts';
-import { calledFunctions } from './program-functions.ts';
+import { calledFunctions } from '../driver/program-functions.ts';
+import { suspendedTriggersTable } from '../tables/internal-schema.ts';
 
 /** The functions that triggers may call in a write to these tables. Each name in the text of a trigger counts as a table that it changes. */
 export function calledBySuspendedTriggers(db: DatabaseSync, tables: Iterable<string>): string[] {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { test } from 'node:test';
 import { errorCodes } from '../../errors/interface.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
 
 const mebibyte = 1024 * 1024;

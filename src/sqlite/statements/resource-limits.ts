@@ -5,10 +5,10 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword, quoteIdentifier } from '../../sql-text/interface.ts';
-import { internalFunctionNames } from '../capture/capture-triggers.ts';
-import type { PrimaryOptions } from '../primary-options.ts';
-import { resultCodeOf } from '../sqlite-errors.ts';
-import type { StatementKind } from '../types.ts';
+import { resultCodeOf } from '../driver/sqlite-errors.ts';
+import type { StatementKind } from '../driver/types.ts';
+import type { PrimaryOptions } from '../files/primary-options.ts';
+import { internalFunctionNames } from './internal-functions.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
 /** Runs a statement with a lower limit for its values. */

@@ -6,11 +6,11 @@
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { identifierOf, tokenize } from '../../sql-text/interface.ts';
-import { internalFunctionNames } from '../capture/capture-triggers.ts';
-import { isInternalName } from '../schema/internal-schema.ts';
-import type { SchemaSnapshot } from '../schema/table-catalogue.ts';
+import type { StatementKind } from '../driver/types.ts';
 import { isClientScopedPragma, pragmaRefusal, triggersPragma } from '../sql/pragmas.ts';
-import type { StatementKind } from '../types.ts';
+import { isInternalName } from '../tables/internal-schema.ts';
+import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
+import { internalFunctionNames } from './internal-functions.ts';
 
 /** Effects of a statement, recorded while SQLite prepares it. */
 export type StatementEffects = Readonly<EffectsRecording>;

@@ -13,10 +13,6 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { firstKeyword, foldCase } from '../../sql-text/interface.ts';
-import type { SchemaSnapshot, TableCatalogue } from '../schema/table-catalogue.ts';
-import { sqlError } from '../sqlite-errors.ts';
-import { vectorFunctionNames } from '../vectors/vector-functions.ts';
-import { isBuiltIn } from './built-in-functions.ts';
 import {
   calledFunctions,
   createsViewOrTrigger,
@@ -25,7 +21,11 @@ import {
   noFunctions,
   type ProgramFunction,
   scalarFunction,
-} from './program-functions.ts';
+} from '../driver/program-functions.ts';
+import { sqlError } from '../driver/sqlite-errors.ts';
+import type { SchemaSnapshot, TableCatalogue } from '../tables/table-catalogue.ts';
+import { vectorFunctionNames } from '../vectors/vector-functions.ts';
+import { isBuiltIn } from './built-in-functions.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
 /** The code that captures changed rows for the log calls these functions of SQLite. Replacing them would put wrong values into the log. */

@@ -1,11 +1,11 @@
 /** Test helper: compares the values in a log record with those that the primary has stored. */
 import assert from 'node:assert/strict';
-import { readRow } from '../digest/stored-rows.ts';
-import type { StoredValue } from '../operations/byte-reader.ts';
-import { operationKinds, rowItems } from '../operations/operation-format.ts';
+import type { PrimaryConnection } from '../connections/primary-connection.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
+import { operationKinds, rowItems } from '../encoding/operation-format.ts';
+import { isSameStoredValue } from '../encoding/row-image.ts';
 import { isRekeyed, listOperations, rowChanges, rowId } from '../operations/row-changes.ts';
-import { isSameStoredValue } from '../operations/row-image.ts';
-import type { PrimaryConnection } from '../primary-connection.ts';
+import { readRow } from '../tables/stored-rows.ts';
 
 interface LoggedRow {
   readonly table: string;

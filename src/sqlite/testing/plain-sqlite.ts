@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import type { SqlValue, Statement, TransactionPragmas } from '../driver/types.ts';
 import { compactFile } from '../files/compaction.ts';
-import { refreshParsedSchema } from '../schema/sqlite-tables.ts';
-import { mapSqliteError } from '../sqlite-errors.ts';
-import type { SqlValue, Statement, TransactionPragmas } from '../types.ts';
+import { refreshParsedSchema } from '../tables/sqlite-tables.ts';
 
 /** What a statement did, or the message of its error. */
 export type Outcome = Success | string;

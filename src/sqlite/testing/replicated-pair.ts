@@ -4,12 +4,12 @@ import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { Row } from '../../api/interface.ts';
-import { type LogicalDigest, logicalDigest } from '../files/pinned-snapshot.ts';
-import { PrimaryConnection } from '../primary-connection.ts';
-import type { PrimaryOptions } from '../primary-options.ts';
-import { ReadConnection } from '../read-connection.ts';
-import { ReplicaConnection } from '../replica-connection.ts';
-import type { CapturedTransaction, SqlParameters, Statement, StatementResult } from '../types.ts';
+import { PrimaryConnection } from '../connections/primary-connection.ts';
+import { ReadConnection } from '../connections/read-connection.ts';
+import { ReplicaConnection } from '../connections/replica-connection.ts';
+import type { CapturedTransaction, SqlParameters, Statement, StatementResult } from '../driver/types.ts';
+import type { PrimaryOptions } from '../files/primary-options.ts';
+import { type LogicalDigest, logicalDigest } from '../snapshots/pinned-snapshot.ts';
 
 /** A statement as its text alone, with positional parameters, or whole. */
 export type Sql = string | readonly [string, SqlParameters] | Statement;

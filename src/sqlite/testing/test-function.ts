@@ -1,5 +1,5 @@
-import { type ProgramFunction, scalarFunction } from '../statements/program-functions.ts';
-import type { SqlValue } from '../types.ts';
+import { type ProgramFunction, scalarFunction } from '../driver/program-functions.ts';
+import type { SqlValue } from '../driver/types.ts';
 
 /** A function of a program that takes no arguments. */
 export function testFunction(name: string, call: () => SqlValue): ProgramFunction {

@@ -4,9 +4,9 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { rowidNames } from '../../sql-text/interface.ts';
-import { sqlError } from '../sqlite-errors.ts';
-import { closeStatement } from '../statements/sqlite-statement.ts';
-import type { SqlValue } from '../types.ts';
+import { sqlError } from '../driver/sqlite-errors.ts';
+import { closeStatement } from '../driver/sqlite-statement.ts';
+import type { SqlValue } from '../driver/types.ts';
 import { distancesTo } from './distances.ts';
 import { blobSize, elementTypes, parseVector, typeOf, type Vector } from './vector-format.ts';
 import { readVectorIndex, type VectorIndex } from './vector-index.ts';

@@ -3,8 +3,8 @@
  * is odd, the last byte is their type; otherwise they are 32-bit floats. Text has the form `[1, 2.5]`.
  */
 import { QuorateError } from '../../errors/interface.ts';
-import { sqlError } from '../sqlite-errors.ts';
-import type { SqlValue } from '../types.ts';
+import { sqlError } from '../driver/sqlite-errors.ts';
+import type { SqlValue } from '../driver/types.ts';
 
 export type Vector = Float32Array | Float64Array;
 

@@ -1,7 +1,7 @@
 /** libSQL's vector functions. */
 import type { DatabaseSync } from 'node:sqlite';
-import { sqlError } from '../sqlite-errors.ts';
-import type { SqlValue } from '../types.ts';
+import { sqlError } from '../driver/sqlite-errors.ts';
+import type { SqlValue } from '../driver/types.ts';
 import { distancesTo, type Metric } from './distances.ts';
 import { nearestRows, searchError } from './nearest-rows.ts';
 import { type ElementType, elementTypes, parseVector, toBlob, toText, typeOf, type Vector } from './vector-format.ts';

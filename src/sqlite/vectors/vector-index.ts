@@ -5,9 +5,17 @@
  *   CREATE INDEX i ON t (v ‹comment›) WHERE CASE WHEN (the user's condition) IS NOT TRUE … THEN 0 WHEN ‹v does not fit› THEN ‹error› END
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { foldCase, identifierOf, quoteIdentifier, rowidNames, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
-import { hasTable } from '../schema/internal-schema.ts';
-import { sqlError } from '../sqlite-errors.ts';
+import {
+  foldCase,
+  identifierOf,
+  quoteIdentifier,
+  rowidNames,
+  type Token,
+  tokenize,
+  topLevelTokenIndexes,
+} from '../../sql-text/interface.ts';
+import { sqlError } from '../driver/sqlite-errors.ts';
+import { hasTable } from '../tables/internal-schema.ts';
 import type { Metric } from './distances.ts';
 import { blobSize, type ElementType, elementTypes, maxDimensions, unsupportedTypeError } from './vector-format.ts';
 

@@ -9,7 +9,7 @@ import {
   tokenize,
   withEdits,
 } from '../../sql-text/interface.ts';
-import { calledFunctions } from '../statements/program-functions.ts';
+import { calledFunctions } from '../driver/program-functions.ts';
 import { searchFunction, vectorFunctionNames } from './vector-functions.ts';
 import { isVectorIndex, withPlainVectorIndex } from './vector-index.ts';
 
@@ -108,12 +108,18 @@ function subqueryEdits({ tokens, names, selects, rowidUses }: NamedTokens, [name
   const alias = hasAlias ? names[close + (text === 'AS' ? 2 : 1)] : searchFunction;
   // A subquery has no rowid of its own, so a bare one would mean that of an outer table, and `rowid IN (…)` would match all rows.
   const isFirstTable = tokens[name - 1]?.text === 'FROM' && selects[name] !== -1;
-  const rowids = rowidNames.filter((one) => rowidUses.has(`${alias}.${one}`) || (isFirstTable && rowidUses.has(`${one}@${selects[name]}`)));
+  const rowids = rowidNames.filter(
+    (one) => rowidUses.has(`${alias}.${one}`) || (isFirstTable && rowidUses.has(`${one}@${selects[name]}`)),
+  );
   const columns = ['id', ...rowids].map((column) => `iif(type = 'array', unhex(value ->> 0), value) AS ${column}`);
   // The call stands outside json_each, whose columns, such as `value`, would hide those of an outer query.
   return [
     { start, end: start, text: `(SELECT ${columns.join(', ')} FROM (SELECT ` },
-    { start: end, end, text: ` AS found), json_each(found) LIMIT -1 OFFSET 0)${hasAlias ? '' : ` AS ${searchFunction}`} ` },
+    {
+      start: end,
+      end,
+      text: ` AS found), json_each(found) LIMIT -1 OFFSET 0)${hasAlias ? '' : ` AS ${searchFunction}`} `,
+    },
   ];
 }
 

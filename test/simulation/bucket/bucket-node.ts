@@ -4,14 +4,14 @@ import { BucketCoordinator } from '../../../src/cluster/bucket/bucket-coordinato
 import { CoordinatorClient } from '../../../src/cluster/coordinator-client.ts';
 import { asQuorateError } from '../../../src/errors/interface.ts';
 import { NodeBackups } from '../../../src/node/backup/node-backups.ts';
-import type { BucketGroups } from '../../../src/node/bucket/bucket-groups.ts';
+import { BucketGroups } from '../../../src/node/bucket/bucket-groups.ts';
 import { checkFolder, enterBucket, type StartingNode } from '../../../src/node/bucket/bucket-start.ts';
 import type { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { builtInDatabases } from '../../../src/node/databases/database-names.ts';
 import { ensureBuiltInDatabase } from '../../../src/node/following/replication-flags.ts';
-import type { Groups } from '../../../src/node/group/groups.ts';
-import { noReplication } from '../../../src/node/node-options.ts';
-import type { NodeServices } from '../../../src/node/node-services.ts';
+import type { Groups } from '../../../src/node/groups/groups.ts';
+import type { NodeServices } from '../../../src/node/services/node-services.ts';
+import { builtInDatabases } from '../../../src/node/settings/database-names.ts';
+import { noReplication } from '../../../src/node/settings/node-options.ts';
 import type { GroupWorld } from '../groups/group-world.ts';
 import { MemberNode } from '../groups/member-node.ts';
 import { type CoordinatorAccess, MemberProcess } from '../groups/member-process.ts';
@@ -100,17 +100,17 @@ class BucketProcess extends MemberProcess {
     for (const name of [...builtInDatabases].filter((one) => !names.has(one))) {
       await ensureBuiltInDatabase({ options, runtime, databases, isWanted: () => false }, name, name);
     }
-    const bucket = { bucketAcks: level, bucketLeaseMs: leaseMs, bucketRecover: false, bucketMustExist: false };
-    return { coordinator, bucket };
+    const settings = { bucketAcks: level, bucketLeaseMs: leaseMs, bucketRecover: false, bucketMustExist: false };
+    return { coordinator, isMetered: true, createPolicy: (context) => new BucketGroups({ ...context, settings }) };
   }
 
   protected override async join(groups: Groups): Promise<void> {
     const node = { ...this.#starting, requireGroups: () => groups } as StartingNode;
-    await enterBucket(node, groups.bucket as BucketGroups, undefined);
+    await enterBucket(node, groups.policy as BucketGroups, undefined);
   }
 
   override async stop(): Promise<void> {
-    const bucket = this.server?.node.groups?.bucket;
+    const bucket = this.server?.node.groups?.policy as BucketGroups | undefined;
     await (bucket?.hasConnectedNode ? bucket.handOver() : undefined);
     await super.stop();
   }

@@ -1,4 +1,4 @@
-import { standalonePrimary } from '../../../src/node/node-options.ts';
+import { standalonePrimary } from '../../../src/node/settings/node-options.ts';
 import { Chance } from '../chance.ts';
 import { describeFailedSeed } from '../failure-report.ts';
 import { buildCluster } from '../groups/group-cluster.ts';
@@ -102,7 +102,7 @@ export class BucketSimulation {
     const { databases, requireGroups } = first.requireServer().node;
     const { name } = this.#shop.plan;
     await databases.create(name, standalonePrimary);
-    await requireGroups().createInheritedGroup(name);
+    await requireGroups().creator.createInheritedGroup(name);
     await this.#shop.clients?.createTables();
     this.#site.plan.machines === 2 && this.#faults.addMachine();
   }

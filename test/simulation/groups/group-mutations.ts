@@ -10,14 +10,13 @@ import { Lease } from '../../../src/database/leadership/terms.ts';
 import { ReplicaRole } from '../../../src/database/replica/replica-role.ts';
 import { SharedPositions } from '../../../src/database/writer/shared-positions.ts';
 import { WriterClient } from '../../../src/database/writer/writer-client.ts';
-import type { Groups } from '../../../src/node/group/groups.ts';
-import { LocalMember } from '../../../src/node/group/local-member.ts';
+import type { Groups } from '../../../src/node/groups/groups.ts';
+import { LocalMember } from '../../../src/node/membership/local-member.ts';
 import { Schedule } from '../../../src/runtime/interface.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { all, delegating, patch, patchGetter } from '../mutation-tools.ts';
 import { earlyAcknowledgement, tailKept } from '../mutations.ts';
 import { MemberProcess } from './member-process.ts';
-import type { SimulatedPeers } from './simulated-peers.ts';
 
 const anyTerm = Number.MAX_SAFE_INTEGER;
 
@@ -144,7 +143,7 @@ function endEpochsOfRefusingNodes(groups: Groups): Promise<unknown> {
   const { coordinator } = groups;
   const probes = groups.otherNodes().map(async (node) => {
     const { entries } = await coordinator.list(epochsPrefix + node.nodeId);
-    const answer = await (groups.peers as SimulatedPeers).probe(node, 200).catch(String);
+    const answer = await groups.peers.probe(node, 200).catch(String);
     if (answer?.endsWith('is down')) {
       const held = entries.filter(({ value }) => value.includes('held'));
       await coordinator.commit(

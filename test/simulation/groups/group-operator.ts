@@ -1,8 +1,8 @@
 import type { GroupConfig } from '../../../src/cluster/interface.ts';
 import { asQuorateError } from '../../../src/errors/interface.ts';
-import { systemDatabaseName } from '../../../src/node/auth/permissions.ts';
-import type { Groups } from '../../../src/node/group/groups.ts';
-import { standalonePrimary } from '../../../src/node/node-options.ts';
+import type { Groups } from '../../../src/node/groups/groups.ts';
+import { systemDatabaseName } from '../../../src/node/settings/database-names.ts';
+import { standalonePrimary } from '../../../src/node/settings/node-options.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import { createInGroup } from '../../../src/server/grpc/grouped-databases.ts';
 import type { Chance } from '../chance.ts';
@@ -51,7 +51,7 @@ export class GroupOperator {
     const { databases, requireGroups } = this.#world.node(first.name).requireServer().node;
     const newDatabases = database === systemDatabaseName || undefined;
     await databases.create(database, standalonePrimary);
-    await requireGroups().create({ database, self: first, maxLag, leaseMs, newDatabases });
+    await requireGroups().creator.create({ database, self: first, maxLag, leaseMs, newDatabases });
     for (const member of others) {
       await until(this.#world, () => this.#join(member));
     }

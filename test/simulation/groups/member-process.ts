@@ -7,20 +7,20 @@ import type { DataThreads, ReaderPool, Upstream } from '../../../src/database/in
 import { QuorateError } from '../../../src/errors/interface.ts';
 import { Activity } from '../../../src/node/activity/activity.ts';
 import { NodeBackups } from '../../../src/node/backup/node-backups.ts';
-import { StandaloneView } from '../../../src/node/cluster-view.ts';
+import { NodeDirectory, type NodeIdentity } from '../../../src/node/data-directory/node-directory.ts';
 import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { SqlProxy } from '../../../src/node/databases/sql-proxy.ts';
-import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
-import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
-import { Groups, type GroupsOptions } from '../../../src/node/group/groups.ts';
-import { RoleHooks } from '../../../src/node/group/role-hooks.ts';
+import { Groups, type GroupsOptions } from '../../../src/node/groups/groups.ts';
 import { OpenDatabases, openLimits } from '../../../src/node/idle/open-databases.ts';
-import { UpstreamChangesPool } from '../../../src/node/idle/upstream-changes.ts';
 import { WaitingReplicas } from '../../../src/node/idle/waiting-replicas.ts';
 import type { Node } from '../../../src/node/interface.ts';
-import { NodeDirectory, type NodeIdentity } from '../../../src/node/node-directory.ts';
-import type { NodeOptions } from '../../../src/node/node-options.ts';
-import type { NodeServices } from '../../../src/node/node-services.ts';
+import { RoleHooks } from '../../../src/node/membership/role-hooks.ts';
+import type { GrpcGroupPeers } from '../../../src/node/peers/group-peers.ts';
+import { StandaloneView } from '../../../src/node/routing/cluster-view.ts';
+import { SqlProxy } from '../../../src/node/routing/sql-proxy.ts';
+import type { NodeServices } from '../../../src/node/services/node-services.ts';
+import type { NodeOptions } from '../../../src/node/settings/node-options.ts';
+import { UpstreamChangesPool } from '../../../src/node/upstream/upstream-changes.ts';
+import type { UpstreamClients } from '../../../src/node/upstream/upstream-clients.ts';
 import {
   CoalescedHeartbeats,
   DirectConnectionBudget,
@@ -44,7 +44,7 @@ import { SimulatedPeers, SimulatedUpstreams } from './simulated-peers.ts';
 /** Milliseconds that a write waits for a primary. */
 const groupWriteWaitMs = 2_000;
 
-export type CoordinatorAccess = Pick<GroupsOptions, 'coordinator' | 'managedDirectory' | 'bucket' | 'openCompanion'>;
+export type CoordinatorAccess = Pick<GroupsOptions, 'coordinator' | 'createPolicy' | 'isMetered' | 'openCompanion'>;
 
 /**
  * What runs on the machine of a member. It is put together as `Node` is, from the real catalog of databases, the real groups and the
@@ -259,7 +259,7 @@ export class MemberProcess implements HostedProcess {
       databases,
       groups,
       requireGroups: () => groups,
-      awaitContent: async (database) => await groups.bucket?.gate.wait(database, { limitMs: groupWriteWaitMs }),
+      awaitContent: async (database) => await groups.policy.gate.wait(database, { limitMs: groupWriteWaitMs }),
       requirePlacement,
       sqlProxy: this.#sqlProxy,
       isReady: true,

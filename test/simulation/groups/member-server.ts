@@ -1,4 +1,4 @@
-import { DatabaseAccess } from '../../../src/node/databases/database-access.ts';
+import { DatabaseAccess } from '../../../src/node/access/database-access.ts';
 import type { Identity, Node, UnreadAnswers } from '../../../src/node/interface.ts';
 import { groupsService, membershipService } from '../../../src/server/grpc/groups-service.ts';
 import { Keepalive } from '../../../src/server/grpc/keepalive.ts';

@@ -1,10 +1,10 @@
-import { databaseStatus } from '../../../src/node/databases/database-status.ts';
-import { assessCluster, type Node } from '../../../src/node/interface.ts';
+import { assessCluster, GroupSurveyor, type Node } from '../../../src/node/interface.ts';
+import { databaseStatus } from '../../../src/node/status/database-status.ts';
 import { type EtcdMember, StatusResponse } from '../../../src/proto/interface.ts';
 
 /** What `quorate status` says on a simulated node. */
 export async function predictionOn(node: Node, etcd: readonly EtcdMember[]) {
-  const { groups, survey } = await node.requireGroups().surveyor.survey(Promise.resolve(etcd));
+  const { groups, survey } = await new GroupSurveyor(node).survey(Promise.resolve(etcd));
   const nowMs = node.runtime.clock.nowMs();
   const databases = node.databases
     .list()

@@ -10,10 +10,10 @@ import type {
 import type { DatabaseSettings, Upstream, Writer } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { NodeClient, RemoteDatabase } from '../../../src/grpc-client/interface.ts';
-import type { UpstreamClients } from '../../../src/node/following/upstream-clients.ts';
-import type { GrpcGroupPeers } from '../../../src/node/group/group-peers.ts';
-import { fromWirePosition, fromWireView } from '../../../src/node/group/group-wire.ts';
-import { ViewBatches } from '../../../src/node/group/view-batches.ts';
+import { fromWirePosition, fromWireView } from '../../../src/node/group-config/group-wire.ts';
+import type { GrpcGroupPeers } from '../../../src/node/peers/group-peers.ts';
+import { ViewBatches } from '../../../src/node/peers/view-batches.ts';
+import type { UpstreamClients } from '../../../src/node/upstream/upstream-clients.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import type { Endpoint } from './calls.ts';
 import { type GroupWorld, noAnswer, upstreamOf } from './group-world.ts';

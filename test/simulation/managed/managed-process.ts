@@ -1,19 +1,19 @@
 import type { EtcdProgram, ManagedEtcd } from '../../../src/cluster/interface.ts';
 import { setDataAside } from '../../../src/cluster/managed-etcd/restored-data.ts';
-import { Admission } from '../../../src/node/admission/admission.ts';
-import { openClusterEtcd, recoverCluster } from '../../../src/node/admission/cluster-etcd.ts';
-import { systemDatabaseName } from '../../../src/node/auth/permissions.ts';
+import type { NodeDirectory, NodeIdentity } from '../../../src/node/data-directory/node-directory.ts';
 import type { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { builtInDatabases } from '../../../src/node/databases/database-names.ts';
-import { joinCluster, mustJoin } from '../../../src/node/group/cluster-joining.ts';
-import type { NodeDirectory, NodeIdentity } from '../../../src/node/node-directory.ts';
+import { Admission } from '../../../src/node/managed/admission.ts';
+import { openClusterEtcd, recoverCluster } from '../../../src/node/managed/cluster-etcd.ts';
+import { ManagedPolicy } from '../../../src/node/managed/managed-policy.ts';
+import { joinCluster, mustJoin } from '../../../src/node/modes/cluster-joining.ts';
+import type { NodeServices } from '../../../src/node/services/node-services.ts';
+import { builtInDatabases, systemDatabaseName } from '../../../src/node/settings/database-names.ts';
 import {
   type ClusterSettings,
   type NodeOptions,
   noReplication,
   standalonePrimary,
-} from '../../../src/node/node-options.ts';
-import type { NodeServices } from '../../../src/node/node-services.ts';
+} from '../../../src/node/settings/node-options.ts';
 import type { GroupWorld } from '../groups/group-world.ts';
 import { type CoordinatorAccess, MemberProcess } from '../groups/member-process.ts';
 import { type MemberServer, partial } from '../groups/member-server.ts';
@@ -124,7 +124,10 @@ export class ManagedProcess extends MemberProcess {
       program: this.#program,
     });
     const server = new EtcdEndpoint(this.#surroundings.etcd, () => this.etcd.addresses);
-    return { coordinator: this.connect(server), managedDirectory: options.directory };
+    return {
+      coordinator: this.connect(server),
+      createPolicy: (context) => new ManagedPolicy(context, options.directory),
+    };
   }
 
   get #program(): EtcdProgram {

@@ -1,5 +1,5 @@
-import { CapturedRows } from '../../../src/sqlite/merge/captured-rows.ts';
-import { rowItems } from '../../../src/sqlite/operations/operation-format.ts';
+import { CapturedRows } from '../../../src/sqlite/apply/captured-rows.ts';
+import { rowItems } from '../../../src/sqlite/encoding/operation-format.ts';
 import { PublishedContent } from '../../../src/sqlite/publications/published-content.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { patch } from '../mutation-tools.ts';

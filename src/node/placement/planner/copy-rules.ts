@@ -17,7 +17,11 @@ export function enforceCopyRule(layout: Layout, placed: PlacedDatabase): Obstacl
   if (hold !== undefined) {
     return breaksRule(placed) ? hold : undefined;
   }
-  copies === 'all' ? copyToAllNodes(layout, placed) : keepCopies(layout, placed, copies);
+  if (copies === 'all') {
+    copyToAllNodes(layout, placed);
+  } else {
+    keepCopies(layout, placed, copies);
+  }
   return breaksRule(placed) ? 'no-node' : undefined;
 }
 
@@ -69,7 +73,9 @@ function copyToAllNodes({ nodes }: Layout, placed: PlacedDatabase): void {
   const canContinue = 2 * staying.filter(isUp).length > staying.length;
   for (const member of canContinue ? placed.members : []) {
     const reason = reasonToLeave(placed, member);
-    reason && placed.remove(member, reason);
+    if (reason) {
+      placed.remove(member, reason);
+    }
   }
 }
 
@@ -101,7 +107,9 @@ function replaceLeavingMembers(layout: Layout, placed: PlacedDatabase, copies: n
       placed.remove(member, reason);
     } else if (reason !== undefined) {
       const node = chooseNode(layout, placed, { leaving: member });
-      node && placed.replace(member, node, reason);
+      if (node) {
+        placed.replace(member, node, reason);
+      }
     }
   }
 }

@@ -158,7 +158,9 @@ export class PlacedDatabase {
   /** Lets a member that was to leave keep its copy and its role. */
   keepAsPrimary(node: NodeLoad): void {
     const replacement = this.#members.findLast((member) => !this.#hasCopyNow(member) && !this.isPinnedTo(member));
-    replacement && this.remove(replacement, 'balance');
+    if (replacement) {
+      this.remove(replacement, 'balance');
+    }
     this.add(node, 'balance');
     this.setPrimary(node, 'balance');
   }

@@ -5,9 +5,10 @@
  */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
-import type { StoredRow } from '../../digest/stored-rows.ts';
-import type { StoredValue } from '../../operations/byte-reader.ts';
-import { changeFlags, rowItems } from '../../operations/operation-format.ts';
+import type { StoredValue } from '../../encoding/byte-reader.ts';
+import { changeFlags, rowItems } from '../../encoding/operation-format.ts';
+import { decodeValues, isSameStoredValue, readableValues } from '../../encoding/row-image.ts';
+import { type ChangeTime, isLater } from '../../operations/merge-positions.ts';
 import {
   keyBytesOfRowId,
   keysOfChange,
@@ -17,10 +18,9 @@ import {
   type SourceRecord,
   tableOfRowId,
 } from '../../operations/row-changes.ts';
-import { decodeValues, isSameStoredValue, readableValues } from '../../operations/row-image.ts';
-import type { TableShape } from '../../schema/table-shape.ts';
+import type { StoredRow } from '../../tables/stored-rows.ts';
+import type { TableShape } from '../../tables/table-shape.ts';
 import { notesIn } from '../merge-notes.ts';
-import { type ChangeTime, isLater } from '../merge-positions.ts';
 import { readRules } from '../row-resolver.ts';
 import type { MergeNode } from './merge-node.ts';
 

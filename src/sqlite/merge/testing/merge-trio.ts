@@ -2,8 +2,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import type { Statement } from '../../driver/types.ts';
 import { hasLocalChanges } from '../../operations/row-changes.ts';
-import type { Statement } from '../../types.ts';
 import { conflictsTableSql, membersTableSql } from '../conflict-log.ts';
 import { resolversTableSql } from '../row-resolver.ts';
 import { MergeNode } from './merge-node.ts';

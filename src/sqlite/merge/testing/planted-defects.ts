@@ -3,12 +3,12 @@
  * replaces a method until it is disposed of. A hub merges the transactions of its members, and a row is pending on a member until then.
  */
 import { patch } from '../../../../test/simulation/mutation-tools.ts';
+import { RecordMerger } from '../../connections/record-merger.ts';
+import { type ChangeTime, MergePositions } from '../../operations/merge-positions.ts';
 import { ComparedChunk } from '../apply-round.ts';
 import { ClientRules } from '../client-rules.ts';
 import { PendingRows } from '../hub-changes.ts';
 import { LastChanges } from '../last-changes.ts';
-import { type ChangeTime, MergePositions } from '../merge-positions.ts';
-import { RecordMerger } from '../record-merger.ts';
 import { RowResolver } from '../row-resolver.ts';
 
 /** The last time at which the hub has merged. */

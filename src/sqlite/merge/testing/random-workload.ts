@@ -3,7 +3,7 @@
  * (writable copies of a database) write at the same time.
  */
 import type { RandomSource } from '../../../../test/random-source.ts';
-import type { SqlValue, Statement } from '../../types.ts';
+import type { SqlValue, Statement } from '../../driver/types.ts';
 
 interface ShopTable {
   readonly name: string;

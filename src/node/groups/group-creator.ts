@@ -1,0 +1,128 @@
+import type { GroupConfig, Membership, PlacementRule } from '../../cluster/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type * as wire from '../../proto/interface.ts';
+import { inheritedConfig, newGroupConfig } from '../group-config/group-changes.ts';
+import { requireGroupInZones, zoneRuleOf } from '../group-config/zone-rules.ts';
+import { awaitMajority, awaitPromotion, clusterGroupConfig, requireVotingMember } from '../membership/group-joining.ts';
+import type { GroupReconcilerOptions } from '../membership/group-reconciler.ts';
+import type { Placement } from '../placement/placement.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
+import { createGroup, requireNoGroup, withStoredZones } from './group-creation.ts';
+import type { GroupMaintenance } from './group-maintenance.ts';
+import type { AutomaticMembership } from './group-policy.ts';
+
+interface GroupCreatorOptions
+  extends Pick<GroupReconcilerOptions, 'coordinator' | 'peers' | 'databases' | 'identity' | 'runtime' | 'self'> {
+  readonly placement: Placement | undefined;
+  readonly automaticMembership: AutomaticMembership | undefined;
+  readonly maintenance: GroupMaintenance;
+  /** The group of a database, if this node is a member. */
+  readonly config: (database: string) => GroupConfig | undefined;
+  readonly startMembership: (database: string) => Membership;
+  readonly describe: (database: string) => wire.Group;
+}
+
+/** Gives databases their groups, with this node as the first primary. */
+export class GroupCreator {
+  readonly #options: GroupCreatorOptions;
+
+  constructor(options: GroupCreatorOptions) {
+    this.#options = options;
+  }
+
+  /** Creates a group for a primary of this node. @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE … */
+  async create(request: wire.CreateGroupRequest): Promise<wire.Group> {
+    const { databases, identity, self, automaticMembership } = this.#options;
+    const name = request.database;
+    const database = await databases.wake(name);
+    const { mayCreateGroup, kind } = databases.get(name).specification;
+    if (kind === 'collection') {
+      throw new QuorateError('WRONG_ROLE', `${name} collects the rows of other databases, so it cannot have a group`, {
+        hint: `Collect them on another server, too, and use that one after a failure: quorate subscription create ${name} --source NAME …`,
+      });
+    }
+    if (!mayCreateGroup) {
+      throw new QuorateError('WRONG_ROLE', `on this node, ${name} is not a primary, or already belongs to a group`, {
+        hint: 'Create the group on the primary, then join it from the other nodes.',
+      });
+    }
+    const own = { nodeId: identity.nodeId, name: identity.nodeName, ...self() };
+    if (automaticMembership === undefined) {
+      return await this.#createAndLead(withStoredZones(newGroupConfig(request, own, database), databases));
+    }
+    await requireNoGroup(this.#options, name);
+    return await this.#createAndLead(await automaticMembership.prepareGroup(newGroupConfig(request, own, database)));
+  }
+
+  /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
+  async checkCanCreateGroup(name: string): Promise<void> {
+    const systemGroup = await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
+    // `newDatabases` says whether new databases inherit the group of `systemdb`.
+    if (systemGroup?.newDatabases) {
+      await requireNoGroup(this.#options, name);
+    }
+  }
+
+  /**
+   * Gives a node that has just joined time to get its vote, without which it cannot lead a new database. Call this before the database
+   * exists: it is deleted if it gets no group, with whatever was written to it meanwhile.
+   */
+  async awaitOwnPromotion(): Promise<void> {
+    const { identity, runtime, automaticMembership } = this.#options;
+    const config = () => this.#options.config(systemDatabaseName);
+    if (automaticMembership === undefined && config()?.newDatabases) {
+      await awaitPromotion(runtime, () => config()?.members.find(({ nodeId }) => nodeId === identity.nodeId));
+    }
+  }
+
+  /**
+   * Creates the group of a new database if the group of `systemdb` includes new databases. Resolves when a majority of its members counts
+   * for acknowledgements, or after a time limit.
+   * @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE …
+   */
+  async createInheritedGroup(name: string, rule?: PlacementRule): Promise<void> {
+    const { databases, identity, runtime, placement, automaticMembership } = this.#options;
+    if (automaticMembership !== undefined) {
+      await databases.wake(name);
+      if (databases.get(name).specification.mayCreateGroup) {
+        await this.create(automaticMembership.requestFor(name));
+      }
+      return;
+    }
+    const systemGroup = await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
+    const own = systemGroup?.members.find(({ nodeId }) => nodeId === identity.nodeId);
+    const database = await databases.wake(name);
+    if (systemGroup?.newDatabases !== true || own === undefined || !databases.get(name).specification.mayCreateGroup) {
+      return;
+    }
+    requireVotingMember(own);
+    // The map has new settings before the membership does, and a rule is ignored without them.
+    const { clusterPlacement } = placement?.cluster.systemGroup ?? systemGroup;
+    const placed = placement?.placeNewDatabase({ ...systemGroup, clusterPlacement }, { name, rule });
+    const template = { ...systemGroup, ...placed };
+    // The rule has had no effect if placement is off, or if the database goes to the nodes of its source.
+    requireGroupInZones({ ...template, database: name }, name, rule);
+    await this.#createAndLead(inheritedConfig(template, own, database, name));
+    await awaitMajority(runtime, template, () => {
+      const config = this.#options.config(name);
+      if (config) {
+        this.#options.maintenance.run(name, config);
+      }
+      return config;
+    });
+  }
+
+  async #createAndLead(config: GroupConfig): Promise<wire.Group> {
+    const { databases, runtime, placement } = this.#options;
+    const name = config.database;
+    const sinceMs = runtime.clock.monotonicMs();
+    const acquiredRevision = await createGroup(this.#options, config, { isPlaced: placement?.isEnabled === true });
+    const zoneRule = zoneRuleOf(config.placement);
+    // From here on, the group decides who is primary: this node, in a term of the group.
+    await databases
+      .get(name)
+      .update((current) => ({ ...current, role: 'replica', group: { id: name }, ...(zoneRule && { zoneRule }) }));
+    await this.#options.startMembership(name).startAsFirstPrimary(acquiredRevision, sinceMs);
+    return this.#options.describe(name);
+  }
+}

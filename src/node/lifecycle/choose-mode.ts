@@ -1,0 +1,32 @@
+/** The one place that knows all cluster modes. */
+import { QuorateError } from '../../errors/interface.ts';
+import type { NodeBackups } from '../backup/node-backups.ts';
+import { BucketMode } from '../bucket/bucket-mode.ts';
+import { openBucket } from '../bucket/bucket-start.ts';
+import type { Admission } from '../managed/admission.ts';
+import { ManagedMode } from '../managed/managed-mode.ts';
+import { ClusterMode, type ModeHost } from '../modes/cluster-mode.ts';
+import type { NodeOptions } from '../settings/node-options.ts';
+
+/** @throws QuorateError as `openBucket` does */
+export async function chooseMode(options: NodeOptions, backups: NodeBackups): Promise<ClusterMode> {
+  switch (options.cluster?.coordinator) {
+    case 'bucket':
+      return new BucketMode(options, await openBucket(options, options.cluster, backups));
+    case 'managed':
+      return new ManagedMode(options);
+    default:
+      return new ClusterMode(options);
+  }
+}
+
+/** The commands of `quorate cluster`. @throws QuorateError NOT_IN_GROUP in another mode, UNAVAILABLE during the start */
+export function requireAdmission(mode: ClusterMode, node: ModeHost): Admission {
+  node.requireGroups();
+  if (mode instanceof ManagedMode) {
+    return mode.admission(node);
+  }
+  throw new QuorateError('NOT_IN_GROUP', 'this node does not run the etcd of its cluster', {
+    hint: 'Ask a node whose config file has "coordinator": "managed". See docs/production.md.',
+  });
+}

@@ -1,0 +1,263 @@
+/**
+ * Reduces the status of one database to its most serious problem and a remedy. The checks run in order of severity, and the first match
+ * wins.
+ *
+ * A group is a failover group. In multi-primary replication (`multi`), a hub merges the writes of its members. A publication has chosen
+ * rows of another database, and a consumer is a named reader of the change stream.
+ */
+import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
+import { isLedFromBucket } from '../peers/group-forecast.ts';
+import { findUnreachableQuorumMembers } from '../peers/group-health.ts';
+import {
+  failoverAdvice,
+  type GroupWithForecast,
+  runningNodeAdvice,
+  unreachableNodesAdvice,
+  writesAdvice,
+} from './group-advice.ts';
+import {
+  backupProblem,
+  bytesText,
+  differingCopyName,
+  rowCopyProgressText,
+  snapshotTransferText,
+} from './status-words.ts';
+
+/** Databases with a higher severity are listed first. */
+export const severities = { broken: 3, atRisk: 2, busy: 1, fine: 0 } as const;
+
+/** The condition of a database, in a few words. */
+export interface Condition {
+  readonly severity: (typeof severities)[keyof typeof severities];
+  readonly text: string;
+  /** What to do; empty if nothing. */
+  readonly hint: string;
+}
+
+/** What is wrong with a database. */
+interface Problem {
+  readonly text: string;
+  readonly hint: string;
+}
+
+/** States that a replica cannot leave without an administrator. */
+export const stuckReplicaStates: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
+
+/** States of a replica that replicates as it should. */
+const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
+
+/**
+ * Rates a database as broken, at risk, busy or fine.
+ * @param group its failover group, with a forecast of whether it accepts writes now and after the loss of a member
+ */
+export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): Condition {
+  const broken = failureOf(status, group);
+  if (broken !== undefined) {
+    return { severity: severities.broken, ...broken };
+  }
+  const risk = riskOf(status, group);
+  if (risk !== undefined) {
+    return { severity: severities.atRisk, ...risk };
+  }
+  const { state, replicator } = status;
+  const busy = (text: string): Condition => ({ severity: severities.busy, text, hint: '' });
+  if (replicator?.snapshot !== undefined) {
+    const { receivedBytes, sizeBytes } = replicator.snapshot;
+    const percent = Math.floor((100 * receivedBytes) / Math.max(1, sizeBytes));
+    return busy(`${snapshotTransferText(replicator)}: ${percent} %`);
+  }
+  if (status.publication?.progress !== undefined) {
+    return busy(rowCopyProgressText(status.publication.progress));
+  }
+  const text = state === 'open' ? 'ok' : state;
+  return state === 'opening' || state === 'importing' ? busy(text) : { severity: severities.fine, text, hint: '' };
+}
+
+/** Why clients cannot write to a database through this node; empty if they can, as far as it knows. */
+export function writesProblemOf(status: DatabaseStatus, group?: GroupWithForecast): string {
+  const { role, state, lastError, quorum, acks, inGroup, replicator } = status;
+  if (lastError !== undefined && (role === 'primary' || state === 'failed')) {
+    return errorText(lastError);
+  }
+  if (quorum !== undefined && quorum.connected < quorum.needed && acks?.whenShort === 'block') {
+    return `too few replicas; missing: ${quorum.missing.join(', ')}`;
+  }
+  if (group === undefined && inGroup && role === 'replica' && state === 'open' && replicator === undefined) {
+    return 'this node knows no primary of the group';
+  }
+  return group?.forecast.writesProblem ?? '';
+}
+
+function failureOf(status: DatabaseStatus, group: GroupWithForecast | undefined): Problem | undefined {
+  const { database, otherPrimary, lastError, replicator, multi, differences } = status;
+  if (lastError !== undefined) {
+    return problemOf(lastError);
+  }
+  if (otherPrimary !== undefined) {
+    const hint = `See how to end that: quorate status ${database}`;
+    return { text: `TWO PRIMARIES: ${otherPrimary} writes, too; see: quorate status ${database}`, hint };
+  }
+  if (multi?.state === 'refused' && multi.lastError !== undefined) {
+    return problemOf(multi.lastError);
+  }
+  if (replicator !== undefined && stuckReplicaStates.has(replicator.state)) {
+    return replicator.lastError === undefined ? { text: replicator.state, hint: '' } : problemOf(replicator.lastError);
+  }
+  if (differences !== undefined) {
+    const names = [...new Set(differences.copies.map(differingCopyName))].join(', ');
+    return { text: `COPIES DIFFER: ${names}; see: quorate status ${database}`, hint: differences.hint };
+  }
+  const problem = writesProblemOf(status, group);
+  if (problem !== '') {
+    const hint = group === undefined ? adviceWithoutGroup(status) : writesAdvice(group);
+    return { text: `NO WRITES: ${problem}`, hint };
+  }
+  return consumerFailureOf(status);
+}
+
+function adviceWithoutGroup({ database, inGroup, role }: DatabaseStatus): string {
+  return inGroup && role === 'replica'
+    ? `If the cluster has deleted it, run on this node: quorate database discard ${database}`
+    : 'Start the missing nodes.';
+}
+
+function consumerFailureOf(status: DatabaseStatus): Problem | undefined {
+  const command = `quorate consumer list ${status.database}`;
+  const lost = consumersOf(status).filter((consumer) => consumer.lost);
+  if (lost.length > 0) {
+    return { text: `LOST CHANGES: ${namesOf(lost)} must start again`, hint: `See them: ${command}` };
+  }
+  const failed = consumersOf(status).filter(({ failure }) => failure !== undefined);
+  return failed.length === 0
+    ? undefined
+    : { text: `STREAM ENDED: ${namesOf(failed)} cannot continue`, hint: `See why, and what to do: ${command}` };
+}
+
+/** A consumer is reported once it is behind by this share of the maximum size of the log. */
+const consumerLagWarningShare = 0.75;
+
+/** Named consumers whose log this node keeps. A replica can have a shorter log, because they can continue on its primary. */
+function consumersOf({ role, storage }: DatabaseStatus): readonly ConsumerHold[] {
+  return role === 'primary' ? (storage?.consumers ?? []) : [];
+}
+
+function namesOf(consumers: readonly ConsumerHold[]): string {
+  return `${consumers.length === 1 ? 'consumer' : 'consumers'} ${consumers.map(({ name }) => name).join(', ')}`;
+}
+
+function consumerRiskText(status: DatabaseStatus): string {
+  const { retentionMaxBytes = 0 } = status.storage ?? {};
+  const late = consumersOf(status).filter(
+    ({ behindBytes }) => behindBytes >= consumerLagWarningShare * retentionMaxBytes,
+  );
+  return late.length === 0
+    ? ''
+    : `${namesOf(late)} will lose changes when the log exceeds ${bytesText(retentionMaxBytes)}`;
+}
+
+/** Why a multi-primary member cannot pull the rows of its hub, or a publication those of its source. */
+function sourceErrorOf({ multi, publication }: DatabaseStatus): ErrorInfo | undefined {
+  return multi?.lastError ?? publication?.lastError;
+}
+
+function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorStatus): Problem | undefined {
+  if (state === 'idle' && reason !== '') {
+    return { text: `idle, and its upstream cannot be reached: ${reason}`, hint: '' };
+  }
+  if (workingReplicaStates.has(state) || snapshot !== undefined) {
+    return undefined;
+  }
+  return lastError === undefined
+    ? { text: state, hint: '' }
+    : { text: `${state}: ${errorText(lastError)}`, hint: lastError.hint };
+}
+
+function groupRiskOf(group: GroupWithForecast): Problem | undefined {
+  const problem = group.forecast.failoverProblem;
+  // One machine with a bucket is a complete setup: its successor is started when it has failed.
+  if (problem !== '' && !(isLedFromBucket(group) && group.members.length === 1)) {
+    return { text: `NO FAILOVER: ${problem}`, hint: failoverAdvice(group) };
+  }
+  // These unreachable members raise `holders`, the number of members that must have a write before it is acknowledged.
+  const { names = [], holders, dataMembers } = findUnreachableQuorumMembers(group) ?? {};
+  const verb = names.length === 1 ? 'counts' : 'count';
+  return names.length === 0
+    ? undefined
+    : {
+        text: `writes need ${holders} of ${dataMembers} members: ${names.join(', ')} still ${verb}`,
+        // `removal` says by which command a lost node is removed, and whether that needs force.
+        hint: runningNodeAdvice(group) ?? unreachableNodesAdvice(names, group.removal),
+      };
+}
+
+function isReplicaWithoutUpstream({ role, state, replicator, inGroup }: DatabaseStatus): boolean {
+  return role === 'replica' && replicator === undefined && (state === 'open' || (state === 'idle' && inGroup === true));
+}
+
+/** For a replica that follows nobody, and of whose group this node knows nothing. */
+function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): Problem {
+  const command = `quorate group join ${database}`;
+  return inGroup
+    ? { text: `${state}, and this node knows no primary of the group`, hint: '' }
+    : { text: `NO UPSTREAM: it gets no new data; to rejoin its group: ${command}`, hint: command };
+}
+
+function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): Problem {
+  // The hub has answered that it cannot merge.
+  return lastError?.code === 'DISK_FULL'
+    ? problemOf(lastError)
+    : { text: `HUB UNREACHABLE: ${pendingTransactions} transactions are only here`, hint: '' };
+}
+
+function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): Problem | undefined {
+  const { database, role, replicator, ackStatus, replicas, storage, multi, publication } = status;
+  const replicationRisk = replicator === undefined ? undefined : replicationRiskOf(replicator);
+  if (replicationRisk !== undefined) {
+    return replicationRisk;
+  }
+  if (group === undefined && isReplicaWithoutUpstream(status)) {
+    return upstreamRiskOf(status);
+  }
+  if (multi?.state === 'unreachable') {
+    return hubRiskOf(multi);
+  }
+  const sourceError = sourceErrorOf(status);
+  if (sourceError !== undefined) {
+    return problemOf(sourceError);
+  }
+  if (ackStatus === 'degraded') {
+    return { text: 'too few replicas acknowledge: writes do not wait for them', hint: `quorate status ${database}` };
+  }
+  const groupRisk = group === undefined ? undefined : groupRiskOf(group);
+  if (groupRisk !== undefined) {
+    return groupRisk;
+  }
+  const late = backupProblem(status);
+  if (late !== '') {
+    return { text: late, hint: 'quorate backup status' };
+  }
+  const consumers = consumerRiskText(status);
+  if (consumers !== '') {
+    return { text: consumers, hint: `See them: quorate consumer list ${database}` };
+  }
+  // Missing replicas of a publication are no risk, because its source has all of its rows too.
+  // `holds` lists the replicas for which the log is kept, connected or not.
+  const holds = publication?.source ? [] : (storage?.holds ?? []);
+  // A server can have several replicas, so its name can occur more than once.
+  const knownReplicaNames = new Set(holds.map(({ replicaName }) => replicaName));
+  const [first] = knownReplicaNames;
+  return role === 'primary' && replicas.length === 0 && first !== undefined
+    ? {
+        text: `no replica is connected; missing: ${[...knownReplicaNames].join(', ')}`,
+        hint: `Start it. If it is gone for good: quorate database forget-replica ${database} ${first}`,
+      }
+    : undefined;
+}
+
+function problemOf(error: ErrorInfo): Problem {
+  return { text: errorText(error), hint: error.hint };
+}
+
+function errorText({ code, message }: ErrorInfo): string {
+  return `${code}: ${message}`;
+}

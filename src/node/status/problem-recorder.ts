@@ -1,0 +1,100 @@
+import type { ErrorCode } from '../../errors/interface.ts';
+import { alertFields, type Runtime, Schedule, tryMeasuring } from '../../runtime/interface.ts';
+import type { NodeHistory } from '../history/node-history.ts';
+import { shortDurationText } from '../history/short-duration-text.ts';
+
+/** Milliseconds between two checks. A problem that begins and ends between them appears only in the server log. */
+const pollIntervalMs = 10_000;
+
+/** Something that is wrong now. */
+export interface Problem {
+  /** Identifies the problem from one check to the next, for example by an error code. */
+  readonly id: string;
+  /** Set for a failure of this node, which its health check lists, and which is an alert if it lasts. */
+  readonly code?: ErrorCode;
+  /** Whether reads and writes work in spite of that failure. Default: false. */
+  readonly isTolerated?: boolean;
+  readonly text: string;
+  /** What to do. */
+  readonly hint: string;
+  /** The text of the event that is recorded when the problem has ended. */
+  readonly resolvedText: string;
+  /** The affected database; absent for a problem of the node. */
+  readonly database?: string;
+}
+
+interface OpenProblem {
+  readonly resolvedText: string;
+  readonly sinceMs: number;
+  readonly databases: readonly string[];
+  /** Whether more than one check has found it. */
+  readonly hasLasted: boolean;
+}
+
+/** Polls for the problems of a node, and records an event in its history when one begins and when it ends. Logs those that last. */
+export class ProblemRecorder implements Disposable {
+  readonly #runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>;
+  readonly #history: Pick<NodeHistory, 'record'>;
+  readonly #findProblems: () => Iterable<Problem>;
+  readonly #schedule: Schedule;
+  #openProblems: ReadonlyMap<string, OpenProblem> = new Map();
+
+  /** @param findProblems returns what is wrong now */
+  constructor(
+    runtime: Pick<Runtime, 'clock' | 'timers' | 'logger'>,
+    history: Pick<NodeHistory, 'record'>,
+    findProblems: () => Iterable<Problem>,
+  ) {
+    this.#runtime = runtime;
+    this.#history = history;
+    this.#findProblems = findProblems;
+    this.#schedule = new Schedule(runtime.timers);
+    this.#schedule.every(pollIntervalMs, () =>
+      tryMeasuring(runtime.logger, 'the health of this node', () => this.#recordChanges()),
+    );
+  }
+
+  #recordChanges(): void {
+    const nowMs = this.#runtime.clock.monotonicMs();
+    const problemsById = Map.groupBy(this.#findProblems(), ({ id }) => id);
+    const open = new Map<string, OpenProblem>();
+    for (const [id, problems] of problemsById) {
+      const [{ code, text, hint, resolvedText, database }] = problems as [Problem];
+      const earlier = this.#openProblems.get(id);
+      const databases = problems.flatMap((problem) => problem.database ?? []);
+      const reported = new Set(earlier?.databases);
+      const added = databases.filter((name) => !reported.has(name));
+      if (earlier === undefined || added.length > 0) {
+        this.#history.record({ kind: 'problem', level: 'broken', text, detail: hint, databases: added });
+      }
+      if (code !== undefined && earlier?.hasLasted === false) {
+        const message = database === undefined ? text : `database ${database}: ${text}`;
+        this.#runtime.logger.warn({ ...alertFields, code, hint, databases: databases.length }, message);
+      }
+      // Keep the databases that were reported earlier: an idle one no longer shows the problem, but the closing event must name it too.
+      open.set(id, {
+        resolvedText,
+        sinceMs: earlier?.sinceMs ?? nowMs,
+        databases: [...reported, ...added],
+        hasLasted: earlier !== undefined,
+      });
+    }
+    for (const [id, { resolvedText, sinceMs, databases }] of this.#openProblems) {
+      if (!open.has(id)) {
+        const detail = `The problem lasted about ${shortDurationText(Math.round((nowMs - sinceMs) / pollIntervalMs) * pollIntervalMs)}.`;
+        this.#history.record({
+          kind: 'solved',
+          level: 'fine',
+          text: resolvedText,
+          detail,
+          databases: [...databases],
+        });
+      }
+    }
+    this.#openProblems = open;
+  }
+
+  [Symbol.dispose](): void {
+    this.#schedule[Symbol.dispose]();
+  }
+}

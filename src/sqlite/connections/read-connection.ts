@@ -1,0 +1,532 @@
+/**
+ * A read-only connection for clients' queries. It hides Quorate's internal tables, and shows a replica's *suspended* triggers as if they
+ * were in the schema: a replica keeps them in an internal table, so that they do not fire.
+ */
+
+import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
+import { type Row, type RowOptions, rowObject, rowsOf } from '../../api/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { Position, TermStart } from '../../position/interface.ts';
+import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
+import { PreparedStatement } from '../driver/prepared-statement.ts';
+import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from '../driver/program-functions.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import {
+  closeStatement,
+  collectRows,
+  iterateStatement,
+  type ResultLimits,
+  StatementCache,
+} from '../driver/sqlite-statement.ts';
+import type {
+  AppliedPosition,
+  ConnectionCounters,
+  SqlParameters,
+  SqlValue,
+  Statement,
+  StatementDescription,
+  StatementKind,
+  StatementResult,
+  TransactionPragmas,
+} from '../driver/types.ts';
+import { bindParameters } from '../driver/value-binding.ts';
+import { prepareWithoutNulTruncation } from '../driver/whole-text.ts';
+import {
+  clearAuthorizerAndClose,
+  type FallbackAccess,
+  initializeOrClose,
+  openDatabaseFile,
+  openReadable,
+  valueSizeLimitOption,
+} from '../files/database-file.ts';
+import { defaultBusyTimeoutMs, defaultMaxCachedStatements } from '../files/primary-options.ts';
+import { withMappedErrors } from '../files/writing-connection.ts';
+import { withLimitAsSubquery } from '../sql/limited-write.ts';
+import {
+  type ConnectionSettings,
+  isClientScopedPragma,
+  pragmaRefusal,
+  pragmaToRun,
+  readPragmaRefusal,
+} from '../sql/pragmas.ts';
+import { isSchemaTable, withInternalTablesHidden } from '../sql/rewritten-statement.ts';
+import { counterFunctions, initialCounters } from '../statements/connection-counters.ts';
+import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from '../statements/forwarded-triggers.ts';
+import { readRefusal, reservedNameRefusal, revealsPath } from '../statements/statement-authorizer.ts';
+import { StateTable, suspendedTriggersTable } from '../tables/internal-schema.ts';
+import { withVectorSyntax } from '../vectors/vector-syntax.ts';
+
+/** Type of integers, and limits on the result of one query. */
+export interface QueryOptions extends ResultLimits {
+  /** Return integers as bigint; otherwise as number, with INTEGER_OUT_OF_RANGE beyond 2^53. Default false. */
+  readonly bigint?: boolean | undefined;
+}
+
+export interface ReadOptions {
+  /** Maximum number of cached prepared statements. Default 500. */
+  readonly maxCachedStatements?: number | undefined;
+  /** Time limit for waiting for a lock, in milliseconds. Default 5000. */
+  readonly busyTimeoutMs?: number | undefined;
+  /** Maximum size of one text, blob or row, in bytes. Default: SQLite's limit, 1 GB. */
+  readonly maxValueBytes?: number | undefined;
+  /** Pragmas that the client of this connection has set for its writes. Absent if several clients share it. */
+  readonly settings?: ConnectionSettings | undefined;
+}
+
+/** The functions that a statement calls and the tables that it changes. */
+interface StatementUsage {
+  readonly calledFunctionNames: Set<string>;
+  readonly writtenTables: Set<string>;
+}
+
+/** Errors that SQLite can report while it compiles the foreign keys of a write, or the triggers that their actions fire. */
+const foreignKeyErrors = /^(foreign key mismatch|no such (table: main\.|column|function))/;
+
+/** Reads a database on its own read-only connection; each query sees one consistent snapshot. */
+export class ReadConnection implements Disposable {
+  readonly #db: DatabaseSync;
+  readonly #statements: StatementCache<PreparedStatement>;
+  readonly #begin: StatementSync;
+  readonly #rollback: StatementSync;
+  /** Quorate's internal table with the position in the log that the content corresponds to. */
+  readonly #stateTable: StateTable;
+  readonly #settings: ConnectionSettings | undefined;
+  /** Present if the file was opened in a special mode, because SQLite cannot write next to it. */
+  readonly #fallbackAccess: FallbackAccess | undefined;
+  #readSchemaVersion: StatementSync | undefined;
+  #refusal: QuorateError | undefined;
+  #isPreparing = false;
+  /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
+  readonly #counters = { current: initialCounters };
+  /** Filled by the authorizer while `#usageOf` prepares a statement. */
+  #usage: StatementUsage | undefined;
+  readonly #functions: ProgramFunction[] = [];
+  /** Prepares writes whose foreign keys are broken. `#db` cannot: SQLite ignores `PRAGMA foreign_keys` while a snapshot is pinned. */
+  #withoutForeignKeys: DatabaseSync | undefined;
+  readonly #options: ReadOptions;
+
+  private constructor(db: DatabaseSync, options: ReadOptions, fallbackAccess: FallbackAccess | undefined) {
+    this.#db = db;
+    this.#options = options;
+    this.#fallbackAccess = fallbackAccess;
+    this.#statements = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
+    this.#stateTable = new StateTable(db);
+    this.#begin = db.prepare('BEGIN');
+    this.#rollback = db.prepare('ROLLBACK');
+    this.#settings = options.settings;
+    this.define(createCounterFunctions(this.#counters));
+    this.#setAuthorizer(db);
+  }
+
+  #setAuthorizer(db: DatabaseSync): void {
+    db.setAuthorizer((code, first, second, _schema, triggerOrView) =>
+      this.#authorize(code, first, second, triggerOrView),
+    );
+  }
+
+  /** Opens an existing database. @throws QuorateError IO_ERROR if it does not exist */
+  static open(path: string, options: ReadOptions = {}): ReadConnection {
+    const settings = sqliteOptionsOf(options);
+    const open = (location: string, fallbackAccess?: FallbackAccess) =>
+      initializeOrClose(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
+    return withMappedErrors(() => openReadable(path, open));
+  }
+
+  /** Whether the disk is full or read-only, so that this connection must be closed after use. */
+  get isSingleUse(): boolean {
+    return this.#fallbackAccess !== undefined;
+  }
+
+  /**
+   * Runs a query and returns rows as arrays.
+   *
+   * @throws QuorateError READ_ONLY_QUERY for statements that write; RESULT_TOO_LARGE; INTEGER_OUT_OF_RANGE; SQL_ERROR
+   */
+  query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
+    this.#counters.current = counters ?? initialCounters;
+    return withMappedErrors(() => {
+      const prepared = this.#getOrPrepare(sql);
+      prepared.readsBigInts = options.bigint === true;
+      // With `exactNumbers`, every JavaScript number is bound as REAL. Otherwise whole numbers are bound as INTEGER.
+      const bound = bindParameters(prepared.parameters, parameters, { exactNumbers });
+      const rows = collectRows(prepared.statement, bound, options);
+      this.#fallbackAccess?.requireFileUnchanged();
+      const { columns, columnTypes } = prepared.description;
+      return { columns, columnTypes, rows, changes: 0, lastInsertRowid: 0n };
+    });
+  }
+
+  /**
+   * Describes the result of any statement without running it, even if it would write.
+   * @throws QuorateError READ_ONLY_QUERY for pragmas that change a setting, SQL_ERROR
+   */
+  describe(text: string): StatementDescription {
+    return withMappedErrors(() => {
+      const sql = singleStatement(text);
+      return this.#prepareUncached(sql, classifyStatement(sql)).description;
+    });
+  }
+
+  /**
+   * Prepares a statement that the caller keeps. One that writes fails when it runs, but its parameters and columns are known.
+   * @throws QuorateError as `describe` does
+   */
+  prepare(text: string, pragmas?: TransactionPragmas): PreparedStatement {
+    return withMappedErrors(() => {
+      const sql = singleStatement(text);
+      return this.#prepareUncached(sql, classifyStatement(sql), pragmas);
+    });
+  }
+
+  /** Whether an error of `prepare` only means that this is a replica, whose triggers are suspended. */
+  isCausedBySuspendedTrigger(error: unknown): boolean {
+    return error instanceof Error && withMappedErrors(() => needsSuspendedTrigger(this.#db, error));
+  }
+
+  /** Makes functions of the program available to queries. */
+  define(functions: Iterable<ProgramFunction>): void {
+    for (const programFunction of functions) {
+      programFunction.register(this.#db);
+      this.#functions.push(programFunction);
+      if (this.#withoutForeignKeys !== undefined) {
+        programFunction.register(this.#withoutForeignKeys);
+      }
+    }
+  }
+
+  /**
+   * The functions that a statement calls, also through views and triggers, in lower case. If it cannot be prepared here, because it needs a
+   * table of an open transaction, these are the calls in its text.
+   */
+  functionsCalledBy(sql: string): ReadonlySet<string> {
+    if (classifyStatement(sql) === 'schema') {
+      // SQLite changes its schema table with statements of its own, which always call its own functions.
+      return createsViewOrTrigger(sql) ? new Set() : calledFunctions(sql);
+    }
+    const { calledFunctionNames: called, writtenTables: written } = this.#usageOf(sql);
+    return new Set([...called, ...withMappedErrors(() => calledBySuspendedTriggers(this.#db, written))]);
+  }
+
+  #usageOf(sql: string): StatementUsage {
+    const usage = { calledFunctionNames: new Set<string>(), writtenTables: new Set<string>() };
+    this.#usage = usage;
+    try {
+      closeStatement(this.prepare(sql).statement);
+      return usage;
+    } catch {
+      return {
+        calledFunctionNames: new Set(calledFunctions(sql)),
+        writtenTables: new Set(classifyStatement(sql) === 'read' ? [] : namesIn(sql)),
+      };
+    } finally {
+      this.#usage = undefined;
+    }
+  }
+
+  /**
+   * Whether a statement is known to be short, because it only looks up rows by unique keys. That holds until
+   * `schemaVersion` changes.
+   * @throws QuorateError as `query` does
+   */
+  isKeyLookup(text: string): boolean {
+    return withMappedErrors(() => {
+      const sql = singleStatement(text);
+      return (
+        classifyStatement(sql) === 'read' &&
+        isKeyLookup(this.#db, withInternalTablesHidden(withVectorSyntax(this.#db, sql), { suspendedTriggers: true }))
+      );
+    });
+  }
+
+  /** The position that this connection sees. Unlike `readPosition`, it omits the hash, which makes it faster. */
+  visiblePosition(): Position {
+    return withMappedErrors(() => this.#stateTable.position());
+  }
+
+  /** A number that each change of the schema replaces. */
+  schemaVersion(): number {
+    return withMappedErrors(() => {
+      this.#readSchemaVersion ??= this.#db.prepare('PRAGMA main.schema_version');
+      return this.#readSchemaVersion.get()?.schema_version as number;
+    });
+  }
+
+  /** The fast path of the library: all rows in the requested format, without limits. */
+  all(sql: string, parameters?: SqlParameters, options?: RowOptions): Row[] {
+    try {
+      const prepared = this.#getOrPrepare(sql);
+      prepared.readsBigInts = options?.readBigInts === true;
+      const bound = bindParameters(prepared.parameters, parameters);
+      const rows = prepared.statement.all(...(bound as SqlValue[])) as unknown as SqlValue[][];
+      this.#fallbackAccess?.requireFileUnchanged();
+      return rowsOf({ columns: prepared.description.columns, rows }, options?.returnArrays);
+    } catch (error) {
+      throw mapSqliteError(error);
+    }
+  }
+
+  /** Like `all`, but only the first row, or undefined. */
+  get(sql: string, parameters?: SqlParameters, options?: RowOptions): Row | undefined {
+    try {
+      const prepared = this.#getOrPrepare(sql);
+      prepared.readsBigInts = options?.readBigInts === true;
+      const bound = bindParameters(prepared.parameters, parameters);
+      const values = prepared.statement.get(...(bound as SqlValue[])) as unknown as SqlValue[] | undefined;
+      this.#fallbackAccess?.requireFileUnchanged();
+      return values && toRequestedRowFormat(prepared, values, options);
+    } catch (error) {
+      throw mapSqliteError(error);
+    }
+  }
+
+  /**
+   * Like `all`, but row by row; the snapshot stays open until the iteration ends. Meanwhile the statement is not in the cache, so
+   * that nothing else uses it.
+   */
+  *each(sql: string, parameters?: SqlParameters, options?: RowOptions): Generator<Row> {
+    let prepared: PreparedStatement | undefined;
+    try {
+      prepared = this.#statements.checkOut(sql) ?? this.#prepareRead(sql);
+      prepared.readsBigInts = options?.readBigInts === true;
+      const bound = bindParameters(prepared.parameters, parameters);
+      for (const values of iterateStatement(prepared.statement, bound as SqlValue[])) {
+        yield toRequestedRowFormat(prepared, values as readonly SqlValue[], options);
+      }
+    } catch (error) {
+      throw mapSqliteError(error);
+    } finally {
+      if (prepared !== undefined && pragmaOf(sql) === undefined) {
+        this.#statements.set(sql, prepared);
+      }
+    }
+  }
+
+  /** Runs `read` in one snapshot. */
+  snapshot<T>(read: () => T): T {
+    withMappedErrors(() => this.#begin.run());
+    try {
+      return read();
+    } finally {
+      this.#rollback.run();
+    }
+  }
+
+  /** Pins a snapshot for all further reads, until `unpin` or the end of the connection. */
+  pin(): AppliedPosition {
+    withMappedErrors(() => this.#begin.run());
+    return this.readPosition();
+  }
+
+  /** Releases the snapshot of `pin`. */
+  unpin(): void {
+    withMappedErrors(() => this.#rollback.run());
+  }
+
+  /** The position in the log that the content corresponds to. */
+  readPosition(): AppliedPosition {
+    return withMappedErrors(() => this.#stateTable.read());
+  }
+
+  /** First transaction of each term, oldest first. */
+  termStarts(): readonly TermStart[] {
+    return withMappedErrors(() => this.#stateTable.termStarts());
+  }
+
+  close(): void {
+    if (this.#withoutForeignKeys !== undefined) {
+      clearAuthorizerAndClose(this.#withoutForeignKeys);
+    }
+    clearAuthorizerAndClose(this.#db);
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  #getOrPrepare(sql: string): PreparedStatement {
+    let prepared = this.#statements.get(sql);
+    if (prepared === undefined) {
+      prepared = this.#prepareRead(sql);
+      // Some pragmas take effect when they are prepared, so they are not cached.
+      if (pragmaOf(sql) === undefined) {
+        this.#statements.set(sql, prepared);
+      }
+    }
+    return prepared;
+  }
+
+  #prepareRead(text: string): PreparedStatement {
+    const sql = singleStatement(text);
+    const kind = classifyStatement(sql);
+    if (kind !== 'read' && kind !== 'pragma') {
+      throw readOnlyRefusal();
+    }
+    return this.#prepareUncached(sql, kind);
+  }
+
+  #prepareUncached(text: string, kind: StatementKind, pragmas?: TransactionPragmas): PreparedStatement {
+    const sql =
+      kind === 'pragma' ? this.#rewritePragma(text) : withInternalTablesHidden(text, { suspendedTriggers: true });
+    // node:sqlite lacks LIMIT on UPDATE and DELETE, so it becomes a subquery. The callback makes SQLite notice a newer schema.
+    const supportedSql = withLimitAsSubquery(this.#db, withVectorSyntax(this.#db, sql), () => this.#stateTable.read());
+    const statement = prepareWithoutNulTruncation(this.#db, supportedSql, (query) =>
+      this.#prepareForClient(query, pragmas),
+    );
+    return new PreparedStatement(statement, sql);
+  }
+
+  /** Broken foreign keys are an error only if the client is known to enforce them. Otherwise the writer decides when the statement runs. */
+  #prepareForClient(sql: string, pragmas: TransactionPragmas | undefined): StatementSync {
+    // SQLite prepares statements with the last schema that it read, and detects a newer one only when a statement runs.
+    this.#stateTable.read();
+    try {
+      return this.#prepareAuthorized(this.#db, sql);
+    } catch (error) {
+      const isEnforced = pragmas?.foreignKeys ?? this.#settings?.valueOf('foreign_keys') === 1n;
+      const compilesWrite = classifyStatement(sql) !== 'read' || firstKeyword(sql) === 'EXPLAIN';
+      const isRetried = !isEnforced && compilesWrite && foreignKeyErrors.test((error as Error).message);
+      const other = isRetried ? this.#sameSchemaWithoutForeignKeys() : undefined;
+      if (other === undefined) {
+        throw error;
+      }
+      return this.#prepareAuthorized(other, sql);
+    }
+  }
+
+  /** Undefined if the file allows no second connection, or its schema has changed since the pinned snapshot. */
+  #sameSchemaWithoutForeignKeys(): DatabaseSync | undefined {
+    if (this.isSingleUse) {
+      return undefined;
+    }
+    const settings = { ...sqliteOptionsOf(this.#options), enableForeignKeyConstraints: false };
+    this.#withoutForeignKeys ??= initializeOrClose(openDatabaseFile(this.#db.location() as string, settings), (db) => {
+      for (const programFunction of this.#functions) {
+        programFunction.register(db);
+      }
+      this.#setAuthorizer(db);
+      return db;
+    });
+    // Reading a table also loads a newer schema.
+    const query = this.#withoutForeignKeys.prepare('SELECT schema_version FROM pragma_schema_version, sqlite_schema');
+    const version = query.get()?.schema_version;
+    closeStatement(query);
+    return version === this.schemaVersion() ? this.#withoutForeignKeys : undefined;
+  }
+
+  #prepareAuthorized(db: DatabaseSync, sql: string): StatementSync {
+    this.#refusal = undefined;
+    this.#isPreparing = true;
+    try {
+      return db.prepare(sql);
+    } catch (error) {
+      throw this.#refusal ?? error;
+    } finally {
+      this.#isPreparing = false;
+    }
+  }
+
+  #rewritePragma(text: string): string {
+    const pragma = pragmaOf(text);
+    if (pragma !== undefined && this.#settings !== undefined) {
+      this.#settings.set(pragma, { inTransaction: false });
+      if (isClientScopedPragma(pragma) && pragma.argument === null) {
+        return `SELECT ${this.#settings.valueOf(pragma.name)} AS ${pragma.name}`;
+      }
+    }
+    // This replaces a pragma that would change the shared connection, or show internal tables, with a harmless statement.
+    return pragmaToRun(text, { writes: false });
+  }
+
+  /**
+   * SQLite's authorizer callback. It refuses internal names, and pragmas that would take effect while SQLite prepares them. Other writes
+   * are detected by their first keyword.
+   */
+  #authorize(code: number, first: string | null, second: string | null, triggerOrView: string | null): number {
+    // Clients must not learn the path of the database file from the pragma `database_list`. IGNORE makes SQLite leave it out.
+    if (revealsPath(code, first, second, { isClientStatement: this.#isPreparing })) {
+      return sqlite.SQLITE_IGNORE;
+    }
+    if (!this.#isPreparing || (first === suspendedTriggersTable && isSchemaTable(triggerOrView))) {
+      return sqlite.SQLITE_OK;
+    }
+    if (code === sqlite.SQLITE_FUNCTION) {
+      this.#usage?.calledFunctionNames.add(foldCase(second as string));
+    } else if (code === sqlite.SQLITE_INSERT || code === sqlite.SQLITE_UPDATE || code === sqlite.SQLITE_DELETE) {
+      this.#usage?.writtenTables.add(first as string);
+    }
+    if (code !== sqlite.SQLITE_PRAGMA) {
+      this.#refusal ??= readRefusal(code, first, second);
+      return this.#refusal === undefined ? sqlite.SQLITE_OK : sqlite.SQLITE_DENY;
+    }
+    const call = { name: (first as string).toLowerCase(), argument: second };
+    const refusal = readPragmaRefusal(call) ?? reservedNameRefusal(second ?? '');
+    if (refusal === undefined) {
+      return sqlite.SQLITE_OK;
+    }
+    this.#refusal = pragmaRefusal(call) ?? readOnlyRefusal(refusal.message);
+    return sqlite.SQLITE_DENY;
+  }
+}
+
+function sqliteOptionsOf({ busyTimeoutMs: timeout = defaultBusyTimeoutMs, maxValueBytes }: ReadOptions) {
+  return { readOnly: true, defensive: true, timeout, ...valueSizeLimitOption(maxValueBytes) };
+}
+
+/** The functions must not refer to their connection, or the garbage collector could never free it. */
+function createCounterFunctions(counters: { readonly current: ConnectionCounters }): ProgramFunction[] {
+  return counterFunctions(() => counters.current);
+}
+
+function readOnlyRefusal(what = 'the statement writes'): QuorateError {
+  return new QuorateError('READ_ONLY_QUERY', `${what}, but only reads are allowed here`, {
+    hint: 'Use run(), which can also return rows.',
+  });
+}
+
+function toRequestedRowFormat(
+  { description }: PreparedStatement,
+  values: readonly SqlValue[],
+  options: RowOptions | undefined,
+): Row {
+  return options?.returnArrays === true ? (values as unknown as Row) : rowObject(description.columns, values);
+}
+
+/** Instructions that read a row, a parameter or a constant, or that compute a value from others. */
+const straightLineOpcodes = new Set(
+  `Add Affinity And BitAnd BitNot BitOr Close CollSeq Column Copy DeferredSeek Divide FinishSeek Halt IdxRowid Int64 Integer IsTrue
+  Move Multiply Noop Not Null NullRow OpenRead Real RealAffinity Remainder ResultRow Rowid SCopy String String8 Subtract Transaction
+  Variable ZeroOrNull`.split(/\s+/),
+);
+
+/** Instructions that may jump to the address in their second operand. */
+const jumpOpcodes = new Set(
+  `DecrJumpZero Eq Found Ge Goto Gt IdxGE IdxGT IdxLE IdxLT If IfNot IfNullRow IfPos Init IsNull Le Lt MustBeInt Ne NotExists NotFound
+  NotNull SeekGE SeekRowid`.split(/\s+/),
+);
+
+/** Maximum length of a program; a table with 200 columns needs about as many. */
+const maxInstructions = 500;
+
+type Instruction = readonly [address: number, name: string, first: number, second: number];
+
+/**
+ * Whether a query only looks up single rows by unique keys and returns their values, so that its time does not depend on the number
+ * of rows. SQLite translates a query into a program, which contains a jump back if it may read another row
+ * (https://sqlite.org/opcode.html). Unknown instructions, such as calls of functions, count as long.
+ */
+function isKeyLookup(db: DatabaseSync, sql: string): boolean {
+  const explainStatement = db.prepare(`EXPLAIN ${sql}`);
+  explainStatement.setReturnArrays(true);
+  const program = explainStatement.all() as unknown as readonly Instruction[];
+  return program.length <= maxInstructions && program.every((instruction) => runsOnce(instruction, program.length - 1));
+}
+
+/**
+ * Whether an instruction cannot be part of a loop. One backward jump is allowed: a program begins by jumping to its setup code at the end,
+ * whose last instruction jumps back to address 1.
+ */
+function runsOnce([address, name, , target]: Instruction, lastAddress: number): boolean {
+  const isReturn = address === lastAddress && name === 'Goto' && target === 1;
+  const isForward = target > address || (name === 'MustBeInt' && target === 0);
+  return straightLineOpcodes.has(name) || (jumpOpcodes.has(name) && (isForward || isReturn));
+}

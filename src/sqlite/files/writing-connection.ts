@@ -1,0 +1,220 @@
+/**
+ * Opens a database file for writing, and has what the connections of primaries and replicas share: the position in the log, and
+ * checkpoints.
+ */
+
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { assertInvariant } from '../../errors/interface.ts';
+import type { TermStart } from '../../position/interface.ts';
+import { hasProgressHandler, installProgressHandler } from '../driver/progress-handler.ts';
+import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import type { AppliedPosition } from '../driver/types.ts';
+import { hasHiddenTables, hideInternalTables, markOwnCommit } from '../tables/hidden-tables.ts';
+import { createInternalTables, requireUtf8, StateTable } from '../tables/internal-schema.ts';
+import { type LogRetentionNeeds, LogRetentionNeedsReader } from '../tables/log-needs.ts';
+import { dropRowidPreservingIndexes, usedPageBytes } from './compaction.ts';
+import {
+  type CheckpointMode,
+  type CheckpointResult,
+  clearAuthorizerAndClose,
+  contentSizeSql,
+  initializeOrClose,
+  inTransaction,
+  openDatabaseFile,
+  runCheckpoint,
+  truncateUnusedWal,
+  valueSizeLimitOption,
+} from './database-file.ts';
+import { defaultBusyTimeoutMs } from './primary-options.ts';
+import { restoreTriggers } from './suspended-triggers.ts';
+
+interface WritingOptions {
+  /** A primary enforces foreign keys and fires triggers; a replica does neither. */
+  readonly primary: boolean;
+  readonly busyTimeoutMs?: number | undefined;
+  /** See `PrimaryOptions`. A replica accepts everything that its primary has accepted. */
+  readonly maxValueBytes?: number | undefined;
+}
+
+/**
+ * Number of pages in the WAL (4 KiB each) at which it is checkpointed. Most pages are rewritten often, so a longer WAL needs fewer
+ * page writes: compared with 2000, a busy writer is up to 20 % faster.
+ */
+const checkpointThresholdPages = 4000;
+
+/** Size to which a long WAL is truncated, in bytes. It grows while checkpoints are held back or a reader stays long. */
+const walSizeLimitBytes = 64 * 1024 * 1024;
+
+/** Opens a file for writing and creates its internal tables. */
+export function openForWriting(path: string, { primary, busyTimeoutMs, maxValueBytes }: WritingOptions): DatabaseSync {
+  const allowExtension = primary && hasProgressHandler();
+  const file = openDatabaseFile(path, {
+    allowExtension,
+    // Replication writes to shadow tables of virtual tables, which defensive mode forbids.
+    defensive: false,
+    enableForeignKeyConstraints: primary,
+    // Otherwise every statement would fail once the last rowid exceeds 2^53, since it is part of the result.
+    readBigInts: true,
+    timeout: busyTimeoutMs ?? defaultBusyTimeoutMs,
+    ...valueSizeLimitOption(maxValueBytes),
+  });
+  return initializeOrClose(file, (db) => {
+    if (allowExtension) {
+      installProgressHandler(db);
+    }
+    requireUtf8(db);
+    // A replica does not repeat the primary's CHECK constraints.
+    db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA ignore_check_constraints = ${!primary}`);
+    // Each checkpoint of an application file must be recorded, so SQLite runs none by itself.
+    const autoCheckpointPages = hasHiddenTables(db) ? 0 : checkpointThresholdPages;
+    db.exec(`PRAGMA journal_size_limit = ${walSizeLimitBytes}; PRAGMA wal_autocheckpoint = ${autoCheckpointPages}`);
+    if (primary) {
+      // Otherwise the temporary file would keep the size of the largest statement for as long as the database is open.
+      db.exec('PRAGMA temp.auto_vacuum = FULL');
+      // VACUUM applies the last mode that was set on the connection, for whichever schema, to the main file.
+      db.exec('PRAGMA main.auto_vacuum = NONE');
+    }
+    db.exec('BEGIN IMMEDIATE');
+    createInternalTables(db);
+    // An interrupted VACUUM can leave the temporary indexes that keep it from renumbering rows.
+    dropRowidPreservingIndexes(db);
+    if (primary) {
+      // If the file was a replica, its triggers are in an internal table, so that they do not fire.
+      restoreTriggers(db);
+    }
+    db.exec('COMMIT');
+    return db;
+  });
+}
+
+/** Runs an action, and converts errors of node:sqlite to `QuorateError`s. */
+export function withMappedErrors<Result>(action: () => Result): Result {
+  try {
+    return action();
+  } catch (error) {
+    throw mapSqliteError(error);
+  }
+}
+
+/** What the writing connections of a primary and of a replica have in common. */
+export abstract class WritingConnection implements Disposable {
+  readonly #db: DatabaseSync;
+  /** Quorate's internal table with the position in the log that the content corresponds to. */
+  readonly #stateTable: StateTable;
+  readonly #retentionNeeds: LogRetentionNeedsReader;
+  readonly #readWalState: StatementSync;
+  readonly #readContentSize: StatementSync;
+  /** Present for an application file; see `guardWrites`. */
+  #checkFile: (() => void) | undefined;
+  #hasWrittenPosition = false;
+
+  protected constructor(db: DatabaseSync) {
+    this.#db = db;
+    this.#stateTable = new StateTable(db);
+    this.#retentionNeeds = new LogRetentionNeedsReader(db);
+    this.#readWalState = db.prepare('PRAGMA wal_checkpoint(NOOP)');
+    this.#readWalState.setReturnArrays(true);
+    this.#readContentSize = db.prepare(contentSizeSql);
+  }
+
+  /** Whether a transaction is open. On a primary, a client's RAISE(ROLLBACK) or OR ROLLBACK ends it, with all its clients. */
+  get inTransaction(): boolean {
+    return this.#db.isTransaction;
+  }
+
+  /** The position in the log that the content corresponds to. */
+  readPosition(): AppliedPosition {
+    return withMappedErrors(() => this.#stateTable.read());
+  }
+
+  /** Which records the log must keep, as stored in the content: the positions of change consumers, and writes that a hub has not merged yet. */
+  readRetentionNeeds(databaseId: Uint8Array): LogRetentionNeeds {
+    return withMappedErrors(() => this.#retentionNeeds.read(databaseId));
+  }
+
+  /** First transaction of each term, oldest first. */
+  termStarts(): readonly TermStart[] {
+    return withMappedErrors(() => this.#stateTable.termStarts());
+  }
+
+  /**
+   * Sets the position. Call this inside the transaction that it belongs to, once for each term in it, and outside a client
+   * transaction.
+   */
+  writePosition(position: AppliedPosition): void {
+    assertInvariant(this.#db.isTransaction, 'the position changes in the transaction that it belongs to');
+    withMappedErrors(() => this.#stateTable.write(position));
+    this.#hasWrittenPosition = true;
+  }
+
+  /** Makes this a connection to an application file. @param check runs at the start of each transaction, and throws to refuse it */
+  guardWrites(check: (state: { readonly mayOthersHaveCommitted: boolean }) => void): void {
+    const db = this.#db;
+    const readDataVersion = db.prepare('PRAGMA data_version');
+    let checkedVersion: unknown;
+    this.#checkFile = () => {
+      const version = readDataVersion.get()?.['data_version'];
+      check({ mayOthersHaveCommitted: version !== checkedVersion });
+      checkedVersion = version;
+    };
+    if (!hasHiddenTables(db)) {
+      // A VACUUM was interrupted.
+      withMappedErrors(() => inTransaction(db, () => hideInternalTables(db)));
+    }
+  }
+
+  /** Call this before the first write of a transaction. If it throws, the transaction must be rolled back. */
+  protected beforeWrites(): void {
+    this.#hasWrittenPosition = false;
+    this.#checkFile?.();
+  }
+
+  protected beforeCommit(): void {
+    if (this.#checkFile !== undefined && !this.#hasWrittenPosition) {
+      markOwnCommit(this.#db);
+    }
+  }
+
+  /** Size of the used pages, in bytes. */
+  get contentBytes(): number {
+    return withMappedErrors(() => usedPageBytes(this.#db));
+  }
+
+  /** Moves committed pages from the WAL into the database file, and fsyncs it. Call this outside a transaction. */
+  checkpoint(mode: CheckpointMode): CheckpointResult {
+    return withMappedErrors(() => runCheckpoint(this.#db, mode));
+  }
+
+  /** Gives the space of rolled-back pages back to a nearly full disk; see `truncateUnusedWal`. Call this after a rollback. */
+  protected releaseRolledBackPages(): void {
+    try {
+      truncateUnusedWal(this.#db);
+    } catch {
+      // The rollback itself has succeeded, so it must not fail here. A later one tries again.
+    }
+  }
+
+  /** Switches off SQLite's automatic checkpoints at commits. The caller must then call `checkpoint` when `hasLongWal` is true. */
+  disableAutoCheckpoints(): void {
+    withMappedErrors(() => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
+  }
+
+  /** Whether the WAL is long enough for a checkpoint. Call this outside a transaction. */
+  get hasLongWal(): boolean {
+    const [, walPages] = withMappedErrors(() => this.#readWalState.get()) as unknown as readonly bigint[];
+    return Number(walPages) >= checkpointThresholdPages;
+  }
+
+  /** Size of the database file after a checkpoint. Call this outside a transaction. */
+  get sizeBytes(): number {
+    return Number(withMappedErrors(() => this.#readContentSize.get())?.['bytes']);
+  }
+
+  close(): void {
+    clearAuthorizerAndClose(this.#db);
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+}
