@@ -232,17 +232,9 @@ async function run({ runtime }: CommandContext, client: NodeClient, request: Com
     }
   };
   using stop = stopSignal();
-  const compare = (receive: Receiver<CompareRowsResponse>) =>
-    client.backups.compareRows(
-      request,
-      (response) => {
-        note(response);
-        return receive(response);
-      },
-      stop.signal,
-    );
+  const compare = (receive: Receiver<CompareRowsResponse>) => client.backups.compareRows(request, receive, stop.signal);
   const begin = () => RemoteTransaction.begin({ client }, database, { deferForeignKeys: true });
-  const position = await copyRowsBack(compare, { begin, clock: runtime.clock });
+  const position = await copyRowsBack(compare, { begin, clock: runtime.clock, onResponse: note });
   return { database, source, tables, rows, txId: position?.txId };
 }
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { type Comparison, compareNodes } from '../../grpc-client/interface.ts';
+import type { Comparison } from '../../grpc-client/interface.ts';
 import { differingCopyName, multiPrimaryRepairError } from '../../node/interface.ts';
 import type { DatabaseStatus, DifferingCopy } from '../../proto/interface.ts';
 import { type CommandContext, collect, type Given, onServer } from '../command-context.ts';
@@ -10,6 +10,7 @@ import { Copies, type Copy, statusOf } from './database-copies.ts';
 import { untilStreaming } from './replica-wait.ts';
 import {
   compare,
+  compareAsTheyAre,
   comparisonJson,
   comparisonOptions,
   comparisonText,
@@ -161,15 +162,8 @@ class Repair {
       const text = `${name} is at transaction ${status.appliedTxId}, so later writes count as differences, too`;
       this.#print('behind', { node: name, txId: status.appliedTxId }, text);
     }
-    const here = copy.client.verification.database(copy.database);
-    return await compareNodes({
-      here,
-      reference: this.#trusted.client.verification.database(this.#trusted.database),
-      writer: here,
-      marker: Buffer.from(this.#context.runtime.random.bytes(16)).toString('hex'),
+    return await compareAsTheyAre(this.#context, sidesOf(copy, this.#trusted), {
       maxDifferences,
-      content: false,
-      ownHistories: true,
       acceptsStopped: true,
     });
   }

@@ -10,6 +10,7 @@ import {
   type RowDifference,
 } from '../../grpc-client/interface.ts';
 import type { RowRepair } from '../../proto/interface.ts';
+import { markerIdBytes } from '../../sqlite/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { untilStreaming } from './replica-wait.ts';
 
@@ -43,9 +44,25 @@ export async function compare(
     here,
     reference,
     writer: databases[0]?.role === 'primary' ? reference : here,
-    marker: Buffer.from(context.runtime.random.bytes(16)).toString('hex'),
+    marker: newMarker(context),
     ...wanted,
   });
+}
+
+/** Compares two copies that cannot reach the same transaction, so writes that only one of them has count as differences. */
+export function compareAsTheyAre(
+  context: CommandContext,
+  sides: Sides,
+  wanted: Pick<ComparisonOptions, 'maxDifferences' | 'acceptsStopped'>,
+): Promise<Comparison> {
+  const here = sides.here.verification.database(sides.database);
+  const reference = sides.other.verification.database(sides.otherDatabase);
+  const marker = newMarker(context);
+  return compareNodes({ here, reference, writer: here, marker, content: false, ownHistories: true, ...wanted });
+}
+
+function newMarker({ runtime }: CommandContext): string {
+  return Buffer.from(runtime.random.bytes(markerIdBytes)).toString('hex');
 }
 
 /** What `quorate verify --json` prints. */

@@ -1,13 +1,14 @@
 import type { Command } from 'commander';
 import { replicaIdOf } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { type Comparison, compareNodes, type Difference, differingParts } from '../../grpc-client/interface.ts';
+import { type Comparison, type Difference, differingParts } from '../../grpc-client/interface.ts';
 import type { DatabaseStatus, DifferenceReport } from '../../proto/interface.ts';
 import { type CommandContext, type Given, onServer } from '../command-context.ts';
 import { type Copy, copyAt } from './database-copies.ts';
 import { type DatabaseAddress, parseDatabaseAddress } from './database-options.ts';
 import {
   compare,
+  compareAsTheyAre,
   comparisonJson,
   comparisonOptions,
   comparisonText,
@@ -147,24 +148,21 @@ async function verifyPublication(
 
 /** Compares until there are no differences. Only those that were there each time are reported. */
 async function compareWithHub(
-  { runtime }: CommandContext,
-  { client: { verification }, maxDifferences }: Values,
+  context: CommandContext,
+  { client, maxDifferences }: Values,
   database: string,
   hub: string,
 ): Promise<Comparison> {
-  const here = verification.database(database);
-  const reference = verification.database(hub);
+  const sides = { here: client, database, other: client, otherDatabase: hub };
   let lasting: ReadonlySet<string> | undefined;
   for (let round = 1; ; round += 1) {
-    const marker = Buffer.from(runtime.random.bytes(16)).toString('hex');
-    const options = { here, reference, writer: here, marker, maxDifferences, content: false, ownHistories: true };
-    const comparison = await compareNodes(options);
+    const comparison = await compareAsTheyAre(context, sides, { maxDifferences });
     const differences = comparison.differences.filter((one) => lasting?.has(nameOf(one)) ?? true);
     if (differences.length === 0 || round === hubRounds) {
       return { ...comparison, differences, ranges: differences.length === 0 ? [] : comparison.ranges };
     }
     lasting = new Set(differences.map(nameOf));
-    await runtime.timers.sleep(hubPauseMs);
+    await context.runtime.timers.sleep(hubPauseMs);
   }
 }
 

@@ -164,8 +164,8 @@ export class CopyRepair {
 }
 
 /**
- * The error for a multi-primary database (a hub, or a member whose writes the hub merges). It cannot be repaired from one copy, because
- * rows that are missing in its log are also missing on the other primaries.
+ * The error for a multi-primary database. It cannot be repaired from one copy, because rows that are missing in its log are
+ * also missing on the other primaries.
  */
 export function multiPrimaryRepairError(database: string): QuorateError {
   return new QuorateError(

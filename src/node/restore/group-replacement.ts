@@ -1,6 +1,6 @@
 /**
- * Replaces the whole content of a database that is in a failover group, such as for a restore. The other members become learners (copies
- * without a vote) until they have the new content, so that none of them can be elected with the old one.
+ * Replaces the whole content of a database that is in a group, such as for a restore. The other members become learners until they have the
+ * new content, so that none of them can be elected with the old one.
  */
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { holdsInTime } from '../../runtime/interface.ts';

@@ -128,20 +128,14 @@ export class RowRecovery {
         names: copy.names,
       },
     };
-    const compare = (receive: Receiver<CompareRowsResponse>) =>
-      compareFiles(
-        runtime,
-        files,
-        (response) => {
-          collect(response);
-          return receive(response);
-        },
-        signal,
-      );
-    const restored = await (begin === undefined
-      ? compare(() => {})
-      : copyRowsBack(compare, { begin, clock: runtime.clock }));
-    return { ...answer, rowsJson: page.rows, more: page.hasMore, restoredTxId: restored?.txId ?? 0 };
+    const compare = (receive: Receiver<CompareRowsResponse>) => compareFiles(runtime, files, receive, signal);
+    if (begin === undefined) {
+      await compare(collect);
+    } else {
+      const restored = await copyRowsBack(compare, { begin, clock: runtime.clock, onResponse: collect });
+      answer.restoredTxId = restored?.txId ?? 0;
+    }
+    return { ...answer, rowsJson: page.rows, more: page.hasMore };
   }
 
   /** Runs an action with the files and backups of a database, and keeps the database open meanwhile. */

@@ -9,6 +9,8 @@ export interface RowWriterOptions {
   /** Begins a transaction on the live database, with deferred foreign keys. */
   readonly begin: () => Promise<InteractiveTransaction>;
   readonly clock: Clock;
+  /** Sees each response of the comparison before its SQL runs. */
+  readonly onResponse?: (response: CompareRowsResponse) => void;
   /** Characters of SQL after which another transaction begins. Default: 64 Mi, half of the default limit of a transaction. */
   readonly maxSqlLength?: number | undefined;
 }
@@ -30,7 +32,10 @@ export async function copyRowsBack(
 ): Promise<Position | undefined> {
   const writer = new RowWriter(options);
   try {
-    await compare((response) => writer.receive(response));
+    await compare((response) => {
+      options.onResponse?.(response);
+      return writer.receive(response);
+    });
     await writer.commit();
     return writer.position;
   } catch (error) {

@@ -16,7 +16,6 @@ import type { UpstreamClients } from './upstream-clients.ts';
 
 interface Replica {
   readonly database: Database;
-  /** Whether the database belongs to a failover group: copies that elect their primary. */
   readonly isInGroup: boolean;
   readonly upstreams: UpstreamClients;
 }
