@@ -110,11 +110,15 @@ export {
 export type { ProcessExit, ReadConsistency, SubscriptionRequest } from './settings/request-types.ts';
 export { sourceDatabaseOf } from './settings/specification.ts';
 export { version, versions } from './settings/version.ts';
-export { type Condition, severities } from './status/condition.ts';
-export { type RemovalRules, removalCommand } from './status/group-advice.ts';
-export { GroupSurveyor } from './status/group-survey.ts';
-export { type NodeView, nodeViews } from './status/node-views.ts';
-export { assessCluster, type ClusterDescription, type Prediction, type RatedDatabase } from './status/prediction.ts';
+export {
+  assessCluster,
+  type ClusterDescription,
+  type Prediction,
+  type RatedDatabase,
+} from './status/assess/assessment.ts';
+export { type Condition, severities } from './status/assess/condition.ts';
+export { isBlockedByQuorum } from './status/assess/failures.ts';
+export { type RemovalRules, removalCommand } from './status/assess/group-advice.ts';
 export {
   bytesText,
   differingCopyName,
@@ -123,9 +127,11 @@ export {
   roleText,
   rowCopyProgressText,
   snapshotTransferText,
-} from './status/status-words.ts';
-export { Summaries } from './status/summary.ts';
-export { versionProblems } from './status/version-problems.ts';
-export { visibleClusterStatus, visibleStatus } from './status/visible-status.ts';
+} from './status/assess/status-words.ts';
+export { versionProblems } from './status/assess/version-problems.ts';
+export { GroupSurveyor } from './status/collect/group-survey.ts';
+export { type NodeView, nodeViews } from './status/collect/node-views.ts';
+export { Summaries } from './status/render/summary.ts';
+export { visibleClusterStatus, visibleStatus } from './status/render/visible-status.ts';
 export { SerialQueue } from './tasks/serial-queue.ts';
 export { LocalComparedNode } from './upstream/scrubber.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ZoneFailure } from '../../src/node/status/zone-outlook.ts';
+import type { ZoneFailure } from '../../src/node/status/assess/zone-outlook.ts';
 import type { EtcdMember, Finding } from '../../src/proto/interface.ts';
 import { type MachineName, Machines } from '../cluster/machines.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';

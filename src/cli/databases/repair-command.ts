@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { Comparison } from '../../grpc-client/interface.ts';
-import { differingCopyName, multiPrimaryRepairError } from '../../node/interface.ts';
+import { differingCopyName, isBlockedByQuorum, multiPrimaryRepairError } from '../../node/interface.ts';
 import type { DatabaseStatus, DifferingCopy } from '../../proto/interface.ts';
 import { type CommandContext, collect, type Given, onServer } from '../command-context.ts';
 import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
@@ -155,7 +155,8 @@ class Repair {
     const { maxDifferences } = this.#values;
     const pair = [copy, this.#trusted];
     const stopped = pair.filter(({ status }) => !isFollowing(status));
-    if (stopped.length === 0 && !isBlocked(this.#primary.status)) {
+    // A blocked primary cannot commit the marker of a comparison.
+    if (stopped.length === 0 && !isBlockedByQuorum(this.#primary.status)) {
       return await compare(this.#context, sidesOf(copy, this.#trusted), { maxDifferences, content: false });
     }
     for (const { name, status } of stopped) {
@@ -352,11 +353,6 @@ function isFollowing({ role, replicator, lastError }: DatabaseStatus): boolean {
   const hasStopped = lastError !== undefined && replicator?.state !== 'streaming';
   const isCurrent = ['streaming', 'idle', 'scheduled'].includes(replicator?.state ?? '') && replicator?.delayMs === 0;
   return role === 'primary' || (isCurrent && !hasStopped);
-}
-
-/** Whether a primary could not commit the marker of a comparison. */
-function isBlocked({ quorum, acks }: DatabaseStatus): boolean {
-  return quorum !== undefined && quorum.connected < quorum.needed && acks?.whenShort === 'block';
 }
 
 function reportedReplicas({ differences }: DatabaseStatus): DifferingCopy[] {

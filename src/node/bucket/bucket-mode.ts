@@ -5,7 +5,7 @@ import { ClusterMode, type ModeHost, type StartSteps } from '../modes/cluster-mo
 import { defaultDatabaseName, systemDatabaseName } from '../settings/database-names.ts';
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
-import type { Problem } from '../status/problem-recorder.ts';
+import type { Problem } from '../status/assess/node-problems.ts';
 import { BucketGroups } from './bucket-groups.ts';
 import { checkFolder, enterBucket, type OpenedBucket } from './bucket-start.ts';
 import { SharedAdminPassword } from './shared-admin-password.ts';

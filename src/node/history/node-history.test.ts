@@ -4,7 +4,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createNodeRuntime, type Runtime } from '../../runtime/interface.ts';
-import { type Problem, ProblemRecorder } from '../status/problem-recorder.ts';
+import type { Problem } from '../status/assess/node-problems.ts';
+import { ProblemRecorder } from '../status/render/problem-recorder.ts';
 import { electionEvent } from './election-event.ts';
 import { NodeHistory } from './node-history.ts';
 

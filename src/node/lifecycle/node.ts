@@ -57,9 +57,9 @@ import { type NodeAddress, resolveUpstream } from '../settings/follow-settings.t
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
 import { version, versions } from '../settings/version.ts';
-import { databaseStatus } from '../status/database-status.ts';
-import { type Problem, ProblemRecorder } from '../status/problem-recorder.ts';
-import { findNodeProblems } from '../status/problems.ts';
+import { findNodeProblems, type Problem } from '../status/assess/node-problems.ts';
+import { databaseStatus } from '../status/collect/database-status.ts';
+import { ProblemRecorder } from '../status/render/problem-recorder.ts';
 import { UpstreamChangesPool } from '../upstream/upstream-changes.ts';
 import { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { chooseMode, requireAdmission } from './choose-mode.ts';

@@ -15,7 +15,7 @@ import type { Groups } from '../groups/groups.ts';
 import { defaultDatabaseName, systemDatabaseName } from '../settings/database-names.ts';
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
-import type { Problem } from '../status/problem-recorder.ts';
+import type { Problem } from '../status/assess/node-problems.ts';
 import { joinCluster, mustJoin, wasRemoved } from './cluster-joining.ts';
 import type { CoordinatorAccess } from './open-groups.ts';
 

@@ -1,5 +1,5 @@
 /** Errors in what status is told, each of which makes it promise too much. */
-import { GroupSurveyor } from '../../../src/node/status/group-survey.ts';
+import { GroupSurveyor } from '../../../src/node/status/collect/group-survey.ts';
 import type { ListGroupsResponse } from '../../../src/proto/interface.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { patch } from '../mutation-tools.ts';

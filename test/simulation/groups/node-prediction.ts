@@ -1,5 +1,5 @@
 import { assessCluster, GroupSurveyor, type Node } from '../../../src/node/interface.ts';
-import { databaseStatus } from '../../../src/node/status/database-status.ts';
+import { databaseStatus } from '../../../src/node/status/collect/database-status.ts';
 import { type EtcdMember, StatusResponse } from '../../../src/proto/interface.ts';
 
 /** What `quorate status` says on a simulated node. */

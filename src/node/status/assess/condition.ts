@@ -1,13 +1,11 @@
 /**
  * Reduces the status of one database to its most serious problem and a remedy. The checks run in order of severity, and the first match
  * wins.
- *
- * A group is a failover group. In multi-primary replication (`multi`), a hub merges the writes of its members. A publication has chosen
- * rows of another database, and a consumer is a named reader of the change stream.
  */
-import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../proto/interface.ts';
-import { isLedFromBucket } from '../peers/group-forecast.ts';
-import { findUnreachableQuorumMembers } from '../peers/group-health.ts';
+import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../../proto/interface.ts';
+import { isLedFromBucket } from '../../peers/group-forecast.ts';
+import { findUnreachableQuorumMembers } from '../../peers/group-health.ts';
+import { isBlockedByQuorum, isReplicationStuck } from './failures.ts';
 import {
   failoverAdvice,
   type GroupWithForecast,
@@ -18,7 +16,7 @@ import {
 import {
   backupProblem,
   bytesText,
-  differingCopyName,
+  differingCopiesText,
   rowCopyProgressText,
   snapshotTransferText,
 } from './status-words.ts';
@@ -34,14 +32,8 @@ export interface Condition {
   readonly hint: string;
 }
 
-/** What is wrong with a database. */
-interface Problem {
-  readonly text: string;
-  readonly hint: string;
-}
-
-/** States that a replica cannot leave without an administrator. */
-export const stuckReplicaStates: ReadonlySet<string> = new Set(['diverged', 'refused', 'stopped', 'snapshot-needed']);
+/** A condition whose severity follows from the check that has found it. */
+type UnratedCondition = Omit<Condition, 'severity'>;
 
 /** States of a replica that replicates as it should. */
 const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 'scheduled', 'refreshing']);
@@ -75,11 +67,11 @@ export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): 
 
 /** Why clients cannot write to a database through this node; empty if they can, as far as it knows. */
 export function writesProblemOf(status: DatabaseStatus, group?: GroupWithForecast): string {
-  const { role, state, lastError, quorum, acks, inGroup, replicator } = status;
+  const { role, state, lastError, quorum, inGroup, replicator } = status;
   if (lastError !== undefined && (role === 'primary' || state === 'failed')) {
     return errorText(lastError);
   }
-  if (quorum !== undefined && quorum.connected < quorum.needed && acks?.whenShort === 'block') {
+  if (quorum !== undefined && isBlockedByQuorum(status)) {
     return `too few replicas; missing: ${quorum.missing.join(', ')}`;
   }
   if (group === undefined && inGroup && role === 'replica' && state === 'open' && replicator === undefined) {
@@ -88,23 +80,25 @@ export function writesProblemOf(status: DatabaseStatus, group?: GroupWithForecas
   return group?.forecast.writesProblem ?? '';
 }
 
-function failureOf(status: DatabaseStatus, group: GroupWithForecast | undefined): Problem | undefined {
+function failureOf(status: DatabaseStatus, group: GroupWithForecast | undefined): UnratedCondition | undefined {
   const { database, otherPrimary, lastError, replicator, multi, differences } = status;
   if (lastError !== undefined) {
-    return problemOf(lastError);
+    return errorCondition(lastError);
   }
   if (otherPrimary !== undefined) {
     const hint = `See how to end that: quorate status ${database}`;
     return { text: `TWO PRIMARIES: ${otherPrimary} writes, too; see: quorate status ${database}`, hint };
   }
   if (multi?.state === 'refused' && multi.lastError !== undefined) {
-    return problemOf(multi.lastError);
+    return errorCondition(multi.lastError);
   }
-  if (replicator !== undefined && stuckReplicaStates.has(replicator.state)) {
-    return replicator.lastError === undefined ? { text: replicator.state, hint: '' } : problemOf(replicator.lastError);
+  if (replicator !== undefined && isReplicationStuck(replicator)) {
+    return replicator.lastError === undefined
+      ? { text: replicator.state, hint: '' }
+      : errorCondition(replicator.lastError);
   }
   if (differences !== undefined) {
-    const names = [...new Set(differences.copies.map(differingCopyName))].join(', ');
+    const names = differingCopiesText(differences);
     return { text: `COPIES DIFFER: ${names}; see: quorate status ${database}`, hint: differences.hint };
   }
   const problem = writesProblemOf(status, group);
@@ -121,7 +115,7 @@ function adviceWithoutGroup({ database, inGroup, role }: DatabaseStatus): string
     : 'Start the missing nodes.';
 }
 
-function consumerFailureOf(status: DatabaseStatus): Problem | undefined {
+function consumerFailureOf(status: DatabaseStatus): UnratedCondition | undefined {
   const command = `quorate consumer list ${status.database}`;
   const lost = consumersOf(status).filter((consumer) => consumer.lost);
   if (lost.length > 0) {
@@ -160,7 +154,7 @@ function sourceErrorOf({ multi, publication }: DatabaseStatus): ErrorInfo | unde
   return multi?.lastError ?? publication?.lastError;
 }
 
-function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorStatus): Problem | undefined {
+function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorStatus): UnratedCondition | undefined {
   if (state === 'idle' && reason !== '') {
     return { text: `idle, and its upstream cannot be reached: ${reason}`, hint: '' };
   }
@@ -172,7 +166,7 @@ function replicationRiskOf({ state, reason, snapshot, lastError }: ReplicatorSta
     : { text: `${state}: ${errorText(lastError)}`, hint: lastError.hint };
 }
 
-function groupRiskOf(group: GroupWithForecast): Problem | undefined {
+function groupRiskOf(group: GroupWithForecast): UnratedCondition | undefined {
   const problem = group.forecast.failoverProblem;
   // One machine with a bucket is a complete setup: its successor is started when it has failed.
   if (problem !== '' && !(isLedFromBucket(group) && group.members.length === 1)) {
@@ -195,21 +189,21 @@ function isReplicaWithoutUpstream({ role, state, replicator, inGroup }: Database
 }
 
 /** For a replica that follows nobody, and of whose group this node knows nothing. */
-function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): Problem {
+function upstreamRiskOf({ database, state, inGroup }: DatabaseStatus): UnratedCondition {
   const command = `quorate group join ${database}`;
   return inGroup
     ? { text: `${state}, and this node knows no primary of the group`, hint: '' }
     : { text: `NO UPSTREAM: it gets no new data; to rejoin its group: ${command}`, hint: command };
 }
 
-function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): Problem {
+function hubRiskOf({ lastError, pendingTransactions }: NonNullable<DatabaseStatus['multi']>): UnratedCondition {
   // The hub has answered that it cannot merge.
   return lastError?.code === 'DISK_FULL'
-    ? problemOf(lastError)
+    ? errorCondition(lastError)
     : { text: `HUB UNREACHABLE: ${pendingTransactions} transactions are only here`, hint: '' };
 }
 
-function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): Problem | undefined {
+function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): UnratedCondition | undefined {
   const { database, role, replicator, ackStatus, replicas, storage, multi, publication } = status;
   const replicationRisk = replicator === undefined ? undefined : replicationRiskOf(replicator);
   if (replicationRisk !== undefined) {
@@ -223,7 +217,7 @@ function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): P
   }
   const sourceError = sourceErrorOf(status);
   if (sourceError !== undefined) {
-    return problemOf(sourceError);
+    return errorCondition(sourceError);
   }
   if (ackStatus === 'degraded') {
     return { text: 'too few replicas acknowledge: writes do not wait for them', hint: `quorate status ${database}` };
@@ -254,7 +248,7 @@ function riskOf(status: DatabaseStatus, group: GroupWithForecast | undefined): P
     : undefined;
 }
 
-function problemOf(error: ErrorInfo): Problem {
+function errorCondition(error: ErrorInfo): UnratedCondition {
   return { text: errorText(error), hint: error.hint };
 }
 

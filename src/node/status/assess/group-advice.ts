@@ -1,13 +1,12 @@
 /**
- * Advises the least destructive next step for a failover group (the copies of a database that elect a primary) that takes no writes, or
- * would not survive a failure. A learner is a member that is still copying the data; `holders` is the number of members that have each
- * acknowledged write, and `automatic` says whether the group fails over by itself.
+ * Advises the least destructive next step for a group that takes no writes, or would not survive a failure. `holders` is the number of
+ * members that have each acknowledged write, and `automatic` says whether the group fails over by itself.
  */
 
-import type { Group } from '../../proto/interface.ts';
-import { machineNameOf } from '../group-config/placement-rules.ts';
-import type { GroupForecast } from '../peers/group-forecast.ts';
-import { builtInDatabases } from '../settings/database-names.ts';
+import type { Group } from '../../../proto/interface.ts';
+import { machineNameOf } from '../../group-config/placement-rules.ts';
+import type { GroupForecast } from '../../peers/group-forecast.ts';
+import { builtInDatabases } from '../../settings/database-names.ts';
 import { namesText } from './status-words.ts';
 
 /** How nodes are added to the groups of a cluster, and how a lost one is removed from all of them. */

@@ -1,7 +1,7 @@
 /** Warns in status reports when the nodes of a cluster run different or unknown versions of Quorate, Node.js or SQLite. */
-import type { Finding, NodeVersions } from '../../proto/interface.ts';
+import type { Finding, NodeVersions } from '../../../proto/interface.ts';
+import type { NodeView } from '../collect/node-views.ts';
 import { finding } from './findings.ts';
-import type { NodeView } from './node-views.ts';
 
 const products: readonly (readonly [key: keyof NodeVersions, name: string])[] = [
   ['sqlite', 'SQLite'],

@@ -1,10 +1,10 @@
 /** The rows of a summary for databases that only other nodes have. They say only what the map shows: where the copies are, and which run. */
-import type { DatabaseSummary } from '../../proto/interface.ts';
-import type { IndexedGroup } from '../placement/placement-index.ts';
-import { completeCopies, elsewhereState, remoteGroups } from '../placement/remote-databases.ts';
-import { type Condition, severities } from './condition.ts';
-import { findingOf } from './findings.ts';
-import type { ObservedNode } from './observed-node.ts';
+import type { DatabaseSummary } from '../../../proto/interface.ts';
+import type { IndexedGroup } from '../../placement/placement-index.ts';
+import { completeCopies, elsewhereState, remoteGroups } from '../../placement/remote-databases.ts';
+import { type Condition, severities } from '../assess/condition.ts';
+import { findingOf } from '../assess/findings.ts';
+import type { ObservedNode } from '../collect/observed-node.ts';
 
 /** A database on other nodes, at one moment. */
 export interface RemoteDatabase {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DatabaseStatus, Group, GroupMember, ReplicatorStatus, StatusResponse } from '../../proto/interface.ts';
+import { DatabaseStatus, Group, GroupMember, ReplicatorStatus, StatusResponse } from '../../../proto/interface.ts';
 import { nodeViews } from './node-views.ts';
 
 const nothing = new Uint8Array();

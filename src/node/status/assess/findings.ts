@@ -1,5 +1,5 @@
 /** Creates findings: the lines of a status report, each with a level of severity, a text, and a hint that says what to do. */
-import type { Finding } from '../../proto/interface.ts';
+import type { Finding } from '../../../proto/interface.ts';
 import { type Condition, severities } from './condition.ts';
 
 const levelBySeverity: Readonly<Record<number, string>> = {

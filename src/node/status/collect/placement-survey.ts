@@ -5,9 +5,9 @@
  * configurations and from which nodes answer, as it does for its own idle groups. That is right while the copies on those nodes work, so each
  * node names the databases whose copy does not (`isCopyWorking`), and the status calls the outcome unknown then.
  */
-import type * as wire from '../../proto/interface.ts';
-import { toWireGroup } from '../group-config/group-wire.ts';
-import type { IndexedGroup, PlacementIndex } from '../placement/placement-index.ts';
+import type * as wire from '../../../proto/interface.ts';
+import { toWireGroup } from '../../group-config/group-wire.ts';
+import type { IndexedGroup, PlacementIndex } from '../../placement/placement-index.ts';
 
 /** Maximum number of kinds of groups in a survey. Three copies on 22 nodes, with any of them as primary, stay below it. */
 const maxGroupKinds = 5_000;

@@ -2,14 +2,31 @@
  * Finds what is wrong with a node now: a full disk, failed databases and backups, stuck replicas, copies that differ, and missing
  * replicas. The history of the node records when each problem begins and ends.
  */
-import { diskSpaceFailure } from '../../database/interface.ts';
-import { withoutDataFolderPath } from '../data-directory/node-directory.ts';
-import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { replicaQuorum } from '../settings/follow-settings.ts';
-import { stuckReplicaStates } from './condition.ts';
-import { differenceStatus } from './difference-status.ts';
-import type { Problem } from './problem-recorder.ts';
-import { differingCopyName } from './status-words.ts';
+import { diskSpaceFailure } from '../../../database/interface.ts';
+import type { ErrorCode } from '../../../errors/interface.ts';
+import { withoutDataFolderPath } from '../../data-directory/node-directory.ts';
+import type { ManagedDatabase } from '../../databases/managed-database.ts';
+import { replicaQuorum } from '../../settings/follow-settings.ts';
+import { differenceStatus } from '../collect/difference-status.ts';
+import { isReplicationStuck } from './failures.ts';
+import { differingCopiesText } from './status-words.ts';
+
+/** Something that is wrong now. */
+export interface Problem {
+  /** Identifies the problem from one check to the next, for example by an error code. */
+  readonly id: string;
+  /** Set for a failure of this node, which its health check lists, and which is an alert if it lasts. */
+  readonly code?: ErrorCode;
+  /** Whether reads and writes work in spite of that failure. Default: false. */
+  readonly isTolerated?: boolean;
+  readonly text: string;
+  /** What to do. */
+  readonly hint: string;
+  /** The text of the event that is recorded when the problem has ended. */
+  readonly resolvedText: string;
+  /** The affected database; absent for a problem of the node. */
+  readonly database?: string;
+}
 
 interface DataFolder {
   /** The data folder, which messages must not reveal. */
@@ -46,7 +63,7 @@ export function* findNodeProblems(databases: Iterable<ManagedDatabase>, folder: 
     yield* findBackupProblems(managed);
     const differences = openDatabase && differenceStatus(managed);
     if (differences !== undefined) {
-      const names = [...new Set(differences.copies.map(differingCopyName))].join(', ');
+      const names = differingCopiesText(differences);
       const over = 'no copy is known to differ any more';
       yield {
         id: 'differences',
@@ -71,7 +88,7 @@ export function* findNodeProblems(databases: Iterable<ManagedDatabase>, folder: 
 }
 
 function* findReplicationProblems({ name, replicatorStatus }: ManagedDatabase, folder: DataFolder): Generator<Problem> {
-  if (replicatorStatus !== undefined && stuckReplicaStates.has(replicatorStatus.state)) {
+  if (replicatorStatus !== undefined && isReplicationStuck(replicatorStatus)) {
     const { state, reason, lastError } = replicatorStatus;
     const { code, message = reason, hint = '' } = lastError ?? {};
     yield {

@@ -3,10 +3,11 @@ import type {
   BackupStatus,
   CopyProgress,
   DatabaseStatus,
+  DifferenceStatus,
   DifferingCopy,
   ReplicatorStatus,
-} from '../../proto/interface.ts';
-import { backupWithFailedTest, lateBackup } from '../backup/late-backup.ts';
+} from '../../../proto/interface.ts';
+import { backupWithFailedTest, lateBackup } from '../../backup/late-backup.ts';
 
 const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 
@@ -30,7 +31,7 @@ export function namesText(names: readonly string[], conjunction = 'and'): string
   return parts.length < 2 ? parts.join('') : `${parts.slice(0, -1).join(', ')} ${conjunction} ${parts.at(-1)}`;
 }
 
-/** How far a publication, a database with chosen rows of another one, has copied those rows. */
+/** How far a publication has copied the rows of its source. */
 export function rowCopyProgressText({ rows, percent }: CopyProgress): string {
   return `copying rows: ${percent} %, ${rows} so far`;
 }
@@ -43,6 +44,11 @@ export function snapshotTransferText({ state, snapshot }: ReplicatorStatus): str
 /** The node that has a differing copy, or `the backup`. */
 export function differingCopyName({ kind, nodeName }: DifferingCopy): string {
   return kind === 'backup' ? 'the backup' : nodeName;
+}
+
+/** The names of all copies that differ, each once. */
+export function differingCopiesText({ copies }: DifferenceStatus): string {
+  return [...new Set(copies.map(differingCopyName))].join(', ');
 }
 
 /** Why a database could lose more than usual with its disks; empty if everything is fine. */
@@ -61,10 +67,7 @@ export function exposureText({ exposureMs, exposureTransactions }: BackupStatus)
   return exposureTransactions === 0 ? 'nothing' : `${(exposureMs / 1_000).toFixed(1)} s, ${exposureTransactions} tx`;
 }
 
-/**
- * The role of a database in a word. Besides primary and replica, that can be a multi-primary hub, a member whose writes the hub merges, a
- * publication (chosen rows of another database) or a collection (the rows of several).
- */
+/** The role of a database in a word, or its kind if it is not an ordinary one. */
 export function roleText({ role, multi, publication }: DatabaseStatus): string {
   if (publication !== undefined) {
     if (publication.sources.length > 0) {

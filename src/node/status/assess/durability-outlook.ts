@@ -1,13 +1,7 @@
-/**
- * The two lines of a status report that are about durability: what would be lost with the disk of one node, and how current the backup is.
- * Such lines are findings, and together they are the outlook. A group is a failover group, and the exposure of a backup is what it does not
- * have yet.
- */
-import type { BackupStatus, DatabaseStatus, Finding } from '../../proto/interface.ts';
-import { backupWithFailedTest, differingBackup } from '../backup/late-backup.ts';
-import { isLedFromBucket } from '../peers/group-forecast.ts';
-import { finding } from './findings.ts';
-import type { GroupWithForecast } from './group-advice.ts';
+/** The findings about durability: what would be lost with the disk of one node, and how current the backup is. */
+import type { BackupStatus, DatabaseStatus, Finding } from '../../../proto/interface.ts';
+import { backupWithFailedTest, differingBackup } from '../../backup/late-backup.ts';
+import { isLedFromBucket } from '../../peers/group-forecast.ts';
 import {
   askNodeHint,
   groupsOf,
@@ -16,7 +10,9 @@ import {
   isFollowing,
   type OutlookDatabase,
   type OutlookScope,
-} from './outlook.ts';
+} from './availability-outlook.ts';
+import { finding } from './findings.ts';
+import type { GroupWithForecast } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 
 /** A backup is reported as late when its oldest missing transaction is older than this, in milliseconds. */

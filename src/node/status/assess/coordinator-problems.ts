@@ -1,9 +1,9 @@
 /**
- * Reports the problems of the coordinator, the store in which nodes agree on the primary of each database: above all an etcd that has lost
- * its majority, or would lose it with one more node. A member is here a member of etcd, and a learner is one without a vote yet.
+ * Reports the problems of the coordinator: above all an etcd that has lost its majority, or would lose it with one more node. Members and
+ * learners are here those of etcd.
  */
-import type { EtcdMember, Finding } from '../../proto/interface.ts';
-import { type CoordinatorState, spareVoters } from '../peers/group-forecast.ts';
+import type { EtcdMember, Finding } from '../../../proto/interface.ts';
+import { type CoordinatorState, spareVoters } from '../../peers/group-forecast.ts';
 import { finding } from './findings.ts';
 import { type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';

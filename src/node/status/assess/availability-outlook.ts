@@ -1,10 +1,6 @@
-/**
- * The two lines of a status report that are about availability: whether writes work, and which nodes may fail without stopping them. Such
- * lines are findings, and together they are the outlook. A group is a failover group, a witness is a member that votes but has no data, and
- * the coordinator stores who is primary.
- */
-import type { DatabaseStatus, Finding, NodeReport, PlacementSurvey } from '../../proto/interface.ts';
-import { isLedFromBucket, type Verdict } from '../peers/group-forecast.ts';
+/** The findings about availability: whether writes work, and which nodes may fail without stopping them. */
+import type { DatabaseStatus, Finding, NodeReport, PlacementSurvey } from '../../../proto/interface.ts';
+import { isLedFromBucket, type Verdict } from '../../peers/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
 import { failoverAdvice, type GroupWithForecast, writesAdvice } from './group-advice.ts';
@@ -45,7 +41,7 @@ export function isFollowing({ replicator }: DatabaseStatus): boolean {
   return replicator?.state === 'streaming' || (replicator?.state === 'idle' && replicator.reason === '');
 }
 
-/** Whether a database only has rows of other databases: it is a publication (chosen rows of one) or a collection (the rows of several). */
+/** Whether a database only has rows of other databases: it is a publication or a collection. */
 export function isDerivedDatabase({ publication }: DatabaseStatus): boolean {
   return publication !== undefined && (publication.source !== '' || publication.sources.length > 0);
 }

@@ -1,17 +1,14 @@
-/**
- * Collects the state of the whole cluster for the status: the health of failover groups, a report from each other node, and whether the
- * coordinator (etcd or a shared folder) answers. A group is idle while its database is closed because nobody uses it.
- */
+/** Collects the state of the cluster: the health of groups, a report from each other node, and whether the coordinator answers. */
 
-import { type CoordinatorClient, GroupStore } from '../../cluster/interface.ts';
-import type * as wire from '../../proto/interface.ts';
-import { inTime, type Runtime } from '../../runtime/interface.ts';
-import type { DatabaseCatalog } from '../databases/database-catalog.ts';
-import type { Groups } from '../groups/groups.ts';
-import type { CoordinatorState } from '../peers/group-forecast.ts';
-import { answerTimeoutMs, type GroupHealthCheck } from '../peers/group-health.ts';
-import type { GrpcGroupPeers } from '../peers/group-peers.ts';
-import { systemDatabaseName } from '../settings/database-names.ts';
+import { type CoordinatorClient, GroupStore } from '../../../cluster/interface.ts';
+import type * as wire from '../../../proto/interface.ts';
+import { inTime, type Runtime } from '../../../runtime/interface.ts';
+import type { DatabaseCatalog } from '../../databases/database-catalog.ts';
+import type { Groups } from '../../groups/groups.ts';
+import type { CoordinatorState } from '../../peers/group-forecast.ts';
+import { answerTimeoutMs, type GroupHealthCheck } from '../../peers/group-health.ts';
+import type { GrpcGroupPeers } from '../../peers/group-peers.ts';
+import { systemDatabaseName } from '../../settings/database-names.ts';
 import type { ObservedNode } from './observed-node.ts';
 import { isCopyWorking, summarizeRemoteGroups } from './placement-survey.ts';
 

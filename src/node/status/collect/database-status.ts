@@ -1,19 +1,15 @@
 /**
  * Builds the status message of one database from its parts: positions in the log, replication, storage, backups, and what a failure of this
- * node would lose.
- *
- * An idle database is closed, and a saved summary answers for it. In multi-primary replication, a hub merges the writes of its members. A
- * publication has chosen rows of another database, and a collection the rows of several. A hold keeps the log for a replica that still
- * needs it.
+ * node would lose. A saved summary answers for an idle database.
  */
-import type { DatabaseLimits } from '../../config/interface.ts';
+import type { DatabaseLimits } from '../../../config/interface.ts';
 import {
   type DatabaseFailure,
   type DatabasePositions,
   type DatabaseSettings,
   diskSpaceFailure,
   toDatabaseFailure,
-} from '../../database/interface.ts';
+} from '../../../database/interface.ts';
 import type {
   DatabaseStatus,
   ErrorInfo,
@@ -23,17 +19,17 @@ import type {
   ReplicationSettings,
   StorageStatus,
   ScrubStatus as WireScrubStatus,
-} from '../../proto/interface.ts';
-import { connectedReplicas, type ReplicatorStatus } from '../../replication/interface.ts';
-import { missingUpgrade } from '../../sqlite/interface.ts';
-import { consumerStateOf } from '../changes/consumer-state.ts';
-import { withoutDataFolderPath } from '../data-directory/node-directory.ts';
-import type { ManagedDatabase } from '../databases/managed-database.ts';
-import type { PublicationState } from '../publications/publication-link.ts';
-import { encodeAckSettings, type NodeAddress, replicaQuorum, resolveUpstream } from '../settings/follow-settings.ts';
-import type { NodeOptions } from '../settings/node-options.ts';
-import type { DatabaseSpecification } from '../settings/specification.ts';
-import type { ScrubStatus } from '../upstream/scrubber.ts';
+} from '../../../proto/interface.ts';
+import { connectedReplicas, type ReplicatorStatus } from '../../../replication/interface.ts';
+import { missingUpgrade } from '../../../sqlite/interface.ts';
+import { consumerStateOf } from '../../changes/consumer-state.ts';
+import { withoutDataFolderPath } from '../../data-directory/node-directory.ts';
+import type { ManagedDatabase } from '../../databases/managed-database.ts';
+import type { PublicationState } from '../../publications/publication-link.ts';
+import { encodeAckSettings, type NodeAddress, replicaQuorum, resolveUpstream } from '../../settings/follow-settings.ts';
+import type { NodeOptions } from '../../settings/node-options.ts';
+import type { DatabaseSpecification } from '../../settings/specification.ts';
+import type { ScrubStatus } from '../../upstream/scrubber.ts';
 import { differenceStatus } from './difference-status.ts';
 
 const emptyPositions: DatabasePositions = { tip: 0, durable: 0, commit: 0, applied: 0, term: 0 };

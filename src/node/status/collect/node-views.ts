@@ -1,9 +1,6 @@
-/**
- * Builds the list of a cluster's nodes for status displays, by merging what each database and failover group of one node knows about its
- * peers. An upstream is the database that a replica follows; an idle database is closed because nobody uses it.
- */
-import { nodeIdOf } from '../../database/interface.ts';
-import type { DatabaseStatus, Group, NodeVersions, StatusResponse } from '../../proto/interface.ts';
+/** Lists the nodes of a cluster, by merging what each database and group of one node knows about its peers. */
+import { nodeIdOf } from '../../../database/interface.ts';
+import type { DatabaseStatus, Group, NodeVersions, StatusResponse } from '../../../proto/interface.ts';
 
 /** A node of the cluster, as seen by the node that the command connects to. */
 export interface NodeView {

@@ -9,9 +9,9 @@ import {
   MemberView,
   ReplicatorStatus,
   StatusResponse,
-} from '../../proto/interface.ts';
-import { groupHealth } from '../peers/group-health.ts';
-import { assessCluster, type ClusterDescription } from './prediction.ts';
+} from '../../../proto/interface.ts';
+import { groupHealth } from '../../peers/group-health.ts';
+import { assessCluster, type ClusterDescription } from './assessment.ts';
 
 const nothing = new Uint8Array();
 const three = ['one', 'two', 'three'];

@@ -2,27 +2,36 @@
  * Assesses a cluster: what works now, what would happen if a node failed, and what to do next. `quorate status` and the dashboard both
  * derive what they say about safety from `assessCluster`, so that they agree.
  *
- * A finding is one line of the report. A group is a failover group, whose state is kept in the coordinator (etcd or a shared folder); an
- * idle one has closed its database because nobody uses it.
+ * A status is made in three steps, and each uses only the earlier ones:
+ * - `collect` reads facts from this node and asks the others.
+ * - `assess` judges them. A database gets a condition, the cluster findings (the lines of a report), and this node a list of problems.
+ * - `render` makes the answers that a user may see, and events from the differences between two lists of problems.
  */
 
-import type { DatabaseStatus, EtcdMember, Finding, Group, GroupSurvey, StatusResponse } from '../../proto/interface.ts';
-import { machineNameOf } from '../group-config/placement-rules.ts';
-import { type ForecastContext, groupForecast, type MemberState, type Verdict } from '../peers/group-forecast.ts';
-import { systemDatabaseName } from '../settings/database-names.ts';
-import { type Condition, conditionOf, severities } from './condition.ts';
-import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
-import { backupOutlook, bucketOutlook, lossOutlook } from './data-outlook.ts';
-import { finding, findingOf } from './findings.ts';
-import { type GroupWithForecast, type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
-import { type NodeView, nodeViews } from './node-views.ts';
+import type {
+  DatabaseStatus,
+  EtcdMember,
+  Finding,
+  Group,
+  GroupSurvey,
+  StatusResponse,
+} from '../../../proto/interface.ts';
+import { machineNameOf } from '../../group-config/placement-rules.ts';
+import { type ForecastContext, groupForecast, type MemberState, type Verdict } from '../../peers/group-forecast.ts';
+import { systemDatabaseName } from '../../settings/database-names.ts';
+import { type NodeView, nodeViews } from '../collect/node-views.ts';
 import {
   failureOutlook,
   type OutlookDatabase,
   type OutlookScope,
   writesAfterFailureByNode,
   writesOutlook,
-} from './outlook.ts';
+} from './availability-outlook.ts';
+import { type Condition, conditionOf, severities } from './condition.ts';
+import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
+import { backupOutlook, bucketOutlook, lossOutlook } from './durability-outlook.ts';
+import { finding, findingOf } from './findings.ts';
+import { type GroupWithForecast, type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';
 import { nodesByZone, type ZoneFailure, zoneFailuresOf, zoneOutlook } from './zone-outlook.ts';
 

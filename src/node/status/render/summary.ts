@@ -15,20 +15,20 @@ import type {
   StatusResponse,
   SummaryRequest,
   SummaryResponse,
-} from '../../proto/interface.ts';
-import { inTime } from '../../runtime/interface.ts';
-import type { Identity } from '../auth/authenticator.ts';
-import { everyDatabase } from '../auth/permissions.ts';
-import { systemDatabaseName } from '../settings/database-names.ts';
-import { severities } from './condition.ts';
-import { findingOf } from './findings.ts';
-import { GroupSurveyor } from './group-survey.ts';
-import { copiesByDatabase, type NodeView } from './node-views.ts';
-import type { ObservedNode } from './observed-node.ts';
-import { assessCluster, type ClusterDescription, type RatedDatabase } from './prediction.ts';
+} from '../../../proto/interface.ts';
+import { inTime } from '../../../runtime/interface.ts';
+import type { Identity } from '../../auth/authenticator.ts';
+import { everyDatabase } from '../../auth/permissions.ts';
+import { systemDatabaseName } from '../../settings/database-names.ts';
+import { assessCluster, type ClusterDescription, type RatedDatabase } from '../assess/assessment.ts';
+import { severities } from '../assess/condition.ts';
+import { findingOf } from '../assess/findings.ts';
+import { roleText } from '../assess/status-words.ts';
+import { versionProblems } from '../assess/version-problems.ts';
+import { GroupSurveyor } from '../collect/group-survey.ts';
+import { copiesByDatabase, type NodeView } from '../collect/node-views.ts';
+import type { ObservedNode } from '../collect/observed-node.ts';
 import { type RemoteDatabase, remoteDatabases, remoteSummary } from './remote-summaries.ts';
-import { roleText } from './status-words.ts';
-import { versionProblems } from './version-problems.ts';
 import { withoutBackupLocations } from './visible-status.ts';
 
 /**

@@ -1,27 +1,10 @@
-import type { ErrorCode } from '../../errors/interface.ts';
-import { alertFields, type Runtime, Schedule, tryMeasuring } from '../../runtime/interface.ts';
-import type { NodeHistory } from '../history/node-history.ts';
-import { shortDurationText } from '../history/short-duration-text.ts';
+import { alertFields, type Runtime, Schedule, tryMeasuring } from '../../../runtime/interface.ts';
+import type { NodeHistory } from '../../history/node-history.ts';
+import { shortDurationText } from '../../history/short-duration-text.ts';
+import type { Problem } from '../assess/node-problems.ts';
 
 /** Milliseconds between two checks. A problem that begins and ends between them appears only in the server log. */
 const pollIntervalMs = 10_000;
-
-/** Something that is wrong now. */
-export interface Problem {
-  /** Identifies the problem from one check to the next, for example by an error code. */
-  readonly id: string;
-  /** Set for a failure of this node, which its health check lists, and which is an alert if it lasts. */
-  readonly code?: ErrorCode;
-  /** Whether reads and writes work in spite of that failure. Default: false. */
-  readonly isTolerated?: boolean;
-  readonly text: string;
-  /** What to do. */
-  readonly hint: string;
-  /** The text of the event that is recorded when the problem has ended. */
-  readonly resolvedText: string;
-  /** The affected database; absent for a problem of the node. */
-  readonly database?: string;
-}
 
 interface OpenProblem {
   readonly resolvedText: string;

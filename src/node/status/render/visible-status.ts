@@ -1,9 +1,9 @@
 /** Filters the status of a node by the permissions of the user who asks for it. */
-import { QuorateError } from '../../errors/interface.ts';
-import type { DatabaseStatus, StatusResponse } from '../../proto/interface.ts';
-import type { Identity } from '../auth/authenticator.ts';
-import { nodesOf, remoteGroups, remoteStatus } from '../placement/remote-databases.ts';
-import type { ObservedNode } from './observed-node.ts';
+import { QuorateError } from '../../../errors/interface.ts';
+import type { DatabaseStatus, StatusResponse } from '../../../proto/interface.ts';
+import type { Identity } from '../../auth/authenticator.ts';
+import { nodesOf, remoteGroups, remoteStatus } from '../../placement/remote-databases.ts';
+import type { ObservedNode } from '../collect/observed-node.ts';
 
 /**
  * Status of the node and of one database or, if the name is empty, of all that the caller may read. Only super-admins see which

@@ -1,0 +1,16 @@
+import type { EtcdMember, StatusResponse } from '../../../proto/interface.ts';
+import type { Runtime } from '../../../runtime/interface.ts';
+import type { NodeIdentity } from '../../data-directory/node-directory.ts';
+import type { DatabaseCatalog } from '../../databases/database-catalog.ts';
+import type { Groups } from '../../groups/groups.ts';
+
+/** What the status reads of a node. */
+export interface ObservedNode {
+  readonly identity: NodeIdentity;
+  readonly runtime: Runtime;
+  readonly databases: DatabaseCatalog;
+  readonly groups: Groups | undefined;
+  requireGroups(): Groups;
+  status(database?: string): StatusResponse;
+  etcdMembers(): Promise<EtcdMember[]>;
+}
