@@ -146,10 +146,9 @@ export class LocalRestorer implements BackupRestorer {
   }
 
   /**
-   * Whether the restored database keeps its part: its role as the hub or a member of a multi-primary database, as a publication (a filtered
-   * copy of a source database), or as a collection (a union of several). It does under its original name; under another name it becomes an
-   * ordinary database. A publication also needs its real source on this node, because an unrelated database can have the name of that
-   * source.
+   * Whether the restored database keeps its part as a hub, member, publication or collection. It does under its original name; under
+   * another name it becomes an ordinary database. A publication also needs its real source on this node, because an unrelated database
+   * can have the name of that source.
    */
   async #keepsPart(
     { merging, filePath }: Database,
