@@ -297,7 +297,7 @@ function groupFamilies(): Map<string, MetricFamily> {
   seconds.observe(0.5);
   const metrics = new MetricsText();
   groupMetrics(metrics, 99, {
-    groups: [{ database: 'shop', term: 3, members: 3, hasLeader: true, isLeading: true, isFailsafe: false }],
+    groups: [{ database: 'shop', term: 3, members: 3, hasPrimary: true, isLeading: true, isFailsafe: false }],
     hooks: { waiting: 0, limit: 100, dropped: 0, failed: 0 },
     coordinator: {
       calls: [{ name: 'commit', seconds: seconds.read(), errors: [['UNAVAILABLE', 1]] }],

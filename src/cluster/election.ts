@@ -432,7 +432,7 @@ class Election {
   }
 
   #checkAnswers(answers: readonly MemberAnswer[]): void {
-    this.#checkLeaderIsGone(answers);
+    this.#checkPrimaryIsGone(answers);
     const { answers: needed, votes, dataMembers, holders } = this.#quorumSizes;
     const answered = answers.filter(({ view }) => view !== undefined);
     if (!this.#isManual && answered.length + 1 < votes) {
@@ -468,7 +468,7 @@ class Election {
     }
   }
 
-  #checkLeaderIsGone(answers: readonly MemberAnswer[]): void {
+  #checkPrimaryIsGone(answers: readonly MemberAnswer[]): void {
     if (this.#context.kind === 'switchover') {
       return;
     }

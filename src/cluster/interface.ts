@@ -33,7 +33,7 @@ export {
 } from './group-recovery.ts';
 export { type GroupState, groupConfigSchema } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
-export type { KnownLeader } from './leader-tracker.ts';
+export type { KnownPrimary } from './primary-tracker.ts';
 export type { OpenCompanion } from './leases/companion-link.ts';
 export { beatsPrefix, epochsPrefix, type NodeEntry, nodesPrefix } from './leases/node-store.ts';
 export { installedEtcdVersion } from './managed-etcd/etcd-process.ts';

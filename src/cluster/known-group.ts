@@ -6,7 +6,7 @@
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
-import { HeartbeatWatch } from './leader-tracker.ts';
+import { HeartbeatWatch } from './primary-tracker.ts';
 import type { NodeCoordination } from './node-coordination.ts';
 import type { GroupMember } from './types.ts';
 
@@ -114,7 +114,7 @@ export class KnownGroup {
   /**
    * State of the primary. `resigned`: it has given up its role, or its node has stopped cleanly. `expired`: it has not renewed its lease.
    */
-  get leaderStatus(): 'alive' | 'resigned' | 'expired' {
+  get primaryStatus(): 'alive' | 'resigned' | 'expired' {
     const { leader } = this.#state ?? {};
     if (leader?.lease === undefined) {
       return leader?.resigned ? 'resigned' : this.heartbeatRemainingMs < 0 ? 'expired' : 'alive';
@@ -128,16 +128,16 @@ export class KnownGroup {
    * Whether the lease of the primary has expired, and its node has not begun a new epoch since. A node that has, for example after a
    * restart, still answers the writes that were forwarded to it. Cancelling those would leave them in doubt for no reason.
    */
-  get isLeaderSilent(): boolean {
+  get isPrimarySilent(): boolean {
     const { leader } = this.#state ?? {};
     const { map } = this.#options.coordination;
     const nodeLease = leader?.lease && map.lease({ nodeId: leader.nodeId, leaseMs: leader.lease.leaseMs });
-    return this.leaderStatus === 'expired' && nodeLease?.entry.state !== 'held';
+    return this.primaryStatus === 'expired' && nodeLease?.entry.state !== 'held';
   }
 
   /** Whether the role is free for a member that is not primary. A role that this node had before a restart or step-down does not count. */
   get isPrimaryRoleVacant(): boolean {
-    return this.#state?.leader?.nodeId === this.#options.nodeId || this.leaderStatus !== 'alive';
+    return this.#state?.leader?.nodeId === this.#options.nodeId || this.primaryStatus !== 'alive';
   }
 
   /** Milliseconds since the primary last renewed its lease. */

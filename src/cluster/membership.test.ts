@@ -6,7 +6,7 @@ import { QuorateError } from '../errors/interface.ts';
 import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import { GroupStore } from './group-store.ts';
-import { HeartbeatWatch } from './leader-tracker.ts';
+import { HeartbeatWatch } from './primary-tracker.ts';
 import { type EpochEntry, NodeStore } from './leases/node-store.ts';
 import { Membership } from './membership.ts';
 import { NodeCoordination } from './node-coordination.ts';
@@ -129,7 +129,7 @@ async function startAnna(
     coordination,
     local: database as unknown as MemberDatabase,
     onDecision: () => {},
-    onLeader: () => {},
+    onPrimary: () => {},
   });
   return { time, coordinator, store, acquiredRevision, heartbeat, membership };
 }
@@ -150,11 +150,11 @@ async function followNodeLease(leaseMs: number) {
   await pass(leaseMs / 2);
   const beatRevision = (await nodes.beat(name, epoch, 1)) as number;
   await pass(leaseMs / 2 + 100);
-  const { goneSignal: gone } = membership.leader ?? assert.fail('anna does not follow bert');
+  const { goneSignal: gone } = membership.primary ?? assert.fail('anna does not follow bert');
   const replaceEpoch = async (entry: EpochEntry) => {
     await nodes.replaceEpoch(name, { ...name, revision: epoch, entry: first, beatRevision }, entry);
     await pass(100);
-    assert.equal(membership.leader, undefined);
+    assert.equal(membership.primary, undefined);
   };
   return { gone, pass, replaceEpoch };
 }
@@ -184,7 +184,7 @@ test('a former primary whose disk is full steps down when it can, and follows on
     () => database.asked.some((what) => what.startsWith('follow')),
   );
   assert.deepEqual(database.asked, [...Array.from({ length: 4 }, () => 'step down'), 'follow bert as replica']);
-  assert.equal(membership.leader?.member.name, 'bert');
+  assert.equal(membership.primary?.member.name, 'bert');
 });
 
 test('a member stands by a primary that has asked for it only until that one resigns', async () => {
@@ -225,7 +225,7 @@ test('an election that failed is repeated soon, also with a long lease', async (
   const peers = { requestView: ask, requestPromise: () => database.promise() };
   const { time, store, acquiredRevision, heartbeat, membership } = await startAnna(database, 60_000, peers);
   await store.resign(acquiredRevision, heartbeat);
-  const isElected = () => membership.leader?.isSelf === true;
+  const isElected = () => membership.primary?.isSelf === true;
   time.after(0, world, () => {});
   await time.run(time.nowMs + 3_000, () => {}, isElected);
   assert.ok(isElected(), `there is no primary after ${time.nowMs} ms`);
@@ -246,9 +246,9 @@ test('after the coordinator was restored from an old copy, terms are still above
   await time.run(
     time.nowMs + 10_000,
     () => {},
-    () => membership.leader?.isSelf === true,
+    () => membership.primary?.isSelf === true,
   );
-  const { term = 0 } = membership.leader ?? {};
+  const { term = 0 } = membership.primary ?? {};
   assert.ok(term > promisedTerm, `term ${term}`);
   const { config: changed, revisions } = await store.read();
   assert.equal((changed?.termBase ?? 0) + revisions.term, term);
@@ -297,9 +297,9 @@ test('without a primary, a candidate stays open if a member of an earlier versio
     const { time, membership } = await startAnna(database, 1_000, { requestView }, members);
     // Bert sends no further heartbeat. Like earlier versions, cleo has no entry among the nodes in the coordinator.
     await time.run(time.nowMs + 5_000, () => {});
-    assert.equal(membership.leader, undefined);
+    assert.equal(membership.primary, undefined);
     return membership.closeRule;
   };
-  assert.equal(await closeRuleWith(member('cleo')), 'leaderless');
+  assert.equal(await closeRuleWith(member('cleo')), 'without a primary');
   assert.equal(await closeRuleWith({ ...member('cleo'), nofailover: true }), 'not now');
 });

@@ -18,7 +18,7 @@ import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
 import { IdleGroup, needsIdlePosition } from './idle-group.ts';
 import { KnownGroup } from './known-group.ts';
-import { type KnownLeader, LeaderTracker } from './leader-tracker.ts';
+import { type KnownPrimary, PrimaryTracker } from './primary-tracker.ts';
 import { PrimaryLease } from './leases/primary-lease.ts';
 import { MemberJobs } from './member-jobs.ts';
 import type { CoordinatedMembership, NodeCoordination, Tick } from './node-coordination.ts';
@@ -53,7 +53,7 @@ export interface MembershipOptions {
   /** Called when the coordinator shows that this node was removed from the group, or that the database is deleted. */
   readonly onRemoved?: () => void;
   /** Called when the known primary changes. */
-  readonly onLeader: (leader: KnownLeader | undefined) => void;
+  readonly onPrimary: (primary: KnownPrimary | undefined) => void;
   /** Called when the primary has resigned because nobody uses the database: close it, or call `cancelIdleClose`. Absent: it stays open. */
   readonly onIdle?: () => void;
 }
@@ -61,11 +61,11 @@ export interface MembershipOptions {
 /**
  * How the database of a member may be closed when nobody uses it.
  * - `alone`: like a database without a group. A primary keeps its term.
- * - `leaderless`: the same, although a replica has no upstream at which it can wait for changes.
+ * - `without a primary`: the same, although a replica has no upstream at which it can wait for changes.
  * - `with the group`: by `becomeIdle`, in which the primary resigns.
  * - `not now`.
  */
-export type CloseRule = 'alone' | 'leaderless' | 'with the group' | 'not now';
+export type CloseRule = 'alone' | 'without a primary' | 'with the group' | 'not now';
 
 interface ElectionRequest {
   readonly dryRun?: boolean;
@@ -84,7 +84,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   readonly #options: MembershipOptions;
   readonly #group: KnownGroup;
   readonly #candidacy: Candidacy;
-  readonly #leaderTracker: LeaderTracker;
+  readonly #primaryTracker: PrimaryTracker;
   readonly #idleGroup: IdleGroup;
   readonly #jobs: MemberJobs;
   readonly #schedule: Schedule;
@@ -114,11 +114,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     this.#group = new KnownGroup({ ...options, store: this.store, isActive: () => local?.isOpen ?? true });
     this.#idleGroup = new IdleGroup(options);
     this.#candidacy = new Candidacy(runtime, options.onDecision);
-    this.#leaderTracker = new LeaderTracker(runtime.timers, (leader) => {
-      if (leader) {
-        this.#candidacy.recordPrimary(leader.term);
+    this.#primaryTracker = new PrimaryTracker(runtime.timers, (primary) => {
+      if (primary) {
+        this.#candidacy.recordPrimary(primary.term);
       }
-      options.onLeader(leader);
+      options.onPrimary(primary);
     });
     this.#jobs = new MemberJobs({
       ...options,
@@ -137,8 +137,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /** The primary, as known to this member. */
-  get leader(): KnownLeader | undefined {
-    return this.#leaderTracker.leader;
+  get primary(): KnownPrimary | undefined {
+    return this.#primaryTracker.primary;
   }
 
   get config(): GroupConfig | undefined {
@@ -187,7 +187,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Whether the group has no primary, and this member has had no reason to look for one. */
   get isDormant(): boolean {
-    return this.leader === undefined && !this.#jobs.isInUse;
+    return this.primary === undefined && !this.#jobs.isInUse;
   }
 
   get #nowMs(): number {
@@ -218,7 +218,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     }
     this.#term?.lease.onDatabaseOpened();
     this.#idleGroup.onDatabaseOpened();
-    if (this.leader) {
+    if (this.primary) {
       this.#idleGroup.markPrimaryKnown();
     }
     this.#jobs.retryNow();
@@ -285,7 +285,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (isReconcileDue) {
       this.scheduleReconcile();
     }
-    if (this.leader?.isSelf && !term?.hasEnded) {
+    if (this.primary?.isSelf && !term?.hasEnded) {
       onLeading?.(config);
     }
     return true;
@@ -297,8 +297,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (this.#pendingActions > 0 || config?.target !== undefined) {
       return 'not now';
     }
-    if (config === undefined || this.leader === undefined) {
-      return this.#mustStayForElection ? 'not now' : 'leaderless';
+    if (config === undefined || this.primary === undefined) {
+      return this.#mustStayForElection ? 'not now' : 'without a primary';
     }
     if (this.#term === undefined) {
       // A learner is promoted only while it is connected. A primary with a heartbeat decides when all members close.
@@ -351,12 +351,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
    */
   async #primaryHeardByWitness(): Promise<MemberView['primaryContact']> {
     const { peers, runtime, database } = this.#options;
-    if (this.leader === undefined || this.hasNodeLease) {
-      return this.leader && { term: this.leader.term, ageMs: this.#group.primarySilenceMs };
+    if (this.primary === undefined || this.hasNodeLease) {
+      return this.primary && { term: this.primary.term, ageMs: this.#group.primarySilenceMs };
     }
     try {
       // With 'status', the primary answers without opening an idle database.
-      const answer = peers.requestView(this.leader.member, database, 'status');
+      const answer = peers.requestView(this.primary.member, database, 'status');
       const { validLeadership } = await answerInTime(
         runtime.timers,
         witnessQueryTimeoutMs,
@@ -407,7 +407,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   confirmPrimary(term: number, forMs: number): void {
     const promised = Math.max(
       this.#options.local?.position()?.promisedTerm ?? 0,
-      this.#leaderTracker.leader?.term ?? 0,
+      this.#primaryTracker.primary?.term ?? 0,
     );
     if (term < promised) {
       throw new QuorateError('STALE_TERM', `this member follows term ${promised}, not ${term}`);
@@ -418,7 +418,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /** Whether this member has agreed not to replace a primary that cannot reach the coordinator and has not resigned since. */
   get #hasConfirmedPrimary(): boolean {
     const { term = 0 } = this.#group.state?.leader ?? {};
-    const isOver = this.#group.leaderStatus === 'resigned' && term >= this.#confirmation.term;
+    const isOver = this.#group.primaryStatus === 'resigned' && term >= this.#confirmation.term;
     return !isOver && this.#confirmation.untilMs > this.#nowMs;
   }
 
@@ -510,7 +510,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
           .attach(state, nodeLease)
           .catch((error: unknown) => this.#logFailure(error, 'could not attach the lease'));
       }
-      this.#setLeader({ member: ownMember, term: number, isSelf: true });
+      this.#setPrimary({ member: ownMember, term: number, isSelf: true });
     });
   }
 
@@ -562,7 +562,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     // So does a node that is stopping, or joining again, in a group with a bucket.
     const isReleased = config.released?.some(({ member }) => member.nodeId === nodeId);
     if (ownMember !== undefined || isReleased || (config.acks.hasBucket && !config.deleted)) {
-      await this.#followLeader(config, state);
+      await this.#followPrimary(config, state);
     }
   }
 
@@ -585,14 +585,14 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     await term.applyConfig(config);
   }
 
-  async #followLeader(config: GroupConfig, { leader }: GroupState): Promise<void> {
+  async #followPrimary(config: GroupConfig, { leader }: GroupState): Promise<void> {
     const { local, nodeId } = this.#options;
     const member = config.members.find((one) => one.nodeId === leader?.nodeId);
     if (!this.#group.isPrimaryRoleVacant) {
       return await (leader && member && this.#follow(config, member, leader.term));
     }
     if (!this.#hasConfirmedPrimary) {
-      this.#setLeader(undefined);
+      this.#setPrimary(undefined);
     }
     if (local?.isIdle) {
       // An idle copy waits for changes at the last primary, which knows whether the copy lacks transactions.
@@ -635,7 +635,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const decision = await this.#candidacy.run({
       kind,
       dryRun,
-      state: { ...state, config, leader: leader && { ...leader, resigned: this.#group.leaderStatus === 'resigned' } },
+      state: { ...state, config, leader: leader && { ...leader, resigned: this.#group.primaryStatus === 'resigned' } },
       self: ownMember,
       local,
       store: this.store,
@@ -669,7 +669,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #afterElection(decision: Decision, self: GroupMember): Promise<Decision> {
     if (decision.refusal === undefined) {
-      this.#setLeader({ member: self, term: decision.term as number, isSelf: true });
+      this.#setPrimary({ member: self, term: decision.term as number, isSelf: true });
       return decision;
     }
     const term = this.#term;
@@ -703,7 +703,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   async #follow(config: GroupConfig, member: GroupMember, term: number): Promise<void> {
     const { local } = this.#options;
-    this.#setLeader({ member, term, isSelf: false });
+    this.#setPrimary({ member, term, isSelf: false });
     if (local === undefined || !(local.isOpen || local.isIdle)) {
       return;
     }
@@ -731,12 +731,12 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   }
 
   /** Records the current primary. Unless the previous one has fallen silent, it gets time to answer pending requests. */
-  #setLeader(leader: Omit<KnownLeader, 'goneSignal'> | undefined): void {
+  #setPrimary(primary: Omit<KnownPrimary, 'goneSignal'> | undefined): void {
     const leaseMs = this.config?.failover.leaseMs ?? 0;
-    if (leader) {
+    if (primary) {
       this.#idleGroup.markPrimaryKnown();
     }
-    this.#leaderTracker.update(leader, this.#group.isLeaderSilent ? 0 : leaseMs);
+    this.#primaryTracker.update(primary, this.#group.isPrimarySilent ? 0 : leaseMs);
   }
 
   /** Steps down; from here on, nothing is committed. */
@@ -745,7 +745,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     const term = this.#term;
     this.#term = undefined;
     if (term !== undefined) {
-      this.#setLeader(undefined);
+      this.#setPrimary(undefined);
       runtime.logger[local?.isIdle || coordination.isHandingOver ? 'debug' : 'warn'](
         { database, term: term.number },
         `stepping down as primary: ${reason}`,
@@ -793,7 +793,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       // A failure here is harmless: without a lease the database commits nothing, and it reopens as a replica, whatever is on disk.
       await this.#stepDown('the node is stopping').catch(logged('could not turn the database into a replica'));
     });
-    this.#leaderTracker[Symbol.dispose]();
+    this.#primaryTracker[Symbol.dispose]();
     if (!this.#isHalted && this.#group.state?.leader?.nodeId === nodeId && this.hasNodeLease) {
       await coordination.resignFrom(database);
     }

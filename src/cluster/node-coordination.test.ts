@@ -168,7 +168,7 @@ class Cluster {
       coordination,
       local: database as unknown as MemberDatabase,
       onDecision: () => {},
-      onLeader: () => {},
+      onPrimary: () => {},
       onRemoved: () => void membership[Symbol.asyncDispose](),
     });
     database.onOpened = () => membership.onDatabaseOpened();
@@ -200,7 +200,7 @@ test('a primary that has left its group resigns although its first attempts fail
     .membership.asPrimary((term, state) => term.reconfigure(state, withoutAnna))
     .catch(() => {});
   await cluster.pass(10_000);
-  assert.equal(cluster.node('cleo').membership.leader?.member.name, 'bert');
+  assert.equal(cluster.node('cleo').membership.primary?.member.name, 'bert');
 });
 
 test('a copy of a node that is kept out does not take the lease while that node restarts', async () => {
@@ -229,7 +229,7 @@ test('without automatic failover, an idle primary continues after a restart, als
   cluster.refusesPromises = true;
   await anna.database.wake();
   await cluster.pass(50);
-  assert.equal(anna.membership.leader, undefined);
+  assert.equal(anna.membership.primary, undefined);
   cluster.refusesPromises = false;
   await cluster.pass(5_000);
   assert.ok(anna.membership.isLeading);

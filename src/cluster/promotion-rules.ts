@@ -127,8 +127,8 @@ function writeQuorumOf({ level, whenShort, hasBucket }: GroupConfig['acks'], dat
 }
 
 /** Acknowledgement settings of a primary: its replicas are all other members that count. */
-export function primaryAckSettings({ members, acks, database }: GroupConfig, leaderId: string): AckSettings {
-  const others = members.filter((member) => countsInQuorumSize(member) && member.nodeId !== leaderId);
+export function primaryAckSettings({ members, acks, database }: GroupConfig, primaryId: string): AckSettings {
+  const others = members.filter((member) => countsInQuorumSize(member) && member.nodeId !== primaryId);
   const whenShort = acks.hasBucket ? 'block' : acks.whenShort;
   // A single member is its own majority, unless the bucket stands in for a second one. An empty list of members would count every replica.
   if (others.length === 0 && acks.level.kind === 'quorum') {

@@ -89,7 +89,7 @@ export class AbsentNodes implements Disposable {
       return this.#schedule.hasEnded || !this.#hasAbsentMember(name);
     };
     // If another node leads the group, that one removes the member.
-    const isLedElsewhere = memberships.get(name)?.leader?.isSelf === false;
+    const isLedElsewhere = memberships.get(name)?.primary?.isSelf === false;
     if (managed !== undefined && !isLedElsewhere && !isClean()) {
       await managed.use(() => holdsInTime(runtime, groupPolling, isClean)).catch(() => {});
     }

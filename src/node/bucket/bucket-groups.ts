@@ -120,7 +120,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
     if (this.#handover === undefined) {
       this.#predecessor.answer();
       for (const name of names.filter((one) => this.#contact.isCutOff(one))) {
-        this.#successor.consider(this.#context.memberships.get(name)?.leader?.member.nodeId ?? '');
+        this.#successor.consider(this.#context.memberships.get(name)?.primary?.member.nodeId ?? '');
       }
     }
     this.#refreshGates();

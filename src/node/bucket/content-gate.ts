@@ -131,7 +131,7 @@ export class ContentGate implements Disposable {
       return false;
     }
     // Only a member that has caught up gets a vote from another primary, whose database may be idle now.
-    if (this.#isVoter(config) && this.#context.memberships.get(managed.name)?.leader?.isSelf === false) {
+    if (this.#isVoter(config) && this.#context.memberships.get(managed.name)?.primary?.isSelf === false) {
       return true;
     }
     if (openDatabase === undefined) {
@@ -195,21 +195,21 @@ export class ContentGate implements Disposable {
   #obstacleOf(name: string): { readonly reason: string; readonly hint: string } {
     const { databases, memberships, coordination, coordinator } = this.#context;
     const managed = databases.find(name);
-    const { leader, lastDecision } = memberships.get(name) ?? {};
+    const { primary, lastDecision } = memberships.get(name) ?? {};
     const { config } = coordination.map.group(name);
     const { obstacle, isRestoring } = this.#succession.successor;
-    const failure = coordinator.lastFailure ?? (leader?.isSelf === false ? obstacle : undefined);
+    const failure = coordinator.lastFailure ?? (primary?.isSelf === false ? obstacle : undefined);
     if (failure !== undefined) {
       return { reason: failure.message, hint: failure.hint ?? 'Try again in a moment.' };
     }
     if (isCopying(managed) || isRestoring || config === undefined || managed === undefined) {
       return { reason: 'it is being restored', hint: 'Try again in a moment.' };
     }
-    if (leader?.isSelf === false) {
-      const { name: primary, host, port } = leader.member;
+    if (primary?.isSelf === false) {
+      const { name: primaryName, host, port } = primary.member;
       const detail = managed.replicatorStatus?.lastError?.message ?? 'it accepts no connections';
       return {
-        reason: `${primary} holds the lease, and cannot be followed at ${host}:${port}: ${detail}`,
+        reason: `${primaryName} holds the lease, and cannot be followed at ${host}:${port}: ${detail}`,
         hint: `This node takes over when that one stops or hands over, which earlier versions do not. ${unreachableInstancesHint}`,
       };
     }

@@ -201,7 +201,7 @@ async function currentOthers(context: BucketContext): Promise<GroupMember[]> {
 
 /** Reads what the elections for the open databases will need, so that they have to read only what is uploaded after now. */
 export async function prepareTakeOver({ memberships, databases }: BucketContext): Promise<void> {
-  const followed = [...memberships].filter(([, { leader, isIdle }]) => leader?.isSelf === false && !isIdle);
+  const followed = [...memberships].filter(([, { primary, isIdle }]) => primary?.isSelf === false && !isIdle);
   const readings = followed.slice(0, maxPreparedDatabases).map(([name, { config }]) => {
     return config && databases.find(name)?.backup.bucket.readAhead(name, config.databaseId);
   });

@@ -54,8 +54,8 @@ export class MemberUpkeep implements Disposable {
     const { memberships, databases, runtime } = this.#context;
     const membership = memberships.get(name);
     const managed = databases.find(name);
-    const { config, term, leader } = membership ?? {};
-    if (this.#hasEnded || !membership || !config || !term || !leader?.isSelf || managed?.openDatabase === undefined) {
+    const { config, term, primary } = membership ?? {};
+    if (this.#hasEnded || !membership || !config || !term || !primary?.isSelf || managed?.openDatabase === undefined) {
       return;
     }
     const watch = this.#watchOf(name, term.number);

@@ -42,10 +42,10 @@ export class PrimaryContact {
     const { memberships, runtime } = this.#context;
     const silences = new Map<string, Silence>();
     for (const name of names) {
-      const leader = memberships.get(name)?.leader;
-      if (leader?.isSelf === false && !this.#isFollowing(name)) {
+      const primary = memberships.get(name)?.primary;
+      if (primary?.isSelf === false && !this.#isFollowing(name)) {
         const known = this.#silences.get(name);
-        const { term } = leader;
+        const { term } = primary;
         silences.set(name, known?.term === term ? known : { term, sinceMs: runtime.clock.monotonicMs() });
       }
       this.#noteConnections(name);
@@ -62,14 +62,14 @@ export class PrimaryContact {
 
   #noteConnections(name: string): void {
     const { memberships, local } = this.#context;
-    const { leader, config } = memberships.get(name) ?? {};
-    if (leader?.isSelf) {
+    const { primary, config } = memberships.get(name) ?? {};
+    if (primary?.isSelf) {
       for (const { nodeId } of config?.members.filter((one) => local(name).replicaDurableTxId(one.nodeId) > 0) ?? []) {
         this.#followerIds.set(nodeId, true);
       }
-    } else if (leader !== undefined && local(name).lastPrimaryContact()?.term === leader.term) {
+    } else if (primary !== undefined && local(name).lastPrimaryContact()?.term === primary.term) {
       // Directly after an election, the stream can still be that of the former primary, which has another term.
-      this.#followedIds.set(leader.member.nodeId, true);
+      this.#followedIds.set(primary.member.nodeId, true);
     }
   }
 
@@ -86,14 +86,14 @@ export class PrimaryContact {
   /** Whether the primary of a database runs, and this node cannot follow it. */
   isCutOff(name: string): boolean {
     const { memberships, runtime } = this.#context;
-    const { leader, config, leaseSilentMs = 0 } = memberships.get(name) ?? {};
-    if (leader?.isSelf !== false || config === undefined) {
+    const { primary, config, leaseSilentMs = 0 } = memberships.get(name) ?? {};
+    if (primary?.isSelf !== false || config === undefined) {
       return false;
     }
     const silence = this.#silences.get(name);
-    const sinceMs = silence?.term === leader.term ? silence.sinceMs : Infinity;
+    const sinceMs = silence?.term === primary.term ? silence.sinceMs : Infinity;
     const renewedAtMs = runtime.clock.monotonicMs() - leaseSilentMs;
     const isSilent = renewedAtMs - sinceMs >= config.failover.leaseMs * patienceLeaseShare;
-    return isSilent || leader.member.port === notListeningPort;
+    return isSilent || primary.member.port === notListeningPort;
   }
 }

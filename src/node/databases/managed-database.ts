@@ -513,9 +513,9 @@ export class ManagedDatabase {
     if (usedAtMs === undefined || this.#openParts?.exporter.canEndUntilNextWrite === false) {
       return undefined;
     }
-    // A `leaderless` database may close although it has no upstream at which to wait for changes.
+    // A database without a primary may close although it has no upstream at which to wait for changes.
     const rule = this.#closeRule;
-    return rule === 'leaderless' || (rule !== 'not now' && this.following.canCloseAsIdle) ? usedAtMs : undefined;
+    return rule === 'without a primary' || (rule !== 'not now' && this.following.canCloseAsIdle) ? usedAtMs : undefined;
   }
 
   get #closeRule(): CloseRule {

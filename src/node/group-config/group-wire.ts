@@ -13,7 +13,7 @@ import { version, versions } from '../settings/version.ts';
 /** Encodes a group for users and other nodes. */
 export function toWireGroup(
   config: GroupConfig,
-  leader: { readonly member: Pick<GroupMember, 'nodeId'>; readonly term: number } | undefined,
+  primary: { readonly member: Pick<GroupMember, 'nodeId'>; readonly term: number } | undefined,
   { idle = false } = {},
 ): wire.Group {
   const {
@@ -38,8 +38,8 @@ export function toWireGroup(
     maxLag: failover.maxLag,
     leaseMs: failover.leaseMs,
     pausedUntilMs,
-    leader: leader?.member.nodeId ?? '',
-    term: leader?.term ?? 0,
+    leader: primary?.member.nodeId ?? '',
+    term: primary?.term ?? 0,
     dataMembers,
     holders,
     answers: Math.max(answers, votes),

@@ -88,20 +88,20 @@ export class GroupAdministration {
     const { to, dryRun, reason } = request;
     const { peers, wakeAndAwaitPrimary } = this.#options;
     const membership = await wakeAndAwaitPrimary(database);
-    const { leader } = membership;
-    if (leader === undefined) {
+    const { primary } = membership;
+    if (primary === undefined) {
       throw new QuorateError('WRONG_ROLE', `the group ${database} has no primary to switch over from`, {
         hint: `If the old primary does not return: quorate failover ${database} --to NODE`,
       });
     }
-    if (!leader.isSelf) {
+    if (!primary.isSelf) {
       if (request.sparesTransaction) {
         // The other node would take this for the request of a person. It continues a move by itself.
-        throw new QuorateError('WRONG_ROLE', `${leader.member.name} has become the primary of ${database}`);
+        throw new QuorateError('WRONG_ROLE', `${primary.member.name} has become the primary of ${database}`);
       }
-      return await peers.switchOver(leader.member, { database, to, dryRun });
+      return await peers.switchOver(primary.member, { database, to, dryRun });
     }
-    const report = await membership.asPrimary((primary, state) => primary.switchOver(state, request));
+    const report = await membership.asPrimary((term, state) => term.switchOver(state, request));
     const chosen = membership.config?.members.find(({ name }) => name === report.to);
     if (chosen !== undefined && !dryRun && reason === undefined) {
       await this.#options.onPrimaryChosen(database, chosen.nodeId);
@@ -144,9 +144,9 @@ interface ChangeContext extends Pick<GroupReconcilerOptions, 'databases' | 'peer
 export async function changeGroup(context: ChangeContext, request: wire.ChangeGroupRequest): Promise<wire.Group> {
   const { membership, databases, peers, runtime } = context;
   const { database: name } = request;
-  const { leader, config } = membership;
-  if (!membership.isLeading && leader !== undefined && !leader.isSelf) {
-    return await peers.changeGroup(leader.member, request);
+  const { primary, config } = membership;
+  if (!membership.isLeading && primary !== undefined && !primary.isSelf) {
+    return await peers.changeGroup(primary.member, request);
   }
   const nowMs = runtime.clock.nowMs();
   // Pausing automatic failover is the only change that needs no primary.
@@ -160,7 +160,7 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
       });
     }
     membership.reloadGroup();
-    return toWireGroup(paused, leader);
+    return toWireGroup(paused, primary);
   }
   const local = context.local();
   // `onlyIfGone` makes the removal fail if the member can still be reached.
@@ -168,14 +168,14 @@ export async function changeGroup(context: ChangeContext, request: wire.ChangeGr
   if (lostMember !== undefined) {
     await requireMemberStopped(peers, local, name, lostMember);
   }
-  const changed = await membership.asPrimary((primary, state) =>
-    primary.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
+  const changed = await membership.asPrimary((term, state) =>
+    term.reconfigure(state, (before) => applyGroupChange(before, request, nowMs)),
   );
   if (lostMember !== undefined) {
     // Stop retaining the log for the removed member.
     databases.require(name).knownReplicas.forget(replicaIdOf(lostMember.nodeId, name));
   }
-  return toWireGroup(changed, membership.leader);
+  return toWireGroup(changed, membership.primary);
 }
 
 /**

@@ -17,7 +17,7 @@ export interface GroupEntryContext
   /** Whether a node holds its lease; undefined if it uses none. */
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** Checks that the user of this request may copy the database from the primary. @throws QuorateError PERMISSION_DENIED */
-  readonly checkCopyPermission: (leader: GroupMember) => void;
+  readonly checkCopyPermission: (primary: GroupMember) => void;
 }
 
 /** The change that adds this node as a member, and the one that undoes it. */
@@ -37,13 +37,13 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   const { coordinator, databases, peers } = context;
   const { database: name } = request;
   const store = new GroupStore(coordinator, name);
-  const { config, leader: lastLeader } = await store.read();
+  const { config, leader: lastPrimary } = await store.read();
   if (config === undefined) {
     throw new QuorateError('NOT_IN_GROUP', `there is no group for database ${name}`, {
       hint: `Create the group on the primary: quorate group create ${name}`,
     });
   }
-  const contact = await findReachableMember(context, config, lastLeader?.nodeId);
+  const contact = await findReachableMember(context, config, lastPrimary?.nodeId);
   context.checkCopyPermission(contact);
   const { member, replaced, undo } = await planJoin(context, config, request);
   if (replaced !== undefined) {
@@ -59,14 +59,14 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
   const group = await peers
     .changeGroup(contact, change)
     .catch((error: unknown) => rethrowUnlessApplied(store, member, error));
-  const leaderId = group.leader || lastLeader?.nodeId;
-  const leader = config.members.find(({ nodeId }) => nodeId === leaderId && nodeId !== remove) ?? contact;
+  const primaryId = group.leader || lastPrimary?.nodeId;
+  const primary = config.members.find(({ nodeId }) => nodeId === primaryId && nodeId !== remove) ?? contact;
   if (!member.witness) {
     try {
-      context.checkCopyPermission(leader);
-      await prepareReplica(context, name, config, leader);
+      context.checkCopyPermission(primary);
+      await prepareReplica(context, name, config, primary);
     } catch (error) {
-      await undoJoin(context, leader, { ...emptyChangeRequest, database: name, ...undo });
+      await undoJoin(context, primary, { ...emptyChangeRequest, database: name, ...undo });
       throw error;
     }
   }
@@ -76,11 +76,11 @@ export async function enterGroup(context: GroupEntryContext, request: wire.JoinG
 /** Removes this node from the group again. If that fails too, it stays a member and keeps trying to create its replica. */
 async function undoJoin(
   { peers, runtime }: GroupEntryContext,
-  leader: GroupMember,
+  primary: GroupMember,
   undo: wire.ChangeGroupRequest,
 ): Promise<void> {
   try {
-    await peers.changeGroup(leader, undo);
+    await peers.changeGroup(primary, undo);
   } catch (thrown) {
     const { code, message: error } = asQuorateError(thrown);
     const message = 'could not undo joining the group; this node will keep trying to copy the database';
@@ -96,12 +96,12 @@ async function undoJoin(
 async function findReachableMember(
   { peers, identity, isAlive }: GroupEntryContext,
   { database, members }: GroupConfig,
-  leaderId: string | undefined,
+  primaryId: string | undefined,
 ): Promise<GroupMember> {
   const rank = ({ nodeId, witness, learner }: GroupMember) =>
-    isAlive(nodeId) === false ? 3 : nodeId === leaderId ? 0 : witness || learner ? 2 : 1;
+    isAlive(nodeId) === false ? 3 : nodeId === primaryId ? 0 : witness || learner ? 2 : 1;
   // A primary changes its own options by joining again.
-  const candidates = members.filter(({ nodeId }) => nodeId !== identity.nodeId || nodeId === leaderId);
+  const candidates = members.filter(({ nodeId }) => nodeId !== identity.nodeId || nodeId === primaryId);
   const failures: unknown[] = [];
   for (const member of candidates.toSorted((a, b) => rank(a) - rank(b))) {
     try {

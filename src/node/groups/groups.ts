@@ -14,7 +14,7 @@ import {
   type GroupConfig,
   type GroupMember,
   GroupStore,
-  type KnownLeader,
+  type KnownPrimary,
   type LeaseConfirmation,
   Membership,
   NodeCoordination,
@@ -278,7 +278,7 @@ export class Groups implements AsyncDisposable {
         this.policy.onLeading(name);
         this.#maintenance.run(name, config);
       },
-      onLeader: (leader) => this.#onLeader(name, membership, leader),
+      onPrimary: (primary) => this.#onPrimary(name, membership, primary),
       onRemoved: () => this.#onRemovedFromGroup(name, membership),
       onIdle: () => void this.#closeWithGroup(name, membership),
     });
@@ -290,10 +290,10 @@ export class Groups implements AsyncDisposable {
    * Reports a new primary unless the group is idle. A failed node can leave thousands of idle databases without a primary; hooks run for
    * each only when it is used again.
    */
-  #onLeader(name: string, membership: Membership, leader: KnownLeader | undefined): void {
+  #onPrimary(name: string, membership: Membership, primary: KnownPrimary | undefined): void {
     if (!membership.isIdle) {
       this.policy.onPrimaryChanged(name);
-      this.#events.onLeaderChanged(name, leader);
+      this.#events.onPrimaryChanged(name, primary);
     }
   }
 
@@ -312,8 +312,8 @@ export class Groups implements AsyncDisposable {
     if (!this.#refusals.has(name) && !this.#groupsBeingLeft.has(name)) {
       const membership = this.#startMembership(name);
       membership.onDatabaseOpened();
-      if (membership.leader) {
-        this.#events.onLeaderChanged(name, membership.leader);
+      if (membership.primary) {
+        this.#events.onPrimaryChanged(name, membership.primary);
       }
       this.#reconciler.prioritize(name);
       this.backupSettings.synchronize([name]);
@@ -335,7 +335,7 @@ export class Groups implements AsyncDisposable {
   /** Whether the primary of a group sends heartbeats for it alone, instead of using the lease of its node. */
   hasHeartbeat(name: string): boolean {
     const membership = this.find(name);
-    return membership?.leader !== undefined && !membership.hasNodeLease;
+    return membership?.primary !== undefined && !membership.hasNodeLease;
   }
 
   /** Lets all members close a database whose primary is here, if none has used it for `unusedMs`. Returns whether they may. */
@@ -410,22 +410,22 @@ export class Groups implements AsyncDisposable {
   /** Waits until the group of an open database has a primary, for a limited time. Returns at once if it has no group. */
   async awaitPrimary(name: string, limitMs = groupWaitTimeoutMs): Promise<void> {
     await this.#waitUntil(name, limitMs, (membership) => {
-      const { leader, term } = membership;
+      const { primary, term } = membership;
       // A primary whose node has begun a new epoch must attach its term first.
       const isDetached = term !== undefined && !term.lease.hasHeartbeat && !membership.hasNodeLease;
-      if (leader === undefined || isDetached) {
+      if (primary === undefined || isDetached) {
         membership.requestPrimary();
       }
-      return leader !== undefined && !isDetached;
+      return primary !== undefined && !isDetached;
     });
   }
 
   async #awaitPromotion(name: string): Promise<void> {
     const { nodeId } = this.#options.identity;
-    await this.#waitUntil(name, groupWaitTimeoutMs, ({ config, leader }) => {
+    await this.#waitUntil(name, groupWaitTimeoutMs, ({ config, primary }) => {
       // A learner is still copying the database, and gets its vote by a promotion.
       const isLearner = config?.members.some((member) => member.nodeId === nodeId && member.learner) ?? true;
-      return !isLearner && leader !== undefined;
+      return !isLearner && primary !== undefined;
     });
   }
 
@@ -474,7 +474,7 @@ export class Groups implements AsyncDisposable {
 
   /** Deletes a database on all members of its group. Returns the names of members that have not done it yet. */
   async delete(database: string): Promise<readonly string[]> {
-    const hasPrimary = () => this.find(database)?.leader !== undefined;
+    const hasPrimary = () => this.find(database)?.primary !== undefined;
     const { health } = this.commands;
     const change = (one: Parameters<Groups['change']>[0]) => this.change(one);
     // The refusal for a link on this node goes first, because it names the other database.
@@ -515,9 +515,9 @@ export class Groups implements AsyncDisposable {
   report(): GroupsReport {
     const groups = this.#activeMemberships.map(([database, membership]) => ({
       database,
-      term: membership.leader?.term ?? 0,
+      term: membership.primary?.term ?? 0,
       members: membership.config?.members.length ?? 0,
-      hasLeader: membership.leader !== undefined,
+      hasPrimary: membership.primary !== undefined,
       isLeading: membership.isLeading,
       isFailsafe: membership.term?.lease.isFailsafe === true,
     }));
@@ -527,7 +527,7 @@ export class Groups implements AsyncDisposable {
 
   /** The role of this node in each group that is in use. */
   roles(): readonly RoleEvent[] {
-    return this.#activeMemberships.map(([database, { leader }]) => roleEvent(database, leader));
+    return this.#activeMemberships.map(([database, { primary }]) => roleEvent(database, primary));
   }
 
   /** @throws QuorateError NOT_IN_GROUP, NODE_ID_IN_USE */
@@ -561,8 +561,8 @@ export class Groups implements AsyncDisposable {
   /** Adds this node to a group on request of a user. @throws QuorateError as `enterGroup` does; OVERLOADED, PERMISSION_DENIED */
   async join(request: wire.JoinGroupRequest, { isSysadmin }: { readonly isSysadmin: boolean }): Promise<wire.Group> {
     await this.#coordination.announce();
-    const checkCopyPermission = (leader: GroupMember) =>
-      isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, leader);
+    const checkCopyPermission = (primary: GroupMember) =>
+      isSysadmin || checkSharedUsers(this.#memberships.get(systemDatabaseName)?.config, primary);
     const context = { ...this.#options, checkCopyPermission, isAlive: (nodeId: string) => this.isAlive(nodeId) };
     // `GroupReconciler` would otherwise start the same copy as soon as the map lists this node.
     const group = await this.#reconciler.runExclusive(request.database, () => enterGroup(context, request));
@@ -599,7 +599,7 @@ export class Groups implements AsyncDisposable {
     const group =
       isMember || !isSelf
         ? await this.change({ database: name, remove: leaving })
-        : toWireGroup(config ?? emptyGroupConfig(name), membership.leader);
+        : toWireGroup(config ?? emptyGroupConfig(name), membership.primary);
     if (isSelf) {
       await this.#leaveOnce(name, membership, { becomesPrimary: false });
     }
@@ -747,14 +747,14 @@ export class Groups implements AsyncDisposable {
     const membership = this.find(config.database);
     const { leader } = this.#coordination.map.group(config.database);
     const isIdle = membership?.isIdle ?? leader?.idleAt !== undefined;
-    const last = leader === undefined ? membership?.leader : { member: leader, term: leader.term };
+    const last = leader === undefined ? membership?.primary : { member: leader, term: leader.term };
     if (!isIdle) {
       // A node without a copy knows the primary only from the coordinator.
       const isElsewhere = membership === undefined && this.placement?.isEnabled === true;
-      return toWireGroup(config, isElsewhere ? last : membership?.leader);
+      return toWireGroup(config, isElsewhere ? last : membership?.primary);
     }
     // A group is `vacant` if its last primary has lost the role without resigning. `idleAt` is set by one that resigned as unused.
-    const vacant = membership?.leader === undefined && leader?.idleAt === undefined;
+    const vacant = membership?.primary === undefined && leader?.idleAt === undefined;
     return { ...toWireGroup(config, last, { idle: true }), vacant };
   }
 
@@ -787,7 +787,7 @@ interface GroupReport {
   /** 0 while no primary is known. */
   readonly term: number;
   readonly members: number;
-  readonly hasLeader: boolean;
+  readonly hasPrimary: boolean;
   /** Whether this node is the primary and its lease is valid. */
   readonly isLeading: boolean;
   /** Whether it stays primary although the coordinator is unreachable. */

@@ -1,5 +1,5 @@
-/** Reports the results of elections in failover groups, and changes of their primaries ("leader" means the same). */
-import type { Decision, GroupStore, KnownLeader } from '../../cluster/interface.ts';
+/** Reports the results of elections in failover groups, and changes of their primaries. */
+import type { Decision, GroupStore, KnownPrimary } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
 import { electionEvent } from '../history/election-event.ts';
@@ -8,9 +8,9 @@ import type { RoleEvent } from '../settings/node-options.ts';
 import type { RoleHooks } from './role-hooks.ts';
 
 /** The role of this node in a group. */
-export function roleEvent(database: string, leader: KnownLeader | undefined): RoleEvent {
-  const { member, term = 0, isSelf = false } = leader ?? {};
-  const role = leader === undefined ? 'none' : isSelf ? 'primary' : 'replica';
+export function roleEvent(database: string, primary: KnownPrimary | undefined): RoleEvent {
+  const { member, term = 0, isSelf = false } = primary ?? {};
+  const role = primary === undefined ? 'none' : isSelf ? 'primary' : 'replica';
   return { database, role, term, primary: member?.name ?? '' };
 }
 
@@ -33,9 +33,9 @@ export class GroupEvents {
   }
 
   /** Call this when a different primary, or none, is known. */
-  onLeaderChanged(database: string, leader: KnownLeader | undefined): void {
+  onPrimaryChanged(database: string, known: KnownPrimary | undefined): void {
     const { hooks, runtime } = this.#options;
-    const event = roleEvent(database, leader);
+    const event = roleEvent(database, known);
     const { role, term, primary } = event;
     // Report only real changes: when an idle database reopens, the same member is usually primary again.
     if (this.#lastReported.get(database) !== `${role} ${primary}`) {

@@ -110,7 +110,7 @@ export async function prepareReplica(
   { databases, peers }: { readonly databases: DatabaseCatalog; readonly peers: GrpcGroupPeers },
   name: string,
   config: GroupConfig,
-  leader: GroupMember,
+  primary: GroupMember,
 ): Promise<void> {
   const group = { id: name };
   if (!databases.has(name)) {
@@ -120,7 +120,7 @@ export async function prepareReplica(
   }
   const managed = databases.get(name);
   if (mustReplaceLocalDatabase(await managed.wake(), name, config)) {
-    const replication = { enabled: true, upstream: peers.upstream(leader, name) };
+    const replication = { enabled: true, upstream: peers.upstream(primary, name) };
     await managed.becomeReplica((current) => ({ ...current, role: 'replica', replication, group }));
   } else {
     // Drop the snapshot schedule: members of a group replicate continuously.
@@ -137,9 +137,9 @@ export async function prepareReplica(
  * the primary, too: both nodes share their users if both are members of the group of `systemdb`.
  * @throws QuorateError PERMISSION_DENIED
  */
-export function checkSharedUsers(systemGroup: GroupConfig | undefined, leader: GroupMember): void {
-  if (systemGroup?.members.some(({ nodeId }) => nodeId === leader.nodeId) !== true) {
-    throw new QuorateError('PERMISSION_DENIED', `this node does not share its users with ${leader.name}`, {
+export function checkSharedUsers(systemGroup: GroupConfig | undefined, primary: GroupMember): void {
+  if (systemGroup?.members.some(({ nodeId }) => nodeId === primary.nodeId) !== true) {
+    throw new QuorateError('PERMISSION_DENIED', `this node does not share its users with ${primary.name}`, {
       hint: 'Join as a super-admin of this node, or create a group for systemdb first.',
     });
   }

@@ -336,10 +336,10 @@ export class GroupReconciler implements Disposable {
   }
 
   /** Copies the database as a learner. Returns whether this node can take part in the group. */
-  async #startCopy(config: GroupConfig, leaderId: string | undefined): Promise<boolean> {
+  async #startCopy(config: GroupConfig, primaryId: string | undefined): Promise<boolean> {
     const { database: name, members } = config;
     const { exclude } = this.#options;
-    const primary = members.find(({ nodeId }) => nodeId === leaderId) ?? members[0];
+    const primary = members.find(({ nodeId }) => nodeId === primaryId) ?? members[0];
     try {
       await prepareReplica(this.#options, name, config, primary as GroupMember);
       return true;

@@ -103,9 +103,9 @@ export function groupHealth(
   coordinator = workingCoordinator,
 ): wire.GroupHealth {
   // `leadsTerm` is 0 unless the member is primary with a valid lease.
-  const leader = views.find((view) => (view?.leadsTerm ?? 0) > 0);
-  const members = group.members.map((member, index) => memberHealth(member, views[index], leader));
-  const observed = { members, writesProblem: writesProblemOf(group, leader), failoverProblem: '', spareMembers: 0 };
+  const primaryView = views.find((view) => (view?.leadsTerm ?? 0) > 0);
+  const members = group.members.map((member, index) => memberHealth(member, views[index], primaryView));
+  const observed = { members, writesProblem: writesProblemOf(group, primaryView), failoverProblem: '', spareMembers: 0 };
   // The forecast applies the rules of elections to this state. `spareNodes` is how many nodes can fail while writes continue.
   const forecast = groupForecast({ ...group, health: observed }, { nowMs, coordinator });
   const { writesProblem, failoverProblem, spareNodes } = forecast;
@@ -115,11 +115,11 @@ export function groupHealth(
 function memberHealth(
   { nodeId, name, witness }: wire.GroupMember,
   view: wire.MemberView | undefined,
-  leader: wire.MemberView | undefined,
+  primaryView: wire.MemberView | undefined,
 ): wire.MemberHealth {
   const { version = '', versions, position, lagMs, diskFull } = view ?? {};
   const appliedTxId = position?.appliedTxId ?? 0;
-  const primaryTxId = leader?.position?.appliedTxId ?? 0;
+  const primaryTxId = primaryView?.position?.appliedTxId ?? 0;
   const lagTransactions = position === undefined ? 0 : Math.max(0, primaryTxId - appliedTxId);
   return {
     nodeId,
@@ -131,7 +131,7 @@ function memberHealth(
     lagMs,
     diskFull,
     lacksData: view && !witness && position === undefined,
-    disconnected: view && leader?.quorum?.missing.includes(name),
+    disconnected: view && primaryView?.quorum?.missing.includes(name),
   };
 }
 

@@ -242,7 +242,7 @@ function attachedMember(replica: AttachedReplica, upstream: DatabaseStatus): Clu
 interface GroupViewOptions {
   readonly runtime: Runtime;
   readonly status: (database: string) => StatusResponse;
-  readonly membership: (database: string) => Pick<Membership, 'config' | 'leader'> | undefined;
+  readonly membership: (database: string) => Pick<Membership, 'config' | 'primary'> | undefined;
   /** Makes a group without a primary elect one, even if its database is idle. */
   readonly wake: (database: string) => Promise<unknown>;
 }
@@ -260,11 +260,11 @@ export class GroupView implements ClusterView {
 
   async report(name: string): Promise<ClusterReport> {
     const { runtime, status, membership, wake } = this.#options;
-    const { config, leader } = membership(name) ?? {};
+    const { config, primary } = membership(name) ?? {};
     if (config === undefined) {
       return await this.#standalone.report(name);
     }
-    if (leader === undefined) {
+    if (primary === undefined) {
       // The client may need a primary, which an idle group elects only on first use.
       await wake(name).catch(() => {});
     }
@@ -273,11 +273,11 @@ export class GroupView implements ClusterView {
       database: name,
       databaseId: config.databaseId,
       nodeId: localStatus.nodeId,
-      term: leader?.term ?? 0,
-      primary: leader?.member.nodeId ?? null,
+      term: primary?.term ?? 0,
+      primary: primary?.member.nodeId ?? null,
       standsForPrimary: false,
       asOfMs: Math.floor(runtime.clock.nowMs()),
-      members: config.members.map((member) => memberOf(member, localStatus, leader?.member.nodeId)),
+      members: config.members.map((member) => memberOf(member, localStatus, primary?.member.nodeId)),
     };
   }
 
@@ -335,10 +335,10 @@ export class PlacedView implements ClusterView {
 function memberOf(
   { nodeId, name, httpUrl, zone, witness, nosync }: GroupMember,
   localStatus: StatusResponse | undefined,
-  leaderId: string | undefined,
+  primaryId: string | undefined,
 ): ClusterMember {
   // A witness votes but has no data. The acknowledgements of a `nosync` member do not count.
-  const role = witness ? 'witness' : nodeId === leaderId ? 'primary' : 'replica';
+  const role = witness ? 'witness' : nodeId === primaryId ? 'primary' : 'replica';
   const unknown = { state: '', lagMs: null, lagTransactions: null, txId: 0, isSync: false };
   const identity = { nodeId, name, httpUrl, zone, role } as const;
   const known = (localStatus && observedMember(nodeId, localStatus)) ?? unknown;

@@ -24,8 +24,8 @@ test('a write waits until this node knows its groups, and follows the primary of
       return settings;
     },
   } as unknown as Database;
-  const leader = { isSelf: false, term: 2, member: { host: 'present', port: 3322 } };
-  const known = [undefined, { ...waiting, leader }, { ...waiting, leader }] as unknown as Membership[];
+  const primary = { isSelf: false, term: 2, member: { host: 'present', port: 3322 } };
+  const known = [undefined, { ...waiting, primary }, { ...waiting, primary }] as unknown as Membership[];
   const membership = () => (known.length > 1 ? known.shift() : known[0]);
   const sentTo: string[] = [];
   const writer = (): Writer => ({
@@ -52,7 +52,7 @@ test('a write whose outcome is unknown is repeated only with an idempotency key'
   const upstream = { host: 'primary', port: 3322 };
   const database = { waitFor: async () => {}, settings: { replication: { upstream } } } as unknown as Database;
   const membership = () =>
-    ({ ...waiting, leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+    ({ ...waiting, primary: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
   let attempts = 0;
   const writer = (): Writer => ({
     begin: () => Promise.reject(new Error('not asked for')),
@@ -81,7 +81,7 @@ test('a write that may have taken effect is not reported as refused because repe
   const upstream = { host: 'primary', port: 3322 };
   const database = { waitFor: async () => {}, settings: { replication: { upstream } } } as unknown as Database;
   const membership = () =>
-    ({ ...waiting, leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+    ({ ...waiting, primary: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
   for (const code of ['DISK_FULL', 'CONSTRAINT_VIOLATION', 'QUORUM_UNAVAILABLE', 'STEPPED_DOWN'] as const) {
     const errors = [new QuorateError('COMMIT_IN_DOUBT', 'the connection broke', { details: { txId: 7, term: 2 } })];
     const transact = async () => {
@@ -104,7 +104,7 @@ test('a transaction that a stalled primary has not started begins on the next on
   const upstream = { host: 'primary', port: 3322 };
   const database = { settings: { replication: { upstream } } } as unknown as Database;
   const membership = () =>
-    ({ ...waiting, leader: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+    ({ ...waiting, primary: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
   const begun = { position: { txId: 7, term: 3 } };
   let attempts = 0;
   const writer = () => ({
@@ -135,7 +135,7 @@ function electedButNotLeading(waitMs: number, onAttempt: (options: TransactOptio
   };
   return new GroupWriter({
     database: { name: 'shop', writer: { transact } } as unknown as Database,
-    membership: () => ({ ...waiting, leader: { isSelf: true, term: 2 } }) as unknown as Membership,
+    membership: () => ({ ...waiting, primary: { isSelf: true, term: 2 } }) as unknown as Membership,
     upstreams: { writer: () => assert.fail('nothing is forwarded') },
     runtime: createNodeRuntime(),
     waitMs,
@@ -168,7 +168,7 @@ test('the time behind a long transaction does not count as time without a primar
   };
   const group = new GroupWriter({
     database: { writer: { transact } } as unknown as Database,
-    membership: () => ({ ...waiting, leader: { isSelf: true, term: 2 } }) as unknown as Membership,
+    membership: () => ({ ...waiting, primary: { isSelf: true, term: 2 } }) as unknown as Membership,
     upstreams: { writer: () => assert.fail() },
     runtime: { ...runtime, clock: { ...runtime.clock, monotonicMs: () => nowMs } },
     waitMs: 5_000,

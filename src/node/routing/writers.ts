@@ -299,9 +299,9 @@ export class GroupWriter implements Writer {
     let term: number | undefined;
     return async () => {
       const membership = this.#options.membership();
-      if (membership?.leader?.term !== term) {
+      if (membership?.primary?.term !== term) {
         // Retry quickly in a new term: its primary is known a moment before it accepts writes.
-        term = membership?.leader?.term;
+        term = membership?.primary?.term;
         backoff.reset();
       }
       membership?.requestPrimary();
@@ -313,23 +313,23 @@ export class GroupWriter implements Writer {
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
   #currentWriter(): Writer {
     const { database, newLocalWriter, visibilityWaitMs } = this.#options;
-    const { config, leader } = this.#options.membership() ?? {};
+    const { config, primary } = this.#options.membership() ?? {};
     if (config?.deleted) {
       throw new QuorateError('DATABASE_NOT_FOUND', `database ${database.name} was deleted`);
     }
-    if (leader === undefined) {
+    if (primary === undefined) {
       throw this.#noPrimaryError();
     }
-    if (leader.isSelf) {
+    if (primary.isSelf) {
       return newLocalWriter?.() ?? database.writer;
     }
     this.#options.checkDisk?.();
     // Writes are forwarded to the upstream of this database, which may still be the previous primary.
     const { upstream } = database.settings.replication;
-    if (upstream?.host !== leader.member.host || upstream.port !== leader.member.port) {
+    if (upstream?.host !== primary.member.host || upstream.port !== primary.member.port) {
       throw this.#noPrimaryError();
     }
-    return new ForwardingWriter(database, this.#options, visibilityWaitMs, leader.goneSignal);
+    return new ForwardingWriter(database, this.#options, visibilityWaitMs, primary.goneSignal);
   }
 
   #noPrimaryError(cause?: QuorateError): QuorateError {

@@ -181,7 +181,7 @@ function wireUser({ name, isSysadmin, isActive, createdAtMs, grants }: StoredUse
 }
 
 function isMemberWithPrimary({ groups }: Node): boolean {
-  return groups?.find(systemDatabaseName)?.leader !== undefined;
+  return groups?.find(systemDatabaseName)?.primary !== undefined;
 }
 
 /** A change of users or tokens. */

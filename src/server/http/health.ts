@@ -49,7 +49,7 @@ function onDatabase(misfit: Misfit): HealthCheck {
     const name = parameters.get('database') ?? defaultDatabaseName;
     const status = databaseStatus(node, name);
     const reason =
-      unready(node) ?? unusable(status) ?? misfit(status as DatabaseStatus, lag) ?? leaderless(node, name, status);
+      unready(node) ?? unusable(status) ?? misfit(status as DatabaseStatus, lag) ?? withoutPrimary(node, name, status);
     if (status?.state === 'idle' && status.role === 'replica' && status.replicator?.reason !== '') {
       // It has no upstream now. A balancer sends no request without a primary, and an idle group elects one only on first use.
       node.groups?.requestPrimary(name).catch(() => {});
@@ -106,7 +106,7 @@ function unusable(status: DatabaseStatus | undefined): string | undefined {
 }
 
 /** A primary of a group without a valid lease does not count as primary, unless it is idle and continues at the next request. */
-function leaderless(node: Node, name: string, status: DatabaseStatus | undefined): string | undefined {
+function withoutPrimary(node: Node, name: string, status: DatabaseStatus | undefined): string | undefined {
   const membership = node.groups?.find(name);
   const mayLead =
     membership === undefined || membership.isLeading || membership.canResumeAsPrimary || status?.role !== 'primary';

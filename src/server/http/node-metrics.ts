@@ -370,11 +370,11 @@ export function groupMetrics(metrics: MetricsText, maxGroups: number, report: Gr
   if (placement !== undefined) {
     placementMetrics(metrics, placement);
   }
-  for (const { database, term, members, hasLeader, isLeading, isFailsafe } of groups) {
+  for (const { database, term, members, hasPrimary, isLeading, isFailsafe } of groups) {
     const labels = { database };
     metrics.gauge('quorate_group_term', 'Term of the primary; 0 if no primary is known.', term, labels);
     metrics.gauge('quorate_group_members', 'Members of the group.', members, labels);
-    metrics.gauge('quorate_group_has_primary', 'Whether a primary is known.', Number(hasLeader), labels);
+    metrics.gauge('quorate_group_has_primary', 'Whether a primary is known.', Number(hasPrimary), labels);
     metrics.gauge(
       'quorate_group_leading',
       'Whether this node is primary with a valid lease.',

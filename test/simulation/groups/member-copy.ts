@@ -193,10 +193,10 @@ export class MemberCopy {
   describe(): string {
     const { state = 'missing', openDatabase, idleSummary, replicatorStatus, failure } = this.managed ?? {};
     const { tip = -1, applied = -1 } = openDatabase?.positions() ?? idleSummary?.positions ?? {};
-    const leader = this.node.running?.server?.node.groups?.find(this.name)?.leader;
+    const primary = this.node.running?.server?.node.groups?.find(this.name)?.primary;
     return [
       `${this.node.name} is ${state} as ${openDatabase?.settings.role} at tip ${tip} applied ${applied}`,
-      `knows ${leader?.member.name ?? 'nobody'} of term ${leader?.term ?? 0}`,
+      `knows ${primary?.member.name ?? 'nobody'} of term ${primary?.term ?? 0}`,
       `${replicatorStatus?.state ?? 'no replicator'} ${replicatorStatus?.reason ?? ''} ${failure?.message ?? ''}`,
     ].join(', ');
   }

@@ -112,7 +112,7 @@ export class SimulatedGroup {
       database?.failure() === undefined &&
       database?.positions().applied === tip &&
       database?.positions().tip === tip &&
-      node.running?.server?.node.groups?.find(this.plan.name)?.leader?.member.name === primary?.node.name;
+      node.running?.server?.node.groups?.find(this.plan.name)?.primary?.member.name === primary?.node.name;
     return primary !== undefined && this.memberCopies.every(isLevel);
   }
 

@@ -70,8 +70,8 @@ function chooseReplacement(layout: Layout, placed: PlacedDatabase, leaving: Node
   if (node === undefined || placed.copiesInZone(node.zone, leaving) > placed.copiesInZone(leaving.zone, leaving)) {
     return undefined;
   }
-  const hasLeader = mayLead(placed, node) || placed.members.some((one) => one !== leaving && mayLead(placed, one));
-  return hasLeader ? node : undefined;
+  const hasCandidate = mayLead(placed, node) || placed.members.some((one) => one !== leaving && mayLead(placed, one));
+  return hasCandidate ? node : undefined;
 }
 
 /** Chooses a primary for a database whose primary is drained or leaves. Returns why that is not possible, if it is not. */

@@ -133,8 +133,8 @@ export class ModelCluster {
     const former = this.#node(before.primary);
     const isForced = former.drain !== undefined || this.#mustLeave(before, former.id);
     check(!before.isPrimaryPinned || isForced, 'moves a pinned primary');
-    const hasLeader = after.members.some((id) => priorityOf(after, id) > -Infinity);
-    check(hasLeader || former.presence !== 'up', 'leaves no member that may lead');
+    const hasCandidate = after.members.some((id) => priorityOf(after, id) > -Infinity);
+    check(hasCandidate || former.presence !== 'up', 'leaves no member that may lead');
     if (move.primary !== undefined) {
       const { id, presence, drain, roomBytes } = this.#node(move.primary);
       check(after.members.includes(id), 'chooses a primary without a copy');

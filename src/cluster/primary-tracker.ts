@@ -1,10 +1,10 @@
-/** Tracks which member of a failover group is its primary ("leader" means the same), and how long ago that primary sent a heartbeat. */
+/** Tracks which member of a failover group is its primary, and how long ago that primary sent a heartbeat. */
 import { type Clock, Schedule, type Timers } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupMember } from './types.ts';
 
 /** The primary, as known to a member. */
-export interface KnownLeader {
+export interface KnownPrimary {
   readonly member: GroupMember;
   readonly term: number;
   readonly isSelf: boolean;
@@ -13,34 +13,34 @@ export interface KnownLeader {
 }
 
 /** Tracks the known primary of a group, and signals to requests that wait for the previous one when they should give up. */
-export class LeaderTracker implements Disposable {
+export class PrimaryTracker implements Disposable {
   readonly #schedule: Schedule;
-  readonly #onChange: (leader: KnownLeader | undefined) => void;
-  #leader: KnownLeader | undefined;
+  readonly #onChange: (primary: KnownPrimary | undefined) => void;
+  #primary: KnownPrimary | undefined;
   #goneController = new AbortController();
   /** Ends the grace period of the previous primary. */
   #endGracePeriod: (() => void) | undefined;
 
   /** @param onChange called when a different primary, or none, is known */
-  constructor(timers: Timers, onChange: (leader: KnownLeader | undefined) => void) {
+  constructor(timers: Timers, onChange: (primary: KnownPrimary | undefined) => void) {
     this.#schedule = new Schedule(timers);
     this.#onChange = onChange;
   }
 
-  get leader(): KnownLeader | undefined {
-    return this.#leader;
+  get primary(): KnownPrimary | undefined {
+    return this.#primary;
   }
 
   /** @param graceMs milliseconds for which the previous primary may still answer pending requests */
-  update(leader: Omit<KnownLeader, 'goneSignal'> | undefined, graceMs: number): void {
-    const before = this.#leader;
-    const isNew = before?.term !== leader?.term || before?.member.nodeId !== leader?.member.nodeId;
+  update(primary: Omit<KnownPrimary, 'goneSignal'> | undefined, graceMs: number): void {
+    const before = this.#primary;
+    const isNew = before?.term !== primary?.term || before?.member.nodeId !== primary?.member.nodeId;
     if (isNew && before !== undefined) {
       this.#startGracePeriod(graceMs);
     }
-    this.#leader = leader && { ...leader, goneSignal: this.#goneController.signal };
+    this.#primary = primary && { ...primary, goneSignal: this.#goneController.signal };
     if (isNew) {
-      this.#onChange(this.#leader);
+      this.#onChange(this.#primary);
     }
   }
 
