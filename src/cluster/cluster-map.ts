@@ -5,9 +5,6 @@
  * reads everything once and follows one watch. The map may lag, which is safe: every change in the coordinator is conditional on the
  * revisions that it was decided on. A member that must not act on an old state, such as a primary after its own commit, reads its group
  * directly. The result enters the map, so that a late event of the watch never takes the group back to an earlier state.
- *
- * The coordinator (etcd or a shared folder) records who is primary in each failover group. A node renews its lease there by writing beats;
- * an epoch is a period in which that lease was never ended.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { holdsInTime, type Runtime, Slots } from '../runtime/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * Opens the coordinator (etcd, a bucket or a shared folder, where failover groups store who is primary), and wraps it with argument checks, a limit
- * on concurrent calls, and metrics.
- */
+/** Opens the coordinator, and wraps it with argument checks, a limit on concurrent calls, and metrics. */
 import { openObjectStore, type RequestMeter, readKeyFile } from '../backup/interface.ts';
 import { asQuorateError, type ErrorCode, QuorateError } from '../errors/interface.ts';
 import { durationBounds, Histogram, type HistogramCounts, type Runtime } from '../runtime/interface.ts';

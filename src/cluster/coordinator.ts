@@ -1,7 +1,7 @@
 /**
- * The interface and limits of the coordinator: the linearizable key-value store, etcd, a bucket or a SQLite file in a shared folder, in which
- * failover groups record who is primary. As in etcd, each commit gets a new revision and can be conditional on the revisions of keys. A
- * mirror is a read of all keys under a prefix, followed by a watch.
+ * The interface and limits of the coordinator: the linearizable key-value store, etcd, a bucket or a SQLite file in a shared folder, in
+ * which groups record who is primary. As in etcd, each commit gets a new revision and can be conditional on the revisions of keys. A mirror
+ * is a read of all keys under a prefix, followed by a watch.
  */
 import type { coordinatorOptions, OptionValues } from '../config/interface.ts';
 import { QuorateError } from '../errors/interface.ts';

@@ -1,6 +1,6 @@
 /**
- * Limits and prioritizes the elections that one node runs. Each replicated database has a failover group that elects its own primary, so
- * the failure of one node can cause hundreds of elections at once.
+ * Limits and prioritizes the elections that one node runs. Each replicated database has a group that elects its own primary, so the failure
+ * of one node can cause hundreds of elections at once.
  */
 import type { Runtime } from '../runtime/interface.ts';
 

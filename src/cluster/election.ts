@@ -25,9 +25,7 @@
  * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
  * lists the reasons for a refusal.
  *
- * A failover group is the set of copies of one database (its members) that elect a primary; the coordinator is etcd or a shared folder. A
- * primary keeps its role by heartbeats, or under a node lease that covers many groups. A group is idle while its database is closed because
- * nobody uses it.
+ * A primary keeps its role by heartbeats, or under a node lease that covers many groups.
  */
 import { asQuorateError, assertInvariant, type QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Backoff, createBackoff, isoTime, type Runtime } from '../runtime/interface.ts';
@@ -259,7 +257,6 @@ interface MemberAnswer {
 
 /** Whether the candidate is the last primary of a group that was idle. */
 function continuesAfterIdle({ kind, state, self }: CandidacyContext): boolean {
-  // `planned` is set only while a primary hands its role to another member.
   return kind === 'switchover' && state.planned === undefined && state.leader?.nodeId === self.nodeId;
 }
 
@@ -274,7 +271,7 @@ function hasData({ member, view }: MemberAnswer): boolean {
 export function termBaseAbove(promisedTerm: number, { config, revisions }: GroupState): number {
   const termBase = config?.termBase ?? 0;
   const isAbove = termBase + Math.max(...Object.values(revisions)) >= promisedTerm;
-  // `recoveryTermGap` is a jump large enough to pass all terms that a lost coordinator or lost members may have used.
+  // The gap passes all terms that a lost coordinator or lost members may have used.
   return isAbove ? termBase : promisedTerm + recoveryTermGap;
 }
 
@@ -674,7 +671,6 @@ class Election {
     if (this.#acquiredRevision === undefined) {
       return;
     }
-    // `idleAt` is the last transaction of a primary that resigned because nobody used the database.
     const idleAt = state.leader?.idleAt ?? (continuesAfterIdle(this.#context) ? local.position()?.durable : undefined);
     const heartbeat = {
       nodeId: self.nodeId,

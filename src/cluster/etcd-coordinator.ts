@@ -1,7 +1,4 @@
-/**
- * Implements the coordinator, the key-value store in which failover groups record who is primary, on etcd. "Member" here means a server of
- * the etcd cluster.
- */
+/** Implements the coordinator on etcd. "Member" here means a server of the etcd cluster. */
 import { isQuorateError, type QuorateError } from '../errors/interface.ts';
 import type { etcd } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';

@@ -1,7 +1,6 @@
 /**
- * Operations that rewrite all failover groups in the coordinator (the store that records their members and primaries): continuing with one
- * surviving node or with all of them, withdrawing the votes of a node whose disk was rolled back, and moving to another coordinator.
- * A learner is a member of a group that is still copying its database, and has no vote.
+ * Operations that rewrite all groups in the coordinator: continuing with one surviving node or with all of them, withdrawing the votes of a
+ * node whose disk was rolled back, and moving to another coordinator.
  */
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { mapConcurrently, type Runtime } from '../runtime/interface.ts';

@@ -1,7 +1,7 @@
 /**
- * The stored format of a failover group in the coordinator (etcd or a shared folder), and its parsing. A group has these keys under
- * `groups/DATABASE/`: `config` (members and rules), `term` (written when a node acquires the primary role), `leader` (the primary and its
- * lease or heartbeat) and `planned` (a switchover in progress).
+ * The stored format of a group in the coordinator, and its parsing. A group has these keys under `groups/DATABASE/`: `config` (members and
+ * rules), `term` (written when a node acquires the primary role), `leader` (the primary and its lease or heartbeat) and `planned` (a
+ * switchover in progress).
  */
 import * as v from 'valibot';
 import { QuorateError } from '../errors/interface.ts';
@@ -25,7 +25,7 @@ const memberSchema = v.looseObject({
   nosync: v.boolean(),
   witness: v.boolean(),
   learner: v.boolean(),
-  // Set on a learner (a member without a vote) that had a vote until its folder was rolled back.
+  // Set on a learner that had a vote until its folder was rolled back.
   hasForgotten: v.optional(v.boolean()),
 });
 

@@ -1,8 +1,4 @@
-/**
- * Reads and changes one failover group in the coordinator (etcd or a shared folder), by commits that are conditional on the revisions last
- * observed. A failover group is the set of copies of one database (its members) that elect a primary. A learner is a member that is still
- * copying and has no vote; a witness votes but has no data.
- */
+/** Reads and changes one group in the coordinator, by commits that are conditional on the revisions last observed. */
 import { isDeepStrictEqual } from 'node:util';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -349,7 +345,6 @@ export class GroupStore {
       if (config === undefined || !members.some(countsForAcks)) {
         return false;
       }
-      // `holders` is the write quorum, and `dataMembers` the number of members that count towards it.
       const { holders, dataMembers } = computeQuorumSizes({ ...config, members });
       const acks = holders > dataMembers ? withoutFixedAcks(config) : config.acks;
       if (await this.updateConfig(state, { ...config, members, acks })) {

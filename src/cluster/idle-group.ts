@@ -1,6 +1,5 @@
 /**
- * Closes and wakes a database that no member of its failover group uses. Such a database is called idle; closing it lets a node have
- * thousands.
+ * Closes and wakes a database that no member of its group uses. Such a database is called idle; closing it lets a node have thousands.
  *
  * A primary keeps its role either under the lease of its node, which covers all its groups and goes on while a database is closed, or by a
  * heartbeat for this group alone. A heartbeat ends with the database, so such a primary resigns, and all members close together.
@@ -30,7 +29,6 @@ const usageQueryTimeoutMs = 1_000;
  * member can take over without loss only because the resignation names the last transaction.
  */
 export function needsIdlePosition(config: GroupConfig): boolean {
-  // `holders` is the write quorum including the primary, and `dataMembers` the number of members that count towards it.
   const { holders, dataMembers } = computeQuorumSizes(config);
   return holders === 1 && dataMembers > 1 && !config.acks.hasBucket;
 }
@@ -79,7 +77,6 @@ export class IdleGroup {
   /** Calls `onIdle` once if the group is idle and this member has all its transactions. Returns whether the database is being closed. */
   closeIfIdle(state: GroupState): boolean {
     const { local, onIdle } = this.#options;
-    // `idleAt` is the last transaction of a primary that resigned because nobody used the database.
     const idleAt = state.leader?.idleAt;
     if (onIdle === undefined || idleAt === undefined || local?.isOpen !== true) {
       this.#isClosing = false;

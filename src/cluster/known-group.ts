@@ -1,7 +1,7 @@
 /**
- * One member's cached state of its failover group. It normally comes from the map, the node's watched copy of the coordinator, and is read
- * from the coordinator directly where a stale state would do harm. A primary keeps its role either by heartbeats for this group alone, or
- * under a node lease that covers many groups.
+ * One member's cached state of its group. It normally comes from the map, the node's watched copy of the coordinator, and is read from the
+ * coordinator directly where a stale state would do harm. A primary keeps its role either by heartbeats for this group alone, or under a
+ * node lease that covers many groups.
  */
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
@@ -63,7 +63,6 @@ export class KnownGroup {
   /** Asks the coordinator. @throws QuorateError COORDINATOR_UNAVAILABLE, UNAVAILABLE, DATABASE_CORRUPT */
   async readFromCoordinator(): Promise<GroupState> {
     const { store, runtime, coordination } = this.#options;
-    // `slackMs` is extra time while this node is short of processor time.
     const limitMs = (this.#state?.config?.failover.leaseMs ?? defaultLeaseMs) + coordination.slackMs;
     const expectedChanges = this.#expectedChanges;
     const state = await answerInTime(runtime.timers, limitMs, 'the coordinator', store.read());
@@ -119,7 +118,7 @@ export class KnownGroup {
     if (leader?.lease === undefined) {
       return leader?.resigned ? 'resigned' : this.heartbeatRemainingMs < 0 ? 'expired' : 'alive';
     }
-    // An epoch is a period in which a node's lease was never ended. It is `released` when that node has stopped cleanly.
+    // An epoch is `released` when its node has stopped cleanly.
     const status = this.#options.coordination.monitor.epochStatus(leader.nodeId, leader.lease);
     return status === 'held' ? 'alive' : status === 'released' ? 'resigned' : 'expired';
   }

@@ -1,7 +1,4 @@
-/**
- * Implements the coordinator, the key-value store in which failover groups record who is primary, on a SQLite file that the nodes of one
- * machine share. Mirrors (watches on a key prefix) poll that file.
- */
+/** Implements the coordinator on a SQLite file that the nodes of one machine share. Mirrors (watches on a key prefix) poll that file. */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { type Machine, type Runtime, Schedule, machine as thisMachine } from '../runtime/interface.ts';

@@ -1,7 +1,6 @@
 /**
- * Plans and runs what one member of a failover group has to change in the coordinator: an election, a resignation, or attaching its term to
- * its node's lease. That lease covers many groups, and lasts for an epoch: a period in which it was never ended. A database is idle while
- * it is closed because nobody uses it.
+ * Plans and runs what one member of a group has to change in the coordinator: an election, a resignation, or attaching its term to its
+ * node's lease.
  */
 import { asQuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
@@ -258,7 +257,6 @@ export class MemberJobs implements Disposable {
       return false;
     }
     const isAlive = coordination.monitor.isAlive(lastPrimary.nodeId);
-    // `slackMs` is extra time while this node is short of processor time.
     const limitMs = config.failover.leaseMs + coordination.slackMs;
     let continues = false;
     if (leader?.idleAt !== undefined && isAlive !== false && this.#nowMs >= this.#nextWakeMs) {
@@ -298,7 +296,6 @@ export class MemberJobs implements Disposable {
   /** Tries to become primary, unless another member is about to. */
   async #tryElection(state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
     const { nodeId, runtime, runElection } = this.#options;
-    // `planned` is a switchover in progress, which reserves the role for its target until `untilMs`.
     const { planned, leader } = state;
     const isPlanned = planned !== undefined && planned.untilMs > runtime.clock.nowMs();
     if (isPlanned && planned.to !== nodeId) {

@@ -6,10 +6,8 @@
  * primary, or steps down. Whatever changes the coordinator, above all an election, is a job (`MemberJobs`) in the node's queue, because a
  * failure causes it in many groups at once. Reconciliations, jobs and commands of one membership run one at a time.
  *
- * A failover group is the set of copies of one database (its members) that elect a primary; the coordinator (etcd or a shared folder)
- * records the result, and the map is the node's watched copy of it. A primary keeps its role by heartbeats, or under a node lease that
- * covers many groups. An idle database is closed because nobody uses it. A learner is still copying and has no vote; a witness votes but
- * has no data.
+ * The map is the node's watched copy of the coordinator. A primary keeps its role by heartbeats, or under a node lease that covers many
+ * groups.
  */
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';
@@ -161,7 +159,6 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
 
   /** Whether the database is closed because nobody uses it. A witness knows that only if the primary has resigned for that reason. */
   get isIdle(): boolean {
-    // `idleAt` is the last transaction of a primary that resigned because nobody used the database.
     return this.#options.local?.isIdle ?? this.#group.state?.leader?.idleAt !== undefined;
   }
 

@@ -1,7 +1,6 @@
 /**
- * Connects one node to the coordinator (etcd or a shared folder, where failover groups store who is primary). It drives the node's
- * memberships, one state machine for each group; a membership reconciles by comparing its database with the coordinator's state. A node
- * lease lets the node be primary of many groups, for one epoch: a period in which the lease was never ended.
+ * Connects one node to the coordinator. It drives the node's memberships, one state machine for each group; a membership reconciles by
+ * comparing its database with the coordinator's state.
  */
 
 import { isDeepStrictEqual } from 'node:util';

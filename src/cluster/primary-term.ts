@@ -1,7 +1,7 @@
 /**
- * What the primary of a failover group can do during its term: change the members or the write quorum, switch over to another member, or
- * resign because nobody uses the database. Where needed, it pauses writes until other members have caught up, so that no acknowledged write
- * is lost.
+ * What the primary of a group can do during its term: change the members or the write quorum, switch over to another member, or resign
+ * because nobody uses the database. Where needed, it pauses writes until other members have caught up, so that no acknowledged write is
+ * lost.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { PauseOptions, PauseUntil } from '../database/interface.ts';
@@ -209,7 +209,6 @@ export class PrimaryTerm {
 
   async #waitForWriteQuorum(next: GroupConfig, txId: number): Promise<void> {
     const { local, runtime, nodeId } = this.#options;
-    // `holders` is the write quorum: how many members must have a transaction.
     const { holders } = computeQuorumSizes(next);
     const others = next.members.filter((member) => countsForAcks(member) && member.nodeId !== nodeId);
     const ownCopies = this.#countsForAcksIn(next) ? 1 : 0;

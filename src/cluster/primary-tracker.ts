@@ -1,4 +1,4 @@
-/** Tracks which member of a failover group is its primary, and how long ago that primary sent a heartbeat. */
+/** Tracks which member of a group is its primary, and how long ago that primary sent a heartbeat. */
 import { type Clock, Schedule, type Timers } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupMember } from './types.ts';

@@ -1,9 +1,6 @@
 /**
  * The rules of an election as pure functions: which members count, how large the quorums are, and which candidate is better. Also the types
  * in which the result of an election is recorded. `election.ts` explains how they are used.
- *
- * A failover group is the set of copies of one database (its members) that elect a primary. A learner is a member that is still copying,
- * and a witness votes but has no data.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { type AckSettings, type Position, replicaIdOf } from '../database/interface.ts';
@@ -24,7 +21,6 @@ export interface QuorumSizes {
 
 /** Whether the acknowledgements of a member count. */
 export function countsForAcks({ witness, nosync, learner }: GroupMember): boolean {
-  // `nosync` is the option of a member that has the data, but that writes never wait for.
   return !witness && !nosync && !learner;
 }
 
@@ -119,7 +115,6 @@ export function quorumSizesToReplace(
 
 /** With `degrade`, a transaction may at times be on a single member only. A group with a bucket records that first, by a new configuration. */
 function writeQuorumOf({ level, whenShort, hasBucket }: GroupConfig['acks'], dataMembers: number): number {
-  // `whenShort` says what writes do while too few members can acknowledge them: `block`, or `degrade` to fewer copies.
   if ((whenShort === 'degrade' && !hasBucket) || level.kind === 'async' || level.kind === 'bucket') {
     return 1;
   }

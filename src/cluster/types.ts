@@ -1,11 +1,7 @@
-/**
- * The data model of failover groups, and the interfaces through which elections reach other nodes and the local database. A failover group
- * is the set of copies of one database (its members) that elect a primary; they record it in the coordinator (etcd or a shared folder). A
- * database is idle while it is closed because nobody uses it.
- */
+/** The data model of groups, and the interfaces through which elections reach other nodes and the local database. */
 import type { AckSettings, PauseOptions, PauseUntil, Position } from '../database/interface.ts';
 
-/** A node that belongs to a failover group. */
+/** A node that belongs to a group. */
 export interface GroupMember {
   /** Unique in the group. */
   readonly nodeId: string;

@@ -123,7 +123,7 @@ export const syncOptions = defineOptions('Acknowledgements', {
   ),
 });
 
-/** How a node takes part in replication groups. */
+/** How a node takes part in groups. */
 export const clusterOptions = defineOptions('Replication groups', {
   clusterSecret: option.string(
     { secret: true },

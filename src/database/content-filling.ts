@@ -42,7 +42,6 @@ export function adoptContent(
   const stored = readSettings(files, directory);
   const { settings, content, promise } = readSettings(files, sourceDirectory);
   const nextContent = stored.content + 1;
-  // `content` is the number of a content folder; the settings name the current one. `promise` is the last vote in an election.
   files.renameSync(contentPath(sourceDirectory, content), contentPath(directory, nextContent));
   files.syncDirectorySync(directory);
   const { term, zoneRule } = settings;

@@ -41,7 +41,7 @@ export interface DatabaseContext {
    * deleted.
    */
   readonly awaitsReader?: boolean | undefined;
-  /** For a member of a failover group: its settings when this process closed it cleanly, so that it can continue without an election. */
+  /** For a member of a group: its settings when this process closed it cleanly, so that it can continue without an election. */
   readonly resumes?: DatabaseSettings | undefined;
   /** Runs long work on whole files. Default: on separate threads. */
   readonly fileWork?: FileWork | undefined;

@@ -1,7 +1,6 @@
 /**
- * The folder of a database: `settings.json` with its role, term and promise (its vote in an election), and numbered content folders, each
- * with a SQLite file and its log. The settings name the current content, so one atomic write replaces it, and a crash leaves either the old
- * or the new one (I10). A *group* is a failover group: the copies of a database that elect a primary.
+ * The folder of a database: `settings.json` with its role, term and promise, and numbered content folders, each with a SQLite file and its
+ * log. The settings name the current content, so one atomic write replaces it, and a crash leaves either the old or the new one (I10).
  */
 
 import path from 'node:path';

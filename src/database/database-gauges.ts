@@ -72,7 +72,7 @@ export class DatabaseGauges {
     return this.#components.positions.timings;
   }
 
-  /** Whether this is a publication (chosen rows and columns of another database), or a copy of one. */
+  /** Whether this is a publication, or a copy of one. */
   get isPartial(): boolean {
     // The shared value `partial` is 0 for a whole database, 1 for a publication or its copy, and 2 for a copy that still lacks rows.
     return this.#components.positions.get('partial') > 0;

@@ -134,7 +134,6 @@ export class Database implements AsyncDisposable {
     this.#context = context;
     this.#files = new DatabaseFiles(context);
     this.#positions = new SharedPositions();
-    // `content` is the number of the current folder with the SQLite file and its log; each installed snapshot takes the next one.
     this.#positions.set('content', this.#files.content);
     this.#watchdog = new WriterWatchdog(this.#positions, context.runtime.clock);
     const client = () => this.#client;

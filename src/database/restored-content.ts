@@ -122,7 +122,6 @@ export interface NewHistory {
 export function startNewHistory({ runtime, directory, limits, name }: DatabaseContext, history: NewHistory): void {
   const { files } = runtime;
   const { databaseId, after, term, earlier } = history;
-  // `content` is the number of the folder with the SQLite file and its log.
   const { content } = readSettings(files, directory);
   writeSettings(files, directory, { settings: { role: 'primary', term, replication: { enabled: false } }, content });
   const contentDirectory = contentPath(directory, content);

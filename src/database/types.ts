@@ -84,11 +84,11 @@ export interface DatabaseSettings {
   readonly zoneRule?: ZoneRule | undefined;
   /** For a primary. Default: `async`. */
   readonly acks?: AckSettings | undefined;
-  /** Failover group of the database. A member of one always opens as a replica without an upstream. */
+  /** Group of the database. A member of one always opens as a replica without an upstream. */
   readonly group?: { readonly id: string } | undefined;
 }
 
-/** The position that a member of a failover group reports when it promises a term, which is its vote in an election. */
+/** The position that a member of a group reports when it promises a term. */
 export interface MemberPosition {
   readonly promisedTerm: Term;
   /** End of its log; `txId` 0 when it has no log. */
@@ -316,7 +316,7 @@ export interface ReplicationSource {
   keep(reader: string, fromTxId: TxId | undefined): void;
   /** Names or ids of the replicas whose acknowledgements count; all when empty. */
   ackMembers(): readonly string[];
-  /** Whether only acknowledgements from nodes of the cluster count, as in a failover group. */
+  /** Whether only acknowledgements from nodes of the cluster count, as in a group. */
   countsNodesOnly(): boolean;
   /** Whether the settings require acknowledgements and the database has not degraded. */
   requiresAcks(): boolean;
@@ -435,7 +435,7 @@ export function nodeIdOf(replicaId: string): string {
 /** The user who has opened the stream of a replica. */
 export interface ReplicaUser {
   readonly name: string;
-  /** Whether it has authenticated as a node with the cluster secret; only such replicas can be members of a failover group. */
+  /** Whether it has authenticated as a node with the cluster secret; only such replicas can be members of a group. */
   readonly isNode: boolean;
   /** Whether it may take over the id and name of a replica of another user. */
   readonly mayReplace: (owner: string) => boolean;

@@ -46,7 +46,7 @@ export class HostClient {
   readonly #waiting = new Map<number, Waiting>();
   readonly #ready = Promise.withResolvers<HostReady>();
   readonly #exited = Promise.withResolvers<void>();
-  /** Called when the role of the node in a failover group has changed. */
+  /** Called when the role of the node in a group has changed. */
   readonly roleListeners = new Set<(event: RoleEvent) => void>();
   #nextId = 1;
   #failure: QuorateError | undefined;

@@ -101,7 +101,7 @@ export interface HostCalls {
   };
   status: { readonly request: { readonly name?: string | undefined }; readonly answer: readonly DatabaseStatus[] };
   health: { readonly request: undefined; readonly answer: Health };
-  /** The role of the node in each failover group. */
+  /** The role of the node in each group. */
   roles: { readonly request: undefined; readonly answer: readonly RoleEvent[] };
   import: { readonly request: { readonly name: string; readonly path: string }; readonly answer: undefined };
   export: { readonly request: { readonly name: string; readonly path: string }; readonly answer: string };

@@ -94,7 +94,6 @@ function writeRecordBody(target: Buffer, view: DataView, offset: number, fields:
   view.setUint32(offset + offsets.timeMs, fields.timeMs >>> 0, true);
   view.setUint16(offset + offsets.timeMs + 4, Math.floor(fields.timeMs / 0x1_0000_0000), true);
   view.setUint16(offset + offsets.timeCounter, fields.timeCounter, true);
-  // `origin` is the id of the node that created the transaction.
   view.setBigUint64(offset + offsets.origin, fields.origin, true);
   view.setBigUint64(offset + offsets.schemaHash, fields.schemaHash, true);
   view.setUint32(offset + offsets.operationsLength, operations.length, true);

@@ -8,8 +8,8 @@ const spacingBytes = 64 * 1024;
 const maxResumeOffsets = 64;
 
 /**
- * Maps transaction numbers to offsets in a segment (one file of the transaction log), so that a read need not scan the file from its start.
- * It has an entry for about every 64 KiB of frames (checksummed batches of records), and exact offsets for where readers have stopped.
+ * Maps transaction numbers to offsets in a segment, so that a read need not scan the file from its start. It has an entry for about every
+ * 64 KiB of frames (checksummed batches of records), and exact offsets for where readers have stopped.
  */
 export class SparseIndex {
   /** In ascending order. */

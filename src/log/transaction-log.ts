@@ -35,7 +35,7 @@ const preallocationThreshold = 0.5;
 
 /**
  * The transaction log of one database, open for writing. One thread owns it; all calls are synchronous. The log is a series of preallocated
- * segment files, which consist of frames: the records of one commit batch under one checksum. Its tip is its last record.
+ * segment files, which consist of frames: the records of one commit batch under one checksum.
  *
  * `append` writes one frame, `sync` makes it durable. Only then is the next `append` allowed: recovery relies on this to distinguish an
  * incomplete write from damage. The messages of assertions begin with the number of an invariant in ARCHITECTURE.md.

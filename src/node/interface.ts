@@ -1,4 +1,4 @@
-/** What the `node` layer exports to the layers above it: the databases of a node, its users, and its part in failover groups. */
+/** What the `node` layer exports to the layers above it: the databases of a node, its users, and its part in groups. */
 
 export {
   DatabaseAccess,

@@ -150,7 +150,6 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   /** Whether the replica has everything, and needs no stream until there is more. */
   get canEndUntilNextWrite(): boolean {
     const { tip } = this.#options.source.positions();
-    // `awaitsChanges` says that the replica can wait for a notification instead of keeping its stream.
     return this.#startMessage?.awaitsChanges === true && this.durableTxId === tip && this.#appliedTxId === tip;
   }
 
@@ -343,7 +342,6 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     if (start.durable === undefined || start.committed === undefined) {
       throw new QuorateError('PROTOCOL_ERROR', 'the start message lacks the durable or the committed position');
     }
-    // `between` has samples of the replica's positions between the other two.
     const { durable, committed, between } = start;
     const from = await findCommonPosition(source, { durable, committed, between });
     if (from.txId > 0) {
@@ -371,7 +369,7 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     const clockMs = Math.floor(runtime.clock.nowMs());
     const uncompressedBytes = this.#sentTxId >= tip ? 0 : Math.max(0, source.tipBytes() - this.#sentBytes);
     const unsentBytes = Math.ceil(uncompressedBytes * this.#compressionRatio);
-    // `awaited` tells the replica whether clients wait for records to be durable or applied, so that it acknowledges those at once.
+    // The replica acknowledges at once the records that clients wait for.
     const awaited = source.awaitedAcks();
     this.#lastHeartbeat = { term, counts: this.#countsForAcks() };
     return { tipTxId: tip, commitTxId: commit, clockMs, unsentBytes, awaited, ...this.#lastHeartbeat };
@@ -459,7 +457,6 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
     if (!isFastestCounted()) {
       direct.end();
     } else if (whoIsAwaited() === 'this' && source.awaitedCount() === 1) {
-      // `awaitedCount` is the number of replicas that must have the records for which clients wait.
       direct.offerIfDue(this.#durableTxId);
     }
     this.#skipDirectlySent();
@@ -514,7 +511,6 @@ export class ExportSession implements ChannelListener<ExportTxRequest> {
   #sendDelayMs(): number {
     const { source, limits, runtime, whoIsAwaited } = this.#options;
     if (this.#directPath?.hasRecordsInFlight(this.durableTxId)) {
-      // `lingerMs` is the few milliseconds for which records are collected into one batch.
       return lingerMs;
     }
     const isBehind = source.tipBytes() - this.#sentBytes >= limits.exportBatchBytes;

@@ -92,7 +92,7 @@ export class Exporter {
     directAddress?: () => DirectAddress,
   ): ChannelListener<ExportTxRequest> {
     const { maxReplicas, snapshots, ...options } = this.#options;
-    // Cluster nodes and other users each have their own limit, so other replicas cannot lock out the members of a failover group.
+    // Cluster nodes and other users each have their own limit, so other replicas cannot lock out the members of a group.
     const sameKind = [...this.#sessions].filter(({ isNode }) => isNode === user.isNode);
     if (sameKind.length >= maxReplicas) {
       throw new QuorateError('OVERLOADED', `the limit of ${maxReplicas} connected replicas is reached`, {

@@ -54,8 +54,8 @@ interface GrpcTransportOptions {
 }
 
 /**
- * The network side of a replica: logs in to its upstream (the database that it follows) as the configured user, and opens the gRPC
- * streams for log records, snapshots and change notifications.
+ * The network side of a replica: logs in to its upstream as the configured user, and opens the gRPC streams for log records, snapshots and
+ * change notifications.
  */
 export class GrpcReplicationTransport implements ReplicationTransport, SnapshotTransport, UpstreamDirectory {
   readonly #clock: Clock;

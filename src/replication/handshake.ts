@@ -1,7 +1,6 @@
 /**
  * The checks that a replica and its upstream make on each other: protocol version, kinds of log operations, terms, repairs and loops. A
- * replica "promises" a term by a durable vote, and then refuses lower ones. A "path" is the list of replica ids from a database through
- * its upstreams.
+ * "path" is the list of replica ids from a database through its upstreams.
  */
 import type { RepairPoint, ReplicationSink, ReplicationSource } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';

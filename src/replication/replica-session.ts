@@ -1,7 +1,6 @@
 /**
  * Receives the log of an upstream on a replica. Records arrive over gRPC and, while clients wait for this replica, also over a direct
- * connection: a socket to the upstream's writer thread. The `sink` is the local database; it "promises" a term by a durable vote in an
- * election.
+ * connection: a socket to the upstream's writer thread. The `sink` is the local database.
  */
 import type { ReplicationLimits } from '../config/interface.ts';
 import {
@@ -139,7 +138,6 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     this.#armWatchdog();
     try {
       // A snapshot will replace the content, so it need not match the upstream.
-      // `between` has samples of the uncommitted records, with which the upstream finds the last one that both logs have.
       const { durable, committed, between } = wantsSnapshot ? emptyLogEnds : await sink.logEnds();
       const start = {
         ...protocolVersions,
@@ -153,7 +151,6 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
         promisedTerm: latestTermOf(sink, { discardsLog: this.#options.discardsLog }),
         acceptsSnapshot: this.#options.acceptsSnapshot === true,
         httpUrl: identity.httpUrl ?? '',
-        // `refreshes` tells the upstream that this replica connects only on a schedule.
         refreshes: this.#options.maxLogBytes !== undefined,
         awaitsChanges: this.#options.awaitsChanges,
         latestOperation: this.#options.latestOperation ?? latestOperation,
@@ -412,7 +409,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
       return;
     }
     const failure = sink.failure();
-    // `replica` is the state in which an error leaves a replica. Only an administrator can end 'diverged'.
+    // Only an administrator can end 'diverged'.
     if (failure !== undefined && errorCodes[failure.code].replica === 'diverged') {
       this.end(new QuorateError(failure.code, failure.message, { hint: failure.hint }));
       return;
@@ -442,7 +439,6 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     const hasNewDurable = durable !== this.#lastAcknowledged.durable;
     const hasNewApplied = applied !== this.#lastAcknowledged.applied;
     const isAcknowledgedDirectly = this.#directConnection?.acknowledge(durable) === durable;
-    // `counts` says that the upstream requires acknowledgements, and counts those of this replica.
     const isDurableAwaited =
       !isAcknowledgedDirectly && (this.lag.upstreamPosition.counts || this.#awaitedByClients?.durable);
     if ((hasNewDurable && isDurableAwaited) || (hasNewApplied && this.#awaitedByClients?.applied)) {

@@ -102,8 +102,8 @@ interface RefreshOptions {
 const expectedStates: ReadonlySet<ReplicatorState> = new Set(['stopped', 'snapshot-needed', 'copying']);
 
 /**
- * Keeps a replica connected to its upstream (the database that it follows), reconnecting with backoff until it is stopped. It copies a
- * snapshot when the log is not enough, and waits without a stream while the upstream has closed its idle database.
+ * Keeps a replica connected to its upstream, reconnecting with backoff until it is stopped. It copies a snapshot when the log is not
+ * enough, and waits without a stream while the upstream has closed its idle database.
  */
 export class Replicator implements AsyncDisposable {
   readonly #options: ReplicatorOptions;
@@ -419,7 +419,7 @@ export class Replicator implements AsyncDisposable {
     const { code, message, hint } = error;
     this.#lastError = { code, message, hint: hint ?? '', atMs: runtime.clock.nowMs() };
     this.#options.refresh?.onFailure(error);
-    // `replica` is the state in which an error leaves a replica, such as `diverged` or `refused`. Transient errors have none.
+    // Transient errors have no `replica` state.
     const state = errorCodes[code].replica ?? 'backing-off';
     this.#setState(state, message);
     if (state === 'diverged') {

@@ -58,7 +58,6 @@ export class ScheduledReplicator implements AsyncDisposable {
   start(): void {
     const { schedule, replicator } = this.#options;
     const nowMs = this.#nowMs;
-    // `inbox.isRequired` means that the replica accepts only a snapshot, even if it could follow the log.
     if (this.#lastRefresh === undefined || replicator.snapshots?.inbox.isRequired) {
       // The first refresh starts without a timer, so that the status never shows such a replica as refreshed.
       this.#runningRefresh = this.#run();
@@ -97,8 +96,7 @@ export class ScheduledReplicator implements AsyncDisposable {
   }
 
   #waitingState(): ReplicatorState {
-    // 'scheduled' means waiting for the next refresh. `replica` is the state in which an error leaves a replica; transient errors have
-    // none.
+    // 'scheduled' means waiting for the next refresh.
     return this.#lastError === undefined ? 'scheduled' : (errorCodes[this.#lastError.code].replica ?? 'backing-off');
   }
 

@@ -144,7 +144,6 @@ export class Seeding {
       );
     }
     const header = headerOf(message);
-    // `containsLog` says that the snapshot has everything that is committed in this replica's log.
     const containsLog = refresh?.snapshotContainsLog(header.position.term);
     await inbox.begin({ ...header, containsLog }, message.offset, this.#promisedTerm);
     this.#meter = new ProgressMeter(runtime.clock, message.sizeBytes, message.offset);

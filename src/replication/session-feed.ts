@@ -69,8 +69,7 @@ export function createFeedRunner(): FeedRunner {
           onStreaming: () => report({ kind: 'streaming' }),
           onUpstreamPosition: (lag, { began }) => {
             const nowMs = runtime.clock.monotonicMs();
-            // `counts` says whether this replica's acknowledgements count. Its change is never throttled: coalesced heartbeats do not
-            // repeat it.
+            // A change of `counts` is never throttled: coalesced heartbeats do not repeat it.
             if (
               began ||
               nowMs - lastReportAtMs >= positionReportIntervalMs ||

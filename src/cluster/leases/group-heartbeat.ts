@@ -1,6 +1,6 @@
 /**
- * Keeps the primary of one failover group in its role by periodic heartbeats to the coordinator (etcd or a shared folder). In failsafe
- * mode, the coordinator is unreachable, and all other members of the group instead confirm that they will not replace this primary.
+ * Keeps the primary of one group in its role by periodic heartbeats to the coordinator. In failsafe mode, the coordinator is unreachable,
+ * and all other members of the group instead confirm that they will not replace this primary.
  */
 import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * Batches the heartbeats with which primaries renew their role in the coordinator (etcd or a shared folder, where failover groups store who
- * is primary).
- */
+/** Batches the heartbeats with which primaries renew their role in the coordinator. */
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import {
   type CommitAnswer,

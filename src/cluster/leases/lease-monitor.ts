@@ -1,7 +1,6 @@
 /**
- * The failure detector for other nodes. Each node renews a lease for all its failover groups by writing beats to the coordinator; an epoch
- * is a period in which that lease was never ended. When the beats stop, this monitor probes the node and ends its epoch, which lets its
- * groups elect new primaries.
+ * The failure detector for other nodes. When the beats of a node stop, this monitor probes it and ends its epoch, which lets its groups
+ * elect new primaries.
  */
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
@@ -103,7 +102,6 @@ export class LeaseMonitor implements Disposable {
   /** Whether a node holds a lease; undefined for nodes that use none. */
   isAlive(nodeId: string): boolean | undefined {
     const { map } = this.#options;
-    // `map` is this node's watched copy of the coordinator. `nodeLease` says whether a node has announced that it uses node leases.
     const leases = map.node(nodeId)?.nodeLease === true ? map.leasesOf(nodeId) : [];
     return leases.length === 0 ? undefined : leases.some(({ entry }) => entry.state === 'held');
   }

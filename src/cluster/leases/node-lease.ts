@@ -8,8 +8,8 @@
  * group must be attached to it by a commit that fails if another member has been elected, so that two primaries never commit in one term
  * (I5).
  *
- * A beat is one renewal in the coordinator (etcd or a shared folder), and an epoch is a period in which the lease was never ended. In
- * failsafe mode, the coordinator is unreachable, and the other members of a group instead confirm that they will not replace its primary.
+ * In failsafe mode, the coordinator is unreachable, and the other members of a group instead confirm that they will not replace its
+ * primary.
  */
 
 import { asQuorateError, isQuorateError, type QuorateError } from '../../errors/interface.ts';

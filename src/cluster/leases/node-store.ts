@@ -1,7 +1,6 @@
 /**
- * Reads and writes the entries of nodes in the coordinator (etcd or a shared folder, where failover groups store who is primary). A node
- * holds one lease for many groups and renews it by writing beats. An epoch is a period in which that lease was never ended, and is numbered
- * by the revision at which it began.
+ * Reads and writes the entries of nodes in the coordinator. A node holds one lease for many groups and renews it by writing beats. An epoch
+ * is numbered by the revision at which it began.
  */
 import * as v from 'valibot';
 import type { Coordinator, CoordinatorCondition, CoordinatorEntry } from '../coordinator.ts';

@@ -1,7 +1,6 @@
 /**
- * The lease of the primary of one failover group during one term. It comes from the node lease, which covers many groups and is valid for
- * one epoch (a period in which it was never ended), or from heartbeats for this group alone. Attaching a term means writing the current
- * epoch into its entry in the coordinator.
+ * The lease of the primary of one group during one term. It comes from the node lease, which covers many groups and is valid for one epoch,
+ * or from heartbeats for this group alone. Attaching a term means writing the current epoch into its entry in the coordinator.
  */
 import type { Position } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';

@@ -1,6 +1,6 @@
 /**
- * What both kinds of lease of a primary have in common: the lease of its node, which covers many failover groups, and the heartbeat of a
- * single group. Both are renewed in the coordinator (etcd or a shared folder).
+ * What both kinds of lease of a primary have in common: the lease of its node, which covers many groups, and the heartbeat of a single
+ * group. Both are renewed in the coordinator.
  */
 
 /** Until when the primary of one group may commit. */

@@ -136,7 +136,6 @@ export class ManagedEtcd implements AsyncDisposable {
 
   #startProcess(extraFlags: readonly string[] = []): RunningEtcd {
     const process = {
-      // `begin` says how a member without data bootstraps: it founds a cluster (`found`), or joins one by invitation.
       flags: [...etcdFlagsOf(this.#options, this.#memberFile.content?.begin), ...extraFlags],
       checkBeforeStart: () => this.#installedVersionProblem(),
       checkLiveness: () => this.#liveness.run(),

@@ -158,7 +158,7 @@ export class LogRetention {
     }
     const keepFromTxId = this.#firstTxIdToKeep(log, segments);
     if (keepFromTxId > log.firstTxId) {
-      // On a member of a multi-primary database, the records that its hub (which merges all changes) may lack are never dropped.
+      // On a member of a multi-primary database, the records that its hub may lack are never dropped.
       this.#dropSegmentsBefore(log, Math.min(keepFromTxId, needs.firstUnmergedTxId, (checkpoint() ?? 0) + 1));
     }
   }

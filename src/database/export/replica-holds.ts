@@ -226,7 +226,7 @@ export class ReplicaHolds {
     user: ReplicaUser,
   ): void {
     const { database, source } = this.#options;
-    // In a failover group only acknowledgements of the cluster's nodes count, so only the id has an owner, not the name.
+    // In a group only acknowledgements of the cluster's nodes count, so only the id has an owner, not the name.
     const names = source.countsNodesOnly() ? [] : [replicaName];
     const ownedByOtherUser = [...this.#replicas.values()].find(
       ({ user: owner = user.name, ...replica }) =>

@@ -1,7 +1,6 @@
 /**
  * Gives the replication layer on the node's thread access to a database's log and positions, and relays acknowledgements to the writer
- * thread. A "member" is a copy in a failover group; in an election it "promises" a term by a durable vote, and the candidate may then
- * fetch its records.
+ * thread. After a member has promised a term, the candidate may fetch its records.
  */
 import { decodeRecord, type LogPosition, LogReader, type TxId } from '../../log/interface.ts';
 import type { FileSystem } from '../../runtime/interface.ts';
@@ -215,7 +214,7 @@ export class DatabaseSource implements ReplicationSource {
     return this.#options.settings().acks?.members ?? [];
   }
 
-  /** Whether only acknowledgements from nodes of the cluster count, as in a failover group. */
+  /** Whether only acknowledgements from nodes of the cluster count, as in a group. */
   countsNodesOnly(): boolean {
     return this.#options.settings().group !== undefined;
   }

@@ -31,8 +31,8 @@ export interface UpdateOptions {
 }
 
 /**
- * Decides whether this node may write to the database: its role, its term, its promises (durable votes in the elections of its failover
- * group), and its lease. Changes run one after the other, and are on disk before they take effect.
+ * Decides whether this node may write to the database: its role, its term, its promises, and its lease. Changes run one after the other,
+ * and are on disk before they take effect.
  */
 export class Leadership {
   readonly #options: LeadershipOptions;
@@ -48,7 +48,7 @@ export class Leadership {
     this.#answerLease = new AnswerLease(this.#lease, options.context.runtime.timers);
     options.positions.set('promised', options.files.promise?.term ?? 0);
     if (this.#settings.group !== undefined && this.#settings.role === 'primary') {
-      // A primary of a failover group starts with an expired lease, so it commits nothing until it gets a new one.
+      // A primary of a group starts with an expired lease, so it commits nothing until it gets a new one.
       this.#lease.set(-Infinity);
     }
   }
@@ -90,7 +90,7 @@ export class Leadership {
       const isPromoted = before.role === 'replica' && settings.role === 'primary';
       if (isPromoted) {
         this.#checkPromotion(before, { startsDatabase });
-        // Outside of a failover group, the lease has no end.
+        // Outside of a group, the lease has no end.
         this.#lease.set(undefined);
       }
       const term = isPromoted ? Math.max(before.term, this.#latestTerm) + 1 : before.term;

@@ -1,6 +1,6 @@
 /**
- * Fencing on the writer's thread. A promise is a durable vote for a term, after which the database refuses lower terms, so that at most one
- * primary commits in a term (I5). The lease limits how long a primary may commit.
+ * Fencing on the writer's thread. After a promise, the database refuses lower terms, so that at most one primary commits in a term (I5).
+ * The lease limits how long a primary may commit.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { LogPosition, Term, TransactionLog } from '../../log/interface.ts';

@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A member, a
- * publication (a read-only subset of a database) or a collection (a union of several) pulls changed rows from its source. This file queues
- * both kinds of work on the writer thread.
+ * A hub merges transactions; a member, a publication or a collection pulls changed rows from its source. This file queues both kinds of
+ * work on the writer thread.
  */
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -86,7 +85,6 @@ export class MergeWork {
    * @param options.combinesRecords whether one transaction of the hub can contain several records
    */
   merge(request: MergeRequest, call: PendingCall, { combinesRecords = true } = {}): void {
-    // `scope` is set only for a subscriber, a member with a subset of the hub, and says what it may write.
     const { databaseId, scope } = request;
     const { runtime, freeSpace } = this.#options.services;
     // This throws if the free disk space is below its minimum.

@@ -1,8 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A member, a
- * publication (a read-only subset of a database) or a collection (a union of several) pulls changed rows from its source. This file
- * implements these operations for one database on the node's main thread: it reads positions and records itself, and sends all writes to
- * the writer thread.
+ * A hub merges transactions; a member, a publication or a collection pulls changed rows from its source. This file implements these
+ * operations for one database on the node's main thread: it reads positions and records itself, and sends all writes to the writer thread.
  */
 import path from 'node:path';
 import { databaseIdBytes, decodeRecords, type LogRecord } from '../../log/interface.ts';

@@ -1,6 +1,6 @@
 /**
- * Runs the JavaScript functions with which users resolve conflicts on a multi-primary hub, the database that merges the writes of the other
- * primaries. Each function has a worker thread, so that the writer can wait for it with a time limit and terminate it.
+ * Runs the JavaScript functions with which users resolve conflicts on a multi-primary hub. Each function has a worker thread, so that the
+ * writer can wait for it with a time limit and terminate it.
  */
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';

@@ -1,7 +1,6 @@
 /**
  * The interface of a database for multi-primary replication. Members are writable copies of a hub: they push their transactions, the hub
- * merges them, and they pull the changed rows. A publication (a read-only subset of a database) and a collection (a union of several) pull
- * from their sources in the same way. A subscriber is a member that has only a publication of the hub.
+ * merges them, and they pull the changed rows. A publication and a collection pull from their sources in the same way.
  */
 import type { Position } from '../../position/interface.ts';
 import type {

@@ -81,7 +81,6 @@ export class AckMonitor {
    * requires must not degrade it for others.
    */
   lacksReplicas({ durable }: AckRule): boolean {
-    // `whenShort` says what happens while too few replicas acknowledge: writes block, or the database degrades.
     const mayDegrade = this.#settings.whenShort === 'degrade' && durable <= this.#rule.durable;
     return this.#gate.lacksReplicas(durable) && !mayDegrade;
   }

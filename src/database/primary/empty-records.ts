@@ -60,7 +60,6 @@ function appendRecord(
 ): void {
   const encoder = new RecordEncoder(log.tip);
   const txId = log.tip.txId + 1;
-  // `origin` is the id of this node.
   encoder.add({ txId, term, ...hybridClock.next(), origin: start.origin, ...content });
   log.append(encoder.bytes, encoder.count, encoder.end);
   positions.set('term', term);

@@ -314,7 +314,6 @@ export class PrimaryPipeline {
     const { timeMs, timeCounter } = hybridClock.next();
     const { operations, schemaHash, earlier } = captured;
     const txId = last + (earlier?.chunks.count ?? 0) + 1;
-    // `origin` is the id of this node.
     const record = { txId, term: this.#term, timeMs, timeCounter, origin: start.origin, schemaHash, operations };
     if (earlier === undefined) {
       this.#encoder.add(record);
@@ -724,7 +723,6 @@ export class PrimaryPipeline {
       return this.#awaitTailAcks(connection);
     }
     const { multiPrimaryRole } = connection;
-    // `multi` is the role of the database in multi-primary replication, or as a publication or collection; `alone` means that it has none.
     positions.set('alone', Number(multiPrimaryRole === undefined));
     // A partial database has only some rows and columns of another one.
     positions.set('partialPrimary', Number(isPartial(multiPrimaryRole)));

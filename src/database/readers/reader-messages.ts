@@ -1,6 +1,6 @@
 /**
- * The messages between a node and its reader processes, the child processes that run its queries, and the errors of reads. To *pin* a
- * snapshot is to keep a read transaction open over several requests.
+ * The messages between a node and its reader processes, the child processes that run its queries, and the errors of reads. A pinned
+ * snapshot stays open over several requests.
  */
 import { QuorateError, type SerializedError } from '../../errors/interface.ts';
 import type { Statement, StatementResult } from '../../sqlite/interface.ts';

@@ -42,8 +42,7 @@ const maxDelaySleepMs = 60_000;
 
 /**
  * What the writer thread of a database does while it is a replica: refuses clients' writes, and logs and applies the records of its
- * upstream, at once, after a configured delay, or at each scheduled refresh. A term is "promised" by a durable vote in an election;
- * records from primaries of lower terms are refused from then on.
+ * upstream, at once, after a configured delay, or at each scheduled refresh.
  */
 export class ReplicaRole implements WriterRole {
   readonly #services: WriterServices;

@@ -1,5 +1,5 @@
 /**
- * The log before a snapshot. A member of a failover group receives it with the snapshot, so that consumers of change streams, backups and
+ * The log before a snapshot. A member of a group receives it with the snapshot, so that consumers of change streams, backups and
  * `quorate transactions` can continue on that member.
  *
  * The snapshot is valid without it. If the history is incomplete or does not fit the disk, the log therefore begins at the snapshot.

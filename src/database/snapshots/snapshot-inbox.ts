@@ -1,7 +1,4 @@
-/**
- * Receives a snapshot to disk, resumably, and replaces the content of a database (its SQLite file and log) with it. A term is "promised"
- * by a durable vote in an election.
- */
+/** Receives a snapshot to disk, resumably, and replaces the content of a database (its SQLite file and log) with it. */
 
 import path from 'node:path';
 import * as v from 'valibot';
@@ -344,7 +341,6 @@ export class SnapshotInstaller implements SnapshotTarget {
       });
     }
     const { committed, durable } = await sink.logEnds();
-    // `replaceThrough` is set while the replica accepts only a snapshot, which may lack the transactions up to that one.
     const { replaceThrough } = this.#options.files;
     const isReplicaOlder = committed.txId < position.txId;
     const isSamePosition = committed.txId === position.txId && Buffer.compare(committed.hash, position.hash) === 0;

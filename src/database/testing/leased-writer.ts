@@ -13,7 +13,6 @@ const [directory = '', leaseMs = '0'] = process.argv.slice(2);
 const runtime = createNodeRuntime();
 const { clock } = runtime;
 const database = await Database.create(
-  // `origin` is the id of the node, which goes into each log record.
   { runtime, name: 'shop', directory: `${directory}/shop`, origin: 1n, limits: defaultDatabaseLimits },
   { role: 'primary', term: 1, replication: { enabled: false } },
 );

@@ -1,6 +1,6 @@
 /**
- * Entry of the worker thread that compares a database with another copy. It pins one snapshot at a time (a read transaction at a fixed
- * position), and answers requests for its tables, the hashes of key ranges (`ranges`, `measure`) and rows.
+ * Entry of the worker thread that compares a database with another copy. It pins one snapshot at a time, and answers requests for its
+ * tables, the hashes of key ranges (`ranges`, `measure`) and rows.
  */
 import { parentPort } from 'node:worker_threads';
 import { asQuorateError, assertInvariant } from '../../errors/interface.ts';

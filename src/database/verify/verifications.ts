@@ -56,9 +56,9 @@ interface Verification {
 }
 
 /**
- * The running verifications of one database: comparisons of its content with that of another node. Each pins a snapshot (a read
- * transaction) on a worker thread when the writer reaches a marker. A marker is a record in the log, so snapshots pinned at the same
- * marker are at exactly the same transaction. Markers are identified by their id in hexadecimal.
+ * The running verifications of one database: comparisons of its content with that of another node. Each pins a snapshot on a worker thread
+ * when the writer reaches a marker. A marker is a record in the log, so snapshots pinned at the same marker are at exactly the same
+ * transaction. Markers are identified by their id in hexadecimal.
  */
 export class Verifications implements AsyncDisposable {
   readonly #options: VerificationsOptions;

@@ -171,7 +171,7 @@ const slot = {
   threadId: 20,
   /** Statements that failed because of the option writer-memory-bytes. */
   tooLarge: 21,
-  /** 1 for a publication (chosen rows and columns of another database) and its copies; 2 for a copy that still lacks some of these rows. */
+  /** 1 for a publication and its copies; 2 for a copy that still lacks some of these rows. */
   partial: 22,
   /** 1 while this is an open, ordinary primary: not a multi-primary hub or member, a publication or a collection. */
   alone: 23,

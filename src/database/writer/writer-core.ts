@@ -62,7 +62,7 @@ type CallHandlers = {
  * role of the database (primary or replica), and communicates with the node and with clients through ports.
  *
  * It works only under its `WriterLock`. The node can fence an idle writer and start a successor on another thread, also on that of a
- * *program*, an application that embeds the node. A *feed* is the inbound replication stream of a replica.
+ * *program*, an application that embeds the node.
  */
 export class WriterCore {
   readonly #services: WriterServices;
@@ -116,7 +116,6 @@ export class WriterCore {
     // Keeps the log that known replicas still need.
     retainLog: (neededFrom, earlierVersionReplicas) =>
       this.#retention.setReplicaNeeds(neededFrom, earlierVersionReplicas),
-    // A marker is an empty record at which the writer pauses briefly, so that copies can be compared at the same transaction.
     awaitMarker: (marker) => this.#services.markers.watchFor(marker),
     releaseMarker: (marker) => this.#services.markers.release(marker),
     // A frozen SQLite file stays unchanged, with new commits in the WAL, so that it can be sent as a snapshot.

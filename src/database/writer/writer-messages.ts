@@ -1,7 +1,6 @@
 /**
  * The protocol between the writer of a database, which runs all its writes on one thread, and other threads: requests of clients, calls of
- * the node, replies, and events. A *program* is an application that embeds the node; a *feed* is the inbound replication stream of a
- * replica.
+ * the node, replies, and events. A *program* is an application that embeds the node.
  */
 import { type MessagePort, receiveMessageOnPort, type Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
@@ -131,7 +130,7 @@ export interface WriterCalls {
   /** Closes the paused primary and overwrites rows in its file; `setRole` must follow. */
   repairPrimary(request: RepairRequest): RepairReport;
   resumeWrites(): void;
-  /** On the hub of a multi-primary database: merges the transactions of a member, a copy that accepts writes of its own. */
+  /** On the hub of a multi-primary database: merges the transactions of a member. */
   merge(request: MergeRequest): Promise<MergedTransaction>;
   /** On a multi-primary member: applies the hub's changes to this database. */
   pullChanges(hub: HubLocation): Promise<PullReport>;

@@ -31,7 +31,7 @@ export interface JoinOptions {
   readonly version: string;
   /** Opens the node in this process. @throws QuorateError DATABASE_LOCKED if another process has it open */
   readonly open: () => Promise<OwnNode>;
-  /** Called when the role of the node in a failover group has changed. */
+  /** Called when the role of the node in a group has changed. */
   readonly onRole: (event: RoleEvent) => void;
   readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
 }

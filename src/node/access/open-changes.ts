@@ -73,8 +73,7 @@ export async function storeConsumerPosition(
 }
 
 /**
- * Refuses named consumers on publications (databases with selected rows and columns of another one) and their replicas, which cannot have
- * a table of their own for the positions.
+ * Refuses named consumers on publications and their replicas, which cannot have a table of their own for the positions.
  * @throws QuorateError INVALID_ARGUMENT
  */
 function refusePartialDatabase({ name, isPartial }: DatabaseSpecification): void {

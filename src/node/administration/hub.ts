@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file handles
- * a push, the request in which a member sends them: it merges them on this node, or forwards them to the primary of the hub. A subscriber
- * is a member that has only a publication (a subset of the hub), and pushes to that.
+ * Handles the push of a multi-primary member: merges its transactions on this node, or forwards them to the primary of the hub. A
+ * subscriber pushes to its publication.
  */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';

@@ -1,8 +1,6 @@
 /**
- * The commands `quorate multi create`, `join` and `leave`. In multi-primary replication, the members are writable copies of a hub database,
- * and the hub merges their transactions. The node of a member also has an ordinary replica of the hub, from which the member pulls changed
- * rows. A publication is a read-only subset of a database, a subscriber is a copy of a publication, and a collection combines several
- * databases.
+ * The commands `quorate multi create`, `join` and `leave`. The node of a multi-primary member also has an ordinary replica of the hub, from
+ * which the member pulls changed rows.
  */
 import path from 'node:path';
 import * as v from 'valibot';
@@ -134,7 +132,7 @@ export class MultiAdministration {
     const writer = upstreams.writer(hub);
     file.write(Buffer.from(databaseId).toString('hex'));
     try {
-      // `lastKeys` are the largest keys on the hub. A subscriber cannot see all rows, and would otherwise assign the keys of hidden ones.
+      // A subscriber cannot see all rows, and without `lastKeys` would assign the keys of hidden ones.
       const { lastKeys, ...position } = isSubscriber
         ? await this.#sendSubscribeRequest(hub, newMember)
         : { ...(await registerMember(writer, newMember)), lastKeys: [] };
@@ -216,7 +214,6 @@ export class MultiAdministration {
     const database = await databases.wake(name);
     const managed = databases.get(name);
     const { kind, isPartial } = managed.specification;
-    // `isPartial` means that the replica has only a part of another database, as a copy of a publication does.
     const isSubscriber = kind === 'replica' && isPartial;
     if (isSubscriber) {
       refuseIfDependedOn(name, databases.list());
@@ -227,7 +224,6 @@ export class MultiAdministration {
         replication: { enabled: false },
       }));
     }
-    // `part` is the role of the database: hub, member, publication or collection.
     const { part } = managed.specification;
     switch (part?.kind) {
       case 'hub':

@@ -1,7 +1,6 @@
 /**
- * The commands that create, change and verify publications, and that add and remove the sources of collections. A publication is a
- * read-only database with chosen tables, columns and rows of another one on the same node, its source. A collection combines the rows of
- * several sources. Both get their rows by pulling them from a source (`Merging.pullChanges`).
+ * The commands that create, change and verify publications, and that add and remove the sources of collections. Both get their rows by
+ * pulling them from a source (`Merging.pullChanges`).
  */
 import { Database, type DatabaseContext, type PullOptions, type PullReport } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -98,7 +97,6 @@ export class PublicationAdministration {
     const { database } = request;
     const { databases } = this.#node;
     await databases.wake(database);
-    // `part` is the role of the database, such as publication or collection.
     const { part } = databases.get(database).specification;
     if (part?.kind !== 'collection') {
       return (await this.#pull(request, { comparesAllRows: true })).compared;

@@ -1,7 +1,6 @@
 /**
- * A publication is a read-only subset of a database, and a subscriber is a copy of it on another server. A subscriber that writes must be a
- * member of the published database, a multi-primary hub that merges its transactions. This file registers and removes such members on the
- * publisher's side.
+ * A subscriber that writes must be a member of the published database, a multi-primary hub that merges its transactions. This file
+ * registers and removes such members on the publisher's side.
  */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -23,7 +22,6 @@ const rowidTablesSql = `SELECT t.name FROM pragma_table_list t JOIN quorate_publ
  * @throws QuorateError WRONG_ROLE if its source accepts no writes of others
  */
 export function hubOfPublication({ databases }: Node, name: string): Database | undefined {
-  // `part` is the role of the database: hub, member, publication, or collection (a union of several sources).
   const { part, sources } = databases.get(name).specification;
   if (part?.kind === 'collection') {
     throw new QuorateError('WRONG_ROLE', `${name} collects the rows of other databases, so nobody can write to it`, {

@@ -49,7 +49,7 @@ interface SecurityOptions {
 
 /**
  * Users, tokens and audit log of one node, and the operations that involve several of them. Users, revoked tokens and the public keys that
- * verify tokens are stored in `systemdb`, a replicated database that only its primary can change.
+ * verify tokens are stored in `systemdb`, which only its primary can change.
  */
 export class Security implements Disposable {
   readonly authenticator: Authenticator & Pick<PasswordAuthenticator, 'checkPassword' | 'usage'>;

@@ -1,6 +1,6 @@
 /**
  * The Ed25519 keys with which a node signs access tokens, and the signing and verification of those tokens, which are JSON Web Tokens. A
- * node publishes its public keys in `systemdb`, the replicated database of the users, so that other nodes accept its tokens.
+ * node publishes its public keys in `systemdb` so that other nodes accept its tokens.
  */
 import {
   createHash,

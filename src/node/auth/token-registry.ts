@@ -1,6 +1,6 @@
 /**
  * Issues and verifies access tokens, and turns a verified token into the identity whose permissions requests check. Users and the public
- * keys of other nodes come from `systemdb`, the replicated database of the users.
+ * keys of other nodes come from `systemdb`.
  */
 import { type KeyObject, randomUUID } from 'node:crypto';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';

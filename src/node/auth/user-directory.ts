@@ -1,7 +1,4 @@
-/**
- * Reads users, token keys and revoked tokens from `systemdb`, the replicated database that holds them, and caches them in memory so that
- * checking a request needs no SQL.
- */
+/** Reads users, token keys and revoked tokens from `systemdb` and caches them in memory so that checking a request needs no SQL. */
 import { createHash, type KeyObject, timingSafeEqual } from 'node:crypto';
 import type { Row } from '../../api/interface.ts';
 import type { Database } from '../../database/interface.ts';

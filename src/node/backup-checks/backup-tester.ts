@@ -34,8 +34,7 @@ export interface BackupTesterOptions {
 
 /**
  * Tests backups, on a schedule or on request: restores them one at a time, and compares each with the live database at the same
- * transaction. In a failover group, the primary does so. The result is part of the status of the backup. A target is the URL of one backup
- * location.
+ * transaction. In a group, the primary does so. The result is part of the status of the backup.
  */
 export class BackupTester implements AsyncDisposable {
   readonly #options: BackupTesterOptions;
@@ -86,7 +85,7 @@ export class BackupTester implements AsyncDisposable {
     }
   }
 
-  /** All members of a failover group have the schedule, so only the one that uploads starts the test. */
+  /** All members of a group have the schedule, so only the one that uploads starts the test. */
   async #testIfUploading(managed: ManagedDatabase): Promise<void> {
     // After a restart, only the saved status of an idle database shows whether this member was its uploader.
     // A backup is in the state `standby` on the members that leave its uploads to another one.

@@ -35,7 +35,7 @@ interface LocalDatabase {
   use<T>(request: () => Promise<T>): Promise<T>;
 }
 
-/** Calls to the other members of a failover group (the copies of a database that elect a primary) about the backups of that database. */
+/** Calls to the other members of a group about the backups of that database. */
 export class BackupPeers {
   readonly #options: BackupPeersOptions;
   readonly uploadReports: UploadReporter;

@@ -73,7 +73,6 @@ export class BackupSeeding implements SnapshotTransport {
     { snapshotId }: ExportSnapshotRequest,
     signal: AbortSignal,
   ): Promise<readonly FoundSnapshot[]> {
-    // `seal` has the key with which the backups are encrypted.
     const { targetStores, seal, seedingSlots } = this.#backups;
     try {
       using _slot = await seedingSlots.acquire(1, signal);

@@ -22,14 +22,14 @@ interface BaselineSnapshotsOptions {
   readonly node: NodeBackups;
   readonly database: Database;
   readonly accessBackup: (target: string, signal: AbortSignal) => Promise<BackupAccess>;
-  /** Makes the uploader read the backup again and upload at once, on whichever member of the failover group it runs. */
+  /** Makes the uploader read the backup again and upload at once, on whichever member of the group it runs. */
   readonly reloadUploaders: () => Promise<void>;
 }
 
 /**
  * Adds baseline snapshots to the backups of an open database. A baseline is a complete snapshot with which restores of later states begin,
  * so it corrects a backup whose log lacks changes. One is added on request, and once to each backup that an earlier version has begun,
- * because those versions could commit changes that never reached the log. A target is the URL of one backup.
+ * because those versions could commit changes that never reached the log.
  */
 export class BaselineSnapshots {
   readonly #options: BaselineSnapshotsOptions;

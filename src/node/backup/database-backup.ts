@@ -59,8 +59,8 @@ const maxFailingMs = 30_000;
 
 /**
  * Backs up one database of this node while it is open, to each of its targets (the URLs of backup locations). A primary is uploaded by its
- * node, a replica only if its own settings name a target. In a failover group, one member uploads, and the others stand by.
- * If the coordinator is a bucket, that member is the primary.
+ * node, a replica only if its own settings name a target. In a group, one member uploads, and the others stand by. If the coordinator is a
+ * bucket, that member is the primary.
  *
  * It also keeps the results of test restores, and adds baseline snapshots: complete snapshots with which later restores begin.
  */
@@ -239,7 +239,6 @@ export class DatabaseBackup {
   /** Where the database is backed up, according to its settings and those of the node. */
   get targets(): readonly string[] {
     const { specification, node, isCreationPending } = this.#options;
-    // `isOriginal` holds for a primary and for any member of a failover group, but not for a plain replica.
     const { settings, isOriginal } = specification();
     const chosen = isCreationPending() ? [] : (settings?.backupTo ?? (isOriginal ? node.defaultTargets : []));
     const needsBucket = isOriginal && (this.bucket.isSeeded || !isCreationPending());

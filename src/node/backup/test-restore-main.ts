@@ -14,7 +14,7 @@ async function restoredDigest(request: TestRestoreRequest): Promise<RestoredStat
   await using store = await openObjectStore(target, runtime);
   try {
     const backup = await BackupReader.open(store, name, { key, databaseId });
-    // `origin` is the id of the node that is written into new log records. This throwaway copy belongs to no node.
+    // This throwaway copy belongs to no node.
     const context = { runtime, name, directory: path.join(directory, 'restored'), origin: 0n, limits };
     const workDirectory = path.join(directory, 'unfinished');
     const { snapshot } = await restoreDatabase({

@@ -27,8 +27,8 @@ export interface UploadingCopy {
 }
 
 /**
- * Decides whether this member of a failover group uploads the backup of its database. Two uploaders do no harm, but there must be
- * one, so a member that is in doubt uploads.
+ * Decides whether this member of a group uploads the backup of its database. Two uploaders do no harm, but there must be one, so a member
+ * that is in doubt uploads.
  *
  * While the database is open, each replica reports to the primary once a second (`UploadReporter`). The primary delegates the uploads
  * to the first replica that can make them, and uploads itself while there is none. Its answers tell all replicas how far the backup

@@ -30,8 +30,8 @@ interface NodeReports {
 }
 
 /**
- * In a failover group, one member uploads the backup of the database: replicas report to the primary whether they can, and the primary
- * answers which one does. Each member's side of this is an `UploadDuty`.
+ * In a group, one member uploads the backup of the database: replicas report to the primary whether they can, and the primary answers which
+ * one does. Each member's side of this is an `UploadDuty`.
  *
  * This class sends the reports of all open databases of a node. Once a second, it sends one message to each node that is the primary of
  * some of them. Without such databases it has no timer and no connection.

@@ -114,7 +114,6 @@ export class ConsumerPosition implements AsyncDisposable {
     this.#isPositionLost = storedToken === lostToken;
     const stored = await this.#updateSelection(String(storedToken), consumerStateOf(String(session)));
     this.#storedTxId = stored === '' ? txId : positionOf(stored).txId;
-    // `lacksRows` says that the stream has yet to send existing rows after this token.
     this.#isInInitialCopy = stored === '' || lacksRows(stored);
     return stored;
   }

@@ -54,7 +54,6 @@ export class ReceivedRequests {
 
   #requireRoom(user: string, bytes: number, requestSize: 'small' | 'large'): void {
     const { maxUserRequestBytes: limitBytes } = this.#limits;
-    // `hardFactor` is the factor by which small requests may exceed the limit.
     if ((this.#bytesByUser.get(user) ?? 0) + bytes > limitBytes * (requestSize === 'small' ? hardFactor : 1)) {
       throw new QuorateError('OVERLOADED', `the unanswered requests of this user exceed ${limitBytes} bytes`, {
         hint: 'Send fewer large requests at once, or raise max-user-request-bytes.',

@@ -1,6 +1,6 @@
 /**
  * The layout of the data folder of a node: its lock, the identity of the node, one folder for each database, and the markers that make
- * creating and deleting a database safe against crashes. An idle database is one that was closed because nobody used it.
+ * creating and deleting a database safe against crashes.
  */
 
 import os from 'node:os';
@@ -337,7 +337,7 @@ export class NodeDirectory implements Disposable {
 export type CreationState = 'running' | 'interrupted';
 
 /**
- * Markers on disk for new databases that may still lack their failover group. After a crash, no user was told that such a database exists, and
+ * Markers on disk for new databases that may still lack their group. After a crash, no user was told that such a database exists, and
  * another member may have created one with the same name. So this node keeps it closed until it knows the groups.
  */
 export class CreationMarks {

@@ -40,9 +40,7 @@ import { ManagedDatabase } from './managed-database.ts';
  * The databases of a node, by name. Creates, imports, restores, loads, unloads and deletes them, and checks the rules that involve several
  * databases.
  *
- * An idle database is closed until its next use. A group is a failover group, whose copies elect a primary. A publication (chosen rows of
- * one database), a collection (the rows of several) and a multi-primary member (a writable copy whose writes a hub merges) take their rows
- * from other databases of this node.
+ * A publication, a collection and a multi-primary member take their rows from other databases of this node.
  */
 export class DatabaseCatalog {
   readonly #services: NodeServices;
@@ -324,7 +322,6 @@ export class DatabaseCatalog {
       }
     }
     this.#refuseForGroup(name, 'changed', `quorate group update ${name}`);
-    // `isPartial` means that the database has only a part of another database, or of several.
     const { kind, isPartial } = this.get(name).specification;
     if (request.role === 'primary' && kind === 'replica' && isPartial) {
       // A replica of a publication has only a part of the data, so unlike a replica of a hub it cannot replace its upstream.
@@ -423,7 +420,7 @@ export class DatabaseCatalog {
 
   /**
    * Deletes the replica of the hub that a member of a multi-primary database kept on this node, unless it has replaced a lost hub.
-   * Otherwise a node that has left the member's failover group could later write in the member's name.
+   * Otherwise a node that has left the member's group could later write in the member's name.
    */
   async deleteHubReplica(member: string): Promise<void> {
     const { name, specification } = this.find(hubReplicaNameOf(member)) ?? {};

@@ -72,7 +72,6 @@ export async function replaceDatabase(
   const { name } = database;
   const requireReplaceable = () => {
     check();
-    // `isOriginal` holds for a primary and for any member of a failover group, but not for a plain replica.
     if (!database.specification.isOriginal) {
       throw new QuorateError('WRONG_ROLE', `${name} is a replica, so a backup cannot replace it`, {
         hint: 'Restore on its primary, or to another name.',

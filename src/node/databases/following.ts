@@ -67,10 +67,9 @@ interface FollowingOptions {
 }
 
 /**
- * Keeps one database in sync with whatever it follows. A replica follows its upstream through its own replicator or an external one, and
- * a scrubber compares the two periodically; while the replica is idle (closed because unused), this only waits for changes. A member of a
- * multi-primary database exchanges changes with its hub, the database that merges those of all members. A publication takes selected rows
- * and columns from one source database, a collection from several.
+ * Keeps one database in sync with whatever it follows. A replica follows its upstream through its own replicator or an external one, and a
+ * scrubber compares the two periodically; while the replica is idle, this only waits for changes. A member of a multi-primary database
+ * exchanges changes with its hub. A publication takes selected rows and columns from one source database, a collection from several.
  */
 export class DatabaseFollower {
   readonly #name: string;
@@ -215,7 +214,6 @@ export class DatabaseFollower {
         this.#watchUpstream(database);
       }
     }
-    // `part` is the role of the database in multi-primary replication or in publications.
     if (part?.kind === 'member') {
       this.#hubLink = this.#newHubLink(database, part.hub);
     } else {
@@ -254,10 +252,10 @@ export class DatabaseFollower {
     };
   }
 
-  /** Switches to another member of the upstream's failover group when the upstream is gone. */
+  /** Switches to another member of the upstream's group when the upstream is gone. */
   #watchUpstream(database: Database): void {
     const { runtime, upstreams, findDatabase } = this.#services;
-    // `HubNodes` tracks the nodes of another database's failover group. Here that database is the upstream, not a multi-primary hub.
+    // `HubNodes` tracks the nodes of another database's group. Here that database is the upstream, not a multi-primary hub.
     const file = hubNodesFile(runtime, database);
     const hub = () => findDatabase(database.name);
     const nodes = new HubNodes({ hub, upstreams, runtime, file, switchDelayMs: upstreamGraceMs });
@@ -365,7 +363,7 @@ export class DatabaseFollower {
         return Math.min(latestOperation, ...replicas.map((replica) => replica.latestOperation ?? latestOperation));
       },
       indirectReplicas: () => indirectReplicasToReport(database.gauges.knownReplicas()),
-      // In a failover group, only a copy of the latest term may be followed.
+      // In a group, only a copy of the latest term may be followed.
       mayLowerTerm: !isInGroup,
       explainDivergence: (error) => explainDivergence({ database, isInGroup, upstreams }, error),
       onUpstreamPath: (path, upstreamVersions) => this.setUpstreamPath(path, upstreamVersions),

@@ -1,9 +1,4 @@
-/**
- * One database of a node through its whole life, whether it is open or not.
- *
- * A database is idle when it was closed because nobody used it; to wake it is to open it again. Its upstream is the database that it
- * replicates, and its group the failover group whose members elect a primary, each time in a new term.
- */
+/** One database of a node through its whole life, whether it is open or not. */
 import type { CloseRule } from '../../cluster/interface.ts';
 import {
   Database,
@@ -509,7 +504,6 @@ export class ManagedDatabase {
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or if it may not be closed now. */
   unusedSinceMs(latestMs?: number): number | undefined {
     const usedAtMs = this.#lastUseMs(latestMs);
-    // `canEndUntilNextWrite` says that no replica needs its stream before there are new transactions.
     if (usedAtMs === undefined || this.#openParts?.exporter.canEndUntilNextWrite === false) {
       return undefined;
     }

@@ -50,7 +50,6 @@ export async function checkReplicationFlags(node: StartingNode): Promise<void> {
   if (!options.replication.enabled || settings?.role !== 'primary') {
     return;
   }
-  // `promotedFrom` is the upstream that the database followed before it was made a primary.
   const { promotedFrom } = readSettings(runtime.files, systemPath);
   const { upstream } = newDatabaseSettings(
     systemDatabaseName,

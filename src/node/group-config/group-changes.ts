@@ -1,7 +1,4 @@
-/**
- * Builds and validates the configuration of a failover group from the requests to create or change it. Nothing here does I/O. A learner is
- * a member of the group that is still copying the database; a witness votes but has no data.
- */
+/** Builds and validates the configuration of a group from the requests to create or change it. Nothing here does I/O. */
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';

@@ -1,6 +1,6 @@
 /**
- * Converts failover groups, their members, and the positions and views (role and known primary) that members report, between the types of
- * the `cluster` layer and their gRPC messages.
+ * Converts groups, their members, and the positions and views (role and known primary) that members report, between the types of the
+ * `cluster` layer and their gRPC messages.
  */
 import type { GroupAcks, GroupConfig, GroupMember, MemberPosition, MemberView } from '../../cluster/interface.ts';
 import { computeQuorumSizes } from '../../cluster/interface.ts';
@@ -68,7 +68,7 @@ export function mergeGroupAcks(requested: wire.GroupAcks | undefined, before?: G
   if (requested === undefined) {
     return { level, whenShort, degradeAfterMs, timeoutMs };
   }
-  // `whenShort` says what writes do while too few members can acknowledge them. Empty and 0 keep the current value of a field.
+  // Empty and 0 keep the current value of a field.
   if (requested.whenShort !== '' && requested.whenShort !== 'block' && requested.whenShort !== 'degrade') {
     throw new QuorateError(
       'INVALID_ARGUMENT',

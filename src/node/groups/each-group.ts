@@ -1,7 +1,4 @@
-/**
- * Applies a change to the failover groups of many databases, with bounded concurrency and progress logging. `systemdb` is the built-in
- * database that holds the users.
- */
+/** Applies a change to the groups of many databases, with bounded concurrency and progress logging. */
 import { mapConcurrently, type Runtime, Schedule } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../settings/database-names.ts';
 

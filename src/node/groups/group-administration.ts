@@ -1,7 +1,4 @@
-/**
- * Runs the commands of an administrator on a failover group: switchover, failover, changes of its configuration, and queries of its state.
- * A failover group is the set of copies of one database (its members) that elect a primary.
- */
+/** Runs the commands of an administrator on a group: switchover, failover, changes of its configuration, and queries of its state. */
 import type {
   Decision,
   GroupConfig,
@@ -71,7 +68,7 @@ export class GroupAdministration {
   async view(database: string): Promise<wire.MemberView> {
     const { membershipOf, local } = this.#options;
     const view = await membershipOf(database).view();
-    // A witness votes but has no data. `quorum` describes the replicas that writes wait for.
+    // `quorum` describes the replicas that writes wait for.
     const { quorum, lagMs, firstTxId, isDiskFull: diskFull = false } = view.role === 'witness' ? {} : local(database);
     return toWireView(view, { quorum: view.role === 'primary' ? quorum : undefined, lagMs, diskFull, firstTxId });
   }

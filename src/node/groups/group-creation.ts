@@ -1,4 +1,4 @@
-/** Stores a new failover group in the coordinator, in place of any that a deleted database of the same name has left. */
+/** Stores a new group in the coordinator, in place of any that a deleted database of the same name has left. */
 import { type GroupConfig, type GroupState, GroupStore } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';

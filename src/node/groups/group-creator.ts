@@ -57,7 +57,6 @@ export class GroupCreator {
   /** Checks that a new database can get its group, before a long creation. @throws QuorateError GROUP_EXISTS; UNAVAILABLE */
   async checkCanCreateGroup(name: string): Promise<void> {
     const systemGroup = await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
-    // `newDatabases` says whether new databases inherit the group of `systemdb`.
     if (systemGroup?.newDatabases) {
       await requireNoGroup(this.#options, name);
     }

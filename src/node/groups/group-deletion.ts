@@ -1,6 +1,6 @@
 /**
- * Deletes a database on all members of its failover group. The group is first marked as deleted in the coordinator (a tombstone). Each
- * member then deletes its copy and removes itself from the group, so a member that is offline does so when it returns.
+ * Deletes a database on all members of its group. The group is first marked as deleted in the coordinator (a tombstone). Each member then
+ * deletes its copy and removes itself from the group, so a member that is offline does so when it returns.
  */
 import { type GroupConfig, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * Adds this node to an existing failover group, optionally in place of a lost member with the same name. It joins as a learner, which has
- * no vote until it has copied the database, or as a witness, which votes but has no data.
- */
+/** Adds this node to an existing group, optionally in place of a lost member with the same name. It joins as a learner or as a witness. */
 import { isDeepStrictEqual } from 'node:util';
 import { type GroupConfig, type GroupMember, GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';

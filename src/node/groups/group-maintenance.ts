@@ -1,7 +1,4 @@
-/**
- * The periodic duties of the primary of a failover group. A learner is a member of the group that is still copying the database, and has no
- * vote yet.
- */
+/** The periodic duties of the primary of a group. */
 
 import {
   asVotingMember,
@@ -179,7 +176,6 @@ export class GroupMaintenance {
       answer.status === 'fulfilled' ? answer.value : [],
     );
     const [best] = membersWithSpace.filter(({ member }) => mayBeElected(member)).toSorted(compareCandidates);
-    // `holders` is the write quorum: how many members must have a transaction.
     const { holders } = computeQuorumSizes(config);
     if (best === undefined || membersWithSpace.length < holders) {
       throw new QuorateError(

@@ -1,10 +1,6 @@
 /**
- * The failover groups of one node. Elections and leases are in the `cluster` layer; this file connects them to the node's databases. It
- * keeps one `Membership` for each group, and implements joining, leaving, changing and listing groups.
- *
- * A failover group is the set of copies of one database (its members) that elect a primary; the coordinator (etcd or a shared folder)
- * records the result. A database is idle while it is closed because nobody uses it. `systemdb` is the built-in database whose group new
- * databases can inherit.
+ * The groups of one node. Elections and leases are in the `cluster` layer; this file connects them to the node's databases. It keeps one
+ * `Membership` for each group, and implements joining, leaving, changing and listing groups.
  */
 
 import {
@@ -423,7 +419,6 @@ export class Groups implements AsyncDisposable {
   async #awaitPromotion(name: string): Promise<void> {
     const { nodeId } = this.#options.identity;
     await this.#waitUntil(name, groupWaitTimeoutMs, ({ config, primary }) => {
-      // A learner is still copying the database, and gets its vote by a promotion.
       const isLearner = config?.members.some((member) => member.nodeId === nodeId && member.learner) ?? true;
       return !isLearner && primary !== undefined;
     });
@@ -753,7 +748,7 @@ export class Groups implements AsyncDisposable {
       const isElsewhere = membership === undefined && this.placement?.isEnabled === true;
       return toWireGroup(config, isElsewhere ? last : membership?.primary);
     }
-    // A group is `vacant` if its last primary has lost the role without resigning. `idleAt` is set by one that resigned as unused.
+    // A group is `vacant` if its last primary has lost the role without resigning.
     const vacant = membership?.primary === undefined && leader?.idleAt === undefined;
     return { ...toWireGroup(config, last, { idle: true }), vacant };
   }

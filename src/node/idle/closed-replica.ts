@@ -20,9 +20,8 @@ interface ClosedReplicaOptions {
 }
 
 /**
- * A replica that was closed because nobody uses it (an idle one), and waits for changes of its upstream, the database that it replicates.
- * It is opened at once when a write needs it. If it is merely outdated, as thousands are when a node returns, it queues for one of a few
- * catch-up slots.
+ * An idle replica that waits for changes of its upstream. It is opened at once when a write needs it. If it is merely outdated, as
+ * thousands are when a node returns, it queues for one of a few catch-up slots.
  */
 export class ClosedReplica {
   readonly #options: ClosedReplicaOptions;
@@ -39,7 +38,6 @@ export class ClosedReplica {
     this.#options = options;
     this.#closedAtMs = options.runtime.clock.monotonicMs();
     this.#upstreamChanges = options.upstreamChanges.streamTo(upstream);
-    // `shown` is the position of the last transaction that readers could see before the replica was closed.
     this.#stopWaiting = this.#upstreamChanges.register(
       { database: upstream.database, databaseId: idleSummary.databaseId, position: idleSummary.shown, identity },
       () => this.#open(),

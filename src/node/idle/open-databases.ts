@@ -1,7 +1,6 @@
 /**
- * Closes databases that nobody uses, so that a node can have many more databases than it keeps open. A group is a failover group; most
- * groups share the lease of their node, and a few send heartbeats of their own. To scrub a replica is to compare its content with that of
- * its upstream.
+ * Closes databases that nobody uses, so that a node can have many more databases than it keeps open. Most groups share the lease of their
+ * node, and a few send heartbeats of their own. To scrub a replica is to compare its content with that of its upstream.
  */
 import { defaultMaxGroups } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';

@@ -58,8 +58,8 @@ export class WaitingReplicas {
   /** Waiters that were told that they are outdated, with the last transaction of this log that they are known to have. */
   readonly #deferredTxIds = new WeakMap<Waiter, number>();
   /**
-   * Waiters for a database whose primary is here, that are not members of its failover group. Unlike members, they cannot see that the
-   * lease of the primary has expired.
+   * Waiters for a database whose primary is here, that are not members of its group. Unlike members, they cannot see that the lease of the
+   * primary has expired.
    */
   readonly #waitersOutsideGroup = new Set<Waiter>();
   /** Open databases whose changes this object has subscribed to. */
@@ -224,7 +224,6 @@ function recordVersions({ replicaId, versions }: WaitingReplica, database: Follo
 /** The end of the log; undefined if the database is neither open nor idle. */
 function lastPosition(database: FollowedDatabase | undefined): Position | undefined {
   const { openDatabase, idleSummary } = database ?? {};
-  // `shown` is the position of the last transaction that readers could see before the database was closed.
   // Use the end of the log, not the applied position: a delayed replica has logged more than it has applied.
   return openDatabase?.visiblePosition(openDatabase.positions().tip) ?? idleSummary?.shown;
 }

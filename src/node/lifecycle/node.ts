@@ -77,8 +77,7 @@ interface OpenedParts {
 
 /**
  * A node: the databases of one data folder and the services that they share. This class builds those parts, and starts and stops them in
- * the right order; the network endpoints are separate. `systemdb` is the built-in database with the users, and a group is a failover group:
- * the copies of a database that elect a primary.
+ * the right order; the network endpoints are separate.
  */
 export class Node implements AsyncDisposable {
   readonly identity: NodeIdentity;
@@ -260,7 +259,6 @@ export class Node implements AsyncDisposable {
       databases: this.databases,
       nodeId: this.identity.nodeId,
       peers: this.backupPeers,
-      // `seal` has the key with which the backups are encrypted.
       seal: this.backups.seal,
       limits: options.databaseLimits,
       schedule: options.backup?.backupTestSchedule,

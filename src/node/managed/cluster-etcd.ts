@@ -1,7 +1,6 @@
 /**
  * Starts the etcd that a node runs itself (a managed etcd), and recovers such a cluster after it has lost its majority. Etcd is the
- * coordinator: it stores the members and the primary of each failover group. Every node is a member of the group of `systemdb`, the
- * database with the users.
+ * coordinator: it stores the members and the primary of each group. Every node is a member of the group of `systemdb`.
  */
 import path from 'node:path';
 import {
@@ -55,7 +54,6 @@ interface ClusterRecovery extends GroupRecoveryReport {
 /** Starts this node's etcd; undefined if the coordinator is not managed. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
 export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | undefined> {
   const { options, identity, runtime, groups, signal, program } = node;
-  // `managed` means that the nodes run etcd themselves, as opposed to using an external coordinator.
   if (options.cluster?.coordinator !== 'managed') {
     return undefined;
   }

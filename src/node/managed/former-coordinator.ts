@@ -1,6 +1,6 @@
 /**
- * Migrates a cluster from an external coordinator (the store that says who is primary in each failover group) to the etcd that its nodes
- * run. One node claims the move while its folder is prepared, and moves the groups when it starts.
+ * Migrates a cluster from an external coordinator to the etcd that its nodes run. One node claims the move while its folder is prepared,
+ * and moves the groups when it starts.
  */
 import path from 'node:path';
 import { type CoordinatorClient, type ManagedEtcd, moveGroups, openCoordinator } from '../../cluster/interface.ts';

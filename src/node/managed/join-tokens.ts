@@ -1,6 +1,5 @@
 /**
- * Join tokens, with which a new node proves that an administrator has allowed it to join the cluster. They are stored in the coordinator,
- * the key-value store (etcd) that all nodes share.
+ * Join tokens, with which a new node proves that an administrator has allowed it to join the cluster. They are stored in the coordinator.
  */
 import { createHash } from 'node:crypto';
 import type { CoordinatorClient, CoordinatorEntry } from '../../cluster/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * Rebuilds the configurations of failover groups (the copies of a database that elect a primary) from the folder of one stopped node, for
- * the recovery of a cluster whose etcd is lost. A learner is a member of a group that has no vote, because it is still copying the data.
- */
+/** Rebuilds the configurations of groups from the folder of one stopped node, for the recovery of a cluster whose etcd is lost. */
 /** What the folder of a stopped node contains about its groups. */
 import path from 'node:path';
 import type { GroupConfig, GroupMember } from '../../cluster/interface.ts';
@@ -52,7 +49,6 @@ export function rebuildGroupConfigs({ databasesPath, remembered, self, runtime }
     }
     const { databaseId, term } = copy;
     const rememberedConfig = remembered.get(database);
-    // `newDatabases` is set only in the group of `systemdb`: it gives each new database a group with the same members and rules.
     const newDatabases = database === systemDatabaseName || undefined;
     const placeholderConfig = {
       database,
@@ -106,7 +102,7 @@ function asMember(node: StoppedNode['self']): GroupMember {
 /** Undefined if the database is in no group, or has no content that can be read. */
 function readLocalCopy(directory: string, { files, logger }: Runtime): LocalCopy | undefined {
   try {
-    // `content` numbers the current content folder. `promise` has the term below which this copy has promised to acknowledge nothing.
+    // `content` numbers the current content folder.
     const { settings, content, promise } = readSettings(files, directory);
     if (settings.group === undefined) {
       return undefined;

@@ -29,10 +29,7 @@ export function etcdFolder(directory: string): string {
 /** A data folder to prepare. The options given are stored in its config file, besides those that a cluster needs. */
 export interface NewNode extends ConfigEntries {
   readonly directory: string;
-  /**
-   * Options of the external coordinator (the store of the failover groups) that the node has had until now. The first node moves its groups
-   * to the new etcd.
-   */
+  /** Options of the external coordinator that the node has had until now. The first node moves its groups to the new etcd. */
   readonly formerCoordinator?: ConfigEntries | undefined;
   readonly runtime: Runtime;
 }
@@ -199,7 +196,7 @@ class NodeFolder {
     }
   }
 
-  /** Whether the node shares its users with other nodes, because its `systemdb` is in a failover group. */
+  /** Whether the node shares its users with other nodes, because its `systemdb` is in a group. */
   get isInGroup(): boolean {
     const { files } = this.#node.runtime;
     const systemPath = path.join(this.#root, 'databases', systemDatabaseName);

@@ -1,6 +1,6 @@
 /**
- * `quorate cluster remove`: takes a node that does not run out of all failover groups (the copies of a database that elect a primary), and
- * out of etcd. A group with too few reachable members changes only by force, because that can lose acknowledged writes.
+ * `quorate cluster remove`: takes a node that does not run out of all groups, and out of etcd. A group with too few reachable members
+ * changes only by force, because that can lose acknowledged writes.
  */
 import { GroupStore, type ManagedEtcd } from '../../cluster/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';

@@ -1,6 +1,6 @@
 /**
- * Keeps the last configuration of each failover group in the node's data folder. The groups normally live in etcd; `quorate cluster
- * recover` creates them again from this file when all data of etcd is unusable.
+ * Keeps the last configuration of each group in the node's data folder. The groups normally live in etcd; `quorate cluster recover` creates
+ * them again from this file when all data of etcd is unusable.
  */
 import path from 'node:path';
 import * as v from 'valibot';

@@ -6,9 +6,6 @@
  * this, because they were all rolled back together. So the node increments a counter periodically, first in its folder and then in the
  * coordinator. A folder whose counter is behind the coordinator's was rolled back, and its node becomes a learner in all groups until it
  * has caught up. A coordinator that was rolled back is behind the folders, which needs no action here.
- *
- * A promise is a durable vote for a term, a learner is a member of a failover group without a vote, and the coordinator is the etcd that
- * records the groups.
  */
 import path from 'node:path';
 import * as v from 'valibot';

@@ -1,4 +1,4 @@
-/** Decides which replicas may stream the log from a member of a failover group, and who may connect under the id of a member. */
+/** Decides which replicas may stream the log from a member of a group, and who may connect under the id of a member. */
 import type { GroupConfig, GroupMember, Membership } from '../../cluster/interface.ts';
 import { type Database, nodeIdOf, type ReplicaUser, replicaIdOf } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -29,7 +29,6 @@ export function checkExport({ database, membership, replicaId }: ExportRequest):
   const { config, isLeading } = membership;
   const { role } = database.settings;
   const isMember = config === undefined || memberOwningReplica(config, database.name, replicaId) !== undefined;
-  // `promisedTo` is the node for which this copy has durably voted in an election.
   const isCandidate = database.leadership.promisedTo === nodeIdOf(replicaId);
   const isServed = role === 'primary' ? isLeading : !isMember || isCandidate;
   if (!isServed) {

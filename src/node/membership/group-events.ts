@@ -1,4 +1,4 @@
-/** Reports the results of elections in failover groups, and changes of their primaries. */
+/** Reports the results of elections in groups, and changes of their primaries. */
 import type { Decision, GroupStore, KnownPrimary } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';

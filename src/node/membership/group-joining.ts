@@ -1,6 +1,6 @@
 /**
- * Steps that are shared by creating, joining and leaving a failover group: preparing the local replica, checking permissions, and waiting
- * for enough members.
+ * Steps that are shared by creating, joining and leaving a group: preparing the local replica, checking permissions, and waiting for enough
+ * members.
  */
 import { asVotingMember, countsForAcks, type GroupConfig, type GroupMember } from '../../cluster/interface.ts';
 import type { Database, DatabaseSettings } from '../../database/interface.ts';

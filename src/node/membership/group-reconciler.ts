@@ -1,6 +1,6 @@
 /**
- * Keeps this node in step with the failover groups that list it as a member in the coordinator (etcd or a shared folder), also after a
- * crash or a long absence: it copies, opens or deletes local databases as needed.
+ * Keeps this node in step with the groups that list it as a member in the coordinator, also after a crash or a long absence: it copies,
+ * opens or deletes local databases as needed.
  */
 import type {
   Coordinator,
@@ -61,8 +61,8 @@ const passiveSteps: ReadonlySet<MemberStep> = new Set(['nothing', 'stay idle', '
 
 /**
  * Reconciles this node with the coordinator: publishes its address in all groups that list it as a member, and executes the steps of
- * `nextMemberStep` for each database. A group is checked when the cluster map, the local cache of the coordinator, shows a relevant change.
- * Most checks need no request to the coordinator.
+ * `nextMemberStep` for each database. A group is checked when the cluster map shows a relevant change. Most checks need no request to the
+ * coordinator.
  */
 export class GroupReconciler implements Disposable {
   readonly #options: GroupReconcilerOptions;

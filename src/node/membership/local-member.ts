@@ -1,7 +1,4 @@
-/**
- * This node's copy of a database, as its failover group controls it. A database is idle while it is closed because nobody uses it; a
- * promise is a durable vote for a term, after which the copy refuses records of lower terms.
- */
+/** This node's copy of a database, as its group controls it. */
 import { isDeepStrictEqual } from 'node:util';
 import type { GroupMember, MemberDatabase, MemberPosition } from '../../cluster/interface.ts';
 import {
@@ -66,7 +63,6 @@ export class LocalMember implements MemberDatabase {
   }
 
   get role(): 'primary' | 'replica' {
-    // `keepsTerm` is true for an idle primary that will reopen in the same term.
     return this.#managed.openDatabase?.settings.role ?? (this.#managed.keepsTerm ? 'primary' : 'replica');
   }
 
@@ -113,7 +109,6 @@ export class LocalMember implements MemberDatabase {
     if (idleSummary !== undefined) {
       // The term of the last transaction stands in for the promised term, which is on disk. Elections do not rely on it: a member opens the
       // database before it answers a candidate.
-      // `shown` is the last transaction that readers could see when the database was closed.
       const { shown, positions } = idleSummary;
       return {
         promisedTerm: shown.term,

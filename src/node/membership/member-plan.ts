@@ -1,7 +1,5 @@
 /**
- * A pure function that decides what this node must do about one database, by comparing its local copy with the failover group in the
- * coordinator. A learner is a member of the group that is still copying; a witness votes but has no data; an idle database is closed
- * because nobody uses it.
+ * A pure function that decides what this node must do about one database, by comparing its local copy with the group in the coordinator.
  */
 
 import { isDeepStrictEqual } from 'node:util';

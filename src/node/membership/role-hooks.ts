@@ -1,4 +1,4 @@
-/** Tells the operator when the primary of a failover group changes, by a shell command, a webhook or a listener in this process. */
+/** Tells the operator when the primary of a group changes, by a shell command, a webhook or a listener in this process. */
 
 import { spawn } from 'node:child_process';
 import process from 'node:process';

@@ -1,9 +1,6 @@
 /**
- * Startup with `--join`: the first node creates a failover group for each of its databases, and later nodes join these groups; with
- * placement, only the built-in ones. A node that has data of its own is refused, because the cluster's databases would replace it.
- *
- * A failover group is the set of copies of one database (its members) that elect a primary. `systemdb` is the built-in database that holds
- * the users.
+ * Startup with `--join`: the first node creates a group for each of its databases, and later nodes join these groups; with placement, only
+ * the built-in ones. A node that has data of its own is refused, because the cluster's databases would replace it.
  */
 import type { DatabaseSettings } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
@@ -184,14 +181,13 @@ class CopiesInProgress {
   #isCopying(database: string): boolean {
     const membership = this.#node.requireGroups().find(database);
     const own = membership?.config?.members.find(({ nodeId }) => nodeId === this.#node.identity.nodeId);
-    // A member is a learner until it has copied the database.
     return membership !== undefined && own?.learner !== false;
   }
 }
 
 /** Fails before anything is copied if the cluster has more databases than `max-databases` allows here. @throws QuorateError OVERLOADED */
 function checkDatabaseLimit({ databases, identity, options }: JoiningNode, missing: readonly Group[]): void {
-  // A witness votes but has no data, so it needs no database.
+  // A witness needs no database.
   const replacesWitness = ({ members }: Group) =>
     members.some(({ name, witness }) => witness && name === identity.nodeName);
   const added = missing.filter((group) => !databases.has(group.database) && !replacesWitness(group));
@@ -232,7 +228,6 @@ async function warnOfAbsentMembers(node: JoiningNode): Promise<void> {
   const [group] = await groups.commands.health.addHealth(await groups.list(systemDatabaseName));
   const absence = group && findUnreachableQuorumMembers(group);
   if (absence !== undefined) {
-    // `holders` is the write quorum, and `dataMembers` the number of members that count towards it.
     const { names, holders, dataMembers } = absence;
     const hint = `If lost for good: quorate group leave --all --member ${names[0]}`;
     const message = `writes now need ${holders} of ${dataMembers} members, because ${names.join(', ')} cannot be reached but still counts`;

@@ -1,7 +1,4 @@
-/**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file is the
- * client with which a member pushes (sends) its transactions to the hub.
- */
+/** The client with which a multi-primary member pushes its transactions to the hub. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Database, Upstream } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
@@ -100,7 +97,6 @@ export class HubConnection implements Disposable {
       mergedFingerprint: merged.fingerprint,
       // The scope limits what a member may write. Only the server of a publication sets it, when it passes a push on to the hub.
       scope: '',
-      // `seen` says up to which position of the hub the member had pulled before each transaction.
       seen: [...seen],
       sentAtMs,
       minClockOffsetMs: this.#minOffsetMs(sentAtMs),

@@ -1,8 +1,4 @@
-/**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The node of a
- * member also has an ordinary replica of the hub, from which the member pulls changed rows. A subscriber is a member that has only a
- * publication, which is a subset of the hub.
- */
+/** The node of a multi-primary member also has an ordinary replica of the hub, from which the member pulls changed rows. */
 import type { ReplicationLimits } from '../../config/interface.ts';
 import type { Database, LocalRecords, Position, PullReport } from '../../database/interface.ts';
 import { errorCodes, QuorateError } from '../../errors/interface.ts';
@@ -46,9 +42,9 @@ export interface HubLinkOptions {
   readonly hubName: string;
   /** The replica of the hub on this node. */
   readonly hub: () => OtherDatabase | undefined;
-  /** Keeps the addresses of the nodes of the hub's failover group. */
+  /** Keeps the addresses of the nodes of the hub's group. */
   readonly nodes: Pick<HubNodes, 'check' | 'changed'>;
-  /** Gives the other nodes of the member's failover group a replica of the hub. */
+  /** Gives the other nodes of the member's group a replica of the hub. */
   readonly sharing: Pick<HubSharing, 'check'>;
   readonly connection: Pick<HubConnection, 'push' | typeof Symbol.dispose>;
   readonly runtime: Runtime;

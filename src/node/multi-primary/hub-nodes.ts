@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The node of a
- * member also has an ordinary replica of the hub, from which the member pulls changed rows. This file keeps that replica connected when the
- * node that it follows fails.
+ * The node of a multi-primary member also has an ordinary replica of the hub, from which the member pulls changed rows. This file keeps
+ * that replica connected when the node that it follows fails.
  */
 import path from 'node:path';
 import * as v from 'valibot';
@@ -43,8 +42,7 @@ export interface HubNodesOptions {
 }
 
 /**
- * Tracks the nodes of the hub's failover group. When the node that the hub's replica follows is unreachable, it points the replica at the
- * next one.
+ * Tracks the nodes of the hub's group. When the node that the hub's replica follows is unreachable, it points the replica at the next one.
  */
 export class HubNodes {
   readonly #options: HubNodesOptions;
@@ -61,7 +59,7 @@ export class HubNodes {
     this.#backoff = createBackoff(runtime.random, switchDelayMs, maxSwitchDelayMs);
   }
 
-  /** The addresses of the hub's nodes; empty unless the hub has a failover group. */
+  /** The addresses of the hub's nodes; empty unless the hub has a group. */
   get addresses(): readonly NodeAddress[] {
     return this.#addresses;
   }
@@ -98,7 +96,7 @@ export class HubNodes {
   }
 
   async #discoverNodes(hub: Database): Promise<void> {
-    // Asks the node that the replica follows for its failover group. Witnesses only vote and have no data, so they are left out.
+    // Asks the node that the replica follows for its group. Witnesses only vote and have no data, so they are left out.
     const groups = await this.#options.upstreams.use(hub, (client, name) => client.groups.list(name).catch(() => []));
     const groupMembers = groups.flatMap((group) => group.members).filter(({ witness }) => !witness);
     const { upstream } = hub.settings.replication;

@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The node of a
- * member also has an ordinary replica of the hub, from which the member pulls changed rows. If the member has a failover group, this file
- * creates and deletes that replica on the other nodes of the group.
+ * The node of a multi-primary member also has an ordinary replica of the hub, from which the member pulls changed rows. If the member has a
+ * group, this file creates and deletes that replica on the other nodes of the group.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Upstream } from '../../database/interface.ts';
@@ -18,9 +17,9 @@ export interface HubSharingOptions {
   readonly hubName: string;
   /** The replica of the hub on this node. */
   readonly hub: () => OtherDatabase | undefined;
-  /** Nodes of the hub's failover group. */
+  /** Nodes of the hub's group. */
   readonly hubAddresses: () => readonly NodeAddress[];
-  /** The other nodes of the member's failover group. */
+  /** The other nodes of the member's group. */
   readonly otherNodes: () => readonly OtherNode[];
   readonly upstreams: Pick<UpstreamClients, 'connectTo' | 'resolve'>;
   readonly logger: Logger;
@@ -33,8 +32,8 @@ interface HubSettings {
 }
 
 /**
- * Lets the other nodes of a member's failover group replicate the hub, too: each of them may become primary, and then needs the copy.
- * They get the addresses and the password from this node, the primary.
+ * Lets the other nodes of a member's group replicate the hub, too: each of them may become primary, and then needs the copy. They get the
+ * addresses and the password from this node, the primary.
  */
 export class HubSharing {
   readonly #options: HubSharingOptions;

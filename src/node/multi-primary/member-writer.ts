@@ -1,7 +1,4 @@
-/**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. Most writes of
- * clients commit on the member itself. This file forwards those that only the hub may run.
- */
+/** Most writes of clients commit on the multi-primary member itself. This file forwards those that only the hub may run. */
 import type {
   BeginOptions,
   Database,

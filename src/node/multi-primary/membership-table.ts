@@ -1,6 +1,5 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file adds
- * and removes rows of `quorate_members`, the table in which a hub lists its members. The slot of a member is a number that selects the
+ * Adds and removes rows of `quorate_members`, the table in which a hub lists its members. The slot of a member is a number that selects the
  * ranges from which it takes automatic keys.
  */
 import type { Position, Writer } from '../../database/interface.ts';
@@ -18,7 +17,7 @@ export interface NewMember {
   readonly name: string;
   readonly databaseId: Uint8Array;
   readonly nowMs: number;
-  /** Only for a subscriber, a member that has only this publication (a subset of the hub). */
+  /** Only for a subscriber, a member that has only this publication. */
   readonly publication?: string | undefined;
 }
 

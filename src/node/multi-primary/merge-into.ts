@@ -1,6 +1,5 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file is the
- * hub's side of a push: it merges the records only if they continue the last transaction that it has merged of that member, which it
+ * The hub's side of a push: it merges the records only if they continue the last transaction that it has merged of that member, which it
  * recognizes by number, term and fingerprint (the start of its hash).
  */
 import type { Database, MergeContext, Position } from '../../database/interface.ts';

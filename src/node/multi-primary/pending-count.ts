@@ -1,7 +1,4 @@
-/**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A transaction is
- * pending until the hub has merged it. Their number and age are shown in the status of the member.
- */
+/** The number and age of the transactions that the hub has not merged yet, for the status of a multi-primary member. */
 import type { Database, Position } from '../../database/interface.ts';
 import { decodeRecord } from '../../log/interface.ts';
 
@@ -29,7 +26,6 @@ export class PendingCount {
    * few of the hub's rows while the hub merges nothing.
    */
   get transactions(): number {
-    // `tip` is the last transaction in the member's log.
     return this.#count === 0 ? 0 : this.#count + Math.max(0, this.#database.positions().tip - this.#lastCounted.txId);
   }
 

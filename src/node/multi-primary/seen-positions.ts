@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A member pulls
- * the hub's rows in transactions of its own, whose records say which position of the hub it had before and after. This file reads from them
- * what the member had seen when it wrote.
+ * A member pulls the hub's rows in transactions of its own, whose records say which position of the hub it had before and after. This file
+ * reads from them what the member had seen when it wrote.
  */
 import type { Database, LocalRecords, Position } from '../../database/interface.ts';
 import type { SeenHub } from '../../proto/interface.ts';
@@ -74,8 +73,8 @@ async function findSeenPosition(
 }
 
 /**
- * A subscriber is a member that pulls from a publication, which is a subset of the hub with a log of its own. This translates the positions
- * of the publication that it had seen into positions of the hub. A position that the publication's log no longer covers becomes 0.
+ * A subscriber pulls from a publication, which has a log of its own. This translates the positions of the publication that it had seen into
+ * positions of the hub. A position that the publication's log no longer covers becomes 0.
  */
 export async function translateSeenToHub(
   publication: Pick<Database, 'merging' | 'source'>,

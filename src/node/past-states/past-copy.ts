@@ -147,7 +147,7 @@ async function* copyFromBackup(
   runtime: Runtime,
 ): AsyncGenerator<CopyStep> {
   await using openedBackup = await openPastBackup(source, runtime, point);
-  // `origin` is the node id for new log records. This temporary copy belongs to no node.
+  // This temporary copy belongs to no node.
   const context = { runtime, name: source.database, directory: path.join(directory, 'restored'), origin: 0n, limits };
   let progress: RestoreProgress | undefined;
   const restoring = restoreDatabase({

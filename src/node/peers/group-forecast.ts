@@ -4,7 +4,7 @@
  * Some facts are unknown, such as the state of members that were not asked. Each question is therefore answered twice, for the best and
  * for the worst case, and the verdict is `unknown` if the answers differ.
  *
- * A member is a copy in a failover group, unless etcd is named. A group is idle while its database is closed because nobody uses it.
+ * A member is a copy in a group, unless etcd is named.
  */
 import {
   computeQuorumSizes,
@@ -123,7 +123,6 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
   const without = new Map([...names].map((name) => [name, writesVerdict(situation, [name])]));
   const primary = members.filter(({ nodeId }) => nodeId === leader).map(({ name }) => name);
   const survivesAnyOne = writes === 'yes' && [...without.values()].every((verdict) => verdict === 'yes');
-  // A witness votes but has no data, and a learner is still copying it.
   const copies = members.filter(({ witness, learner, state }) => !witness && !learner && !state?.lacksData);
   return {
     writes,
@@ -277,7 +276,6 @@ function electionObstacle(scenario: Scenario): string {
 /** Why too few members with data can answer a candidate to guarantee that one has every acknowledged write; empty if enough can. */
 function answersObstacle(scenario: Scenario): string {
   const { group, numbers, runningMembers, isBestCase } = scenario;
-  // `maxLag` is the number of transactions that a failover may lose.
   const { maxLag, idle } = group;
   const answering = runningMembers.filter(hasData);
   const isWithinLag =

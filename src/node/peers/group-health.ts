@@ -1,6 +1,6 @@
 /**
- * Builds the health report of a failover group for the status commands. It asks each member of the group for its view: its role, its log
- * position, and the primary that it knows.
+ * Builds the health report of a group for the status commands. It asks each member of the group for its view: its role, its log position,
+ * and the primary that it knows.
  */
 import { computeQuorumSizes, countsForAcks } from '../../cluster/interface.ts';
 import type * as wire from '../../proto/interface.ts';
@@ -106,7 +106,7 @@ export function groupHealth(
   const primaryView = views.find((view) => (view?.leadsTerm ?? 0) > 0);
   const members = group.members.map((member, index) => memberHealth(member, views[index], primaryView));
   const observed = { members, writesProblem: writesProblemOf(group, primaryView), failoverProblem: '', spareMembers: 0 };
-  // The forecast applies the rules of elections to this state. `spareNodes` is how many nodes can fail while writes continue.
+  // The forecast applies the rules of elections to this state.
   const forecast = groupForecast({ ...group, health: observed }, { nowMs, coordinator });
   const { writesProblem, failoverProblem, spareNodes } = forecast;
   return { members, writesProblem, failoverProblem, spareMembers: spareNodes };

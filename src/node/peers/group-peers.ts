@@ -1,6 +1,6 @@
 /**
- * The gRPC calls from this node to the other members of its failover groups: for elections, lease confirmations, health reports and
- * forwarded commands. A member's view is its role, its log position, and the primary that it knows.
+ * The gRPC calls from this node to the other members of its groups: for elections, lease confirmations, health reports and forwarded
+ * commands. A member's view is its role, its log position, and the primary that it knows.
  */
 import { Metadata, type ServiceError } from '@grpc/grpc-js';
 import type {

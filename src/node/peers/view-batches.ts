@@ -1,6 +1,6 @@
 /**
- * Batches the requests for another node's views of its failover groups. A view is that node's role and log position in one group, and the
- * primary that it knows.
+ * Batches the requests for another node's views of its groups. A view is that node's role and log position in one group, and the primary
+ * that it knows.
  */
 import type { NodeContact } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * A publication is a read-only database with chosen tables, columns and rows of another one on the same node, its source. A collection
- * combines the rows of several sources. This file has the background task that copies the changes of a source into them.
- */
+/** The background task that copies the changes of a source into a publication or a collection. */
 
 import type { ReplicationLimits } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * Checks whether a replica may become primary if its database copies rows from another one. A multi-primary member is a writable copy of a
- * hub, a publication is a read-only subset of its source, and a collection combines several sources. This role is the `part` of a database.
- */
+/** Checks whether a replica may become primary if its database copies rows from another one. */
 import type { Database } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { readMergedTransaction, sourceDatabaseNameOf } from '../../sqlite/interface.ts';
@@ -9,7 +6,6 @@ import type { OtherDatabase } from '../services/node-services.ts';
 
 /** Whether a database is a hub, member, publication or collection, or a replica of one, which would exchange rows once it is primary. */
 export function hasMultiPrimaryRole({ merging, gauges }: Database): boolean {
-  // `isPartial` means that it has only a part of another database, or of several.
   return merging.part() !== undefined || gauges.isPartial;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Tells clients which nodes have a database and which of them is the primary, so that they can route their requests. A database in a
- * failover group (copies that elect a primary) is described by the configuration of that group, any other by its replication links. A
- * member is here any node that has the database under the same name.
+ * Tells clients which nodes have a database and which of them is the primary, so that they can route their requests. A database in a group
+ * is described by the configuration of that group, any other by its replication links. A member is here any node that has the database
+ * under the same name.
  */
 import type { MemberView } from '../../client/interface.ts';
 import type { GroupMember, Membership } from '../../cluster/interface.ts';
@@ -203,7 +203,6 @@ function reportingMember(
     state: reachable ? stateOf(status) : 'unreachable',
     lagMs: isPrimary ? 0 : (replicator?.lagMs ?? null),
     lagTransactions: isPrimary ? 0 : (lagTransactions ?? null),
-    // `isSync` says that writes on the upstream wait for this replica.
     isSync: replicator?.isSync === true,
   };
 }
@@ -337,7 +336,7 @@ function memberOf(
   localStatus: StatusResponse | undefined,
   primaryId: string | undefined,
 ): ClusterMember {
-  // A witness votes but has no data. The acknowledgements of a `nosync` member do not count.
+  // The acknowledgements of a `nosync` member do not count.
   const role = witness ? 'witness' : nodeId === primaryId ? 'primary' : 'replica';
   const unknown = { state: '', lagMs: null, lagTransactions: null, txId: 0, isSync: false };
   const identity = { nodeId, name, httpUrl, zone, role } as const;

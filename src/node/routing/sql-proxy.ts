@@ -1,7 +1,7 @@
 /**
- * Decides where each SQL request runs in a cluster that spreads its databases: on the copy of this node, or on a member (a node that has a
- * copy). It decides anew for each attempt, so that a request outlasts a move or a failover. A request travels one hop at most: a node refuses
- * what it cannot answer for another node, which then tries again.
+ * Decides where each SQL request runs in a cluster that spreads its databases: on the copy of this node, or on a member. It decides anew
+ * for each attempt, so that a request outlasts a move or a failover. A request travels one hop at most: a node refuses what it cannot
+ * answer for another node, which then tries again.
  */
 
 import { setMaxListeners } from 'node:events';

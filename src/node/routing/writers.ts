@@ -1,6 +1,6 @@
 /**
  * Routes a write: to the local writer on a primary, to the upstream from a replica that forwards writes, or to the current primary of a
- * failover group, with retries during a failover.
+ * group, with retries during a failover.
  */
 
 import type { Membership } from '../../cluster/interface.ts';

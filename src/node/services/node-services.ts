@@ -1,6 +1,6 @@
 /**
  * What the databases of a node get from the node: shared pools, limits and lookups. They depend on these interfaces instead of on `Node`,
- * which contains them. A group is a failover group: the copies of a database, called members, that elect a primary.
+ * which contains them.
  */
 import type { CloseRule } from '../../cluster/interface.ts';
 import type {
@@ -120,7 +120,6 @@ export function databaseContext(services: NodeServices, name: string): DatabaseC
     signal,
     directory: directory.databasePath(name),
     name,
-    // `origin` is written into every log record that is created on this node.
     origin: BigInt(`0x${identity.nodeId}`),
     limits: options.databaseLimits,
     startWriter: threads.start,

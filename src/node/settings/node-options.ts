@@ -1,7 +1,4 @@
-/**
- * The options of a node, and the replication options of a new database. To follow a database is to be its replica; the followed database is
- * the upstream. `systemdb` is the built-in database that holds the users.
- */
+/** The options of a node, and the replication options of a new database. */
 
 import type { CoordinatorSettings } from '../../cluster/interface.ts';
 import type {
@@ -56,9 +53,9 @@ export interface NodeOptions {
   readonly transactionMode?: 'deferred' | 'immediate' | undefined;
   readonly adminPassword?: string | undefined;
   readonly security: SecurityLimits;
-  /** Settings for failover groups, the copies of a database that elect a primary; groups are disabled if absent. */
+  /** Settings for groups, which are disabled if absent. */
   readonly cluster?: ClusterSettings | undefined;
-  /** Called when the role of this node in a failover group has changed, or the group has another primary. */
+  /** Called when the role of this node in a group has changed, or the group has another primary. */
   readonly onRole?: ((event: RoleEvent) => void) | undefined;
   /** Data threads that it shares with other nodes of its thread. Default: its own. */
   readonly threads?: DataThreads | undefined;
@@ -68,7 +65,7 @@ export interface NodeOptions {
   readonly backup?: Partial<BackupOptions> | undefined;
   readonly tls: TlsSettings;
   readonly replication: NodeReplicationOptions;
-  /** Whether a replica follows another member of its upstream's failover group when the upstream is gone. Default false. */
+  /** Whether a replica follows another member of its upstream's group when the upstream is gone. Default false. */
   readonly followsGroups?: boolean | undefined;
   readonly limits: NodeLimits;
   readonly databaseLimits: DatabaseLimits;
@@ -95,7 +92,7 @@ export interface FollowRequest {
   readonly forwardWrites?: boolean | undefined;
   /** Node id of the followed server if the database is created by following a whole server. */
   readonly followed?: string | undefined;
-  /** Id of the database's failover group. */
+  /** Id of the database's group. */
   readonly group?: string | undefined;
 }
 

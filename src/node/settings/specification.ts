@@ -1,8 +1,8 @@
 /**
  * Classifies a database, and derives from its kind what may be done with it.
  *
- * In multi-primary replication, a hub merges the writes of its members. A publication has chosen rows of another database, and a collection
- * the rows of several; a database's `part` is its role as one of these four. A group is a failover group, whose copies elect a primary.
+ * A publication has chosen rows of another database, and a collection the rows of several; a database's `part` is its role as one of these
+ * four.
  */
 import type { DatabaseSettings, Upstream } from '../../database/interface.ts';
 import type { SourceRequest } from '../../proto/interface.ts';

@@ -1,7 +1,4 @@
-/**
- * Background comparison of a replica with its upstream, the database that it replicates, and the adapter that lets a local database be one
- * side of a comparison. A marker is a record in the log at which both nodes pin a snapshot, so that they compare the same transaction.
- */
+/** Background comparison of a replica with its upstream and the adapter that lets a local database be one side of a comparison. */
 import type { Database, SnapshotCall, SnapshotCalls } from '../../database/interface.ts';
 import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
 import {

@@ -1,5 +1,5 @@
 /**
- * The replica's side of the AwaitChanges stream; `waiting-replicas.ts` has the side of the upstream, the database that a replica follows.
+ * The replica's side of the AwaitChanges stream; `waiting-replicas.ts` has the side of the upstream.
  *
  * One replication stream for each replica would keep thousands of unused databases open on both nodes. Instead, replicas that have caught
  * up register their positions on one stream for each upstream node, which tells them when to connect again.

@@ -1,7 +1,7 @@
 /**
  * Row-level reads and writes for multi-primary replication, on the connection of a primary. The hub uses them to merge the transactions of
- * its members (writable copies), and members use them to apply the hub's rows. Each write is captured, which means recorded for the log, so
- * replicas get it like the write of a client.
+ * its members, and members use them to apply the hub's rows. Each write is captured, which means recorded for the log, so replicas get it
+ * like the write of a client.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { QuorateError } from '../../errors/interface.ts';
@@ -55,10 +55,7 @@ interface ApplyContext {
   readonly snapshot: { readonly published?: unknown };
 }
 
-/**
- * Keeps a subscriber (a copy of a published subset of the hub) from reusing the key of a row that it no longer sees, because the row may
- * still exist on the hub.
- */
+/** Keeps a subscriber from reusing the key of a row that it no longer sees, because the row may still exist on the hub. */
 export function retireKey(
   { connection, snapshot }: ApplyContext,
   table: TableShape,

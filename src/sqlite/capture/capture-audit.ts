@@ -1,6 +1,6 @@
 /**
- * Checks on every write that the *capture*, which records changed rows for the log, has seen what SQLite has changed. A defect then fails a
- * transaction instead of leaving acknowledged rows out of the log: the content must be exactly the result of the log (invariant I4).
+ * Checks on every write that the capture has seen what SQLite has changed. A defect then fails a transaction instead of leaving
+ * acknowledged rows out of the log: the content must be exactly the result of the log (invariant I4).
  *
  * SQLite counts changed rows by itself, without any trigger. A statement must not have captured fewer. It can capture more: SQLite does
  * not count the rows that REPLACE deletes, and a comparison of rows before and after a statement also reports some that stay the same.

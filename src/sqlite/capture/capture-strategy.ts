@@ -1,7 +1,6 @@
 /**
- * Chooses how the changes of a statement are *captured*, that is, recorded for the log. The choice is made once, when the statement is
- * prepared. TEMP triggers capture ordinary tables, row by row or as the *net effect* of the whole statement; SQLite's session extension
- * captures virtual tables.
+ * Chooses how the changes of a statement are captured. The choice is made once, when the statement is prepared. TEMP triggers capture
+ * ordinary tables, row by row or as the *net effect* of the whole statement; SQLite's session extension captures virtual tables.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import {
@@ -176,7 +175,7 @@ function computeWriteSet(
 ): WriteSet {
   const { kind, effects, returnsRows } = analysis;
   const tables = writtenTables(schema, effects);
-  // `netTables` are the tables that are captured as net effect, which is computed, and can fail, after the statement has ended.
+  // The net effect on `netTables` is computed, and can fail, after the statement has ended.
   const keepsChangesOnFailure =
     (kind === 'write' && returnsRows) ||
     keywords.has('FAIL') ||

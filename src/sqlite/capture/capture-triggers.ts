@@ -1,7 +1,7 @@
 /**
- * The SQL of the TEMP triggers that *capture* changed rows for the log, by passing them to functions that `ChangeCapture` registers. A row
- * is first passed in the cheap *plain* form, with texts as strings. If a string cannot have the exact bytes, the row is passed again in
- * the *raw* form, with texts as blobs.
+ * The SQL of the TEMP triggers that capture changed rows for the log, by passing them to functions that `ChangeCapture` registers. A row is
+ * first passed in the cheap *plain* form, with texts as strings. If a string cannot have the exact bytes, the row is passed again in the
+ * *raw* form, with texts as blobs.
  */
 
 import type { DatabaseSync } from 'node:sqlite';

@@ -442,7 +442,6 @@ export class ChangeCapture {
 
   /** The tables among `names` whose changes `withSpill` can capture; none if a spill is already running. */
   spillableTables(names: readonly string[]): TableShape[] {
-    // `netTables` are the tables that are captured as the net effect of each statement.
     const { tables, netTables } = this.#catalogue.current;
     const isSupported = (table: TableShape) =>
       !netTables.has(table.name) && this.#reportsEachChange(table) && canSpill(table);

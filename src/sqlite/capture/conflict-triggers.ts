@@ -1,6 +1,5 @@
 /**
- * Builds the TEMP triggers that run before a change, and *capture* (record for the log) the old rows and those that the change conflicts
- * with.
+ * Builds the TEMP triggers that run before a change, and capture the old rows and those that the change conflicts with.
  *
  * REPLACE deletes conflicting rows without firing triggers, so these triggers predict them from the values of the new row. One value
  * is not reliable in a BEFORE trigger: the rowid is -1 if SQLite will choose it, and SQLite evaluates an explicit one a second time

@@ -1,8 +1,6 @@
 /**
  * The one owner of transactions and rollbacks on a primary's connection.
  *
- * To *capture* a change is to record it for the log, which TEMP triggers do.
- *
  * Several objects mirror SQLite's open transaction: the catalogue knows its schema, `TriggerInstaller` its capture triggers, the
  * statement cache relies on both, and the capture buffer holds its changes. If each caller that rolls back restored what it believes to
  * have changed, one forgotten mirror would be enough to lose rows: a statement that trusts a rolled-back trigger writes without being

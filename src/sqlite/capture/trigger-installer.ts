@@ -148,7 +148,6 @@ export class TriggerInstaller {
 
   #triggersOf(table: TableShape): CaptureTrigger[] {
     const { netTables, replacedTables } = this.#catalogue.current;
-    // `netTables` are logged as the difference between their rows before and after a statement, instead of change by change.
     if (netTables.has(table.name)) {
       return netEffectTriggers(this.#db, table);
     }

@@ -1,6 +1,5 @@
 /**
- * Runs clients' statements on a primary so that their changes are *captured*: recorded, mostly by TEMP triggers, as the log record that
- * replicas apply.
+ * Runs clients' statements on a primary so that their changes are captured, mostly by TEMP triggers, as the log record that replicas apply.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type ErrorCode } from '../../errors/interface.ts';

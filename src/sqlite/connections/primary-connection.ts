@@ -52,7 +52,7 @@ interface ClientTransactionOptions {
 }
 
 /**
- * The connection that runs the writes of a primary and *captures* them: it records the changed rows as the content of a log record.
+ * The connection that runs the writes of a primary and captures the changed rows as the content of a log record.
  *
  * One SQLite transaction (`begin` … `commit`) contains a batch of client transactions (`beginClient` … `endClient` or `abortClient`), which
  * share its commit. Each runs in a savepoint, so that one can fail without the others; `beginClient` has the exception. Everything is

@@ -2,8 +2,7 @@
  * Merges the transactions of a member on the hub, each exactly once: it skips those that are merged already, and stores the rows, the
  * conflicts and the member's new position together. change-merger.ts explains how conflicts are decided.
  *
- * The members are writable copies of the hub in multi-primary replication. A subscriber is a member that has only a publication, which is a
- * subset of the hub's rows and columns; its scope describes that subset.
+ * The scope of a subscriber describes its subset of the hub's rows and columns.
  */
 import type { StatementSync } from 'node:sqlite';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../errors/interface.ts';

@@ -11,7 +11,7 @@ export const operationKinds = {
   schema: 2,
   sequences: 3,
   pragma: 4,
-  /** Changes nothing; alone in the first record of a term, which is a period with one primary. */
+  /** Changes nothing; alone in the first record of a term. */
   termStart: 5,
   /** Changes nothing; 16 bytes that mark a position in the log. */
   marker: 7,

@@ -1,6 +1,6 @@
 /**
- * Imports a SQLite file into an empty database. Either its rows are inserted on the primary, where they are captured (recorded for the log)
- * like any other write, or a copy of the file is adopted as the content of the database, if that gives the same result.
+ * Imports a SQLite file into an empty database. Either its rows are inserted on the primary, where they are captured like any other write,
+ * or a copy of the file is adopted as the content of the database, if that gives the same result.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';

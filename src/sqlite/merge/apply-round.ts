@@ -2,9 +2,7 @@
  * Writes the hub's rows into a member, publication or collection during one transaction of `HubChangeApplier`: either rows that the hub's
  * log names, or those that a comparison of whole tables finds. It orders the writes so that unique constraints and foreign keys hold.
  *
- * The hub is the database that this one copies from: for a multi-primary member, the database that merges its writes; for a publication (a
- * read-only subset) or a collection (a union of databases), its source. A row is pending while it has a local write that the hub has not
- * merged yet. Rows are named by strings made of table name and key (`rowId`).
+ * For a publication or a collection, "hub" means its source. Rows are named by strings made of table name and key (`rowId`).
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, type QuorateError } from '../../errors/interface.ts';

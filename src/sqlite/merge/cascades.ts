@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. While it merges
- * one, its foreign-key actions (such as ON DELETE CASCADE) can change other rows than they did on the member. This file finds these
- * differences.
+ * While a hub merges a member's transaction, its foreign-key actions (such as ON DELETE CASCADE) can change other rows than they did on the
+ * member. This file finds these differences.
  */
 import { rowItems } from '../encoding/operation-format.ts';
 import { encodeValues, readableValues } from '../encoding/row-image.ts';

@@ -1,7 +1,7 @@
 /**
- * The merge on the hub of multi-primary replication. Its members are writable copies of it: they accept writes also while they are
- * disconnected, and send their transactions later. The hub decides each conflict once, in the order of its log, and the members then copy
- * its result (hub-change-applier.ts).
+ * The merge on the hub of multi-primary replication. Its members accept writes also while they are disconnected, and send their
+ * transactions later. The hub decides each conflict once, in the order of its log, and the members then copy its result
+ * (hub-change-applier.ts).
  *
  * The obvious approach is to replay each row change if the row still has the old values that the member logged. That fails in three ways.
  * Equal values do not prove that nobody has written in between, because a value can change and change back. The log names most rows by
@@ -20,8 +20,7 @@
  * (I6). record-merger.ts stores the conflicts and the member's new position in the same transaction as the rows, so that no transaction is
  * merged twice.
  *
- * A subscriber is a member that has only a publication, which is a subset of the hub's rows and columns. Two rows are joined when the
- * member and another writer have inserted the same key, and the hub makes one row of them.
+ * Two rows are joined when the member and another writer have inserted the same key, and the hub makes one row of them.
  */
 import type { QuorateError } from '../../errors/interface.ts';
 import type { ReadableRow } from '../../formats/interface.ts';

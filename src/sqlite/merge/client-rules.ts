@@ -1,9 +1,6 @@
 /**
  * Refuses writes of clients that the role of the database does not allow: any write to a publication or collection, schema changes on a
  * member, rows that another member owns, and rows of a subscriber that are outside its publication.
- *
- * The role is called the "part" of the database. A hub merges the writes of its members, which are writable copies of it. A publication is
- * a read-only subset of another database, a subscriber is a copy of a publication, and a collection combines the rows of several databases.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
@@ -49,7 +46,7 @@ export class ClientRules {
 
   /** @throws QuorateError UNSUPPORTED_STATEMENT */
   checkSchema(client: ClientTransaction | undefined, before: SchemaSnapshot, after: SchemaSnapshot): void {
-    // `isMerging` is true for a transaction that imports rows or merges those of another primary; these rules do not apply to it.
+    // These rules do not apply to a transaction that imports rows or merges those of another primary.
     if (client?.isMerging === false) {
       this.#refuseIfReadOnly();
       checkSchemaChange(this.#part, before, after);

@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The later of two
- * conflicting writes wins by default, so this file estimates the offset between a member's clock and the hub's: a wrong clock must not
- * decide which write is the later one.
+ * The later of two conflicting writes wins by default, so this file estimates the offset between a member's clock and the hub's: a wrong
+ * clock must not decide which write is the later one.
  */
 import type { SourceRecord } from '../operations/row-changes.ts';
 

@@ -1,6 +1,5 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file builds
- * the conflicts of a merge, and writes them to `quorate_conflicts` on the hub, so that no write is dropped silently (I6).
+ * Builds the conflicts of a merge, and writes them to `quorate_conflicts` on the hub, so that no write is dropped silently (I6).
  * `src/admin/conflicts.ts` reads them.
  */
 import { formerRowid, type Writer, type Writers } from '../../admin/interface.ts';
@@ -161,7 +160,6 @@ export function withPrimaryKeyValues(
   key: readonly StoredValue[],
   values: ReadableRow,
 ): ReadableRow {
-  // `stored` is set if the table has a hidden rowid, but is merged by its primary key.
   return table.stored === undefined ? values : { ...readableValues(table.keyColumns, key), ...values };
 }
 

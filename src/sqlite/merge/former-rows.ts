@@ -1,6 +1,6 @@
 /**
- * Finds in the log of a multi-primary hub what rows contained before a table rebuild renumbered their rowids. An update from a member (a
- * writable copy of the hub) has only the rowid and the changed values, which do not let a person recognize the row in the conflict log.
+ * Finds in the log of a multi-primary hub what rows contained before a table rebuild renumbered their rowids. An update from a member has
+ * only the rowid and the changed values, which do not let a person recognize the row in the conflict log.
  */
 import type { ReadableRow } from '../../formats/interface.ts';
 import { BoundedCache } from '../../runtime/interface.ts';

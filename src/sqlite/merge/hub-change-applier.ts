@@ -4,13 +4,11 @@
  *
  * A round applies one snapshot. A large round takes several transactions, each of which returns where the next one continues.
  *
- * A multi-primary member is a writable copy whose transactions the hub merges; a row is pending until the hub has merged its last local
- * write. A publication is a read-only subset of its source, and a collection combines several sources. In a stored `MergePosition`,
- * `merged` is the last applied transaction of the hub, and `own` the last local one that the hub has. A merged transaction is
- * altered if its result on the hub differs from that on the member, for example after a conflict; the member then fetches its rows again.
+ * In a stored `MergePosition`, `merged` is the last applied transaction of the hub, and `own` the last local one that the hub has. A merged
+ * transaction is altered if its result on the hub differs from that on the member, for example after a conflict; the member then fetches
+ * its rows again.
  *
- * A subscriber is a member that follows a publication instead of a whole hub. A client transaction is the unit that becomes one record of the
- * log; `capture.buffer` collects that record.
+ * A client transaction is the unit that becomes one record of the log; `capture.buffer` collects that record.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
@@ -251,7 +249,6 @@ export class HubChangeApplier implements Disposable {
    */
   #storePosition(hub: HubReplica, before: MergePosition | undefined, next: MergePosition): void {
     // A source that is being added or removed has no position.
-    // `hub.source` is set in a collection, and says which of its sources the hub is.
     const after = hub.source?.change === undefined ? next : initialMergePosition;
     const { db, capture, asReplication } = this.#connection;
     if (capture.buffer.length === 0 && isSamePosition(before ?? initialMergePosition, after)) {
@@ -379,7 +376,6 @@ export class HubChangeApplier implements Disposable {
       const first = [...round.skippedRowsFor(released, replaced), ...released.rows];
       const isAllApplied = round.apply(first.length === 0 ? rows : new Set([...first, ...rows]), changes?.insertedRows);
       const remade = [...connection.catalogue.current.tables.values()].filter((table) =>
-        // `alteredNames` are the tables whose definitions have changed on the hub.
         changes?.alteredNames.has(table.foldedName),
       );
       const tablesToCompare = new Set([...changed, ...remade.map(({ name }) => name)]);
@@ -554,7 +550,7 @@ function copyMemberPositions(
     const before = positions.find(id as Uint8Array) ?? initialMergePosition;
     const after = toStoredMemberPosition(source.lastMergedOf(id as Uint8Array));
     if (!isSamePosition(before, after)) {
-      // `alteredFrom` is the first transaction whose result on the hub counts as different. The time is used only on a hub.
+      // The time is used only on a hub.
       const altered = { timeMs: 0, timeCounter: 0, alteredFrom: before.merged.txId + 1 };
       capture.buffer.append(operationKinds.merge, positions.updatePosition(id as Uint8Array, before, after, altered));
     }

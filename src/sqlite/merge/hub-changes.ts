@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. Before a member
- * applies a snapshot of the hub, it reads two sets of rows from logs: those that the hub has changed (`HubChanges`), and those with local
- * writes that the hub has not merged yet (`PendingRows`). Rows are named by strings made of table name and key (`rowId`).
+ * Before a member applies a snapshot of the hub, it reads two sets of rows from logs: those that the hub has changed (`HubChanges`), and
+ * those with local writes that the hub has not merged yet (`PendingRows`). Rows are named by strings made of table name and key (`rowId`).
  */
 
 import { rethrowIfFatal } from '../../errors/interface.ts';
@@ -174,7 +173,6 @@ export class HubChanges {
     } else if (alteredFrom > 0 && locate({ ...merged, txId: alteredFrom }, ownHistory) === 'shown') {
       throw new Error('only a part of them is lost');
     }
-    // `alteredFrom` is the first merged transaction whose result on the hub differs from the local one; 0 if there is none.
     const from = Math.max(alteredFrom, this.#source.pending.after);
     const through = Math.min(merged.txId, ownHistory.appliedTxId);
     for (let txId = from; alteredFrom > 0 && txId <= through; txId++) {
@@ -358,7 +356,6 @@ export class PendingRows {
       return;
     }
     const { table, change } = this.#schemas.identify(found, this.#reader.withValues(), () => undefined);
-    // `stored` is set if the change was converted from a hidden rowid to the primary key of its row.
     if (table.stored !== undefined && (change.kind === rowItems.delete || isRekeyed(change))) {
       const identity = rowIdentityOf(table, change.key);
       this.#removedKeys.delete(identity);

@@ -1,6 +1,6 @@
 /**
- * Copies schema changes from a hub, the database that another one copies its rows from, to a multi-primary member (a writable copy) or a
- * publication (a read-only subset). It compares both schemas, and runs the statements that make them equal.
+ * Copies schema changes from a hub to a multi-primary member or a publication. It compares both schemas, and runs the statements that make
+ * them equal.
  */
 
 import { firstKeyword, foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
@@ -50,7 +50,6 @@ export class HubSchemaApplier {
     if (this.isSameSchema) {
       return new Set();
     }
-    // `published` is set if this database is a publication or a collection (a union of several sources), and not in a member.
     const { published, catalogue: wanted } = this.#snapshot;
     const local = this.#connection.catalogue.current.tables;
     const alterations = published === undefined ? hubAlterStatements : alterationsTo(wanted.current.tables, local);

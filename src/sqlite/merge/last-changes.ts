@@ -2,8 +2,8 @@
  * An in-memory index over the hub's log: who has last written each row and column, and when. The merge uses it to find the writes that a
  * member had not seen. Nothing is stored per row; after a restart the index is rebuilt from the log, only as far back as needed.
  *
- * The members are writable copies of the hub, which merges their transactions. A join makes one row of two that were inserted with the same
- * key. A note is an extra entry in the log for a decision that changes no row (merge-notes.ts).
+ * A join makes one row of two that were inserted with the same key. A note is an extra entry in the log for a decision that changes no row
+ * (merge-notes.ts).
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { MergeConnection } from '../apply/captured-rows.ts';

@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. This file checks
- * that the hub has merged the history of this very copy of a member. A member that was restored from a copy of its folder, or that runs
- * twice, has forked: it reuses the numbers and the term of its transactions, and only the hash chain of the log tells them apart.
+ * Checks that the hub has merged the history of this very copy of a member. A member that was restored from a copy of its folder, or that
+ * runs twice, has forked: it reuses the numbers and the term of its transactions, and only the hash chain of the log tells them apart.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { laterPosition, type Position } from '../../position/interface.ts';

@@ -3,7 +3,7 @@
  * already. Later conflicts depend on them, also after a restart or failover. So they are logged at the end of the `merge` operation, where
  * earlier versions ignore them.
  *
- * A merge applies the transaction of a member, which is a writable copy of a multi-primary database, to its hub.
+ * A merge applies the transaction of a member to its hub.
  */
 import { ByteReader } from '../encoding/byte-reader.ts';
 import { ByteWriter } from '../encoding/byte-writer.ts';

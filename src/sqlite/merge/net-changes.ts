@@ -1,6 +1,6 @@
 /**
  * Finds the changes of one transaction that belong together: a row that is deleted and inserted again, or inserted and deleted again. A
- * multi-primary hub needs their net effect when it merges the transaction of a member, which is a writable copy of the hub.
+ * multi-primary hub needs their net effect when it merges the transaction of a member.
  */
 import { changeFlags, rowItems } from '../encoding/operation-format.ts';
 import { isSameStoredValue } from '../encoding/row-image.ts';

@@ -1,7 +1,6 @@
 /**
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. A row change that
- * violates a constraint on the hub is parked, which means set aside and retried after the rest of its transaction, because that may remove
- * the cause.
+ * A row change that violates a constraint on the hub is parked, which means set aside and retried after the rest of its transaction,
+ * because that may remove the cause.
  */
 import type { QuorateError } from '../../errors/interface.ts';
 import { type CapturedRows, changesCapturedSince, type MergeConnection } from '../apply/captured-rows.ts';

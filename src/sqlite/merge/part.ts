@@ -1,10 +1,4 @@
-/**
- * A database's "part" is its role in multi-primary replication: hub, member, publication or collection. This file derives the role from the
- * content, prepares the file of a new member, and turns a database back into an ordinary one.
- *
- * A hub merges the writes of its members, which are writable copies of it. A publication is a read-only subset of another database, a
- * subscriber is a copy of a publication, and a collection combines the rows of several databases.
- */
+/** Derives the part of a database from its content, prepares the file of a new member, and turns a database back into an ordinary one. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Position } from '../../position/interface.ts';
 import type { MergeConnection } from '../apply/captured-rows.ts';

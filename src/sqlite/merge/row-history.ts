@@ -1,6 +1,6 @@
 /**
- * Finds in the log records of a multi-primary hub who has last changed each row and each of its values: a client of the hub, or a member (a
- * writable copy whose transactions the hub merges). The merge needs that to detect and decide conflicts.
+ * Finds in the log records of a multi-primary hub who has last changed each row and each of its values: a client of the hub, or a member.
+ * The merge needs that to detect and decide conflicts.
  */
 
 import { foldCase } from '../../sql-text/interface.ts';
@@ -93,7 +93,7 @@ export class RowHistoryReader {
       ) {
         continue;
       }
-      // Beside a hidden rowid, the primary key is among the values, so these must be decoded. `formerLayout` is the table before a rebuild.
+      // Beside a hidden rowid, the primary key is among the values, so these must be decoded.
       const withValues = primaryKeyShape(translated.formerLayout ?? translated.table) && this.#reader.withValues();
       const { table, change: row } =
         withValues === undefined

@@ -2,8 +2,8 @@
  * Decides which values win when a member and another writer have changed the same row, by the rules in `quorate_resolvers`: last writer
  * wins, first writer wins, priority of members, sum, minimum, maximum, or a function of the user.
  *
- * This runs on the hub of multi-primary replication, which merges the transactions of its members (writable copies of it). For each
- * contested value, `found` is what the hub has, `before` what the member saw, and `after` what the member wrote.
+ * This runs on the hub of multi-primary replication, which merges the transactions of its members. For each contested value, `found` is
+ * what the hub has, `before` what the member saw, and `after` what the member wrote.
  */
 import type { StatementSync } from 'node:sqlite';
 import type { Writer, Writers } from '../../admin/interface.ts';

@@ -4,8 +4,6 @@
  * The hub can have the same key under another rowid, for example after both have inserted it. Applying that row would hide the member's own
  * write, or bring back a row that it has deleted. So the row is skipped while its key is pending. Skipped rows are not remembered, because
  * a restart would forget them: whenever a key stops being pending, its row on the hub is looked up and applied.
- *
- * A member is a writable copy of a multi-primary hub. A row or key is pending while it has a local write that the hub has not merged yet.
  */
 
 import type { CapturedRows, MergeConnection } from '../apply/captured-rows.ts';

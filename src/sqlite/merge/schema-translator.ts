@@ -3,8 +3,7 @@
  * table rebuilds. A member can be offline during a migration, so its records may be several schema versions old. What no longer fits
  * becomes a conflict.
  *
- * A member is a writable copy of a multi-primary hub, and a subscriber is a member that has only a published subset of it. The age of a
- * schema is the number of schema changes since it was current.
+ * The age of a schema is the number of schema changes since it was current.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Affinity, ReadableRow } from '../../formats/interface.ts';

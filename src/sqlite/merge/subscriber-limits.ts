@@ -1,7 +1,6 @@
 /**
- * A subscriber that writes is a copy of a publication (a subset of the rows and columns of a hub database) whose transactions the hub
- * merges. The hub does not trust it: it checks each of its rows against the publication before and after merging it, and redacts conflicts
- * so that they reveal nothing unpublished.
+ * A subscriber that writes is a copy of a publication whose transactions the hub merges. The hub does not trust it: it checks each of its
+ * rows against the publication before and after merging it, and redacts conflicts so that they reveal nothing unpublished.
  */
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';

@@ -2,8 +2,7 @@
  * How far a hub has merged each member, and how far a member has applied its hub. A position changes in the same transaction as the rows
  * that it covers, and is replicated as the `merge` operation of the log.
  *
- * In multi-primary replication, the members are writable copies of a hub database, and the hub merges their transactions. The same
- * positions say how far a publication (a read-only subset) or a collection (a union of several databases) has applied a source.
+ * Merge positions also say how far a publication or a collection has applied a source.
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';

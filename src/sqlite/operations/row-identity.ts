@@ -1,5 +1,5 @@
 /**
- * Identifies rows by their declared primary key when a multi-primary hub merges the transactions of its members (writable copies of it).
+ * Identifies rows by their declared primary key when a multi-primary hub merges the transactions of its members.
  *
  * The log identifies the rows of most tables by their rowid. With a text key or a key of several columns, that rowid is hidden: two members
  * give the same row different ones, `INSERT OR REPLACE` changes it, and a migration that rebuilds the table renumbers all of them. Merging

@@ -23,9 +23,8 @@ import { replaceTempViews } from './published-content.ts';
 import { indexesOf, referencedColumns } from './published-schema.ts';
 
 /**
- * A collection stores its definition under the same table name as a publication (a read-only subset of one database).
- * For each source, the row with an empty table name has the `progress` of the first copy; the other rows have the CREATE statements of
- * one table as a JSON array.
+ * A collection stores its definition under the same table name as a publication. For each source, the row with an empty table name has the
+ * `progress` of the first copy; the other rows have the CREATE statements of one table as a JSON array.
  */
 const collectionTableSql = `CREATE TABLE ${publicationTable} (
   source TEXT, "table" TEXT, statements TEXT, progress TEXT, PRIMARY KEY (source, "table")) WITHOUT ROWID`;

@@ -1,7 +1,6 @@
 /**
  * Read access to the database from which another one copies rows, called the hub here: its log, and snapshots of its SQLite file on this
- * node. The reader is a multi-primary member (a writable copy), a publication (a read-only subset) or a collection (a union of several
- * sources).
+ * node. The reader is a multi-primary member, a publication or a collection.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { TermStart } from '../../position/interface.ts';

@@ -1,7 +1,6 @@
 /**
- * A publication is a read-only database with chosen tables, columns and rows of another one, its source. This file parses its definition,
- * and stores that in the publication's own content. A collection, which combines several sources, has its definition in a table of the same
- * name.
+ * Parses the definition of a publication, and stores that in the publication's own content. A collection has its definition in a table of
+ * the same name.
  */
 
 import type { DatabaseSync } from 'node:sqlite';

@@ -1,7 +1,6 @@
 /**
- * A publication is a read-only database with chosen tables, columns and rows of another one, its source. This file shows the source as the
- * publication should have it, so that the code which copies rows from a `HubSnapshot` can keep it up to date. A table can be published
- * "through" a parent table: then it has the rows whose foreign-key parent is published.
+ * Shows a source as its publication should have it, so that the code which copies rows from a `HubSnapshot` can keep it up to date. A table
+ * can be published "through" a parent table: then it has the rows whose foreign-key parent is published.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';

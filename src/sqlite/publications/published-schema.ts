@@ -1,6 +1,6 @@
 /**
- * A publication is a read-only database with chosen tables, columns and rows of another one, its source. This file validates a publication
- * against its source, derives the schema of the published subset, and builds the SQL conditions that decide whether a row is published.
+ * Validates a publication against its source, derives the schema of the published subset, and builds the SQL conditions that decide whether
+ * a row is published.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';

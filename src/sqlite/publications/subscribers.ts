@@ -1,7 +1,6 @@
 /**
- * A publication is a read-only subset of a database, and a subscriber is a copy of it. A subscriber that writes is a member of a
- * multi-primary hub, which merges its transactions. This file has what a publication adds for such subscribers: their rows of the hub's
- * tables of members and conflicts, and the scope within which the hub merges their transactions.
+ * A subscriber that writes is a member of a multi-primary hub, which merges its transactions. This file has what a publication adds for
+ * such subscribers: their rows of the hub's tables of members and conflicts, and the scope within which the hub merges their transactions.
  */
 import { createHash } from 'node:crypto';
 import { assertInvariant } from '../../errors/interface.ts';

@@ -53,7 +53,6 @@ export class LaterChanges {
     this.#pair = pair;
     this.#tempTable = `temp._quorate_later_${number}`;
     this.#undoneColumns = isUndo ? new Set() : undefined;
-    // `logKey` has the columns by which the log identifies a row, often the rowid.
     const { live } = pair.logKey;
     const keys = keyColumnNames('k', live);
     db.exec(`CREATE TABLE ${this.#tempTable} (${keys}, ${markColumns}, content, PRIMARY KEY (${keys}))`);

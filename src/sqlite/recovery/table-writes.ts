@@ -83,7 +83,6 @@ export class TableWrites {
    * back.
    */
   #placeholder({ sql, isNullable, freshValue }: PairedColumn): string {
-    // `freshValue` is SQL for a random value of the column's type.
     return isNullable && !this.#referencedColumns.has(sql) ? 'NULL' : freshValue;
   }
 

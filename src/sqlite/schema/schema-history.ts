@@ -222,7 +222,6 @@ function replacedTables(
 
 /** Whether a transaction has dropped, renamed or rebuilt tables or columns, also if the schema is the same again. */
 export function replacesTables(operations: Uint8Array): boolean {
-  // `tableSuccessors` has an entry for each such table, with its new name and its renamed columns.
   return changesSchema(operations) && tableSuccessors(operations).size > 0;
 }
 

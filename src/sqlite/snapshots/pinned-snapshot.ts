@@ -1,7 +1,7 @@
 /**
- * Digests of a database's content in a pinned snapshot (a read transaction that stays open at one position of the log). Nodes compare them
- * to prove that they have the same content at the same position (invariant I7). A comparison narrows down from the schema to ranges of keys
- * to single rows, so that only digests and differing rows need to be transferred.
+ * Digests of a database's content in a pinned snapshot. Nodes compare them to prove that they have the same content at the same position
+ * (invariant I7). A comparison narrows down from the schema to ranges of keys to single rows, so that only digests and differing rows need
+ * to be transferred.
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';

@@ -162,8 +162,7 @@ const matchStatementsByConnection = new WeakMap<DatabaseSync, StatementSync[]>()
 
 /**
  * SQL for whether a row of `main.TABLE` matches a condition. A row for which the condition raises an error does not match, so that it
- * cannot stop a publication (a filtered copy of a database). SQL cannot catch errors, so a JavaScript function evaluates conditions that
- * can fail.
+ * cannot stop a publication. SQL cannot catch errors, so a JavaScript function evaluates conditions that can fail.
  */
 export function rowMatchesSql(db: DatabaseSync, { name, sql, keyColumns }: TableShape, condition: string): string {
   if (!fallibleSqlPattern.test(`${condition} ${sql}`)) {

@@ -1,6 +1,6 @@
 /**
- * Reads from a database which old records of its log must be retained: those that named consumers of change streams have not processed,
- * and those that its hub has not merged. The hub is the database that merges the writes of all members in multi-primary replication.
+ * Reads from a database which old records of its log must be retained: those that named consumers of change streams have not processed, and
+ * those that its hub has not merged.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { mergeProgressTable } from './internal-schema.ts';

@@ -39,8 +39,8 @@ function isTable(row: SchemaRow): boolean {
 /**
  * The cached schema of the main database. It is read once and then updated incrementally, each time as a new `SchemaSnapshot`.
  *
- * It also records how the changes of each table are captured, that is, recorded for the log. Usually triggers record each changed row.
- * Where they could miss a change, the net effect of the whole statement is recorded instead.
+ * It also records how the changes of each table are captured. Usually triggers record each changed row. Where they could miss a change, the
+ * net effect of the whole statement is recorded instead.
  */
 export class TableCatalogue {
   readonly #db: DatabaseSync;

@@ -1,7 +1,6 @@
 /**
- * The oracle of the merge simulations. In multi-primary replication, the members are writable copies of a hub database, and the hub merges
- * their transactions. This file checks for one merged transaction that no write was lost without an entry in the conflict log, and that the
- * right write has won.
+ * The oracle of the merge simulations. This file checks for one merged transaction that no write was lost without an entry in the conflict
+ * log, and that the right write has won.
  */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';

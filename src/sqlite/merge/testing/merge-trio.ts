@@ -1,4 +1,4 @@
-/** A fixture for tests of multi-primary conflicts: a hub, and two members (writable copies of it) whose transactions it merges. */
+/** A fixture for tests of multi-primary conflicts: a hub, and two members whose transactions it merges. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * A randomized simulation of multi-primary replication, in which a hub merges the transactions of its members (writable copies of it) and
- * they pull its rows. It checks that no write is lost silently, and that all databases converge.
+ * A randomized simulation of multi-primary replication, in which a hub merges the transactions of its members and they pull its rows. It
+ * checks that no write is lost silently, and that all databases converge.
  */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
  * Generates random schemas, conflict rules and transactions for the simulations of multi-primary replication, in which several members
- * (writable copies of a database) write at the same time.
+ * write at the same time.
  */
 import type { RandomSource } from '../../../../test/random-source.ts';
 import type { SqlValue, Statement } from '../../driver/types.ts';

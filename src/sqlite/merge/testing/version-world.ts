@@ -1,8 +1,6 @@
 /**
  * A hub and two members whose clients write few values again and again, and a model of what must become of each write. The model knows who
  * wrote what after having seen what. It shares no code with merging, and compares no values to find conflicts.
- *
- * The members are writable copies of the hub. They push their transactions, which the hub merges, and pull its rows.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';
