@@ -33,7 +33,6 @@ export {
 } from './group-recovery.ts';
 export { type GroupState, groupConfigSchema } from './group-state.ts';
 export { GroupStore, groupNames } from './group-store.ts';
-export type { KnownPrimary } from './primary-tracker.ts';
 export type { OpenCompanion } from './leases/companion-link.ts';
 export { beatsPrefix, epochsPrefix, type NodeEntry, nodesPrefix } from './leases/node-store.ts';
 export { installedEtcdVersion } from './managed-etcd/etcd-process.ts';
@@ -49,6 +48,7 @@ export type { ClusterNodeState } from './managed-etcd/member-seats.ts';
 export { type CloseRule, Membership, type MembershipOptions } from './membership.ts';
 export { NodeCoordination } from './node-coordination.ts';
 export type { PrimaryTerm, SwitchoverReport, SwitchoverRequest } from './primary-term.ts';
+export type { KnownPrimary } from './primary-tracker.ts';
 export {
   asVotingMember,
   type Candidate,

@@ -6,8 +6,8 @@
 import { answerInTime, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
-import { HeartbeatWatch } from './primary-tracker.ts';
 import type { NodeCoordination } from './node-coordination.ts';
+import { HeartbeatWatch } from './primary-tracker.ts';
 import type { GroupMember } from './types.ts';
 
 interface KnownGroupOptions {

@@ -6,10 +6,10 @@ import { QuorateError } from '../errors/interface.ts';
 import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import { GroupStore } from './group-store.ts';
-import { HeartbeatWatch } from './primary-tracker.ts';
 import { type EpochEntry, NodeStore } from './leases/node-store.ts';
 import { Membership } from './membership.ts';
 import { NodeCoordination } from './node-coordination.ts';
+import { HeartbeatWatch } from './primary-tracker.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
 
 function member(nodeId: string): GroupMember {

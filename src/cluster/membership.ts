@@ -16,11 +16,11 @@ import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
 import { IdleGroup, needsIdlePosition } from './idle-group.ts';
 import { KnownGroup } from './known-group.ts';
-import { type KnownPrimary, PrimaryTracker } from './primary-tracker.ts';
 import { PrimaryLease } from './leases/primary-lease.ts';
 import { MemberJobs } from './member-jobs.ts';
 import type { CoordinatedMembership, NodeCoordination, Tick } from './node-coordination.ts';
 import { PrimaryTerm } from './primary-term.ts';
+import { type KnownPrimary, PrimaryTracker } from './primary-tracker.ts';
 import { type Decision, type ElectionKind, mayBeElected, primaryAckSettings } from './promotion-rules.ts';
 import type {
   GroupConfig,

@@ -231,8 +231,8 @@ export class MultiAdministration {
         break;
       case 'member':
         if (!force) {
-await requireMerged(this.#node, database, part.hub);
-}
+          await requireMerged(this.#node, database, part.hub);
+        }
         await this.#leaveHub(database, part.hub);
         break;
       case 'publication': {

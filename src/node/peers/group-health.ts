@@ -105,7 +105,12 @@ export function groupHealth(
   // `leadsTerm` is 0 unless the member is primary with a valid lease.
   const primaryView = views.find((view) => (view?.leadsTerm ?? 0) > 0);
   const members = group.members.map((member, index) => memberHealth(member, views[index], primaryView));
-  const observed = { members, writesProblem: writesProblemOf(group, primaryView), failoverProblem: '', spareMembers: 0 };
+  const observed = {
+    members,
+    writesProblem: writesProblemOf(group, primaryView),
+    failoverProblem: '',
+    spareMembers: 0,
+  };
   // The forecast applies the rules of elections to this state.
   const forecast = groupForecast({ ...group, health: observed }, { nowMs, coordinator });
   const { writesProblem, failoverProblem, spareNodes } = forecast;
