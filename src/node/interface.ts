@@ -111,9 +111,9 @@ export type { ProcessExit, ReadConsistency, SubscriptionRequest } from './settin
 export { sourceDatabaseOf } from './settings/specification.ts';
 export { version, versions } from './settings/version.ts';
 export {
+  type Assessment,
   assessCluster,
   type ClusterDescription,
-  type Prediction,
   type RatedDatabase,
 } from './status/assess/assessment.ts';
 export { type Condition, severities } from './status/assess/condition.ts';

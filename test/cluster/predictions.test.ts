@@ -1,7 +1,7 @@
 /** What `quorate status` predicts of a cluster with a managed etcd is compared with what happens when each machine is killed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Prediction } from '../../src/node/interface.ts';
+import type { Assessment } from '../../src/node/interface.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { seedRange } from '../seeds.ts';
 import { Chance } from '../simulation/chance.ts';
@@ -17,7 +17,7 @@ const impatient = ['--group-write-wait=3s'];
 /** Consecutive seeds take turns. */
 const states = ['two machines', 'three machines', 'one of three stopped', 'failover paused'] as const;
 
-type Status = Pick<Prediction, 'outlook' | 'failures' | 'advice' | 'nodes'>;
+type Status = Pick<Assessment, 'outlook' | 'failures' | 'advice' | 'nodes'>;
 
 /** A cluster whose database `shop` gets a row for each write. */
 class Shop {

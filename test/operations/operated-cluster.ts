@@ -1,4 +1,4 @@
-import type { Prediction } from '../../src/node/interface.ts';
+import type { Assessment } from '../../src/node/interface.ts';
 import type { EtcdMember } from '../../src/proto/interface.ts';
 
 export const machineNames = ['one', 'two', 'three', 'four', 'five'] as const;
@@ -6,7 +6,7 @@ export const machineNames = ['one', 'two', 'three', 'four', 'five'] as const;
 export type MachineName = (typeof machineNames)[number];
 
 /** The part of `quorate status --json` that is looked at. */
-export interface Status extends Pick<Prediction, 'outlook' | 'failures' | 'problems' | 'advice' | 'nodes'> {
+export interface Status extends Pick<Assessment, 'outlook' | 'failures' | 'problems' | 'advice' | 'nodes'> {
   readonly etcd: readonly Pick<EtcdMember, 'name' | 'role' | 'healthy'>[];
 }
 

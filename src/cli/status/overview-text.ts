@@ -1,10 +1,10 @@
 import { placementCopiesText, placementPauseText } from '../../admin/interface.ts';
 import {
+  type Assessment,
   assessCluster,
   type ClusterDescription,
   type Condition,
   type NodeView,
-  type Prediction,
   type RatedDatabase,
   roleText,
   severities,
@@ -81,7 +81,7 @@ export function versionWarnings(nodes: readonly NodeView[], size: OverviewSize):
 }
 
 /** The outlook in whole statements, and the next step. A command that is cut off is useless, so the terminal wraps that one. */
-function outlookLines({ outlook, advice }: Prediction, size: OverviewSize): string {
+function outlookLines({ outlook, advice }: Assessment, size: OverviewSize): string {
   const lines: string[] = [];
   for (const { text } of outlook) {
     const joined = `${lines.at(-1)}; ${text}`;

@@ -45,9 +45,9 @@ import { checkRestoreZones, restoredRule } from './restored-zones.ts';
 interface LocalRestorerOptions {
   readonly archive: LocalArchive;
   readonly node: Node;
-  /** Runs the restore of a new database, and creates its failover group. */
+  /** Runs the restore of a new database, and creates its group. */
   readonly create?: (name: string, restore: () => Promise<void>, rule?: PlacementRule) => Promise<void>;
-  /** Whether the node takes part in its failover groups, so that their databases can be replaced. */
+  /** Whether the node takes part in its groups, so that their databases can be replaced. */
   readonly participatesInGroups?: boolean;
   /** Whether all databases of a server are being restored. Publications then keep their role without a check of their source. */
   readonly isWholeServer?: boolean;
@@ -103,7 +103,7 @@ export class LocalRestorer implements BackupRestorer {
       content = { databaseId: Buffer.from(newDatabaseId).toString('hex'), term: newTerm };
     };
     const checkGroup = (config: GroupConfig) => requireGroupInZones(config, request.database, rule);
-    // In a failover group, this member becomes the primary of the restored content, and the others copy it.
+    // In a group, this member becomes the primary of the restored content, and the others copy it.
     const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, { ...content, checkGroup }, swap);
     const restore = () =>
       databases.restore(name, { replace: request.replace }, restoreInto, participatesInGroups ? swapIn : undefined);

@@ -64,7 +64,7 @@ function unknownIfDenied(error: unknown): Pick<ForkPoint, 'commonTxId' | 'certai
   throw error;
 }
 
-/** Whether the upstream was refused because of its lower term. In a failover group, the replica gets another upstream by itself. */
+/** Whether the upstream was refused because of its lower term. In a group, the replica gets another upstream by itself. */
 function hasHigherTermThanUpstream({ isInGroup, replicator }: RejoinContext): boolean {
   const isRefused = replicator?.lastError?.code === 'STALE_TERM' && !isInContactWithUpstream(replicator);
   return isRefused && !isInGroup;
@@ -114,7 +114,7 @@ export async function explainDivergence(
   error: QuorateError,
 ): Promise<QuorateError> {
   if (error.code === 'STALE_TERM') {
-    // A failover group changes the upstream of its members by itself.
+    // A group changes the upstream of its members by itself.
     return isInGroup ? error : explainHigherTerm(database.name, error);
   }
   if (newerSqliteHint(error) !== undefined) {

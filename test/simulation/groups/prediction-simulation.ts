@@ -1,4 +1,4 @@
-import type { Prediction } from '../../../src/node/interface.ts';
+import type { Assessment } from '../../../src/node/interface.ts';
 import type { ChangeGroupRequest, EtcdMember } from '../../../src/proto/interface.ts';
 import { Chance } from '../chance.ts';
 import { faithful } from '../mutation.ts';
@@ -275,7 +275,7 @@ export class PredictionSimulation {
     }
   }
 
-  async #predict(observer: MemberNode): Promise<Pick<Prediction, 'outlook' | 'failures' | 'advice'>> {
+  async #predict(observer: MemberNode): Promise<Pick<Assessment, 'outlook' | 'failures' | 'advice'>> {
     const { outlook, failures, advice, hasIdleGroups } = await this.#ask(observer, () =>
       predictionOn(observer.requireServer().node, this.#etcd()),
     );

@@ -58,7 +58,7 @@ export interface RatedDatabase {
   readonly group: GroupWithForecast | undefined;
 }
 
-export interface Prediction {
+export interface Assessment {
   /** Whether writes work, which nodes may fail, what would be lost with the disk of one node, and what the backup has. */
   readonly outlook: readonly Finding[];
   /** For each reachable node of a group: whether all databases accept writes after it has failed. */
@@ -89,7 +89,7 @@ const removedAdvice =
   'Keep its folder: writes that the cluster lacks are in databases/NAME/saved there, unless its log says to export a database. Then stop it, and let it join with an empty folder: quorate cluster join';
 
 /** What works now, and what would happen after a failure. What the description does not show is called unknown. */
-export function assessCluster(description: ClusterDescription): Prediction {
+export function assessCluster(description: ClusterDescription): Assessment {
   const { status, groups, survey, etcd } = description;
   const { byDatabase, removal } = forecastGroups(description);
   const rated = status.databases.map((one): RatedDatabase => {

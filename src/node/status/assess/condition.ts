@@ -40,7 +40,7 @@ const workingReplicaStates: ReadonlySet<string> = new Set(['streaming', 'idle', 
 
 /**
  * Rates a database as broken, at risk, busy or fine.
- * @param group its failover group, with a forecast of whether it accepts writes now and after the loss of a member
+ * @param group its group, with a forecast of whether it accepts writes now and after the loss of a member
  */
 export function conditionOf(status: DatabaseStatus, group?: GroupWithForecast): Condition {
   const broken = failureOf(status, group);

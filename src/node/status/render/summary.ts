@@ -1,5 +1,5 @@
 /**
- * The summary of a node and its cluster that the dashboard shows. It is made from a survey: the status of the node, its failover groups and
+ * The summary of a node and its cluster that the dashboard shows. It is made from a survey: the status of the node, its groups and
  * etcd at one moment, which is expensive to collect and therefore cached.
  */
 
