@@ -14,6 +14,9 @@ const names = ['one', 'two', 'three'] as const;
 const patienceMs = 60_000;
 const probeIntervalMs = 20;
 
+/** A node replaces no primary during its first lease, and elections pause if the primary changes too often. */
+const settlingMs = 3_000;
+
 /** `container`: all child processes of the primary are killed with it. `cut`: nothing goes to or from the primary's node, with the member of etcd there; only in a network of its own. */
 export type Fault = 'kill' | 'container' | 'stop' | 'cut';
 
@@ -65,6 +68,7 @@ export class BenchGroup implements AsyncDisposable {
   readonly #closing: Closing;
   readonly #network: NetworkNamespaces | undefined;
   #nextId = 0;
+  #settledAtMs = 0;
 
   private constructor(
     fixture: GroupFixture,
@@ -116,6 +120,7 @@ export class BenchGroup implements AsyncDisposable {
     const [other] = others as [Member];
     const writer = this.#writer(other.server);
     await writer.more(20);
+    await sleep(Math.max(0, this.#settledAtMs - performance.now()));
     const startMs = performance.now();
     await this.#strike(primary, fault);
     const usedBefore = processorSeconds(process.pid);
@@ -123,6 +128,7 @@ export class BenchGroup implements AsyncDisposable {
     const cpuMicroseconds = microsecondsEach(usedBefore, 1);
     await writer.more(5);
     await this.#bringBack(primary, fault);
+    this.#settledAtMs = performance.now() + settlingMs;
     await this.#whole();
     await writer.stop();
     await this.#assertKept(writer);

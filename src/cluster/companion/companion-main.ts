@@ -1,7 +1,7 @@
 /** The entry point of the companion process. */
 import process from 'node:process';
 import { assertInvariant } from '../../errors/interface.ts';
-import { createNodeRuntime, holdsInTime, isProcessSuspended } from '../../runtime/interface.ts';
+import { answerInTime, createNodeRuntime, holdsInTime, isProcessSuspended } from '../../runtime/interface.ts';
 import type { CoordinatorSettings } from '../coordinator.ts';
 import { openCoordinator } from '../coordinator-client.ts';
 import type { CompanionBeat } from '../leases/companion-link.ts';
@@ -12,6 +12,9 @@ import type { CompanionMessage, ManagedMembers } from './companion-process.ts';
 
 /** Milliseconds for which this process outlives its link to the node at most. */
 const afterlifeMs = 2_000;
+
+/** Milliseconds for etcd to change its leader. The node's member lives for only a second, and must still end the epochs. */
+const etcdHandoverMs = 500;
 
 const runtime = createNodeRuntime();
 let members: ManagedMembers | undefined;
@@ -34,8 +37,8 @@ async function open(settings: CoordinatorSettings, nodeProcessId: number): Promi
 function onMessage(message: CompanionMessage): void {
   if (message.kind === 'members') {
     members = message.members;
-    // This opens the connection for `leaveEtcdLeadership`.
-    administration.status(members.ownAddress).catch(() => {});
+    // This opens the connections for `leaveEtcdLeadership`.
+    void Promise.allSettled(members.addresses.map((address) => administration.status(address)));
   } else if (message.kind === 'start') {
     const { settings, nodeProcessId } = message;
     started = { companion: open(settings, nodeProcessId).catch(() => process.exit(1)), nodeProcessId };
@@ -51,6 +54,8 @@ async function leaveEtcdLeadership({ ownAddress, addresses }: ManagedMembers): P
     return;
   }
   const followerIds = addresses.map(async (address) => {
+    // Only a member that has caught up answers this.
+    await administration.revision(address);
     const status = await administration.status(address);
     const id = status.header?.memberId ?? leader;
     return id !== leader && status.leader === leader ? id : Promise.reject();
@@ -67,7 +72,7 @@ async function onDisconnected(): Promise<void> {
   const hasExited = () => process.ppid !== started?.nodeProcessId;
   if (started !== undefined && (await holdsInTime(runtime, { limitMs: afterlifeMs, tickMs: 1 }, hasExited))) {
     if (members !== undefined) {
-      await leaveEtcdLeadership(members).catch(() => {});
+      await answerInTime(runtime.timers, etcdHandoverMs, 'etcd', leaveEtcdLeadership(members)).catch(() => {});
     }
     await (await started.companion).endEpochs();
   }

@@ -18,8 +18,8 @@ const restartBackoffMs = { initial: 100, max: 10_000 } as const;
 const checkIntervalMs = { starting: 100, running: 2_000 } as const;
 /** A process that does not answer this many checks in a row counts as hung, and is killed. Each check has a time limit. */
 const maxSilentChecks = 5;
-/** This many failed starts in a row end the wait for the first answer. The predecessor may need a moment to free its ports. */
-const maxFailedStarts = 5;
+/** This many failed starts in a row end the wait for the first answer. The predecessor may need a second to free its ports. */
+const maxFailedStarts = 6;
 /** Replaces `maxFailedStarts` while a joining member cannot reach the others, which may be busy or restarting. */
 const maxFailedJoins = 12;
 /** Milliseconds for a process to end by itself. */
