@@ -25,6 +25,7 @@ export interface StreamedRequest {
 }
 
 interface PendingRequest extends StreamedRequest {
+  readonly parts: Uint8Array[];
   ownCall?: Call;
 }
 
@@ -78,7 +79,7 @@ class RequestStream {
     }
     this.#lastId = (this.#lastId + 1) % 2 ** 32;
     const id = this.#lastId;
-    const pending: PendingRequest = { ...request };
+    const pending: PendingRequest = { ...request, parts: [] };
     this.#pending.set(id, pending);
     this.#call.write({ id, user: request.user, request: Buffer.from(bytes) });
     return { cancel: () => (pending.ownCall === undefined ? this.#cancel(id) : pending.ownCall.cancel()) };
@@ -99,6 +100,15 @@ class RequestStream {
       case 'response':
         this.#answer(id, answer.value);
         break;
+      case 'part':
+        this.#pending.get(id)?.parts.push(answer.value);
+        break;
+      case 'dropped':
+        this.#fail(id, {
+          code: status.UNAVAILABLE,
+          details: 'this user has too many unread answers on the other node',
+        });
+        break;
       case 'errorJson':
         this.#refuse(id, answer.value);
         break;
@@ -110,8 +120,8 @@ class RequestStream {
   }
 
   #answer(id: number, bytes: Uint8Array): void {
-    const response = ExecuteResponse.decode(bytes);
-    this.#pending.get(id)?.callback(null, response);
+    const pending = this.#pending.get(id);
+    pending?.callback(null, ExecuteResponse.decode(Buffer.concat([...pending.parts, bytes])));
     this.#pending.delete(id);
   }
 

@@ -29,6 +29,9 @@ type Execute = Operation<ExecuteRequest, ExecuteResponse>;
 /** A stream ends after an interval of this many milliseconds without requests, so that it delays the shutdown of neither node for long. */
 const idleIntervalMs = 500;
 
+/** A larger answer is sent in parts, so that it does not delay those of other users. */
+const partBytes = 60 * 1024;
+
 const tracedCall = { metadata: new Metadata(), getPath: () => QueryService.execute.path };
 
 export function forwardRpc(context: RpcContext, execute: Execute): QueryServer['forward'] {
@@ -102,17 +105,10 @@ class ForwardedRequests {
       this.#call.pause();
     }
     try {
-      const { buffer, byteOffset, length } = ExecuteResponse.encode(
-        await this.#run(request, user, cancellation.signal),
-      ).finish();
-      await this.#send(
-        { id, answer: { $case: 'response', value: Buffer.from(buffer, byteOffset, length) } },
-        user,
-        length,
-      );
+      await this.#sendResponse(id, user, await this.#run(request, user, cancellation.signal));
     } catch (error) {
       const value = JSON.stringify(noteFailure(this.#context, error).serialize());
-      await this.#send({ id, answer: { $case: 'errorJson', value } }, user, value.length);
+      await this.#send(id, { $case: 'errorJson', value });
     }
     this.#running.delete(id);
     this.#call.resume();
@@ -134,26 +130,30 @@ class ForwardedRequests {
     }
   }
 
-  /** An answer counts as unread for its user until it is sent. */
-  async #send(response: ForwardResponse, owner: string, sizeBytes: number): Promise<void> {
-    if (this.#schedule.hasEnded) {
-      return;
+  /** A response counts as unread for its user until it is sent. One above the limit is dropped alone, because others share the stream. */
+  async #sendResponse(id: number, owner: string, response: ExecuteResponse): Promise<void> {
+    const { buffer, byteOffset, length } = ExecuteResponse.encode(response).finish();
+    let isDropped = false;
+    const disconnect = () => {
+      isDropped = true;
+    };
+    const untrack = this.#context.unread.trackResponse({ owner, disconnect }, length);
+    let rest = Buffer.from(buffer, byteOffset, length);
+    for (; rest.length > partBytes && !isDropped; rest = rest.subarray(partBytes)) {
+      await this.#send(id, { $case: 'part', value: rest.subarray(0, partBytes) });
     }
-    const { unread } = this.#context;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const untrack = unread.trackResponse({ owner, disconnect: () => this.#disconnect() }, sizeBytes);
-    this.#sendWaiters.add(resolve);
-    if (!this.#schedule.hasEnded) {
-      this.#call.write(response, () => resolve());
-      await promise;
-    }
-    this.#sendWaiters.delete(resolve);
+    await this.#send(id, isDropped ? { $case: 'dropped', value: true } : { $case: 'response', value: rest });
     untrack();
   }
 
-  #disconnect(): void {
-    this.#abort();
-    this.#call.emit('error', failure(this.#context, new QuorateError('OVERLOADED', 'too many answers are unread')));
+  async #send(id: number, answer: ForwardResponse['answer']): Promise<void> {
+    if (!this.#schedule.hasEnded) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#sendWaiters.add(resolve);
+      this.#call.write({ id, answer }, () => resolve());
+      await promise;
+      this.#sendWaiters.delete(resolve);
+    }
   }
 
   #abort(): void {

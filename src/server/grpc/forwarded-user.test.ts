@@ -28,6 +28,7 @@ async function primary(t: TestContext) {
   const node = await Node.open(
     {
       ...nodeDefaults,
+      limits: { ...nodeDefaults.limits, maxUserUnreadBytes: 2 * 1024 * 1024 },
       directory,
       adminPassword: password,
       cluster: { ...clusterDefaults, clusterSecret },
@@ -174,4 +175,27 @@ test('a write runs once if the shared stream closes before it, and is in doubt i
   await until('the write is committed', () => committed() > before);
   link.reset();
   await assert.rejects(unanswered, { code: 'COMMIT_IN_DOUBT' });
+});
+
+test('the large answers of one user fail no write of another on the shared stream', async (t) => {
+  const { db } = await remote(t, { sharesStream: true });
+  const insert = (user: string, bytes: number) =>
+    db.transact([{ sql: `INSERT INTO t DEFAULT VALUES RETURNING zeroblob(${bytes})` }], { user });
+  await until('an answer is dropped', async () => {
+    const large = Promise.all([1, 2, 3, 4].map(() => insert('ada', 3e6).catch(({ code }) => code)));
+    await insert('bob', 1);
+    return (await large).includes('COMMIT_IN_DOUBT');
+  });
+});
+
+test('a server that stops answers its running requests', async (t) => {
+  for (const sharesStream of [false, true]) {
+    const { node, server, db } = await remote(t, { sharesStream });
+    const { writer } = node.databases.require(database);
+    const blocking = await writer.begin();
+    const calls = t.mock.method(writer, 'transact').mock;
+    const writing = db.transact([{ sql: 'INSERT INTO t DEFAULT VALUES' }]);
+    await until('the write waits', () => calls.callCount() > 0);
+    await Promise.all([server.close(patienceMs), blocking.rollback(), writing]);
+  }
 });

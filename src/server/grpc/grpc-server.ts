@@ -8,6 +8,7 @@ import {
   type UnauthenticatedPeers,
   unauthenticatedTimeoutMs,
 } from '../../node/interface.ts';
+import { holdsInTime } from '../../runtime/interface.ts';
 import { checkListening, type LoadedCertificate, type ServerCertificate } from '../../tls/interface.ts';
 import { admitCalls } from './call-admission.ts';
 import type { RpcContext } from './rpc.ts';
@@ -21,6 +22,8 @@ export interface GrpcUsage {
   readonly refusedConnections: number;
   readonly calls: number;
 }
+
+const drainPollMs = 10;
 
 function channelOptions({ maxMessageBytes, grpcMaxConnectionCalls }: NodeLimits): ChannelOptions {
   return {
@@ -98,10 +101,13 @@ export class GrpcServer {
   /** Stops accepting calls, and waits up to `drainMs` for running ones. */
   async close(drainMs: number): Promise<void> {
     this.#listener.stop();
-    const timer = this.#context.node.runtime.timers.after(drainMs, () => this.#server.forceShutdown());
-    await new Promise<void>((resolve) => {
-      this.#server.tryShutdown(() => resolve());
-    });
+    const { runtime } = this.#context.node;
+    const timer = runtime.timers.after(drainMs, () => this.#server.forceShutdown());
+    await Promise.all([
+      new Promise((resolve) => this.#server.tryShutdown(resolve)),
+      // Node.js marks all sessions as closed at once, so that gRPC does not wait for their calls.
+      holdsInTime(runtime, { limitMs: drainMs, tickMs: drainPollMs }, () => !this.#calls.hasOpenRequests),
+    ]);
     timer.cancel();
     this.#listener.destroy();
   }

@@ -8,7 +8,7 @@ import {
 } from '@grpc/grpc-js';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Peer, UnreadAnswers } from '../../node/interface.ts';
-import { ReplicationService } from '../../proto/interface.ts';
+import { QueryService, ReplicationService } from '../../proto/interface.ts';
 import type { Keepalive } from './keepalive.ts';
 import { failure, handlerOf, type RpcContext } from './rpc.ts';
 
@@ -44,6 +44,7 @@ type Handler = (call: ServedCall, callback?: (status: object) => void) => void;
 export class ServedCalls {
   readonly #context: RpcContext;
   #open = 0;
+  #openRequests = 0;
 
   constructor(context: RpcContext) {
     this.#context = context;
@@ -54,11 +55,17 @@ export class ServedCalls {
     return this.#open;
   }
 
+  /** Whether a call is open that ends by itself, unlike a stream that lasts as long as its caller wants. */
+  get hasOpenRequests(): boolean {
+    return this.#openRequests > 0;
+  }
+
   /**
    * Tracks the start and end of calls. It also prevents gRPC from running the handler of a call whose caller has already
    * disconnected.
    */
-  readonly interceptor: ServerInterceptor = ({ path }, call) => {
+  readonly interceptor: ServerInterceptor = ({ path, responseStream }, call) => {
+    const isRequest = !responseStream || path === QueryService.forward.path;
     let isOpen = false;
     const sent = new SentMessages(this.#context, call, path);
     return new CountedCall(call, sent, {
@@ -67,12 +74,14 @@ export class ServedCalls {
           onReceiveMetadata: (metadata, pass) => {
             isOpen = true;
             this.#open += 1;
+            this.#openRequests += Number(isRequest);
             sent.request = metadata;
             pass(metadata);
           },
           // gRPC calls this at the end of every call.
           onCancel: () => {
             this.#open -= Number(isOpen);
+            this.#openRequests -= Number(isOpen && isRequest);
             isOpen = false;
             sent.end();
           },

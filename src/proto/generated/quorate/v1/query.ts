@@ -36,7 +36,7 @@ export interface ForwardResponse {
   id: number;
   answer?:
     | //
-    /** An ExecuteResponse. */
+    /** An ExecuteResponse, or its last part. */
     { $case: "response"; value: Buffer }
     | { $case: "errorJson"; value: string }
     | //
@@ -45,6 +45,12 @@ export interface ForwardResponse {
     | //
     /** The last message: no request without an answer was begun. */
     { $case: "closed"; value: boolean }
+    | //
+    /** An earlier part of a large response. Other answers can come between two parts. */
+    { $case: "part"; value: Buffer }
+    | //
+    /** The request has run, but its user has too many unread answers. */
+    { $case: "dropped"; value: boolean }
     | undefined;
 }
 
@@ -338,6 +344,12 @@ export const ForwardResponse: MessageFns<ForwardResponse> = {
       case "closed":
         writer.uint32(40).bool(message.answer.value);
         break;
+      case "part":
+        writer.uint32(50).bytes(message.answer.value);
+        break;
+      case "dropped":
+        writer.uint32(56).bool(message.answer.value);
+        break;
     }
     return writer;
   },
@@ -395,6 +407,22 @@ export const ForwardResponse: MessageFns<ForwardResponse> = {
             message.answer = { $case: "closed", value: reader.bool() };
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.answer = { $case: "part", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.answer = { $case: "dropped", value: reader.bool() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -420,6 +448,10 @@ export const ForwardResponse: MessageFns<ForwardResponse> = {
         ? { $case: "ready", value: globalThis.Boolean(object.ready) }
         : isSet(object.closed)
         ? { $case: "closed", value: globalThis.Boolean(object.closed) }
+        : isSet(object.part)
+        ? { $case: "part", value: Buffer.from(bytesFromBase64(object.part)) }
+        : isSet(object.dropped)
+        ? { $case: "dropped", value: globalThis.Boolean(object.dropped) }
         : undefined,
     };
   },
