@@ -1,6 +1,6 @@
-/** Renders the example in docs/log-format.md, which shows a golden file byte by byte. */
+/** Renders the example in docs/internals/log-format.md, which shows a golden file byte by byte. */
 
-/** The example of docs/log-format.md: header, first frame and first record of the golden log `plain`. */
+/** The example of docs/internals/log-format.md: header, first frame and first record of the golden log `plain`. */
 export function renderExample(file: Buffer): string {
   const at = (offset: number, length: number, meaning: string) => {
     const hex = file

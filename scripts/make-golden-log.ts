@@ -1,5 +1,5 @@
 /**
- * Writes the golden files of the log format to test/golden/log, and one of them as the example in docs/log-format.md:
+ * Writes the golden files of the log format to test/golden/log, and one of them as the example in docs/internals/log-format.md:
  * `node scripts/make-golden-log.ts`. Run this only for a new format version, and commit the result. Quorate must keep reading the
  * existing files.
  */
@@ -19,7 +19,7 @@ import { renderExample, withExample } from './log-format-example.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 export const goldenDirectory: string = path.join(root, 'test', 'golden', 'log');
-export const formatPage: string = path.join(root, 'docs', 'log-format.md');
+export const formatPage: string = path.join(root, 'docs', 'internals', 'log-format.md');
 
 const frameHeaderBytes = 24;
 const segmentHeaderBytes = 4096;

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { githubAnchor } from '../site/github-anchor.ts';
 
 const repository = fileURLToPath(new URL('..', import.meta.url));
-const pages = globSync(['*.md', 'docs/*.md', 'bench/*.md', 'src/**/*.md'], { cwd: repository });
+const pages = globSync(['*.md', 'docs/**/*.md', 'bench/*.md', 'src/**/*.md'], { cwd: repository });
 
 /** The text without its code, in which nothing is a heading or a link. */
 function proseOf(page: string): string {

@@ -1,6 +1,6 @@
 /**
  * A client that shares no code with Quorate: it loads `proto/` at run time with another library, and reads records by
- * what docs/log-format.md says.
+ * what docs/internals/log-format.md says.
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -55,7 +55,7 @@ interface ForeignRecord {
   readonly operations: Buffer;
 }
 
-/** Cuts bytes into records and follows their hash chain, as docs/log-format.md tells. */
+/** Cuts bytes into records and follows their hash chain, as docs/internals/log-format.md tells. */
 function readRecords(bytes: Buffer, databaseId: Buffer): ForeignRecord[] {
   const records: ForeignRecord[] = [];
   let previous = createHash('sha256').update('quorate transaction log v1').update(databaseId).digest();

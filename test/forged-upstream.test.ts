@@ -12,7 +12,7 @@ const password = 'a password of this test';
 const databaseId = Buffer.alloc(16, 1);
 const from = { txId: 0, term: 0, hash: Buffer.from(genesisHash(databaseId)) };
 
-/** A record with one schema statement; see docs/operations-format.md. */
+/** A record with one schema statement; see docs/internals/operations-format.md. */
 function recordOf(sql: string): Buffer {
   const text = Buffer.from(sql);
   const head = Buffer.from([2, (text.length & 127) | 128, text.length >> 7]);

@@ -1,4 +1,4 @@
-/** The log format as docs/log-format.md describes it, checked on the golden files without the code that wrote them. */
+/** The log format as docs/internals/log-format.md describes it, checked on the golden files without the code that wrote them. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -35,7 +35,7 @@ function sha256(...parts: readonly Uint8Array[]): string {
   return createHash('sha256').update(Buffer.concat(parts)).digest('hex');
 }
 
-/** Offsets are those of the tables in docs/log-format.md. */
+/** Offsets are those of the tables in docs/internals/log-format.md. */
 function readHeader(file: string, bytes: Buffer) {
   assert.equal(bytes.toString('hex', 0, 8), '89514c4f470d0a1a');
   assert.deepEqual([bytes.readUInt32LE(8), bytes.readUInt32LE(12)], [1, 4096]);

@@ -138,7 +138,7 @@ export interface BackupStatus {
 }
 
 export interface ReplicationStatus {
-  /** `streaming` is the normal state; docs/replication-protocol.md describes the others. */
+  /** `streaming` is the normal state; docs/internals/replication-protocol.md describes the others. */
   readonly state: string;
   /** Why it is not streaming, for display; may be empty. */
   readonly reason: string;

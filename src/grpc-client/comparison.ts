@@ -16,7 +16,7 @@ export interface RowDifference {
   readonly table: string;
   /** `generated`: only stored generated columns differ, which each node computes itself. */
   readonly what: 'missing' | 'extra' | 'different' | 'generated';
-  /** Encoded as in docs/operations-format.md. */
+  /** Encoded as in docs/internals/operations-format.md. */
   readonly key: Uint8Array;
   /** The key by column. */
   readonly readableKey: SnapshotRow['readableKey'];

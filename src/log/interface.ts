@@ -1,7 +1,7 @@
 /**
  * Interface of the `log` layer: transaction records on disk.
  *
- * `docs/log-format.md` documents the format byte by byte.
+ * `docs/internals/log-format.md` documents the format byte by byte.
  */
 export { LogReader } from './log-reader.ts';
 export {

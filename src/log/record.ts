@@ -10,7 +10,7 @@ import type { LogPosition, LogRecord, RecordFields } from './types.ts';
 
 export const hashSizeBytes = 32;
 
-/** Offsets of the fields of a record; `docs/log-format.md` shows them as a table. */
+/** Offsets of the fields of a record; `docs/internals/log-format.md` shows them as a table. */
 const offsets = {
   size: 0,
   txId: 4,

@@ -1,6 +1,6 @@
 /**
  * The layout of a segment, which is one file of the transaction log: a header of one page, frames, and zeros up to its preallocated size. A
- * frame holds the records of one commit batch under one checksum. docs/log-format.md describes the bytes; all numbers are little endian.
+ * frame holds the records of one commit batch under one checksum. docs/internals/log-format.md describes the bytes; all numbers are little endian.
  */
 import path from 'node:path';
 import { crc32 } from 'node:zlib';

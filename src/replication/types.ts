@@ -113,7 +113,7 @@ export interface UpstreamDirectory {
   ): Promise<ListDatabasesResponse>;
 }
 
-/** States of a replica's session; docs/replication-protocol.md describes the transitions. */
+/** States of a replica's session; docs/internals/replication-protocol.md describes the transitions. */
 export type ReplicatorState =
   | 'connecting'
   | 'negotiating'

@@ -98,7 +98,7 @@ test('an unknown kind of operation is refused', () => {
 });
 
 test('the example in the format document is what is written', () => {
-  const page = fs.readFileSync(new URL('../../docs/operations-format.md', import.meta.url), 'utf8');
+  const page = fs.readFileSync(new URL('../../docs/internals/operations-format.md', import.meta.url), 'utf8');
   const example = page.slice(page.indexOf('## An example')).split('```')[1] ?? '';
   const bytes = example.split('\n').flatMap((line) => line.slice(0, 21).match(/\b[0-9a-f]{2}\b/g) ?? []);
   using pair = new ReplicatedPair();

@@ -17,7 +17,7 @@ async function keyedInsert(server: ServerProcess, key: string) {
   return results.map(({ rows }) => rows);
 }
 
-/** Whether the log has results in format 1; see docs/operations-format.md. */
+/** Whether the log has results in format 1; see docs/internals/operations-format.md. */
 function hasOwnResults({ directory }: ServerProcess): boolean {
   const segments = globSync(path.join(directory, 'databases', name, 'content-*', 'log', '*'));
   return segments.some((file) => readFileSync(file).includes('ff0f410024000001', 0, 'hex'));

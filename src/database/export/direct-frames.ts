@@ -1,6 +1,6 @@
 /**
  * The wire format of a direct connection: a socket between the writer thread of a primary and a replica, which bypasses gRPC so that
- * writes are acknowledged sooner (docs/replication-protocol.md). Each frame has its length in four bytes, then its content. All numbers
+ * writes are acknowledged sooner (docs/internals/replication-protocol.md). Each frame has its length in four bytes, then its content. All numbers
  * are little endian.
  */
 import type { Socket } from 'node:net';

@@ -15,7 +15,7 @@ import { TableWriter, wholeRowChange } from './table-writer.ts';
 
 export { isSameStoredValue } from '../encoding/row-image.ts';
 
-/** The intended content of a row. Encoded as in docs/operations-format.md. */
+/** The intended content of a row. Encoded as in docs/internals/operations-format.md. */
 export interface RowCorrection {
   readonly key: Uint8Array;
   /** The whole wrong row that the comparison found; empty if the row was missing. */

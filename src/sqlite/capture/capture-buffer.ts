@@ -1,5 +1,5 @@
 /**
- * Encodes the changes that a primary's triggers capture as the *operations* of a log record (`docs/operations-format.md`); consecutive row
+ * Encodes the changes that a primary's triggers capture as the *operations* of a log record (`docs/internals/operations-format.md`); consecutive row
  * changes are the *items* of one rows operation. `CaptureBuffer` holds the bytes of a transaction and can rewind to a mark; `RowEncoder`
  * writes one change into it directly from the arguments of a capture trigger. Full chunks of a large transaction move to a `ChunkSpool`.
  */

@@ -161,7 +161,7 @@ export class PrimaryConnection extends WritingConnection {
     }
   }
 
-  /** Hash of the current logical schema; see `docs/operations-format.md`. */
+  /** Hash of the current logical schema; see `docs/internals/operations-format.md`. */
   get schemaHash(): bigint {
     return this.#catalogue.current.rows.hash;
   }

@@ -1,4 +1,4 @@
-/** Decodes the bytes of log records: varints, names and SQL values (`docs/operations-format.md`). */
+/** Decodes the bytes of log records: varints, names and SQL values (`docs/internals/operations-format.md`). */
 import { QuorateError } from '../../errors/interface.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { valueTags } from './operation-format.ts';

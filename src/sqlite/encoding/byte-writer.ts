@@ -1,4 +1,4 @@
-/** Encodes the bytes of log records: varints, names and SQL values (`docs/operations-format.md`). */
+/** Encodes the bytes of log records: varints, names and SQL values (`docs/internals/operations-format.md`). */
 import { QuorateError } from '../../errors/interface.ts';
 import { allocateBuffer } from '../../runtime/interface.ts';
 import type { SqlValue } from '../driver/types.ts';

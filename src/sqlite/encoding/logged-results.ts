@@ -1,6 +1,6 @@
 /**
  * Encodes the results of a transaction that are logged with its idempotency key, so that a client which repeats the write gets the same
- * answer. `docs/operations-format.md` describes the bytes.
+ * answer. `docs/internals/operations-format.md` describes the bytes.
  */
 import { deserialize, serialize } from 'node:v8';
 import type { SqlValue, StatementResult } from '../driver/types.ts';

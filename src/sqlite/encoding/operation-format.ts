@@ -1,5 +1,5 @@
 /**
- * The constants of the format of log records, which `docs/operations-format.md` describes byte by byte. A record is a list of
+ * The constants of the format of log records, which `docs/internals/operations-format.md` describes byte by byte. A record is a list of
  * *operations*, each as [kind: u8][length: varint][payload]. The payload of a rows operation is a list of *items*: row changes, and the
  * tables that they belong to.
  */

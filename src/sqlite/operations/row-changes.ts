@@ -1,5 +1,5 @@
 /**
- * Decodes log records (`docs/operations-format.md`), with helpers to identify, copy and compare the row changes in them. A record is a
+ * Decodes log records (`docs/internals/operations-format.md`), with helpers to identify, copy and compare the row changes in them. A record is a
  * list of *operations*, such as row changes or a schema statement. A row consists of its key, which is the rowid or the primary key, and
  * its *value columns*, which are all others.
  */

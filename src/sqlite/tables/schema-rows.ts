@@ -78,7 +78,7 @@ export class SchemaRows {
     return this.#all;
   }
 
-  /** First 8 bytes of the SHA-256 of the rows that users have declared, as an unsigned number: see `docs/operations-format.md`. */
+  /** First 8 bytes of the SHA-256 of the rows that users have declared, as an unsigned number: see `docs/internals/operations-format.md`. */
   get hash(): bigint {
     this.#hash ??= createHash('sha256')
       .update(this.#userRows.map((row) => row.canonical).join(''), 'utf8')

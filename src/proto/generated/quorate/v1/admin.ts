@@ -657,7 +657,7 @@ export interface ReplicaHold {
 }
 
 export interface ReplicatorStatus {
-  /** docs/replication-protocol.md lists the states. */
+  /** docs/internals/replication-protocol.md lists the states. */
   state: string;
   reason: string;
   upstream: string;

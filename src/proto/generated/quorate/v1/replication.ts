@@ -20,7 +20,7 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 
-/** The replication protocol of Quorate; docs/replication-protocol.md describes its states and rules. */
+/** The replication protocol of Quorate; docs/internals/replication-protocol.md describes its states and rules. */
 
 export interface AwaitChangesRequest {
   /** More replicas that wait. */
@@ -108,7 +108,7 @@ export interface IndirectReplica {
 export interface Position {
   txId: number;
   term: number;
-  /** Chain hash of record tx_id, 32 bytes; see docs/log-format.md. */
+  /** Chain hash of record tx_id, 32 bytes; see docs/internals/log-format.md. */
   hash: Buffer;
 }
 
@@ -157,7 +157,7 @@ export interface ExportStart {
     | boolean
     | undefined;
   /**
-   * Highest kind of operation (docs/operations-format.md) that the replica and its own replicas can apply. Earlier versions do not send
+   * Highest kind of operation (docs/internals/operations-format.md) that the replica and its own replicas can apply. Earlier versions do not send
    * it.
    */
   latestOperation?:
@@ -167,7 +167,7 @@ export interface ExportStart {
   acceptsDirect?:
     | boolean
     | undefined;
-  /** Of the replica's node. A replica that sends them also reads results in format 1 (docs/operations-format.md). */
+  /** Of the replica's node. A replica that sends them also reads results in format 1 (docs/internals/operations-format.md). */
   versions?:
     | NodeVersions
     | undefined;

@@ -60,7 +60,7 @@ export interface SnapshotTable {
   definitionDigest: Buffer;
 }
 
-/** Keys are encoded as in docs/operations-format.md. Empty bytes mean the start or the end of the table. */
+/** Keys are encoded as in docs/internals/operations-format.md. Empty bytes mean the start or the end of the table. */
 export interface KeyRange {
   /** The range starts after this key. */
   after: Buffer;
