@@ -239,7 +239,7 @@ export interface SavedRecords {
 }
 
 /**
- * Durably saves the records after a position in a readable form; the whole log if the position is undefined. docs/divergence.md
+ * Durably saves the records after a position in a readable form; the whole log if the position is undefined. docs/internals/verification.md
  * describes the file.
  * @throws QuorateError DISK_FULL, IO_ERROR
  */

@@ -14,7 +14,7 @@ import type { TableCatalogue } from '../tables/table-catalogue.ts';
 import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
 import { PastSchema, type SchemaHistory } from './schema-history.ts';
 
-/** One change in a readable form; docs/divergence.md describes it. */
+/** One change in a readable form; docs/internals/verification.md describes it. */
 export type ReadableChange =
   | {
       readonly kind: 'insert' | 'update' | 'delete';
