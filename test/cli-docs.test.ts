@@ -44,8 +44,8 @@ test('every command of docs/failover.md works: three nodes, a group, a switchove
   assert.match(outputs.join(''), /paused until/);
 });
 
-test('every command of the README works, and what is written on the first server is read on the second', async (t) => {
-  const outputs = await runPage(t, '../README.md');
+test('every command of docs/install.md works, and what is written on the first server is read on the second', async (t) => {
+  const outputs = await runPage(t, 'install.md');
   assert.match(outputs.join(''), /1 +hello/);
   assert.match(outputs.join(''), /^defaultdb +replica/m);
 });

@@ -1,4 +1,4 @@
-import { cpSync, readFileSync } from 'node:fs';
+import { cpSync, globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { defineConfig, type MarkdownOptions } from 'vitepress';
@@ -22,8 +22,14 @@ function readSidebar() {
   }));
 }
 
-const sidebar = readSidebar();
-const searched = new Set(['/index', ...sidebar.flatMap(({ items }) => items.map(({ link }) => link))]);
+const sidebar = readSidebar().filter(({ items }) => items.length > 0);
+const internals = globSync('docs/internals/*.md', { cwd: repository }).map((page) => `/${page.replace('.md', '')}`);
+const searched = new Set([
+  '/index',
+  '/docs/index',
+  ...internals,
+  ...sidebar.flatMap(({ items }) => items.map(({ link }) => link)),
+]);
 
 /** Files that pages link to and that are no pages, such as `deploy/haproxy/haproxy.cfg`. */
 const linkedFiles = new Set<string>();
@@ -60,7 +66,7 @@ export default defineConfig({
   vite: { build: { target: 'es2022' } },
   markdown: { anchor: { slugify: githubAnchor }, config: followLinks, languageAlias: { cjs: 'js' } },
   themeConfig: {
-    nav: [{ text: 'All pages', link: '/docs/' }],
+    nav: [{ text: 'Choose a setup', link: '/docs/' }],
     sidebar,
     outline: [2, 3],
     search: {

@@ -22,7 +22,7 @@
  * the old primary (`primary-pipeline.ts`). If the old one has uploaded something meanwhile, the new one resigns and starts again.
  *
  * A candidate that fails after step 2 resigns, so that the next one need not wait for its lease to expire. Only a forced failover and the
- * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/failover.md
+ * option max-lag accept fewer promises, and with them the loss of writes. `promotion-rules.ts` computes the quorums, and docs/internals/elections.md
  * lists the reasons for a refusal.
  *
  * A primary keeps its role by heartbeats, or under a node lease that covers many groups.

@@ -30,7 +30,7 @@ interface EtcdCoordinatorOptions extends EtcdSessionOptions {
   readonly prefix: string;
 }
 
-/** Coordinator on an etcd cluster, version 3.4 or newer. `docs/coordinators.md` describes which failures it survives. */
+/** Coordinator on an etcd cluster, version 3.4 or newer. `docs/internals/coordination.md` describes which failures it survives. */
 export class EtcdCoordinator implements Coordinator {
   readonly #prefix: string;
   readonly #timeoutMs: number;

@@ -7,7 +7,7 @@ import { type AckSettings, type Position, replicaIdOf } from '../database/interf
 import { QuorateError } from '../errors/interface.ts';
 import type { GroupConfig, GroupMember, LeaderEntry, MemberDatabase, MemberPosition, MemberView } from './types.ts';
 
-/** Numbers that decide whether a member can become primary; docs/failover.md explains them. */
+/** Numbers that decide whether a member can become primary; docs/internals/elections.md explains them. */
 export interface QuorumSizes {
   /** N: members whose acknowledgements count, including the primary. */
   readonly dataMembers: number;

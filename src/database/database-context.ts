@@ -23,7 +23,7 @@ export interface ApplicationFile {
 export interface DatabaseContext {
   readonly runtime: Runtime;
   readonly name: string;
-  /** Folder of this database; docs/snapshots.md describes its content. */
+  /** Folder of this database; docs/internals/snapshot-transfer.md describes its content. */
   readonly directory: string;
   /** Present if the SQLite file belongs at a path that an application has chosen. */
   readonly applicationFile?: ApplicationFile | undefined;

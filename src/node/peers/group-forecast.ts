@@ -1,5 +1,5 @@
 /**
- * Whether a group accepts writes, now and after nodes have failed, by the rules of elections in docs/failover.md.
+ * Whether a group accepts writes, now and after nodes have failed, by the rules of elections in docs/internals/elections.md.
  *
  * Some facts are unknown, such as the state of members that were not asked. Each question is therefore answered twice, for the best and
  * for the worst case, and the verdict is `unknown` if the answers differ.

@@ -28,7 +28,7 @@ import {
 import { NodeVersions, Position } from "./replication.ts";
 import { DatabasePermission } from "./users.ts";
 
-/** Replication groups: elections and group management. docs/failover.md describes the rules. */
+/** Replication groups: elections and group management. docs/internals/elections.md describes the rules. */
 
 export interface CreateJoinTokenRequest {
   /** Milliseconds; 0 for a token that is valid until it is revoked, for any number of nodes. */
@@ -123,7 +123,7 @@ export interface Group {
   /** Node id of the primary, as known to the answering node; empty if there is none. Of an idle group, the last one. */
   leader: string;
   term: number;
-  /** N and W in docs/failover.md. */
+  /** N and W in docs/internals/elections.md. */
   dataMembers: number;
   holders: number;
   /** Number of members that a failover needs. */
@@ -351,7 +351,7 @@ export interface PrepareTakeOverResponse {
 }
 
 export interface DecisionResponse {
-  /** JSON; docs/failover.md describes the fields. */
+  /** JSON; docs/internals/elections.md describes the fields. */
   decision: string;
 }
 

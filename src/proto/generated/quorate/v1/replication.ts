@@ -3656,7 +3656,7 @@ export const ReplicationDefinition = {
     },
     /**
      * Sends a consistent copy of a database to a replica that the log cannot serve. An interrupted copy can be resumed. See
-     * docs/snapshots.md.
+     * docs/internals/snapshot-transfer.md.
      */
     exportSnapshot: {
       name: "ExportSnapshot",
@@ -3721,7 +3721,7 @@ export const ReplicationService = {
   },
   /**
    * Sends a consistent copy of a database to a replica that the log cannot serve. An interrupted copy can be resumed. See
-   * docs/snapshots.md.
+   * docs/internals/snapshot-transfer.md.
    */
   exportSnapshot: {
     path: "/quorate.v1.Replication/ExportSnapshot" as const,
@@ -3762,7 +3762,7 @@ export interface ReplicationServer extends UntypedServiceImplementation {
   replicateSnapshot: handleBidiStreamingCall<ReplicateSnapshotRequest, ReplicateSnapshotResponse>;
   /**
    * Sends a consistent copy of a database to a replica that the log cannot serve. An interrupted copy can be resumed. See
-   * docs/snapshots.md.
+   * docs/internals/snapshot-transfer.md.
    */
   exportSnapshot: handleServerStreamingCall<ExportSnapshotRequest, ExportSnapshotResponse>;
   /**
@@ -3798,7 +3798,7 @@ export interface ReplicationClient extends Client {
   ): ClientDuplexStream<ReplicateSnapshotRequest, ReplicateSnapshotResponse>;
   /**
    * Sends a consistent copy of a database to a replica that the log cannot serve. An interrupted copy can be resumed. See
-   * docs/snapshots.md.
+   * docs/internals/snapshot-transfer.md.
    */
   exportSnapshot(
     request: ExportSnapshotRequest,
