@@ -585,7 +585,7 @@ export function readSettings(files: FileSystem, directory: string): StoredSettin
     }
     throw new QuorateError('DATABASE_CORRUPT', `cannot read ${file}: ${(cause as Error).message}`, {
       cause,
-      hint: 'Restore the file from a backup, or fix it by hand; docs/cli.md lists its fields.',
+      hint: 'Restore the file from a backup, or fix it by hand; docs/internals/data-directory.md lists its fields.',
     });
   }
 }
