@@ -144,9 +144,11 @@ function rowOf(option: NamedOption): string {
   const shownDefault = fallback === undefined ? '' : `\`${formatOptionValue(option, fallback)}\``;
   const aliases = (option.declaration.aliases ?? []).map((alias) => `\`--${alias}\``);
   const older = aliases.length === 0 ? '' : ` Older name: ${aliases.join(', ')}.`;
+  const { preferredFlag } = option.declaration;
+  const preferred = preferredFlag === undefined ? '' : ` On the command line also \`--${preferredFlag}\`.`;
   const kind = [typeOf(option), limitsOf(option)].filter((text) => text !== '').join(', ');
   const variables = [option.env, ...(option.declaration.variables ?? [])].map((name) => `\`${name}\``).join(', ');
-  return `| \`--${option.flag}\` | ${variables} | ${kind} | ${shownDefault} | ${option.declaration.help}${older} |`;
+  return `| \`--${option.flag}\` | ${variables} | ${kind} | ${shownDefault} | ${option.declaration.help}${preferred}${older} |`;
 }
 
 /** Limits that a program passes to `connect`. */

@@ -4,7 +4,7 @@ import process from 'node:process';
 import type { Command } from 'commander';
 import { type Level, pino } from 'pino';
 import { type OptionValues, type ParsedOptions, parseOptions, serverOptions } from '../config/interface.ts';
-import { asQuorateError } from '../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { version } from '../node/interface.ts';
 import { createNodeRuntime, FoldingLogger, type Logger, type Runtime } from '../runtime/interface.ts';
 import { Server, type ServerOptions, serverOptionsOf } from '../server/interface.ts';
@@ -23,7 +23,20 @@ export function addServerCommand(program: Command, context: CommandContext): voi
     'server --dir ./data',
     'server --dir ./data --admin-password-file ./password.txt --port 3322 --http-port 3380',
     'server --dir ./replica --port 3323 --http-port 3381 --replication-enabled --replication-primary-host 127.0.0.1 --replication-primary-username admin --replication-primary-password-file ./password.txt',
-  ]).action(() => runServer(context, context.parseQuietly(command, options)));
+  ]).action(() => {
+    const parsed = context.parseQuietly(command, options);
+    refuseIneffectiveAcks(parsed);
+    return runServer(context, parsed);
+  });
+}
+
+/** Only a bucket has a server-wide level. Ignoring `--acks` elsewhere would suggest a durability that writes do not have. */
+function refuseIneffectiveAcks({ values, report }: ParsedOptions<typeof options>): void {
+  if (values.coordinator !== 'bucket' && report.some(({ source }) => source === '--acks')) {
+    throw new QuorateError('INVALID_ARGUMENT', '--acks on a server requires --coordinator bucket', {
+      hint: 'Set the level per database: quorate group update NAME --acks LEVEL, or without a group: quorate database update NAME --acks LEVEL',
+    });
+  }
 }
 
 /** Runs the server of a folder with a config file, as `quorate server --dir` does. @param onReady see `runServer` */

@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { Command } from 'commander';
 import { nodeFileSystem } from '../runtime/interface.ts';
 import { addFlags, readFlags } from './command-flags.ts';
-import { defineOptions } from './option.ts';
+import { defineOptions, type OptionDeclarations } from './option.ts';
 import { parseOptions } from './parse-options.ts';
-import { replicationOptions, serverOptions } from './server-options.ts';
+import { replicationOptions, serverOptions, syncOptions } from './server-options.ts';
 
 const declarations = {
   ...replicationOptions,
@@ -95,3 +95,21 @@ test('no two options of the server share a flag or a variable', () => {
   );
   assert.equal(new Set(variables).size, variables.length);
 });
+
+for (const [options, key, flag, variable] of [
+  [syncOptions, 'replicationSyncLevel', '--replication-sync-level', 'QUORATE_REPLICATION_SYNC_LEVEL'],
+  [serverOptions, 'bucketAcks', '--bucket-acks', 'QUORATE_BUCKET_ACKS'],
+] as const) {
+  test(`--acks sets the same level as ${flag}, which keeps its variable`, () => {
+    const levelOf = (argv: string[], env = {}) => {
+      const flags = readFlags(addFlags(new Command(), options).parse(argv, { from: 'user' }), options);
+      return parseOptions<OptionDeclarations>(options, { flags, env, files: nodeFileSystem }).values[key];
+    };
+    assert.equal(levelOf(['--acks', 'quorum']), 'quorum');
+    assert.equal(levelOf([flag, 'quorum']), 'quorum');
+    assert.equal(levelOf([], { [variable]: 'quorum' }), 'quorum');
+    // A variable that was set for `quorate query` must not lower the durability of a database.
+    assert.equal(levelOf([], { QUORATE_ACKS: 'async' }), undefined);
+    assert.throws(() => levelOf(['--acks', 'quorum', flag, 'async']), /are the same option/);
+  });
+}

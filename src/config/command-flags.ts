@@ -1,6 +1,7 @@
 import type { Command, Option } from 'commander';
 import { QuorateError } from '../errors/interface.ts';
 import {
+  flagNames,
   formatOptionValue,
   isSecret,
   type NamedOption,
@@ -34,13 +35,13 @@ export function addFlags(
   const options = namedOptions(declarations);
   for (const option of options) {
     const help = describeOption(option, showEnv);
-    const flag = command.createOption(flagText(option, option.flag), help).helpGroup(`${optionGroup(option)}:`);
-    command.addOption(isList(option) ? flag.argParser(joined) : flag);
-    if (option.declaration.type === 'choice') {
-      choices.set(flag, option.declaration.choices);
-    }
-    for (const alias of option.declaration.aliases ?? []) {
-      command.addOption(command.createOption(flagText(option, alias), help).hideHelp());
+    for (const [index, name] of flagNames(option).entries()) {
+      const flag = command.createOption(flagText(option, name), help).helpGroup(`${optionGroup(option)}:`);
+      flag.hideHelp(index > 0);
+      command.addOption(isList(option) ? flag.argParser(joined) : flag);
+      if (option.declaration.type === 'choice') {
+        choices.set(flag, option.declaration.choices);
+      }
     }
   }
   for (const name of booleanFlags(options)) {
@@ -53,7 +54,7 @@ export function addFlags(
 export function readFlags(command: Command, declarations: OptionDeclarations): ReadonlyMap<string, unknown> {
   const raw = new Map<string, unknown>();
   for (const option of namedOptions(declarations)) {
-    for (const name of [option.flag, ...(option.declaration.aliases ?? [])]) {
+    for (const name of flagNames(option)) {
       const attribute = command.createOption(`--${name}`).attributeName();
       if (command.getOptionValueSource(attribute) === 'cli') {
         raw.set(name, command.getOptionValue(attribute));
@@ -64,9 +65,7 @@ export function readFlags(command: Command, declarations: OptionDeclarations): R
 }
 
 function booleanFlags(options: readonly NamedOption[]): string[] {
-  return options
-    .filter(({ declaration }) => declaration.type === 'boolean')
-    .flatMap(({ flag, declaration }) => [flag, ...(declaration.aliases ?? [])]);
+  return options.filter(({ declaration }) => declaration.type === 'boolean').flatMap(flagNames);
 }
 
 function isList({ declaration }: NamedOption): boolean {
@@ -94,6 +93,7 @@ function describeOption(option: NamedOption, showEnv: boolean): string {
   const { default: fallback } = option.declaration as { default?: string | number | boolean };
   const hasDefault = fallback !== undefined && fallback !== '' && !isSecret(option.declaration);
   const notes = [
+    ...(option.declaration.preferredFlag === undefined ? [] : [`also: --${option.flag}`]),
     ...(hasDefault ? [`default: ${formatOptionValue(option, fallback)}`] : []),
     ...(showEnv ? [`env: ${option.env}`] : []),
   ];

@@ -7,6 +7,8 @@ interface CommonDeclaration {
   readonly help: string;
   /** Name of the flag without its dashes; by default the key in kebab-case without the unit `Ms`. */
   readonly flag?: string;
+  /** A second name of the flag, which the help shows instead. The variable and the key in a config file keep their names. */
+  readonly preferredFlag?: string;
   /** Older names of the flag, which still work but are not shown. */
   readonly aliases?: readonly string[];
   /** Environment variables of other programs that also set it; `QUORATE_X` has precedence. */
@@ -148,6 +150,11 @@ export function namedOptions(declarations: OptionDeclarations): NamedOption[] {
     const option: NamedOption = { key, declaration, flag, env: envOf(flag) };
     return isSecret(declaration) ? [option, fileCompanion(option)] : [option];
   });
+}
+
+/** All names of the flag of an option. The help shows the first. */
+export function flagNames({ flag, declaration: { preferredFlag, aliases = [] } }: NamedOption): [string, ...string[]] {
+  return preferredFlag === undefined ? [flag, ...aliases] : [preferredFlag, flag, ...aliases];
 }
 
 export function isSecret(declaration: OptionDeclaration): boolean {

@@ -4,6 +4,7 @@ import { decodeText } from '../formats/interface.ts';
 import type { FileSystem } from '../runtime/interface.ts';
 import { ambiguityWarning } from './ambiguous-values.ts';
 import {
+  flagNames,
   formatOptionValue,
   type NamedOption,
   namedOptions,
@@ -117,11 +118,11 @@ function flagLayer(flags: ReadonlyMap<string, unknown>): Layer {
   return {
     source: (origin) => origin,
     lookUp(option) {
-      const given = [option.flag, ...(option.declaration.aliases ?? [])].filter((name) => flags.has(name));
+      const given = flagNames(option).filter((name) => flags.has(name));
       const [name, other] = given;
       if (other !== undefined) {
         throw new QuorateError('INVALID_ARGUMENT', `--${name} and --${other} are the same option`, {
-          hint: `Use only --${option.flag}.`,
+          hint: `Use only --${flagNames(option)[0]}.`,
         });
       }
       return name === undefined ? undefined : { raw: flags.get(name), origin: `--${name}` };

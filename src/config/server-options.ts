@@ -98,7 +98,7 @@ export const syncOptions = defineOptions('Acknowledgements', {
     'Make writes wait for replicas: the same as level sync; false is the same as async.',
   ),
   replicationSyncLevel: option.choice(
-    { choices: ['async', 'sync', 'quorum', 'applied'] },
+    { choices: ['async', 'sync', 'quorum', 'applied'], preferredFlag: 'acks' },
     'What a write waits for. async: nothing. sync: replicas have it on disk. quorum: a majority of this node and the named members has it on disk. applied: replicas also show it.',
   ),
   replicationSyncAcks: option.integer(
@@ -192,7 +192,7 @@ export const coordinatorOptions = defineOptions('Coordinator', {
 /** One or two machines whose coordinator is the bucket of their backups. */
 export const bucketOptions = defineOptions('Bucket as coordinator', {
   bucketAcks: option.choice(
-    { choices: ['quorum', 'bucket', 'async'] },
+    { choices: ['quorum', 'bucket', 'async'], preferredFlag: 'acks' },
     'What the writes of new databases wait for. bucket: the bucket. quorum: both machines, or the bucket while one is alone; only for machines that keep their disks and fail independently. async: only the disk of the primary. Default: bucket, or quorum in a prefix that began with it.',
   ),
   bucketLeaseMs: option.duration(

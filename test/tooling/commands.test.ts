@@ -51,3 +51,9 @@ describe('every command', () => {
     }
   });
 });
+
+test('a server refuses --acks where it would have no effect', async () => {
+  const { exitCode, stderr } = await runHere(['server', '--acks', 'quorum', '--dir', '/dev/null']);
+  assert.equal(exitCode, 2);
+  assert.match(stderr, /requires --coordinator bucket/);
+});
