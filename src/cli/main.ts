@@ -38,6 +38,7 @@ import { handleRepeatedFlags } from './repeated-flags.ts';
 import { addServerCommand } from './server-command.ts';
 import { addSettingsCommand } from './settings-command.ts';
 import { addShellCommand } from './shell/shell-command.ts';
+import { shortenHelp } from './short-help.ts';
 import { addEventsCommand } from './status/events-command.ts';
 import { addDigestCommand, addOutcomeCommand, addStatusCommand } from './status/status-command.ts';
 import { addTopCommand } from './status/top-command.ts';
@@ -74,55 +75,83 @@ function processStreams(): Streams {
   };
 }
 
+const helpCommand = ['help [command]', 'Show help for a command.'] as const;
+
+type AddCommand = (program: Command, context: CommandContext) => void;
+
 /** What adds each command, in the order of the help. */
-const commands: Readonly<Record<string, (program: Command, context: CommandContext) => void>> = {
-  server: addServerCommand,
-  cluster: addClusterCommands,
-  login: addLoginCommand,
-  user: addUserCommands,
-  token: addTokenCommands,
-  tls: addTlsCommands,
-  database: addDatabaseCommands,
-  group: addGroupCommands,
-  explain: addFailoverCommands,
-  switchover: addFailoverCommands,
-  failover: addFailoverCommands,
-  multi: addMultiCommands,
-  conflicts: addConflictCommands,
-  resolver: addResolverCommands,
-  publication: addPublicationCommands,
-  subscription: addSubscriptionCommands,
-  backup: addBackupCommands,
-  restore: addRestoreCommand,
-  transactions: addTransactionsCommand,
-  'restore-rows': addRestoreRowsCommand,
-  query: addQueryCommand,
-  migrate: addMigrateCommand,
-  shell: addShellCommand,
-  changes: addChangesCommand,
-  'dead-letters': addDeadLetterCommands,
-  consumer: addConsumerCommands,
-  status: addStatusCommand,
-  dashboard: addDashboardCommand,
-  top: addTopCommand,
-  events: addEventsCommand,
-  settings: addSettingsCommand,
-  digest: addDigestCommand,
-  outcome: addOutcomeCommand,
-  replicate: addReplicateCommand,
-  verify: addVerifyCommand,
-  repair: addRepairCommand,
+const commandGroups: Readonly<Record<string, Readonly<Record<string, AddCommand>>>> = {
+  'Servers and clusters': {
+    server: addServerCommand,
+    cluster: addClusterCommands,
+  },
+  'Databases and SQL': {
+    database: addDatabaseCommands,
+    query: addQueryCommand,
+    shell: addShellCommand,
+    migrate: addMigrateCommand,
+  },
+  Monitoring: {
+    status: addStatusCommand,
+    dashboard: addDashboardCommand,
+    top: addTopCommand,
+    events: addEventsCommand,
+    settings: addSettingsCommand,
+  },
+  'Backup and restore': {
+    backup: addBackupCommands,
+    restore: addRestoreCommand,
+    transactions: addTransactionsCommand,
+    'restore-rows': addRestoreRowsCommand,
+  },
+  Access: {
+    login: addLoginCommand,
+    user: addUserCommands,
+    token: addTokenCommands,
+    tls: addTlsCommands,
+  },
+  'Replication and failover': {
+    group: addGroupCommands,
+    explain: addFailoverCommands,
+    switchover: addFailoverCommands,
+    failover: addFailoverCommands,
+    replicate: addReplicateCommand,
+  },
+  Consistency: {
+    verify: addVerifyCommand,
+    repair: addRepairCommand,
+    digest: addDigestCommand,
+    outcome: addOutcomeCommand,
+  },
+  'Change streams': {
+    changes: addChangesCommand,
+    consumer: addConsumerCommands,
+    'dead-letters': addDeadLetterCommands,
+  },
+  'Multi-primary and partial replication': {
+    multi: addMultiCommands,
+    conflicts: addConflictCommands,
+    resolver: addResolverCommands,
+    publication: addPublicationCommands,
+    subscription: addSubscriptionCommands,
+  },
 };
 
 /** Adds the command that is used, or all of them for help, completions and errors: that takes 30 ms. */
 function addCommands(program: Command, context: CommandContext, name: string): void {
-  if (Object.hasOwn(commands, name)) {
-    commands[name]?.(program, context);
+  const group = Object.values(commandGroups).find((commands) => Object.hasOwn(commands, name));
+  if (group !== undefined) {
+    group[name]?.(program, context);
     return;
   }
-  for (const add of new Set(Object.values(commands))) {
-    add(program, context);
+  for (const [heading, commands] of Object.entries(commandGroups)) {
+    program.commandsGroup(`${heading}:`);
+    for (const add of new Set(Object.values(commands))) {
+      add(program, context);
+    }
   }
+  // Subcommands share the first help command, so the one under this heading must be a new one.
+  program.commandsGroup('Other commands:').helpCommand(...helpCommand);
   addCompletionCommand(program, context);
 }
 
@@ -133,7 +162,7 @@ export function buildProgram(context: CommandContext, [name = '']: readonly stri
     .description('SQLite with replicas and automatic failover: run a server and manage it.')
     .version(version, '-V, --version', 'Print the version.')
     .helpOption('-h, --help', 'Show help.')
-    .helpCommand('help [command]', 'Show help for a command.')
+    .helpCommand(...helpCommand)
     .enablePositionalOptions()
     .exitOverride()
     .configureOutput({ writeOut: context.streams.out, writeErr, outputError: () => {} });
@@ -141,6 +170,7 @@ export function buildProgram(context: CommandContext, [name = '']: readonly stri
   addFlags(program, clientOptions);
   addCommands(program, context, name);
   handleRepeatedFlags(program);
+  shortenHelp(program);
   return program;
 }
 
