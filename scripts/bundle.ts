@@ -131,7 +131,7 @@ const cheapPasswordHashes: Plugin = {
   setup({ onLoad }) {
     onLoad({ filter: /[\\/]auth[\\/]passwords\.ts$/ }, ({ path: file }) => {
       const text = readFileSync(file, 'utf8');
-      const contents = text.replace(/^const newHashCost = \{ log2N: \d+/m, 'const newHashCost = { log2N: 10');
+      const contents = text.replace(/^const newHashCost = \{.*\}/m, 'const newHashCost = { log2N: 10, r: 8, p: 1 }');
       return contents === text
         ? { errors: [{ text: 'the cost of hashes was not found' }] }
         : { contents, loader: 'ts' };

@@ -7,7 +7,7 @@ import { decoyHash, maxPasswordLength, type PasswordCache, verifyPassword } from
 import { TokenIdentity, type TokenRegistry } from './token-registry.ts';
 import { type ClusterUsers, clusterUserName, type StoredUser, usersMissingError } from './user-directory.ts';
 
-/** Maximum number of logins in the slow hash at once; each takes 32 MiB and about 60 ms of a core. */
+/** Maximum number of logins in the slow hash at once; each takes 32 MiB and about 180 ms of a core. */
 export const maxConcurrentLogins = 24;
 
 /** Maximum per address, so that others can still log in. */
@@ -31,6 +31,8 @@ export interface PasswordAuthenticatorOptions {
   readonly tokenTtlMs: number;
   /** Whether this node may still lack users, passwords and keys that are valid elsewhere. Default: never. */
   readonly isCatchingUp?: () => boolean;
+  /** Called after a successful login, with the user whose hash the password has matched. Must not throw. */
+  readonly onLogin?: (user: StoredUser, password: string) => void;
 }
 
 /**
@@ -63,6 +65,7 @@ export class PasswordAuthenticator implements Authenticator {
 
   async login(user: string, password: string, address: string): Promise<Login> {
     const stored = await this.checkPassword(user, password, address);
+    this.#options.onLogin?.(stored, password);
     return this.#options.tokens.issue(stored, this.#options.tokenTtlMs, undefined, 'password login');
   }
 

@@ -6,10 +6,10 @@ import { createHmac, scrypt, timingSafeEqual } from 'node:crypto';
 import { BoundedCache, type FileSystem, type Random } from '../../runtime/interface.ts';
 
 /**
- * Cost of new hashes: 32 MiB and about 60 ms each (OWASP Password Storage Cheat Sheet, scrypt). Argon2 in node:crypto is
+ * Cost of new hashes: 32 MiB and about 180 ms each (OWASP Password Storage Cheat Sheet, scrypt). Argon2 in node:crypto is
  * missing in Node builds with an older OpenSSL.
  */
-const newHashCost = { log2N: 15, r: 8, p: 1 };
+const newHashCost = { log2N: 15, r: 8, p: 3 };
 
 /** Memory limit in bytes for verifying stored hashes. */
 const maxMemoryBytes = 256 * 1024 * 1024;
@@ -59,17 +59,29 @@ function encodeHash(salt: Buffer, key: Buffer): string {
 
 /** Whether a password matches a stored hash. Compares in constant time. */
 export async function verifyPassword(password: string, stored: string): Promise<boolean> {
-  const [scheme, log2N, r, p, salt = '', key = ''] = stored.split('$');
+  const { scheme, cost, salt, key } = decodeHash(stored);
   if (scheme !== 'scrypt' || password.length > maxPasswordLength) {
     return false;
   }
-  const expected = Buffer.from(key, 'base64');
-  const actual = await deriveKey(password, Buffer.from(salt, 'base64'), {
-    log2N: Number(log2N),
-    r: Number(r),
-    p: Number(p),
-  });
-  return expected.length === actual.length && timingSafeEqual(expected, actual);
+  const actual = await deriveKey(password, salt, cost);
+  if (cost.log2N === newHashCost.log2N && cost.p < newHashCost.p) {
+    // An older hash must take as long as the decoy, or the response time would reveal that its user exists.
+    await deriveKey(password, salt, { ...cost, p: newHashCost.p - cost.p });
+  }
+  return key.length === actual.length && timingSafeEqual(key, actual);
+}
+
+/** Whether a new hash would be stronger than a stored one, and weaker in no parameter. */
+export function needsRehash(stored: string): boolean {
+  const { scheme, cost } = decodeHash(stored);
+  const gains = [newHashCost.log2N - cost.log2N, newHashCost.r - cost.r, newHashCost.p - cost.p];
+  return scheme === 'scrypt' && gains.every((gain) => gain >= 0) && gains.some((gain) => gain > 0);
+}
+
+function decodeHash(stored: string) {
+  const [scheme, log2N, r, p, salt = '', key = ''] = stored.split('$');
+  const cost: ScryptCost = { log2N: Number(log2N), r: Number(r), p: Number(p) };
+  return { scheme, cost, salt: Buffer.from(salt, 'base64'), key: Buffer.from(key, 'base64') };
 }
 
 /**

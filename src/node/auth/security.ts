@@ -89,6 +89,8 @@ export class Security implements Disposable {
       runtime,
       tokenTtlMs: Math.min(limits.tokenTtlMs, limits.maxTokenTtlMs),
       isCatchingUp: options.isCatchingUp,
+      // A login does not wait for this write, which may lack a quorum.
+      onLogin: (user, password) => void this.users.rehashPassword(user, password),
     });
     this.users = new UserAdministration({
       users: this.#userDirectory,

@@ -3,10 +3,16 @@
  * generation of its user, a random value; replacing that value revokes all tokens of the user.
  */
 import type { Database } from '../../database/interface.ts';
-import { isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { latestVersion, missingSteps, type Runtime, type StoredFormat } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
-import { type AppliedAdminPassword, hashPassword, maxPasswordLength, type PasswordCache } from './passwords.ts';
+import {
+  type AppliedAdminPassword,
+  hashPassword,
+  maxPasswordLength,
+  needsRehash,
+  type PasswordCache,
+} from './passwords.ts';
 import type { Grant, Permission } from './permissions.ts';
 import type { PublishedKey } from './token-keys.ts';
 import { clusterUserName, type StoredUser, type UserSource, userHasPermission } from './user-directory.ts';
@@ -65,6 +71,9 @@ const minPasswordLength = 8;
 /** Maximum number of permissions per user; each node keeps them in memory. */
 const maxGrants = 1_000;
 
+/** Pause after a failed rehash, so that logins do not each compute a hash while `systemdb` refuses writes. */
+const rehashRetryMs = 60_000;
+
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$/;
 
 export function isUserName(name: string): boolean {
@@ -97,6 +106,8 @@ const notTheLastSysadmin =
 /** Manages users, permissions, keys and revoked tokens in `systemdb`. Each call is one replicated transaction. */
 export class UserAdministration {
   readonly #options: UserAdministrationOptions;
+  #isRehashing = false;
+  #nextRehashAtMs = 0;
 
   constructor(options: UserAdministrationOptions) {
     this.#options = options;
@@ -166,6 +177,30 @@ export class UserAdministration {
     this.require(name);
     const parameters = [await this.#validateAndHash(password), this.#newTokenGeneration(), name];
     await this.#changeUser(name, 'UPDATE users SET password_hash = ?, token_generation = ? WHERE name = ?', parameters);
+  }
+
+  /**
+   * Replaces a weak hash that a password has just matched, and keeps the user's tokens valid. Never rejects: on a replica, during another
+   * rehash or after a failure, the hash stays until a later login.
+   */
+  async rehashPassword({ name, passwordHash }: StoredUser, password: string): Promise<void> {
+    const { runtime, passwords, database } = this.#options;
+    if (!needsRehash(passwordHash) || this.#isRehashing || runtime.clock.monotonicMs() < this.#nextRehashAtMs) {
+      return;
+    }
+    this.#isRehashing = true;
+    try {
+      // This throws on a replica, before the slow hash.
+      database();
+      // The condition on the old hash prevents overwriting a password that was changed meanwhile.
+      const sql = 'UPDATE users SET password_hash = ? WHERE name = ? AND password_hash = ?';
+      await this.#transact([{ sql, parameters: [await passwords.hash(password), name, passwordHash] }]);
+    } catch (error) {
+      this.#nextRehashAtMs = runtime.clock.monotonicMs() + rehashRetryMs;
+      runtime.logger.debug({ user: name, error: asQuorateError(error).message }, 'postponed rehashing a password');
+    } finally {
+      this.#isRehashing = false;
+    }
   }
 
   /** A disabled user cannot log in and has no valid tokens. @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT */
