@@ -8,6 +8,7 @@ import process from 'node:process';
 import { fileURLToPath } from 'node:url';
 import { decode, encode } from '@jridgewell/sourcemap-codec';
 import { type BuildOptions, build, type Plugin } from 'esbuild';
+import { commitOf } from './commit.ts';
 import { buildDashboard } from './dashboard.ts';
 import { buildExtension } from './extension.ts';
 
@@ -152,6 +153,7 @@ export const forTests: BuildOptions = {
 
 /** Returns the names of what it has written into the folder. */
 export async function bundle(folder: string, target: BuildOptions = forPackage): Promise<string[]> {
+  const buildCommit = JSON.stringify(commitOf(root) ?? null);
   const builds = entryGroups.map((entries) =>
     build({
       absWorkingDir: root,
@@ -164,6 +166,7 @@ export async function bundle(folder: string, target: BuildOptions = forPackage):
       target: 'node24',
       // Otherwise an older Node could not even read the check of its version.
       supported: { using: !('embedded' in entries) },
+      define: { buildCommit },
       logLevel: 'warning',
       metafile: true,
       ...target,

@@ -188,7 +188,12 @@ for (const version of [minimumNode, manifest.devDependencies.node as string]) {
 
     test('the command starts a server, writes and reads over it, and the server stops in order', async () => {
       const quorate = (...args: string[]) => run(project, project.linked('quorate'), ...args);
-      assert.equal(quorate('--version').trim(), manifest.version);
+      assert.equal(
+        quorate('--version')
+          .trim()
+          .replace(/ \(commit \S+\)$/, ''),
+        manifest.version,
+      );
       const command = [path.join(project.nodeFolder, 'node'), project.linked('quorate')] as const;
       const server = await ServerProcess.start({ directory: path.join(project.directory, 'data'), command });
       const port = ['--port', String(server.port)];

@@ -3,7 +3,7 @@ import process from 'node:process';
 import { Command, CommanderError } from 'commander';
 import { addFlags } from '../config/interface.ts';
 import { asQuorateError, exitCodeOf, QuorateError } from '../errors/interface.ts';
-import { version } from '../node/interface.ts';
+import { commit, version } from '../node/interface.ts';
 import { fileError } from '../runtime/interface.ts';
 import { addLoginCommand } from './access/login-command.ts';
 import { addTlsCommands } from './access/tls-commands.ts';
@@ -160,7 +160,11 @@ export function buildProgram(context: CommandContext, [name = '']: readonly stri
   const writeErr = isJson ? () => {} : context.streams.err;
   const program = new Command('quorate')
     .description('SQLite with replicas and automatic failover: run a server and manage it.')
-    .version(version, '-V, --version', 'Print the version.')
+    .version(
+      commit === undefined ? version : `${version} (commit ${commit})`,
+      '-V, --version',
+      'Print the version and the commit of the build.',
+    )
     .helpOption('-h, --help', 'Show help.')
     .helpCommand(...helpCommand)
     .enablePositionalOptions()

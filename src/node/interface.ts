@@ -109,7 +109,7 @@ export {
 } from './settings/node-options.ts';
 export type { ProcessExit, ReadConsistency, SubscriptionRequest } from './settings/request-types.ts';
 export { sourceDatabaseOf } from './settings/specification.ts';
-export { version, versions } from './settings/version.ts';
+export { commit, version, versions } from './settings/version.ts';
 export {
   type Assessment,
   assessCluster,

@@ -143,6 +143,7 @@ export function nodeText({
   nodeName,
   nodeId,
   version,
+  commit,
   versions,
   uptimeMs,
   following,
@@ -150,7 +151,8 @@ export function nodeText({
 }: StatusResponse): string {
   const seconds = Math.round(uptimeMs / 1_000);
   const runtime = versions === undefined ? '' : `, Node.js ${versions.node}, SQLite ${versions.sqlite}`;
-  const node = `node ${nodeName} (${nodeId}), Quorate ${version}, up ${seconds} s${runtime}\n`;
+  const build = commit === undefined ? '' : `, commit ${commit}`;
+  const node = `node ${nodeName} (${nodeId}), Quorate ${version}, up ${seconds} s${runtime}${build}\n`;
   return node + certificateText(certificate) + followingText(following);
 }
 

@@ -56,7 +56,7 @@ import { systemDatabaseName } from '../settings/database-names.ts';
 import { type NodeAddress, resolveUpstream } from '../settings/follow-settings.ts';
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
-import { version, versions } from '../settings/version.ts';
+import { commit, version, versions } from '../settings/version.ts';
 import { findNodeProblems, type Problem } from '../status/assess/node-problems.ts';
 import { databaseStatus } from '../status/collect/database-status.ts';
 import { ProblemRecorder } from '../status/render/problem-recorder.ts';
@@ -553,6 +553,7 @@ export class Node implements AsyncDisposable {
     return {
       ...this.identity,
       version,
+      ...(commit !== undefined && { commit }),
       versions,
       httpUrl: this.httpUrl ?? '',
       uptimeMs: Math.round(this.runtime.clock.monotonicMs() - this.startedAtMs),

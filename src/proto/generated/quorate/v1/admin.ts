@@ -254,7 +254,11 @@ export interface StatusResponse {
     | undefined;
   /** HTTP address for clients; empty without an HTTP endpoint. */
   httpUrl: string;
-  versions?: NodeVersions | undefined;
+  versions?:
+    | NodeVersions
+    | undefined;
+  /** Abbreviated Git commit of the build, with "-dirty" for uncommitted changes; absent if unknown. */
+  commit?: string | undefined;
 }
 
 /** TLS certificate of a node. */
@@ -2820,6 +2824,7 @@ function createBaseStatusResponse(): StatusResponse {
     certificate: undefined,
     httpUrl: "",
     versions: undefined,
+    commit: undefined,
   };
 }
 
@@ -2851,6 +2856,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
+    }
+    if (message.commit !== undefined) {
+      writer.uint32(170).string(message.commit);
     }
     return writer;
   },
@@ -2940,6 +2948,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.versions = NodeVersions.decode(reader, reader.uint32());
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.commit = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2981,6 +2997,7 @@ export const StatusResponse: MessageFns<StatusResponse> = {
         ? globalThis.String(object.http_url)
         : "",
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
+      commit: isSet(object.commit) ? globalThis.String(object.commit) : undefined,
     };
   },
 };
