@@ -32,6 +32,7 @@ const tasks = {
   format: { file: 'scripts/checks.ts', argumentList: ['--fix', 'format'] },
   typecheck: { file: 'scripts/checks.ts', argumentList: ['typecheck'] },
   build: { file: 'scripts/checks.ts', argumentList: ['build'] },
+  release: { file: 'scripts/release.ts' },
   docs: { file: 'scripts/docs.ts' },
   surface: { file: 'test/surface/record.ts' },
   proto: { file: 'scripts/generate-proto.mjs' },
