@@ -27,7 +27,7 @@ const clients: readonly [Client, ...Client[]] = [
   {
     name: 'quorate/client',
     about:
-      'Finds the primary, and retries safely during a failover. It is part of the package quorate, which your project needs.',
+      'Finds the primary, and retries safely during a failover. Install Quorate in your project from its release archive; it is not published on npm.',
     program: quorateProgram,
   },
   {
