@@ -91,7 +91,7 @@ function UserRow({ user: listed, isSelf, databases, onChange }: UserRowProps) {
           <>
             <ConfirmedButton
               text={active ? 'Deactivate' : 'Activate'}
-              question={active ? 'Ends all logins and streams.' : 'The old password is valid again.'}
+              question={active ? 'Revokes all tokens and closes all streams.' : 'The old password is valid again.'}
               isHarmless={!active}
               command={`quorate user ${active ? 'deactivate' : 'activate'} ${shellQuoted(user)}`}
               run={() => call('users/setActive', { user, active: !active })}
@@ -99,7 +99,7 @@ function UserRow({ user: listed, isSelf, databases, onChange }: UserRowProps) {
             />
             <ConfirmedButton
               text="Delete"
-              question="With all permissions and tokens."
+              question="Also revokes all permissions and tokens."
               command={`quorate user delete ${shellQuoted(user)}`}
               run={() => call('users/deleteUser', { user })}
               onDone={onChange}
@@ -175,9 +175,7 @@ function Certificates({ nodes }: { readonly nodes: readonly NodeSummary[] }) {
     <section aria-labelledby="certificates">
       <h2 id="certificates">Certificates</h2>
       {known.length === 0 ? (
-        <p class="hint">
-          None: connections are not encrypted, and only possible on one machine unless you allow others.
-        </p>
+        <p class="hint">None: connections are not encrypted, and only local connections are allowed by default.</p>
       ) : (
         <ul>
           {known.map(({ name, expiresAtMs }) => (

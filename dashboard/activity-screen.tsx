@@ -247,7 +247,7 @@ function Statements({
               />
             ) : (
               <small title="This node cannot interrupt it. If it was forwarded, stop it on the primary.">
-                runs to its end
+                runs to completion
               </small>
             )}
           </td>
@@ -276,7 +276,7 @@ function Costs({ nodes }: { readonly nodes: readonly AskedNode[] }) {
   const most = Math.max(1, ...all.map(({ totalMs }) => totalMs));
   return (
     <section aria-labelledby="costs">
-      <h2 id="costs">What takes the most time</h2>
+      <h2 id="costs">Most expensive statements</h2>
       <label class="check">
         <input type="checkbox" checked={!withoutDashboard} onChange={() => setWithoutDashboard(!withoutDashboard)} />
         Include the dashboard's own queries

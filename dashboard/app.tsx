@@ -149,7 +149,7 @@ function Silence({ polled: { answer, error, atMs } }: { readonly polled: Polled<
     <Notice level="broken">
       <strong>{answer?.nodeName ?? 'The server'} does not answer</strong>
       {error?.code === 'UNREACHABLE' ? '' : `: ${error?.message}`}.{' '}
-      {answer !== undefined && `You see its state of ${timeText(atMs)}. `}
+      {answer !== undefined && `Showing its state as of ${timeText(atMs)}. `}
       {others.length > 0 && (
         <>
           Continue on{' '}

@@ -50,7 +50,7 @@ export function ChangesPanel({ database, table, onClose, onChanged }: ChangesPro
         </button>
       </header>
       {error !== undefined && <Failure error={error} />}
-      {changes.length === 0 && error === undefined && <p class="hint">Waiting for the next one …</p>}
+      {changes.length === 0 && error === undefined && <p class="hint">Waiting for changes …</p>}
       <ul class="changes">
         {changes.map((change) => (
           <li key={`${change.transaction.id} ${change.transaction.total_order}`}>

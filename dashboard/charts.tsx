@@ -33,7 +33,7 @@ const measures: readonly Measure[] = [
   { title: 'Writes per second', field: 'writesPerSecond', text: rateText, combination: 'total', leastTop: 2 },
   { title: 'Reads per second', field: 'readsPerSecond', text: rateText, combination: 'total', leastTop: 2 },
   { title: 'Behind the primary', field: 'lagMs', text: durationText, combination: 'highest', leastTop: 100 },
-  { title: 'Processor, of one core', field: 'cpuPercent', text: percentText, combination: 'highest', leastTop: 10 },
+  { title: 'CPU (% of one core)', field: 'cpuPercent', text: percentText, combination: 'highest', leastTop: 10 },
   { title: 'Memory', field: 'memoryBytes', text: sizeText, combination: 'highest', leastTop: 2 },
   { title: 'Free disk space', field: 'freeDiskBytes', text: sizeText, combination: 'lowest', leastTop: 2 },
 ];
@@ -71,7 +71,7 @@ export function LastHour({ nodes }: { readonly nodes: readonly NodeSummary[] }) 
       {silent.length > 0 && <p class="hint">No answer from {silent.map(({ name }) => name).join(', ')}.</p>}
       <OtherNodes nodes={nodes} />
       {measured.length === 0 ? (
-        <p class="hint">The first values come 10 seconds after the start.</p>
+        <p class="hint">The first values appear 10 seconds after startup.</p>
       ) : (
         <div class="charts">
           {measures.map((measure) => (

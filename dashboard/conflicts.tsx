@@ -57,7 +57,7 @@ export function Conflicts({ database, version, mayWrite, onWrite }: PartProps) {
       </ol>
       {conflicts.length > 0 && (
         <p class="hint">
-          The same in a terminal: <Command text={`quorate conflicts list ${database}`} />
+          Equivalent command: <Command text={`quorate conflicts list ${database}`} />
         </p>
       )}
     </section>
@@ -189,7 +189,7 @@ function Application({ database, conflicts, onWrite, onEnd }: ApplicationProps) 
         ))}
         {obstacles.length === 0 && (
           <p>
-            {isForced ? 'Later changes are overwritten.' : 'Nobody has changed this since.'} All servers get the lost
+            {isForced ? 'Later changes are overwritten.' : 'The data has not changed since.'} All servers get the lost
             values.
           </p>
         )}
@@ -211,7 +211,7 @@ function Application({ database, conflicts, onWrite, onEnd }: ApplicationProps) 
         </p>
         {canForce && (
           <p class="hint">
-            The same in a terminal: <Command text={`quorate conflicts apply ${database} ${conflicts[0]?.id}${flags}`} />
+            Equivalent command: <Command text={`quorate conflicts apply ${database} ${conflicts[0]?.id}${flags}`} />
           </p>
         )}
       </section>

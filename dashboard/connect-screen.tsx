@@ -51,7 +51,7 @@ export function ConnectScreen({
   const databases = useDatabases();
   const chosen = database || largest(databases)?.database;
   if (chosen === undefined) {
-    return <p class="hint">{databases === undefined ? 'Loading …' : 'There are no databases that you may read.'}</p>;
+    return <p class="hint">{databases === undefined ? 'Loading …' : 'There are no databases that you can read.'}</p>;
   }
   return (
     <div class="form wide">
@@ -103,7 +103,7 @@ function Steps({ database, summary }: { readonly database: string; readonly summ
         )}
         {answer.table === undefined && found.permission !== 'read' && (
           <p class="hint">
-            {database} has no table of your own yet: <a href={routeTo('new-table', database)}>create one</a>.
+            {database} has no user tables yet: <a href={routeTo('new-table', database)}>create one</a>.
           </p>
         )}
       </section>
@@ -172,8 +172,8 @@ function Caveats({ client }: { readonly client: Client }) {
       )}
       {client.program !== undefined && base.protocol === 'https:' && (
         <p class="hint">
-          If your own authority has signed the certificate of the server, set <code>NODE_EXTRA_CA_CERTS</code> to the
-          file with its certificate before you start Node.js.
+          If a private CA signed the server certificate, set <code>NODE_EXTRA_CA_CERTS</code> to the file with its
+          certificate before you start Node.js.
         </p>
       )}
     </>
@@ -204,7 +204,7 @@ function DBeaver({ url }: { readonly url: string }) {
       </div>
       <div>
         <dt>Token</dt>
-        <dd>The one from step 1. Where a password is asked for, enter the token, and no user name.</dd>
+        <dd>Use the token from step 1 as the password, and leave the user name empty.</dd>
       </div>
       <div>
         <dt>JDBC URL, for other programs with this driver</dt>

@@ -39,7 +39,7 @@ export function Console(props: ConsoleProps) {
           Explain
         </button>
         {isRunning && (
-          <button type="button" onClick={stop} title="A statement that writes runs to its end">
+          <button type="button" onClick={stop} title="A statement that writes runs to completion">
             Stop
           </button>
         )}

@@ -24,11 +24,11 @@ export function EventsScreen({ nodes }: { readonly nodes: readonly NodeSummary[]
       <div class="toolbar">
         <h1>What happened</h1>
         <span class="hint">
-          The same in a terminal: <Command text="quorate events" />
+          Equivalent command: <Command text="quorate events" />
         </span>
       </div>
       {missing.map((text) => (
-        <Notice key={text}>Without the events of {text}</Notice>
+        <Notice key={text}>Missing events from {text}</Notice>
       ))}
       <OtherNodes nodes={nodes.filter(({ name }) => !missing.some((text) => text.startsWith(`${name}:`)))} />
       {events.length === 0 ? (

@@ -22,7 +22,7 @@ const encodings = [
 export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
   return (
     <details class="reading" ref={(details) => void (details !== null && isOpen && details.setAttribute('open', ''))}>
-      <summary>How to read it</summary>
+      <summary>Format options</summary>
       <div>
         <TextOption
           label="Encoding"
@@ -60,7 +60,7 @@ export function ReadingOptions({ options, isOpen, onChange }: OptionsProps) {
           checked={options.values === 'text'}
           onChange={(event) => onChange({ values: event.currentTarget.checked ? 'text' : 'typed' })}
         />
-        Texts as they are: an empty field is an empty text, not NULL
+        Keep text unchanged: an empty field is an empty string, not NULL
       </label>
     </details>
   );

@@ -31,11 +31,11 @@ export function Preview({ preview, onTryAll }: PreviewProps) {
       </dl>
       {!isComplete && (
         <p class="hint">
-          Only {numberText(counts.total + violations)} of {countText(report.rows, 'row')} were tried against keys and
+          Only {numberText(counts.total + violations)} of {countText(report.rows, 'row')} were checked against keys and
           constraints.{' '}
           {violations === 0 && (
             <button type="button" onClick={onTryAll}>
-              Try all, while other writes wait
+              Check all rows (blocks other writes)
             </button>
           )}
         </p>

@@ -44,7 +44,7 @@ export function LoginScreen({ reason, onLogin }: { readonly reason: string; read
         </button>
       </form>
       <p class="hint">
-        Or get a link that is logged in already: <code>quorate dashboard</code>
+        Or get a login link: <code>quorate dashboard</code>
       </p>
     </main>
   );

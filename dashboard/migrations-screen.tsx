@@ -93,7 +93,7 @@ function SurveyLists({ survey: { migrations, drift, failures, patterns } }: { re
       {drift.length === 0 ? (
         <p>The counted databases at the same migration have the same schema.</p>
       ) : (
-        <List heading={['Databases', 'Last migration', 'Compared with the others there']} label="Different schemas">
+        <List heading={['Databases', 'Last migration', 'Schema differences']} label="Different schemas">
           {drift.map(({ migration, databases, differences }) => (
             <tr key={databases[0]}>
               <td class="condition">
@@ -106,7 +106,7 @@ function SurveyLists({ survey: { migrations, drift, failures, patterns } }: { re
         </List>
       )}
       <p class="hint">
-        To compare them with your folder:{' '}
+        To compare them with your migrations directory:{' '}
         <Command text={`quorate migrate FOLDER --databases ${shellQuoted(patterns)} --status`} />
       </p>
     </>

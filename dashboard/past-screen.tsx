@@ -20,8 +20,8 @@ type RowKind = DifferentRow['kind'];
 type PastRequest = RequestOf<'recovery/compareRows'>;
 
 const kinds: Readonly<Record<RowKind, { readonly found: string; readonly effect: string }>> = {
-  changed: { found: 'Changed', effect: 'Changed rows get their old values' },
-  missing: { found: 'Deleted', effect: 'Deleted rows come back, with what was deleted with them' },
+  changed: { found: 'Changed', effect: 'Changed rows are reverted' },
+  missing: { found: 'Deleted', effect: 'Deleted rows are restored, including dependent rows' },
   new: { found: 'Added', effect: 'Added rows are deleted' },
 };
 
@@ -44,7 +44,7 @@ function titleOf({ kind, value }: PastState): string {
 }
 
 function verbOf({ kind }: PastState): string {
-  return kind === 'undo' ? 'Undo' : 'Bring back';
+  return kind === 'undo' ? 'Undo' : 'Restore';
 }
 
 interface PastProps {
@@ -138,9 +138,9 @@ function Restored({
   const conflicts = tables.reduce((sum, one) => sum + one.conflicts + one.kept, 0);
   return (
     <Notice>
-      {restoredTxId === 0 ? 'There was nothing to bring back.' : `Done, in transaction ${restoredTxId}. `}
+      {restoredTxId === 0 ? 'There was nothing to restore.' : `Done, in transaction ${restoredTxId}. `}
       {restoredTxId > 0 && <a href={routeTo('restore', database, 'undo', String(restoredTxId))}>Undo this</a>}
-      {conflicts > 0 && ` ${countText(conflicts, 'row')} stayed as they are, because others have changed them since.`}
+      {conflicts > 0 && ` ${countText(conflicts, 'row')} skipped because of later changes.`}
     </Notice>
   );
 }
@@ -300,7 +300,7 @@ function BringBack(props: BringBackProps) {
       )}
       <Confirmation {...props} choice={choice} overwrites={overwrites} />
       <details>
-        <summary>The same in a terminal</summary>
+        <summary>Equivalent command</summary>
         <Command text={commandOf(database, state, choice, overwrites)} />
       </details>
     </fieldset>
@@ -380,7 +380,7 @@ function Confirmation({ database, state, choice, overwrites, liveTxId, onRestore
 function planText(plan: readonly TableDifferences[]): string {
   const parts = plan.flatMap(({ table, changed, missing, new: added }) => [
     ...(changed > 0 ? [`${countText(changed, 'row')} of ${table} ${changed === 1 ? 'gets' : 'get'} old values`] : []),
-    ...(missing > 0 ? [`${countText(missing, 'row')} of ${table} ${missing === 1 ? 'comes' : 'come'} back`] : []),
+    ...(missing > 0 ? [`${countText(missing, 'row')} of ${table} ${missing === 1 ? 'is' : 'are'} restored`] : []),
     ...(added > 0 ? [`${countText(added, 'row')} of ${table} ${added === 1 ? 'is' : 'are'} deleted`] : []),
   ]);
   return parts.length === 0 ? 'Nothing would change.' : `${parts.join('; ')}.`;

@@ -19,7 +19,7 @@ export function RestoreScreen({ route: [database = '', kind, value] }: { readonl
     return databases === undefined ? (
       <p class="hint">Loading …</p>
     ) : (
-      <p class="hint">There are no databases that you may restore.</p>
+      <p class="hint">There are no databases that you can restore.</p>
     );
   }
   return state === undefined ? (
@@ -82,8 +82,8 @@ function TimeLine({ database, databases }: TimeLineProps) {
         )}
       </div>
       <p class="hint">
-        Find the mistake, and undo it. What others have changed since stays. Or look at what differs from an earlier
-        time, and bring back tables or rows.
+        Find the mistake, and undo it. Later changes are kept. Or compare with an earlier time, and restore tables or
+        rows.
       </p>
       {error !== undefined && <Failure error={error} />}
       <ol class="transactions">
@@ -99,7 +99,7 @@ function TimeLine({ database, databases }: TimeLineProps) {
         </button>
       )}
       <p class="hint">
-        The same in a terminal: <Command text={`quorate transactions ${database}`} />
+        Equivalent command: <Command text={`quorate transactions ${database}`} />
       </p>
     </section>
   );

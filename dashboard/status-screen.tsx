@@ -12,7 +12,7 @@ import { countText, durationText, lagText, momentText, numberText, sentence, she
 /** Milliseconds between two looks. */
 const lookMs = 2_000;
 
-/** Changes of the primary that are shown at first; more would push the buttons below them far down. */
+/** Failover history that are shown at first; more would push the buttons below them far down. */
 const shownElections = 3;
 
 interface StatusProps {
@@ -57,7 +57,7 @@ function Maintenance({ database, hasBackup }: { readonly database: string; reado
       <h2 id="maintenance">Maintenance</h2>
       <dl class="facts wide">
         <div>
-          <dt>Return the space of deleted rows to the disk</dt>
+          <dt>Reclaim disk space from deleted rows</dt>
           <dd>
             {isDone ? (
               'Done.'
@@ -74,14 +74,14 @@ function Maintenance({ database, hasBackup }: { readonly database: string; reado
           </dd>
         </div>
         <div>
-          <dt>Save everything as an SQLite file</dt>
+          <dt>Export as an SQLite file</dt>
           <dd>
             <Command text={`quorate database export ${database} ${database}.sqlite`} />
           </dd>
         </div>
         {hasBackup && (
           <div>
-            <dt>Restore the backup for a test, and compare it</dt>
+            <dt>Run a test restore and compare the result</dt>
             <dd>
               <Command text={`quorate backup test ${database}`} />
             </dd>
@@ -161,7 +161,7 @@ function Members({ group, mayManage, onChange }: MembersProps) {
       <h2 id="members">Members</h2>
       <p class="hint">
         Each write is on {holders} of {dataMembers} members before it is acknowledged.
-        {idle && ' Nobody uses the database now.'}
+        {idle && ' The database is idle.'}
       </p>
       {problems.map((text) => (
         <p key={text}>
@@ -209,7 +209,7 @@ function Member({ group, member: { nodeId, name, witness, learner }, mayLead, on
         {mayLead && !witness && state?.reachable && (
           <ConfirmedButton
             text="Make primary"
-            question="Writes wait for a moment."
+            question="Writes pause briefly."
             isHarmless
             command={`quorate switchover ${database} --to ${shellQuoted(name)}`}
             run={() => call('groups/switchover', { database, to: name, dryRun: false })}
@@ -241,7 +241,7 @@ function Elections({ database, term }: { readonly database: string; readonly ter
   const elected = decisions.filter(({ refusal }) => refusal === undefined);
   return decisions.length === 0 ? null : (
     <section aria-labelledby="elections">
-      <h2 id="elections">Changes of the primary</h2>
+      <h2 id="elections">Failover history</h2>
       {elected.length === 0 ? <p class="hint">None</p> : list(elected.slice(0, shownElections))}
       {elected.length > shownElections && (
         <details>
@@ -261,9 +261,9 @@ function Elections({ database, term }: { readonly database: string; readonly ter
 
 const reasons: Readonly<Record<string, string>> = {
   automatic: 'The old primary was silent for',
-  switchover: 'Somebody asked for it. Last heartbeat of the old primary:',
-  failover: 'Somebody asked for it. Last heartbeat of the old primary:',
-  forced: 'Somebody forced it. Last heartbeat of the old primary:',
+  switchover: 'Requested manually. Last heartbeat of the old primary:',
+  failover: 'Requested manually. Last heartbeat of the old primary:',
+  forced: 'Forced manually. Last heartbeat of the old primary:',
 };
 
 function Election({ decision }: { readonly decision: DecisionJson }) {

@@ -24,7 +24,7 @@ export function StreamsScreen({ route: [given = ''] }: { readonly route: readonl
   const merged = databases?.find(({ role }) => role === 'hub' || role === 'member');
   const database = given || (merged ?? largest(databases))?.database;
   if (database === undefined) {
-    return <p class="hint">{databases === undefined ? 'Loading …' : 'There are no databases that you may read.'}</p>;
+    return <p class="hint">{databases === undefined ? 'Loading …' : 'There are no databases that you can read.'}</p>;
   }
   return (
     <>
@@ -115,7 +115,7 @@ function Consumers({
                 {mayWrite && (
                   <ConfirmedButton
                     text="Forget"
-                    question="It cannot continue where it was."
+                    question="It cannot resume from its position."
                     command={`quorate consumer forget ${database} ${shellQuoted(consumer.name)}`}
                     run={() => transact(database, [{ q: forgetConsumerSql, params: [consumer.name, databaseId] }])}
                     onDone={onWrite}
@@ -150,7 +150,7 @@ function Refused({ database, version, mayWrite, onWrite }: PartProps) {
   }
   return (
     <section aria-labelledby="refused">
-      <h2 id="refused">Refused by their receivers</h2>
+      <h2 id="refused">Dead letters</h2>
       <p class="hint">
         {countText(Number(answer[0]?.[5]), 'message')}. To send them in a terminal:{' '}
         <Command text={`quorate dead-letters send ${database}`} />
@@ -177,7 +177,7 @@ function Refused({ database, version, mayWrite, onWrite }: PartProps) {
             </td>
             <td>{consumer}</td>
             <td class="short">{momentText(Date.parse(String(at)))}</td>
-            <td class="answer">{error || 'Waits to be sent again'}</td>
+            <td class="answer">{error || 'Queued for redelivery'}</td>
             <td class="permissions">
               {mayWrite && <LetterButtons database={database} number={Number(number)} onDone={onWrite} />}
             </td>
@@ -207,7 +207,7 @@ function LetterButtons({ database, number, onDone }: LetterProps) {
       />
       <ConfirmedButton
         text="Delete"
-        question="The receiver never gets it."
+        question="The message is permanently deleted."
         command={`quorate dead-letters delete ${database} ${number}`}
         run={() => transact(database, [`DELETE FROM quorate_dead_letters WHERE number = ${number}`])}
         onDone={onDone}

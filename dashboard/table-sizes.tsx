@@ -32,7 +32,7 @@ export function TableSizes({ database, sizeBytes }: TableSizesProps) {
           <button type="button" disabled={isBusy} onClick={measure}>
             {isBusy ? 'Measuring …' : 'Measure'}
           </button>
-          <span class="hint">This reads the whole file, {sizeText(sizeBytes)}, while others continue.</span>
+          <span class="hint">This reads the whole file, {sizeText(sizeBytes)}, without blocking other requests.</span>
         </p>
       ) : (
         <>
@@ -54,7 +54,7 @@ export function TableSizes({ database, sizeBytes }: TableSizesProps) {
             })}
           </List>
           <p class="hint">
-            The same in a terminal: <Command text={`quorate database tables ${database}`} />
+            Equivalent command: <Command text={`quorate database tables ${database}`} />
           </p>
         </>
       )}

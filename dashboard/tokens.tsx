@@ -140,7 +140,7 @@ export function TokenList({ nodes }: { readonly nodes: readonly NodeSummary[] })
   return (
     <section aria-labelledby="tokens">
       <h2 id="tokens">Logins and tokens</h2>
-      <p class="hint">Those that were created or used since the nodes were started</p>
+      <p class="hint">Tokens created or used since the nodes started</p>
       <OtherNodes nodes={nodes} />
       <List heading={['Name', 'User', 'May use', 'Created', 'Last used', 'Expires', '']} label="Logins and tokens">
         {tokens.map((token) => (
@@ -175,7 +175,7 @@ function TokenRow({ token, onRevoked }: { readonly token: NodeUse; readonly onRe
       <td>
         <ConfirmedButton
           text="Revoke"
-          question={id === ownTokenId() ? 'This logs you out.' : 'Whoever uses it is refused from now on.'}
+          question={id === ownTokenId() ? 'This logs you out.' : 'Clients that use it lose access.'}
           command={`quorate token revoke ${id}`}
           run={() => call('users/revokeToken', { id })}
           onDone={onRevoked}

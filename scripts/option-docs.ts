@@ -39,7 +39,7 @@ file. A config file (\`--config FILE\`) is a JSON object whose names are the fla
 | bytes | a number, or with a unit: \`512KiB\`, \`16MiB\`, \`1GiB\`; \`16MB\` is 16,000,000 bytes |
 | boolean | \`--x\`, \`--x=true\`, \`--x=false\` or \`--no-x\` |
 | fraction | a number from 0 to 1 |
-| path | relative to the current folder; \`~/\` at the beginning is your home folder |
+| path | relative to the current directory; \`~/\` at the beginning is your home directory |
 | secret | \`--x\`, or \`--x-file\` with a file whose first line is the value. Other users of the machine can see flags; use the file or the variable. |
 
 A request that exceeds a limit is refused with an error that names the limit.
@@ -94,7 +94,7 @@ const groups: readonly { readonly title: string; readonly text: string; readonly
   },
   {
     title: 'Bucket as coordinator',
-    text: 'Options of `quorate server` ([one or two machines and a bucket](bucket.md)).',
+    text: 'Options of `quorate server` ([one or two nodes and a bucket](bucket.md)).',
     options: bucketOptions,
   },
   {

@@ -19,7 +19,7 @@ const openers: Readonly<Record<string, readonly [string, ...string[]]>> = {
 export function addDashboardCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('dashboard')
-    .description('Print a link to the dashboard of a server. It is logged in as you, works once, and for 5 minutes.');
+    .description('Print a single-use link that logs you in to the dashboard. It expires after 5 minutes.');
   onServer(context, command, dashboardOptions, ['dashboard', 'dashboard --open', 'dashboard --host 10.0.0.5']).run(
     async ({ client, host, open, json }) => {
       const { code, expiresAtMs, httpUrl } = await client.users.createLoginCode();

@@ -22,7 +22,7 @@ export const followingOptions = defineOptions('Limits of the following client', 
   ),
   probeIntervalMs: option.duration(
     { default: 300, min: 10 },
-    'While the primary has not answered a request for this long, one other node is asked this often whether it was replaced.',
+    'Interval for asking another node whether the primary has changed, while a request to the primary is unanswered.',
   ),
   pingIntervalMs: option.duration(
     { default: 2 * second, min: 10 },

@@ -196,7 +196,7 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   maxGroups: option.integer(
     { default: defaultMaxGroups, min: 1, max: 900 },
-    'Unused databases close soon while more than half as many groups have a heartbeat of their own; below the default, all groups count. It does not limit the databases in use.',
+    'Idle databases close sooner while more than half this number of groups send their own heartbeats; below the default value, all groups are counted. Databases in use are not limited.',
   ),
   groupWriteWaitMs: option.duration(
     { default: 10 * second, max: 10 * minute },
@@ -216,15 +216,15 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   maxOpenDatabases: option.integer(
     { default: 500, min: 1, max: 100_000 },
-    'How many databases may be open before those that were not used for the longest time are closed until the next request.',
+    'Number of open databases above which the least recently used are closed until their next request.',
   ),
   minOpenDatabases: option.integer(
     { default: 10, min: 1, max: 100_000 },
-    'So many databases stay open, however long nobody has used them. Others are closed after a minute, until the next request.',
+    'Minimum number of databases kept open while idle. Others close after a minute and reopen on the next request.',
   ),
   maxChangeStreams: option.integer(
     { default: 1000, min: 1, max: 100_000 },
-    'Maximum number of open change streams. Beyond it, only users with few of them get more.',
+    'Maximum number of open change streams. Beyond it, only users with few streams can open more.',
   ),
   maxUserRequestBytes: option.bytes(
     { default: 256 * mebibyte, min: mebibyte },
@@ -240,7 +240,7 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   maxUnreadBytes: option.bytes(
     { default: 512 * mebibyte, min: mebibyte },
-    'The same for all users together; beyond it, requests of the users with the most unread data are refused.',
+    'Maximum size of unread responses across all users; beyond it, requests of the users with the most unread data are refused.',
   ),
 });
 
@@ -288,7 +288,7 @@ export const replicationLimitOptions = defineOptions('Limits of replication', {
   ),
   dedicatedStreams: option.integer(
     { flag: 'replication-dedicated-streams', default: 8, max: 1_000_000 },
-    'So many replicas of one upstream server have a connection and heartbeats of their own. Further ones share them.',
+    'Number of replicas per upstream server that get a dedicated connection and heartbeats. Additional replicas share them.',
   ),
   upstreamTimeoutMs: option.duration(
     { default: 10 * second, min: 100 },
@@ -308,11 +308,11 @@ export const replicationLimitOptions = defineOptions('Limits of replication', {
   ),
   directConnections: option.boolean(
     { default: true },
-    'Send records that clients wait for to one replica over a connection of its own, which is faster. It is secured like gRPC, which replaces it if a firewall blocks it.',
+    'Use a faster, dedicated connection to one replica for records that await acknowledgement. It is secured like gRPC, and falls back to gRPC if a firewall blocks it.',
   ),
   directPort: option.integer(
     { default: 0, max: 65_535 },
-    'Port for these connections, open only while a replica connects; 0 picks a free one each time.',
+    'Port for direct connections, open only while a replica connects; 0 picks a free one each time.',
   ),
 });
 

@@ -4,7 +4,7 @@ import { defineOptions, option } from './option.ts';
 export const manyDatabasesOptions = defineOptions('Many databases', {
   concurrency: option.integer(
     { default: 4, min: 1, max: 64 },
-    'Databases that are worked on at the same time, for each node that leads some.',
+    'Number of databases processed concurrently per primary node.',
   ),
 });
 
@@ -12,6 +12,6 @@ export const rolloutOptions = defineOptions('Many databases', {
   ...manyDatabasesOptions,
   canaries: option.integer(
     { default: 3, max: 1_000 },
-    'Databases that are migrated first, one after the other. The run stops if one of them fails.',
+    'Number of databases migrated first, one at a time. The run stops if one fails.',
   ),
 });

@@ -7,9 +7,9 @@ export const defaultPort = 3322;
 export const nodeOptions = defineOptions('Node', {
   config: option.path(
     { placeholder: 'FILE' },
-    'JSON file with options, named like the flags (default: quorate.json in the data folder, if it exists).',
+    'JSON file with options, named like the flags (default: quorate.json in the data directory, if it exists).',
   ),
-  dir: option.path({ placeholder: 'DIR', default: './data' }, 'Data folder of this node; created if missing.'),
+  dir: option.path({ placeholder: 'DIR', default: './data' }, 'Data directory of this node; created if missing.'),
   nodeName: option.string('Display name of this node (default: host name).'),
   address: option.address({ default: '127.0.0.1' }, 'Address to listen on.'),
   port: option.integer({ default: defaultPort, max: 65_535 }, 'gRPC port; 0 picks a free one.'),
@@ -23,7 +23,7 @@ export const nodeOptions = defineOptions('Node', {
   ),
   transactionMode: option.choice(
     { choices: ['deferred', 'immediate'], default: 'deferred' },
-    'When a plain BEGIN locks out other writers. deferred: at its first write, which fails with SQLITE_BUSY if others have changed what the transaction has read. immediate: at its first statement, so others wait for transactions that only read, too.',
+    'When a plain BEGIN takes the write lock. deferred: at the first write, which fails with SQLITE_BUSY if data that the transaction read has changed. immediate: at the first statement, so read-only transactions also block writers.',
   ),
   adminPassword: option.string(
     { secret: true },
@@ -75,7 +75,7 @@ export const delayOptions = defineOptions('Replication', {
   ),
   replicationSnapshotSchedule: option.string(
     { placeholder: 'SCHEDULE' },
-    'Refresh this replica at intervals instead of continuously: "every 15m", or a cron expression such as "0 3 * * *"; off ends it.',
+    'Refresh this replica at intervals instead of continuously: "every 15m", or a cron expression such as "0 3 * * *"; off disables the schedule.',
   ),
 });
 
@@ -99,7 +99,7 @@ export const syncOptions = defineOptions('Acknowledgements', {
   ),
   replicationSyncLevel: option.choice(
     { choices: ['async', 'sync', 'quorum', 'applied'], preferredFlag: 'acks' },
-    'What a write waits for. async: nothing. sync: replicas have it on disk. quorum: a majority of this node and the named members has it on disk. applied: replicas also show it.',
+    'When a write is acknowledged. async: without waiting for replicas. sync: once replicas have it on disk. quorum: once a majority of this node and the named members has it on disk. applied: once replicas have also applied it.',
   ),
   replicationSyncAcks: option.integer(
     { min: 1, max: 100 },
@@ -107,7 +107,7 @@ export const syncOptions = defineOptions('Acknowledgements', {
   ),
   replicationSyncMembers: option.string(
     { placeholder: 'NAMES' },
-    'Replicas that count, by name or ID, comma-separated; * for all.',
+    'Replicas whose acknowledgements are counted, by name or ID, comma-separated; * for all.',
   ),
   replicationSyncWhenShort: option.choice(
     { choices: ['block', 'degrade'] },
@@ -135,10 +135,10 @@ export const clusterOptions = defineOptions('Replication groups', {
   ),
   nodeLease: option.boolean(
     { default: true },
-    'Let one lease of a node stand for all its primaries. Without it, each open database of this node has a heartbeat of its own, as earlier versions need.',
+    'Use one lease for all primaries on this node. If disabled, each open database sends its own heartbeat, as earlier versions require.',
   ),
   advertiseAddress: option.address(
-    'Address that other members and clients use to reach this node (default: the listen address; if that is 0.0.0.0, the one with which this machine reaches etcd).',
+    'Address that other nodes and clients use to reach this node (default: the listen address or, for 0.0.0.0, the local address used to reach etcd).',
   ),
   onRoleChange: option.string(
     { placeholder: 'COMMAND' },
@@ -152,11 +152,11 @@ export const clusterOptions = defineOptions('Replication groups', {
 export const coordinatorOptions = defineOptions('Coordinator', {
   coordinator: option.choice(
     { choices: ['none', 'local', 'etcd', 'managed', 'bucket'], default: 'none' },
-    'Where the primary is elected: off, a local folder, etcd, an etcd that the nodes run themselves (see "quorate cluster create"), or the first place of --backup-to, from which an empty folder is also restored.',
+    'Coordinator for electing the primary. none: no elections. local: a shared directory. etcd: an external etcd. managed: etcd run by the nodes (see "quorate cluster create"). bucket: the first --backup-to target, from which an empty data directory is also restored.',
   ),
   coordinatorDir: option.path(
     { placeholder: 'DIR' },
-    'For --coordinator local: folder on a local disk, shared by all nodes of this machine. Created if missing.',
+    'For --coordinator local: directory on a local disk, shared by all nodes of this machine. Created if missing.',
   ),
   coordinatorTimeoutMs: option.duration(
     { default: 2 * second, min: 100, max: 60 * second },
@@ -177,15 +177,15 @@ export const coordinatorOptions = defineOptions('Coordinator', {
   ),
   etcdClientPort: option.integer(
     { default: 2379, min: 1, max: 65_535 },
-    "For --coordinator managed: port of this node's etcd for all nodes.",
+    'For --coordinator managed: etcd client port on this node.',
   ),
   etcdPeerPort: option.integer(
     { default: 2380, min: 1, max: 65_535 },
-    "For --coordinator managed: port of this node's etcd for its other members.",
+    'For --coordinator managed: etcd peer port on this node.',
   ),
   etcdMembers: option.choice(
     { choices: ['3', '5'], default: '3' },
-    'For --coordinator managed: how many nodes run etcd at most. Five survive the loss of two.',
+    'For --coordinator managed: maximum number of nodes that run etcd. Five tolerate the loss of two.',
   ),
 });
 
@@ -193,15 +193,15 @@ export const coordinatorOptions = defineOptions('Coordinator', {
 export const bucketOptions = defineOptions('Bucket as coordinator', {
   bucketAcks: option.choice(
     { choices: ['quorum', 'bucket', 'async'], preferredFlag: 'acks' },
-    'What the writes of new databases wait for. bucket: the bucket. quorum: both machines, or the bucket while one is alone; only for machines that keep their disks and fail independently. async: only the disk of the primary. Default: bucket, or quorum in a prefix that began with it.',
+    'For --coordinator bucket: where a write must be stored before it is acknowledged. Applies only to new databases. bucket: in the bucket. quorum: on both nodes, or in the bucket while only one runs; requires persistent disks that fail independently. async: on the primary only. Default: bucket, or quorum if the prefix was created with it.',
   ),
   bucketLeaseMs: option.duration(
     { default: 6 * second, min: second, max: 60 * second },
-    'How long a dead primary is waited for, set at the first start. Each node writes three objects in this time.',
+    'Time before an unresponsive primary is replaced; set at the first start. Each node writes three objects per lease period.',
   ),
   bucketRecover: option.boolean(
     { default: false },
-    'For one start after a disaster: continue with what the bucket has although both machines are lost, or with this folder although the bucket is lost.',
+    'Disaster recovery, for one start: continue from the bucket if both nodes are lost, or from this data directory if the bucket is lost.',
   ),
   bucketMustExist: option.boolean(
     { default: false },
@@ -218,31 +218,31 @@ export function bucketWriteWaitMs(leaseMs: number): number {
 export const backupOptions = defineOptions('Backups', {
   backupTo: option.string(
     { placeholder: 'LIST' },
-    'Back up all databases continuously to these places, comma-separated: s3://BUCKET/PREFIX or file:///FOLDER.',
+    'Back up all databases continuously to these targets, comma-separated: s3://BUCKET/PREFIX or file:///DIRECTORY.',
   ),
   backupKeyFile: option.path(
     { placeholder: 'FILE' },
-    'File with the key that encrypts the backups: 32 bytes, also in hexadecimal or base64. Keep a copy elsewhere; without it, nobody can read them.',
+    'File with the backup encryption key: 32 bytes, raw, hexadecimal or base64. Keep a copy elsewhere; backups cannot be restored without it.',
   ),
   backupIntervalMs: option.duration(
     { default: 500, min: 10, max: hour },
-    'How long after a commit its upload starts, together with later commits.',
+    'Delay between a commit and its upload. Commits in this interval are uploaded together.',
   ),
   backupSnapshotIntervalMs: option.duration(
     { default: day, min: second },
-    'How often a changed database is copied as a whole, at least. Many transactions lead to a copy earlier, so that restores stay fast.',
+    'Maximum interval between full snapshots of a changed database. Heavy write traffic triggers them earlier, to keep restores fast.',
   ),
   backupRetentionMs: option.duration(
     { default: 30 * day, min: second, max: 10 * 365 * day, isRetention: true },
-    'How far back every transaction can be restored.',
+    'Retention period for point-in-time restore.',
   ),
   backupTestSchedule: option.string(
     { placeholder: 'SCHEDULE' },
-    'Restore each backup for a test and compare it with the database: "every 7d", or a cron expression such as "0 3 * * 0".',
+    'Schedule for test restores, which compare each backup with its database: "every 7d", or a cron expression such as "0 3 * * 0".',
   ),
   seedFrom: option.string(
     { placeholder: 'URL' },
-    'Copy new replicas on this server from the backups in this place instead of from their primary.',
+    'Seed new replicas on this server from the backups at this URL instead of from their primary.',
   ),
 });
 

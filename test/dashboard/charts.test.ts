@@ -50,7 +50,7 @@ test('the statements that take the most time are those of users, not the queries
   await page.goto(`${server.httpUrl}/#/data/defaultdb/item`);
   await page.getByText('Teapot').waitFor();
   await page.getByRole('link', { name: 'Activity' }).click();
-  const costs = page.getByRole('region', { name: 'What takes the most time' });
+  const costs = page.getByRole('region', { name: 'Most expensive statements' });
   await costs.getByRole('row', { name: /CREATE TABLE item/ }).waitFor();
   assert.deepEqual((await costs.locator('code').allInnerTexts()).sort(), [
     'CREATE TABLE item (name TEXT)',

@@ -254,7 +254,7 @@ describe('the data in the dashboard', { skip }, () => {
     await page.getByText('Item id = 2 has changed since this conflict (price 40 → 41).').waitFor();
     await assertAccessible(page);
     await page.getByRole('row', { name: 'item id 1' }).getByRole('button', { name: 'Apply …' }).click();
-    await page.getByText('Nobody has changed this since.').waitFor();
+    await page.getByText('The data has not changed since.').waitFor();
     await page.getByRole('button', { name: 'Apply', exact: true }).click();
     await page.getByRole('row', { name: /item id 1 .* applied/ }).waitFor();
     assert.deepEqual(await server.query('shop', 'SELECT price FROM item'), [[30n], [41n]]);
@@ -302,9 +302,7 @@ describe('the data in the dashboard', { skip }, () => {
     await page.goto(`${server.httpUrl}/#/streams/defaultdb`);
     await server.execute('defaultdb', "INSERT INTO maker VALUES (8, 'Alessi')");
     await page.getByRole('row', { name: /^mail .* HTTP 422 .* since/ }).waitFor();
-    const refused = page
-      .getByRole('region', { name: 'Refused by their receivers' })
-      .getByRole('row', { name: /mail .* HTTP 422/ });
+    const refused = page.getByRole('region', { name: 'Dead letters' }).getByRole('row', { name: /mail .* HTTP 422/ });
     await refused.waitFor();
     assert.match((await run(['consumer', 'list', 'defaultdb'])).stdout, /mail .*HTTP 422/);
     await assertAccessible(page);
@@ -327,7 +325,7 @@ describe('the data in the dashboard', { skip }, () => {
     await requested;
     // Otherwise the next look is up to 10 seconds later.
     await server.execute('defaultdb', "INSERT INTO maker VALUES (9, 'Arabia')");
-    await page.getByRole('heading', { name: 'Refused by their receivers' }).waitFor({ state: 'detached' });
+    await page.getByRole('heading', { name: 'Dead letters' }).waitFor({ state: 'detached' });
     await page.getByRole('row', { name: /^mail .* since/ }).waitFor({ state: 'detached' });
     assert.equal(await page.getByText('Nobody reads its changes now').count(), 0);
     sender.kill('SIGTERM');

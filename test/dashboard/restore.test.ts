@@ -38,7 +38,7 @@ test('an UPDATE is undone from a backup, and a deleted row comes back with its c
   await page.getByRole('button', { name: 'Undo …' }).click();
   await page.getByText('2 rows of customer get old values.').waitFor();
   await page.getByRole('button', { name: 'Undo', exact: true }).click();
-  await page.getByText('1 row stayed as they are').waitFor();
+  await page.getByText('1 row skipped because of later changes').waitFor();
   assert.deepEqual(await server.query('defaultdb', contentSql), [['Ada L.,Grace,Edsger', 2n]]);
 
   await server.execute('defaultdb', 'DELETE FROM customer WHERE id > 1');
@@ -51,9 +51,9 @@ test('an UPDATE is undone from a backup, and a deleted row comes back with its c
     .getByRole('link', { name: 'Compare' })
     .click();
   await page.getByRole('checkbox', { name: 'Choose id 2' }).check();
-  await page.getByRole('button', { name: 'Bring back …' }).click();
-  await page.getByText('1 row of customer comes back; 2 rows of orders come back.').waitFor();
-  await page.getByRole('button', { name: 'Bring back', exact: true }).click();
+  await page.getByRole('button', { name: 'Restore …' }).click();
+  await page.getByText('1 row of customer is restored; 2 rows of orders are restored.').waitFor();
+  await page.getByRole('button', { name: 'Restore', exact: true }).click();
   await page.getByText('Done, in transaction').waitFor();
   assert.deepEqual(await server.query('defaultdb', contentSql), [['Ada L.,Grace', 2n]]);
   assert.deepEqual(faults, []);

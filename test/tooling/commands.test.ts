@@ -88,3 +88,12 @@ test('flags that --help omits are still completed and suggested', async () => {
   assert.match(await output('completion', 'bash'), /--max-open-databases/);
   assert.match((await runHere(['server', '--max-open-database'])).stderr, /Did you mean --max-open-databases/);
 });
+
+test('help texts use the standard terms', async () => {
+  // This script has the description of every command and flag.
+  const lines = (await output('completion', 'fish')).split('\n');
+  assert.deepEqual(
+    lines.filter((line) => /folder|for good|so many|\bend all\b/i.test(line)),
+    [],
+  );
+});

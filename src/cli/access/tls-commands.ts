@@ -23,7 +23,7 @@ const hostName = /^(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]{0,252})$/;
 const commonOptions = defineOptions('Certificates', {
   dir: option.path(
     { placeholder: 'DIR', default: './tls' },
-    'Folder of the certificate authority (ca.crt and ca.key).',
+    'Directory of the certificate authority (ca.crt and ca.key).',
   ),
   names: option.string(
     { placeholder: 'LIST' },
@@ -46,7 +46,7 @@ const initOptions = {
 const joinOptions = {
   ...commonOptions,
   ...defineOptions('Certificates', {
-    out: option.path({ placeholder: 'DIR' }, 'Output folder for ca.crt, node.crt and node.key.'),
+    out: option.path({ placeholder: 'DIR' }, 'Output directory for ca.crt, node.crt and node.key.'),
     renew: option.boolean({ default: false }, 'Replace an existing certificate.'),
   }),
   ...outputOptions,

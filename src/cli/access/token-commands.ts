@@ -9,7 +9,7 @@ import { parsePermissions, warnOfMissing } from './user-commands.ts';
 
 const createOptions = defineOptions('Token', {
   user: option.string({ placeholder: 'USER' }, 'User of the token (default: you).'),
-  name: option.string({ placeholder: 'TEXT' }, 'What the token is for; lists of tokens show it.'),
+  name: option.string({ placeholder: 'TEXT' }, 'Label for the token, shown by "quorate token list".'),
   scope: option.string(
     { placeholder: 'LIST' },
     'Limit the token to these permissions, such as read:shop,write:stock (default: all permissions of its user).',

@@ -91,7 +91,7 @@ export function addUserCommands(program: Command, context: CommandContext): void
   });
   addSimple(group, context, {
     usage: 'deactivate <user>',
-    description: 'Block a user, and end all tokens and streams of the user.',
+    description: 'Deactivate a user, revoke their tokens and close their streams.',
     example: 'user deactivate ada',
     run: (client, [user = '']) => client.users.setActive(user, false),
   });
@@ -140,7 +140,7 @@ function addList(group: Command, context: CommandContext): void {
 function addPassword(group: Command, context: CommandContext): void {
   const command = group
     .command('password <user>')
-    .description('Change a password and end all tokens of the user. Super-admins can change any password.');
+    .description('Change a password and revoke all tokens of the user. Super-admins can change any password.');
   onServer(context, command, passwordOptions, [
     'user password ada --new-password-file ./ada-password.txt',
     'user password me --current-password-file ./old.txt --new-password-file ./new.txt',

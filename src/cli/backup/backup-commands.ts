@@ -20,7 +20,7 @@ const { backupKeyFile } = backupOptions;
 export const databaseIdOption = defineOptions('Backup', {
   databaseId: option.string(
     { placeholder: 'ID', default: '' },
-    'Id of the database in "quorate backup list", if several had this name (default: the newest).',
+    'Database ID from "quorate backup list", if the name was reused (default: the newest).',
   ),
 });
 
@@ -29,7 +29,7 @@ const archiveOptions = {
   ...defineOptions('Backup', {
     target: option.string(
       { placeholder: 'URL' },
-      'Read the backups there, from this machine and without a server (default: the server reads its own).',
+      'Read backups directly from this URL, without a server (default: the server reads its own backups).',
     ),
   }),
   backupKeyFile,
@@ -67,7 +67,7 @@ export function addBackupCommands(program: Command, context: CommandContext): vo
 function addStatus(group: Command, context: CommandContext): void {
   const command = group
     .command('status [database]')
-    .description('Show what is not in the backups yet, and which times can be restored.');
+    .description('Show the backup lag and the time range that can be restored.');
   onServer(context, command, statusOptions, ['backup status', 'backup status shop --wait']).run(
     async (values, database: string = '') => {
       const { client, wait, json } = values;
@@ -193,7 +193,7 @@ async function verify(
 function addTest(group: Command, context: CommandContext): void {
   const command = group
     .command('test <database>')
-    .description('Restore the backup on the server for a test, and compare it with the database.');
+    .description('Run a test restore on the server and compare the result with the database.');
   onServer(context, command, {}, ['backup test shop']).run(async ({ client, json }, database: string) => {
     using stop = stopSignal();
     const report = (tested: TestBackupResponse) =>
@@ -212,9 +212,7 @@ function addTest(group: Command, context: CommandContext): void {
 function addSnapshot(group: Command, context: CommandContext): void {
   const command = group
     .command('snapshot <database>')
-    .description(
-      'Add a complete snapshot from the primary to the backup, so that later states need no earlier transaction.',
-    );
+    .description('Upload a full snapshot from the primary, so that later restores need no earlier transactions.');
   onServer(context, command, {}, ['backup snapshot shop']).run(async ({ client, json }, database: string) => {
     using stop = stopSignal();
     const { snapshots } = await client.backups.snapshot({ database }, stop.signal);

@@ -11,9 +11,9 @@ import { backupErrorsText } from './backup-text.ts';
 export const statusOptions = defineOptions('Waiting', {
   wait: option.boolean(
     { default: false },
-    'Wait until everything is in the backups, for example before a risky change.',
+    'Wait until all transactions are backed up, for example before a risky change.',
   ),
-  waitTimeoutMs: option.duration({ default: 300_000 }, 'How long --wait may take.'),
+  waitTimeoutMs: option.duration({ default: 300_000 }, 'Time limit for --wait.'),
 });
 
 /** Shortest pause between two rounds of questions, in milliseconds. A large cluster gets as long as the last round took. */

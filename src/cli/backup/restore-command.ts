@@ -39,7 +39,7 @@ const restoreOptions = {
   ...defineOptions('Backup', {
     from: option.string(
       { placeholder: 'URL' },
-      'Where the backup is: s3://BUCKET/PREFIX or file:///FOLDER (default: where the server backs up the database).',
+      'Backup location: s3://BUCKET/PREFIX or file:///DIRECTORY (default: the backup target of the database).',
     ),
     backupKeyFile: backupOptions.backupKeyFile,
   }),
@@ -61,7 +61,7 @@ const restoreOptions = {
     dryRun: option.boolean({ default: false }, 'Only show what would be restored.'),
     dataDir: option.path(
       { placeholder: 'DIR' },
-      'Restore into the data folder of a server that is not running. Needs no server.',
+      'Restore into the data directory of a server that is not running. Needs no server.',
     ),
     all: option.boolean({ default: false }, 'Restore all databases and users of a server; needs --data-dir.'),
   }),

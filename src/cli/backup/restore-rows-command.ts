@@ -28,16 +28,16 @@ const rowOptions = defineOptions('Rows', {
   beforeTx: option.integer({ min: 1 }, 'Compare with the state before this transaction.'),
   undoTx: option.integer(
     { min: 1 },
-    'The same, but only rows that this transaction has changed. What later ones have changed stays.',
+    'Like --before-tx, but only for rows that this transaction changed. Later changes are kept.',
   ),
-  overwrite: option.boolean({ default: false }, 'With --undo-tx: also copy rows back that later ones have changed.'),
+  overwrite: option.boolean({ default: false }, 'With --undo-tx: also restore rows that later transactions changed.'),
   source: option.string(
     { placeholder: 'NAME' },
     'Compare with this restored copy, on the same server (default: the name of the database with "-restored").',
   ),
   where: option.string({ placeholder: 'SQL' }, 'Only rows that meet this condition, in the database or in the copy.'),
   limit: option.integer({ default: 20, min: 0, max: 100_000 }, 'Maximum number of differing rows to show.'),
-  dryRun: option.boolean({ default: false }, 'With --apply: only show what would be copied back.'),
+  dryRun: option.boolean({ default: false }, 'With --apply: only show what would be restored.'),
 });
 
 type Values = OptionValues<typeof rowOptions>;
@@ -51,17 +51,17 @@ interface Flags {
 export function addRestoreRowsCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('restore-rows <database>')
-    .description('Compare a database with an earlier state, and copy tables or rows back.')
+    .description('Compare a database with an earlier state, and restore tables or rows.')
     .option(
       '--table <table>',
-      'Only this table, with the rows that were deleted with its rows; repeatable.',
+      'Only this table, including dependent rows that were deleted with its rows; repeatable.',
       collect,
       [],
     )
     .option('--column <column>', 'Only this column of changed rows; repeatable.', collect, [])
     .option(
       '--apply <kinds>',
-      'Copy these rows back: changed, missing (deleted since), or changed,missing. With new, also delete rows that the copy lacks.',
+      'Rows to restore: changed, missing (deleted since), or changed,missing. With new, also delete rows that were added since.',
     );
   onServer(context, command, rowOptions, [
     'restore-rows shop --to-time "yesterday 14:05"',

@@ -13,8 +13,8 @@ import { logHeading, logLine } from './backup-text.ts';
 
 const options = defineOptions('Transactions', {
   until: option.string({ placeholder: 'TIME' }, 'Only transactions up to this time, such as "yesterday 14:05".'),
-  table: option.string({ default: '' }, 'Only those that have changed this table.'),
-  deletions: option.boolean({ default: false }, 'Only those that have deleted rows or dropped a table.'),
+  table: option.string({ default: '' }, 'Only transactions that changed this table.'),
+  deletions: option.boolean({ default: false }, 'Only transactions that deleted rows or dropped a table.'),
   limit: option.integer({ default: 20, min: 1, max: 1_000 }, 'Maximum number of transactions, or of rows.'),
 });
 
@@ -23,7 +23,7 @@ type RowChange = Extract<ReadableChange, { readonly table: string }>;
 export function addTransactionsCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('transactions <database> [transaction]')
-    .description('List the newest transactions and what they have changed, or the rows that one has changed.');
+    .description('List recent transactions and their changes, or the rows changed by one transaction.');
   const examples = [
     'transactions shop --until "yesterday 14:05"',
     'transactions shop --table customer --deletions',

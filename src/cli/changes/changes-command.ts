@@ -21,7 +21,7 @@ const changeOptions = defineOptions('Changes', {
     { placeholder: 'SQL' },
     `Only rows that match a condition on their own columns before or after the change: one for all tables, or JSON with one for each, such as '{"orders":"total > 100"}'.`,
   ),
-  rows: option.boolean({ default: false }, 'All existing rows first, then the changes.'),
+  rows: option.boolean({ default: false }, 'Send all existing rows first, then the changes.'),
   ignoreDrops: option.boolean(
     'Continue when a table was dropped, renamed or rebuilt (default: yes, unless the stream began with --rows). With --no-ignore-drops, it always ends.',
   ),
@@ -34,11 +34,11 @@ const changeOptions = defineOptions('Changes', {
 const deliveryOptions = defineOptions('Receiver', {
   retryForMs: option.duration(
     { default: 15 * 60_000 },
-    'How long failed requests are repeated. Then the changes become dead letters, and the next ones are sent.',
+    'How long to retry failed requests. After that, the changes become dead letters and delivery continues.',
   ),
   deadLetters: option.boolean(
     { default: true },
-    'Give up after --retry-for. With --no-dead-letters, requests are repeated until the receiver accepts them.',
+    'Give up after --retry-for. With --no-dead-letters, requests are retried until the receiver accepts them.',
   ),
 });
 

@@ -54,7 +54,7 @@ function failureText({ atMs, message }: ErrorInfo): string {
 function addForget(group: Command, context: CommandContext): void {
   const command = group
     .command('forget <database> <name>')
-    .description('Delete the position of a consumer that will not come back, so that no log is kept for it.');
+    .description('Permanently delete the position of a consumer, so that no log is retained for it.');
   onServer(context, command, {}, ['consumer forget shop mail']).run(
     async ({ client, json }, database: string, name: string) => {
       const [status] = (await client.status(database)).databases;

@@ -11,7 +11,7 @@ import { openSink, sinkOptions } from './sink-options.ts';
 export function addDeadLetterCommands(program: Command, context: CommandContext): void {
   const group = program
     .command('dead-letters')
-    .description('Show, repeat or delete what "quorate changes" could not deliver.');
+    .description('List, resend or delete messages that "quorate changes" could not deliver.');
   addList(group, context);
   addSend(group, context);
   addDelete(group, context);
@@ -42,7 +42,7 @@ function addSend(group: Command, context: CommandContext): void {
   const command = group
     .command('send <database> [numbers...]')
     .description(
-      'Send messages again, by default all of them, and delete those that arrive. Without a receiver, the running "quorate changes" does this.',
+      'Resend messages (default: all) and delete those that are delivered. If no receiver is given, the running "quorate changes" sends them.',
     );
   describe(command, options, [
     'dead-letters send shop',

@@ -41,21 +41,21 @@ const formerCoordinatorOptions = {
 const tokenOptions = defineOptions('Joining', {
   joinTokenTtlMs: option.duration(
     { default: hour, min: 1_000, max: 24 * 24 * hour },
-    'How long a token for joining is valid. It works once.',
+    'Lifetime of a single-use join token.',
   ),
 });
 
 const formerOptions = defineOptions('Joining', {
   fromConfig: option.path(
     { placeholder: 'FILE' },
-    'Config file that the server has had until now, with another coordinator. Its options stay, and its databases and groups move.',
+    'Previous config file of a server that used another coordinator. Its options are kept, and its databases and groups are migrated.',
   ),
 });
 
 const preparingOptions = defineOptions('Joining', {
   prepareOnly: option.boolean(
     { default: false },
-    'Prepare the folder, and run no server: an application will open it, or a service.',
+    'Prepare the data directory for an application or a service, without starting the server.',
   ),
 });
 
@@ -72,7 +72,7 @@ const joinOptions = {
   ...defineOptions('Joining', {
     joinTokenFile: option.path(
       { placeholder: 'FILE', aliases: ['token-file'] },
-      'File with the token for joining. Without it, the token comes from the variable QUORATE_JOIN_TOKEN, a prompt, or standard input.',
+      'File with the join token (default: QUORATE_JOIN_TOKEN, a prompt, or standard input).',
     ),
   }),
   ...preparingOptions,
@@ -86,7 +86,7 @@ const newTokenOptions = {
   ...defineOptions('Joining', {
     reusable: option.boolean(
       { default: false },
-      'Create a token that is valid for any number of nodes until it is revoked, for programs that replace machines.',
+      'Create a token that any number of nodes can use until it is revoked, for automated node replacement.',
     ),
   }),
 } as const;
@@ -94,7 +94,7 @@ const newTokenOptions = {
 export function addClusterCommands(program: Command, context: CommandContext): void {
   const group = program
     .command('cluster')
-    .description('Create a cluster of several machines with automatic failover, and add or remove machines.');
+    .description('Create a cluster with automatic failover, and add or remove nodes.');
   addCreate(group, context);
   addJoin(group, context);
   addToken(group, context);
@@ -107,9 +107,7 @@ export function addClusterCommands(program: Command, context: CommandContext): v
 function addCreate(group: Command, context: CommandContext): void {
   const command = group
     .command('create')
-    .description(
-      'Create a cluster with this machine as its first node, and run its server. Later: quorate server --dir DIR',
-    );
+    .description('Create a cluster and run its first node. To restart it: quorate server --dir DIR');
   describe(command, createOptions, [
     'cluster create --dir /var/lib/quorate',
     'cluster create --dir /var/lib/quorate --advertise-address 10.0.0.1 --backup-to s3://BUCKET/PREFIX',
@@ -182,7 +180,7 @@ function addJoin(group: Command, context: CommandContext): void {
   const command = group
     .command('join <address>')
     .description(
-      'Add this machine to a cluster, and run its server. ADDRESS is that of a node: HOST, or HOST:PORT with its HTTP port. Later: quorate server --dir DIR',
+      'Join a cluster and run this node. ADDRESS is an existing node: HOST, or HOST:PORT with its HTTP port. To restart it: quorate server --dir DIR',
     );
   describe(command, joinOptions, [
     'cluster join 10.0.0.1 --dir /var/lib/quorate',
@@ -257,7 +255,7 @@ function newNode(
 }
 
 function addToken(group: Command, context: CommandContext): void {
-  const command = group.command('token').description('Create a token with which another machine can join the cluster.');
+  const command = group.command('token').description('Create a join token for a new node.');
   onServer(context, command, newTokenOptions, ['cluster token', 'cluster token --reusable > token']).run(
     async ({ client, json, joinTokenTtlMs, reusable }) => {
       const token = await client.nodes.createJoinToken(reusable ? 0 : joinTokenTtlMs);
@@ -267,7 +265,7 @@ function addToken(group: Command, context: CommandContext): void {
 }
 
 function addRevoke(group: Command, context: CommandContext): void {
-  const command = group.command('revoke-tokens').description('End all tokens for joining, also reusable ones.');
+  const command = group.command('revoke-tokens').description('Revoke all join tokens, including reusable ones.');
   onServer(context, command, {}, ['cluster revoke-tokens']).run(async ({ client, json }) => {
     const revoked = await client.nodes.revokeJoinTokens();
     context.print(json, { revoked }, () => `revoked ${revoked} tokens\n`);
@@ -277,14 +275,14 @@ function addRevoke(group: Command, context: CommandContext): void {
 const removeOptions = defineOptions('Removing', {
   force: option.boolean(
     { default: false },
-    'Also remove it from groups with too few members for a safe change. Writes that only lost machines had are lost.',
+    'Also remove the node from groups with too few members for a safe change. Writes that only the lost nodes had are lost.',
   ),
 });
 
 function addRemove(group: Command, context: CommandContext): void {
   const command = group
     .command('remove <name>')
-    .description('Remove a machine that is stopped or lost for good. To replace it, use "cluster join" with its name.');
+    .description('Remove a node that is stopped or permanently lost. To replace it, use "cluster join" with its name.');
   onServer(context, command, removeOptions, ['cluster remove three']).run(
     async ({ client, json, force }, name: string) => {
       const { databases, mayLoseWrites } = await client.nodes.remove({ name, force });
@@ -305,7 +303,7 @@ function addRecover(group: Command, context: CommandContext): void {
   const command = group
     .command('recover')
     .description(
-      'Let this machine continue alone when the majority is lost for good, with the writes that only that had. Stop its server first. A cluster that spreads its databases keeps its other machines.',
+      'Recover the cluster from this node after the majority is permanently lost. Writes that only the lost nodes had are lost. Stop the server first. The node continues alone, unless the cluster uses placement, which keeps the other nodes.',
     );
   describe(command, recoverOptions, ['cluster recover --dir /var/lib/quorate']).action(async () => {
     const { dir, json } = context.parse(command, recoverOptions).values;

@@ -15,23 +15,23 @@ import { dryRunText, hindrancesText, placementText, planSizeText } from './place
 export const clusterPlacementOptions = defineOptions('Placement', {
   copies: option.string(
     { placeholder: 'N' },
-    `Number of machines that have each database, from 1 to ${placementLimits.maxCopies}, or all. A new cluster has all.`,
+    `Number of copies of each database: 1 to ${placementLimits.maxCopies}, or all (the default for a new cluster).`,
   ),
   repairAfterMs: option.duration(
     { min: placementLimits.minRepairAfterMs },
-    'How long a machine may be away before its databases get new copies elsewhere. A new cluster has 10m.',
+    'How long a node may be unreachable before its copies are rebuilt on other nodes (default for a new cluster: 10m).',
   ),
 });
 
 const dryRunOptions = defineOptions('Placement', {
-  dryRun: option.boolean({ default: false }, 'Change nothing, and show the moves that would follow with their bytes.'),
+  dryRun: option.boolean({ default: false }, 'Only show the resulting moves and their sizes.'),
 });
 
 const settingsOptions = {
   ...clusterPlacementOptions,
   ...defineOptions('Placement', {
-    pause: option.boolean({ default: false }, 'Start no more moves, not even repairs. Running ones finish.'),
-    resume: option.boolean({ default: false }, 'Start moves again.'),
+    pause: option.boolean({ default: false }, 'Pause moves, including repairs. Moves in progress finish.'),
+    resume: option.boolean({ default: false }, 'Resume moves.'),
   }),
   ...dryRunOptions,
 } as const;
@@ -39,7 +39,7 @@ const settingsOptions = {
 const drainOptions = {
   ...defineOptions('Placement', {
     primariesOnly: option.boolean({ default: false }, 'Move only its primaries, which is enough for a restart.'),
-    wait: option.boolean({ default: true }, 'Show the progress until the machine is drained.'),
+    wait: option.boolean({ default: true }, 'Show the progress until the node is drained.'),
   }),
   ...dryRunOptions,
 } as const;
@@ -48,15 +48,12 @@ const ruleOptions = {
   ...defineOptions('Placement', {
     copies: option.string(
       { placeholder: 'N' },
-      `Number of machines that have this database, from 1 to ${placementLimits.maxCopies}, or default for that of the cluster.`,
+      `Number of copies of this database: 1 to ${placementLimits.maxCopies}, or default for the cluster setting.`,
     ),
-    zones: option.string(
-      { placeholder: 'ZONES' },
-      'The only zones in which it may have copies, comma-separated, or any.',
-    ),
+    zones: option.string({ placeholder: 'ZONES' }, 'Zones that may hold copies, comma-separated, or any.'),
     unpin: option.boolean(
       { default: false },
-      'Let it move although an application has opened it, or somebody has chosen its primary.',
+      'Allow the database to move even if an application has opened it or its primary was chosen manually.',
     ),
   }),
   ...dryRunOptions,
@@ -105,7 +102,7 @@ export function addPlacementCommands(group: Command, context: CommandContext): v
 function addSettings(group: Command, context: CommandContext): void {
   const command = group
     .command('placement')
-    .description('Show how databases are spread over the machines, or change the number of their copies.');
+    .description('Show how databases are distributed across nodes, or change the number of copies.');
   onServer(context, command, settingsOptions, [
     'cluster placement',
     'cluster placement --copies 3 --dry-run',
@@ -128,7 +125,7 @@ function addSettings(group: Command, context: CommandContext): void {
 function addDrain(group: Command, context: CommandContext): void {
   const command = group
     .command('drain <name>')
-    .description('Move the primaries and copies of a machine to the others, before maintenance or removal.');
+    .description('Move the primaries and copies of a node to the others, before maintenance or removal.');
   onServer(context, command, drainOptions, [
     'cluster drain four --dry-run',
     'cluster drain four',
@@ -168,7 +165,9 @@ async function followDrain(
 }
 
 function addUndrain(group: Command, context: CommandContext): void {
-  const command = group.command('undrain <name>').description('Let a drained machine get copies and primaries again.');
+  const command = group
+    .command('undrain <name>')
+    .description('Allow a drained node to receive copies and primaries again.');
   onServer(context, command, {}, ['cluster undrain four']).run(async ({ client, json }, name: string) => {
     const status = await client.nodes.changePlacement({ drain: { node: name, scope: '' } });
     context.print(json, status, () => `${name} is in service; moves: ${planSizeText(status.plan)}\n`);
@@ -179,7 +178,7 @@ function addUndrain(group: Command, context: CommandContext): void {
 export function addDatabasePlacementCommand(group: Command, context: CommandContext): void {
   const command = group
     .command('placement <database>')
-    .description('Show where a database of a cluster is, give it its own number of copies, or restrict it to zones.');
+    .description('Show which nodes hold a database, set its number of copies, or restrict it to zones.');
   onServer(context, command, ruleOptions, [
     'database placement shop',
     'database placement shop --copies 5',

@@ -33,7 +33,7 @@ export function addDatabaseCommands(program: Command, context: CommandContext): 
   addCreate(group, context);
   addList(group, context);
   addUpdate(group, context);
-  addSimple(group, context, 'refresh', 'Refresh a replica with a schedule now.', (client, name) =>
+  addSimple(group, context, 'refresh', 'Refresh a scheduled replica now.', (client, name) =>
     client.refreshDatabase(name),
   );
   addSimple(group, context, 'load', 'Open an unloaded database.', (client, name) => client.loadDatabase(name));
@@ -85,7 +85,7 @@ function addUpdate(group: Command, context: CommandContext): void {
     .description('Change the role, the upstream or the backups of a database. No restart needed.')
     .option(
       '--backup-to <LIST>',
-      'Back up this database there instead of where the server does: URLs, "none", or "default" as the server. Only for super-admins.',
+      'Backup targets for this database: URLs, "none", or "default" for the server setting. Only for super-admins.',
     );
   describe(command, databaseOptions, [
     'database update shop --role primary',
@@ -173,7 +173,7 @@ function addDiscard(group: Command, context: CommandContext): void {
 function addForgetReplica(group: Command, context: CommandContext): void {
   const command = group
     .command('forget-replica <database> <replica>')
-    .description('Stop keeping log for a replica that is gone for good.');
+    .description('Stop retaining log for a replica that was permanently removed.');
   onServer(context, command, {}, ['database forget-replica shop replica-3']).run(
     async ({ client, json }, name: string, replica: string) => {
       printDatabase(context, json, await client.forgetReplica(name, replica));

@@ -49,11 +49,11 @@ export const templateOptions = defineOptions('Content', {
 export const newPlacementOptions = defineOptions('Placement', {
   copies: option.integer(
     { min: 1, max: placementLimits.maxCopies, placeholder: 'N' },
-    'Number of machines of the cluster that have this database (default: that of the cluster).',
+    'Number of copies of this database in the cluster (default: the cluster setting).',
   ),
   zones: option.string(
     { placeholder: 'ZONES' },
-    'The only zones in which it may have copies, comma-separated, or any (default: those of its template, or any).',
+    'Zones that may hold copies, comma-separated, or any (default: the zones of the template, or any).',
   ),
 });
 

@@ -26,7 +26,7 @@ const repairOptions = {
   ...defineOptions('Repair', {
     trust: option.string(
       { placeholder: 'NODE' },
-      'The node whose copy is right: the name of the primary or of a member of its group, or HOST:PORT of a replica.',
+      'Node with the correct copy: the name of the primary or a group member, or HOST:PORT of a replica.',
     ),
     dryRun: option.boolean({ default: false }, 'Only check the trusted copy and show the differences.'),
   }),
@@ -42,9 +42,7 @@ const replicaWait = { limitMs: 30_000, tickMs: 100 } as const;
 export function addRepairCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('repair <database>')
-    .description(
-      'Make all copies of a database and its backup equal to the copy that you trust. Run it on the primary.',
-    )
+    .description('Repair all copies of a database and its backup from a trusted copy. Run this on the primary.')
     .option('--with <host:port/database>', 'Also show the differences of this replica; repeatable.', collect, []);
   onServer(context, command, repairOptions, [
     'repair shop --trust node1 --dry-run',

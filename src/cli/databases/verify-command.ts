@@ -35,10 +35,7 @@ export function addVerifyCommand(program: Command, context: CommandContext): voi
   const command = program
     .command('verify <database>')
     .description('Compare a database with its copy on another node, row by row. Both stay available.')
-    .option(
-      '--with <host:port/database>',
-      'The other node (default: what the database is copied from); /database is optional.',
-    )
+    .option('--with <host:port/database>', 'Node to compare with (default: the upstream); /database is optional.')
     .option('--repair', 'Overwrite differing rows of this replica with those of the other node.');
   onServer(context, command, comparisonOptions, [
     'verify shop --with 10.0.0.5:3322',

@@ -21,7 +21,7 @@ const memberOptions = defineOptions('Member', {
 const ruleOptions = defineOptions('Rules', {
   acks: option.choice(
     { choices: ['async', 'sync', 'quorum', 'applied', 'bucket'] },
-    'What a write waits for (default: quorum, a majority of the members).',
+    'When a write is acknowledged (default: quorum, once a majority of the members has it).',
   ),
   ackCount: option.integer(
     { min: 1, max: 100 },
@@ -29,7 +29,7 @@ const ruleOptions = defineOptions('Rules', {
   ),
   whenShort: option.choice(
     { choices: ['block', 'degrade'] },
-    'While too few members acknowledge: block makes writes wait; degrade switches to async after a while. A group that may degrade has no safe failover, unless it is in a bucket: there, a machine that is alone does not wait for the bucket.',
+    'Behaviour when too few members acknowledge: block makes writes wait; degrade switches to async after a delay. With degrade, failover is not safe unless the coordinator is a bucket, where degrade means that a lone node does not wait for the bucket.',
   ),
   automatic: option.boolean('Whether members elect a new primary automatically (default: true).'),
   failoverMaxLag: option.integer(
@@ -84,7 +84,7 @@ const pauseOptions = defineOptions('Pause', {
 });
 
 const listOptions = defineOptions('Groups', {
-  all: option.boolean({ default: false }, 'All groups of the cluster, also idle ones.'),
+  all: option.boolean({ default: false }, 'All groups of the cluster, including idle ones.'),
 });
 
 function pickMember<K extends keyof typeof memberOptions>(keys: readonly K[]): Pick<typeof memberOptions, K> {

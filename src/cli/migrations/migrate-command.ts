@@ -19,8 +19,11 @@ import { addSelectionFlags, type SelectionFlags, serverDatabases } from './serve
 
 const migrateOptions = defineOptions('Migrations', {
   ...rolloutOptions,
-  dryRun: option.boolean({ default: false }, 'Only try the migrations, on local copies of a sample of the databases.'),
-  sample: option.integer({ default: 3, min: 1, max: 1_000 }, 'Databases that --dry-run copies, with the largest one.'),
+  dryRun: option.boolean({ default: false }, 'Only test the migrations, on local copies of a sample of the databases.'),
+  sample: option.integer(
+    { default: 3, min: 1, max: 1_000 },
+    'Number of databases that --dry-run copies, including the largest.',
+  ),
 });
 
 interface MigrateFlags
@@ -39,15 +42,9 @@ export function addMigrateCommand(program: Command, context: CommandContext): vo
       'Databases to migrate first (default: the selected ones with "template" in their name).',
     )
     .option('--status', 'Only show how many databases are at each migration, and which schemas differ.')
-    .option('--table <name>', 'The table with the history (default: that of the tool).')
-    .option(
-      '--baseline <migration>',
-      'The last migration that databases have although their history lacks it, or none.',
-    )
-    .option(
-      '--ignore-files <patterns>',
-      'Files and subfolders that are no migrations, comma-separated; * matches any text.',
-    )
+    .option('--table <name>', 'Migration history table (default: the table that the migration tool uses).')
+    .option('--baseline <migration>', 'Last migration that is already applied but missing from the history, or none.')
+    .option('--ignore-files <patterns>', 'Files and subdirectories to ignore, comma-separated; * matches any text.')
     .option('--allow-edited', 'Only warn about a file that was edited after it ran.');
   onServer(context, command, migrateOptions, [
     "migrate ./drizzle --databases 'tenant-*' --dry-run",

@@ -15,7 +15,7 @@ export interface SelectionFlags {
 export function addSelectionFlags(command: Command, help: string): Command {
   return command
     .option('--databases <patterns>', `${help} Names, comma-separated; * matches any text.`)
-    .option('--exclude <patterns>', 'Databases to leave out, in the same format.');
+    .option('--exclude <patterns>', 'Databases to exclude, in the same format.');
 }
 
 export function serverDatabases(client: NodeClient): DatabaseSource {

@@ -25,7 +25,7 @@ const listOptions = defineOptions('Output', {
 export function addConflictCommands(program: Command, context: CommandContext): void {
   const group = program
     .command('conflicts')
-    .description('Show what was lost when members changed the same data, and restore it.');
+    .description('Show and restore changes that were lost in conflicts between members.');
   addList(group, context);
   addShow(group, context);
   addApply(group, context);

@@ -64,7 +64,7 @@ interface LeaveOptions {
 function addRemove(group: Command, context: CommandContext): void {
   const command = group
     .command('remove <database> <member>')
-    .description('Remove a member that is gone for good. Run this on the hub, which then refuses its changes.');
+    .description('Permanently remove a member. Run this on the hub, which then refuses its changes.');
   onServer(context, command, {}, ['multi remove shop berlin']).run(
     async ({ client, json }, database: string, member: string) => {
       const sql = 'DELETE FROM quorate_members WHERE name = ?';

@@ -25,7 +25,7 @@ export function addPublicationCommands(program: Command, context: CommandContext
   });
   addDefinition(group, context, {
     verb: 'change',
-    description: 'Change what a publication contains. List everything that it contains from now on.',
+    description: 'Change the contents of a publication. The new definition replaces the old one.',
   });
   addList(group, context);
   addDelete(group, context);
@@ -146,7 +146,7 @@ function addList(group: Command, context: CommandContext): void {
 function addDelete(group: Command, context: CommandContext): void {
   const command = group
     .command('delete <database> <name>')
-    .description('Delete a publication. Its subscribers keep what they have.');
+    .description('Delete a publication. Its subscribers keep their data.');
   onServer(context, command, {}, ['publication delete shop eu']).run(
     async ({ client, json }, source: string, name: string) => {
       const database = databaseOf(source, name);

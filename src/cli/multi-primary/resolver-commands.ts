@@ -14,9 +14,7 @@ import { query } from './conflict-commands.ts';
 import { findColumns, requireColumns, requireMembers } from './merged-tables.ts';
 
 export function addResolverCommands(program: Command, context: CommandContext): void {
-  const group = program
-    .command('resolver')
-    .description('Choose what the hub does when members have changed the same data.');
+  const group = program.command('resolver').description('Configure how the hub resolves conflicts.');
   addSet(group, context);
   addList(group, context);
   addRemove(group, context);
@@ -130,7 +128,9 @@ function addList(group: Command, context: CommandContext): void {
 }
 
 function addRemove(group: Command, context: CommandContext): void {
-  const command = group.command('remove <database> <table[.columns]>').description('Remove the rules set for this.');
+  const command = group
+    .command('remove <database> <table[.columns]>')
+    .description('Remove the rules for a table or its columns.');
   onServer(context, command, {}, ['resolver remove shop products.stock']).run(
     async ({ client, json }, database: string, text: string) => {
       const { table, columns } = parseTarget(text);

@@ -45,7 +45,7 @@ function addCreate(group: Command, context: CommandContext): void {
   const command = group
     .command('create <database>')
     .description(
-      'Create a copy of a publication. To end it, delete the database; one that is writable must leave first.',
+      'Create a copy of a publication. To unsubscribe, delete the database; a writable one must leave first.',
     )
     .requiredOption(
       '--from <host:port>',
@@ -54,9 +54,9 @@ function addCreate(group: Command, context: CommandContext): void {
     .option('--publication <name>', 'Name of the publication. With --source, the default is the whole database.')
     .option(
       '--source <name>',
-      'Collect the rows of several upstreams in the database: a name for this one, which is the first column of its rows.',
+      'Name of this source, for a database that combines several upstreams. It is stored in the first column of each row.',
     )
-    .option('--writable', 'Accept writes, also without a connection. The server of the publication merges them.');
+    .option('--writable', 'Accept writes, even while disconnected. The publishing server merges them.');
   onServer(context, command, subscriptionOptions, [
     'subscription create shop --from 10.0.0.5:3322 --publication eu --from-password-file ./password.txt',
     'subscription create shop --from 10.0.0.5:3322 --publication eu --writable --from-password-file ./password.txt',

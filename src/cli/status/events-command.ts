@@ -6,7 +6,7 @@ import { type CommandContext, onServer } from '../command-context.ts';
 export function addEventsCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('events [database]')
-    .description('Show what happened on the nodes of a cluster: failovers, problems, starts and ends, newest last.');
+    .description('Show cluster events such as failovers, problems, starts and stops, newest last.');
   onServer(context, command, {}, ['events', 'events shop', 'events --json']).run(
     async ({ client, json }, database: string | undefined) => {
       const answer = await client.activity.events(database ?? '');

@@ -41,9 +41,7 @@ export const clearScreen = '\u001b[H\u001b[J';
 export function addStatusCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('status [database]')
-    .description(
-      'Show the nodes of a cluster and the databases of this one, problems first, or details of one database.',
-    );
+    .description('Show the cluster and the databases on this node, problems first, or details of one database.');
   const examples = [
     'status',
     'status --all',

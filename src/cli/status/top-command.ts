@@ -21,9 +21,7 @@ const maxStatements = 20;
 export function addTopCommand(program: Command, context: CommandContext): void {
   const command = program
     .command('top [database]')
-    .description(
-      'Show what runs on a server, who waits for whom, and which statements take the most time. Refreshes in a terminal.',
-    );
+    .description('Show running statements, lock waits and the most expensive statements. Refreshes in a terminal.');
   const examples = ['top', 'top defaultdb', 'top --end 4007', 'top --json'];
   onServer(context, command, options, examples).run(async ({ client, json, end }, database: string | undefined) => {
     if (end > 0) {
