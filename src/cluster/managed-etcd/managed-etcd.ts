@@ -243,8 +243,8 @@ export class ManagedEtcd implements AsyncDisposable {
     if (own?.role !== 'leader' || others.length > 0) {
       return undefined;
     }
-    await this.#upkeep.freeSpace(this.#ownAddress, []);
-    const stored = await this.#administration.describeCluster(this.#ownAddress);
+    await this.#upkeep.freeSpace(this.ownAddress, []);
+    const stored = await this.#administration.describeCluster(this.ownAddress);
     const last = Math.max(stored.generation, this.#memberFile.content?.generation ?? 0);
     const generation = nextGeneration(last, this.#runtime.clock.nowMs());
     // The owner is the id of the cluster of nodes to which this etcd belongs. `storeLineage` writes it into etcd with the generation.
@@ -273,7 +273,7 @@ export class ManagedEtcd implements AsyncDisposable {
 
   /** Where the member of this node listens, if it has one. */
   get ownAddress(): EtcdAddress {
-    return addressOf(urlOf(this.#options.host, this.#options.clientPort), this.#options);
+    return this.#addressOf(urlOf(this.#options.host, this.#options.clientPort));
   }
 
   /** All members with their health. Also answers while there is no majority. */
@@ -499,7 +499,7 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   async #maintainMember(): Promise<void> {
-    const own = this.#ownAddress;
+    const own = this.ownAddress;
     const { leader, header } = await this.#ownStatus(own);
     const isLeader = leader !== 0n && leader === header?.memberId;
     if (isLeader || leader === 0n) {
@@ -529,11 +529,7 @@ export class ManagedEtcd implements AsyncDisposable {
     const voters = this.#otherMembers
       .filter(({ learner }) => !learner)
       .map(({ clientUrl }) => this.#addressOf(clientUrl));
-    return await hasDiverged(this.#administration, this.#ownAddress, voters).catch(() => false);
-  }
-
-  get #ownAddress(): EtcdAddress {
-    return this.#addressOf(urlOf(this.#options.host, this.#options.clientPort));
+    return await hasDiverged(this.#administration, this.ownAddress, voters).catch(() => false);
   }
 
   async #ownStatus(own: EtcdAddress): Promise<etcd.StatusResponse> {

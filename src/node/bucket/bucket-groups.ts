@@ -104,7 +104,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
 
   override explainFailures(database: string, writer: Writer): Writer {
     return this.#context.databases.isInGroup(database)
-      ? reportingBucketFailures(writer, () => this.failure(database))
+      ? reportingBucketFailures(writer, () => this.#failureOf(database))
       : writer;
   }
 
@@ -169,7 +169,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
   }
 
   /** The last error of the bucket, while the uploads of a database or the calls of the coordinator fail. */
-  failure(name: string): QuorateError | undefined {
+  #failureOf(name: string): QuorateError | undefined {
     const { databases, coordinator } = this.#context;
     const { state, lastError } = databases.find(name)?.backup.bucket.uploader?.status() ?? {};
     const ofUploads = state === 'retrying' && lastError !== undefined ? lastError : undefined;

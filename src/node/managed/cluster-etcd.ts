@@ -51,12 +51,9 @@ interface ClusterRecovery extends GroupRecoveryReport {
   readonly keptNodes?: readonly string[];
 }
 
-/** Starts this node's etcd; undefined if the coordinator is not managed. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
-export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd | undefined> {
+/** Starts this node's etcd. @throws QuorateError INVALID_ARGUMENT, and those of `ManagedEtcd.open` */
+export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd> {
   const { options, identity, runtime, groups, signal, program } = node;
-  if (options.cluster?.coordinator !== 'managed') {
-    return undefined;
-  }
   const mayServe = () => belongsToCluster(node);
   const systemGroupAtStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
   const cluster = () => clusterOf(groups()?.policy.rememberedCluster() ?? systemGroupAtStart);

@@ -67,12 +67,12 @@ async function openFormerCoordinator(file: string, runtime: Runtime): Promise<Co
  */
 export async function moveFormerGroups(
   { cluster, directory }: NodeOptions,
-  etcd: ManagedEtcd | undefined,
+  etcd: ManagedEtcd,
   runtime: Runtime,
 ): Promise<void> {
   const { files, logger, random, timers } = runtime;
   const file = formerConfigPath(directory);
-  if (cluster === undefined || etcd === undefined || !files.existsSync(file)) {
+  if (cluster === undefined || !files.existsSync(file)) {
     return;
   }
   await using formerCoordinator = await openFormerCoordinator(file, runtime);

@@ -81,7 +81,7 @@ export async function collectInventories(
     if (hasMore) {
       await collect(node, databases.at(-1)?.name);
     } else {
-      await rooms.set(node.nodeId, room);
+      rooms.set(node.nodeId, room);
     }
   };
   await Promise.allSettled(nodes.map((node) => collect(node)));

@@ -1,6 +1,7 @@
 import type { GroupMember } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
+  askInTurn,
   checkNewDatabase,
   type Identity,
   type Node,
@@ -187,28 +188,23 @@ async function exportFromMember(
   send: (chunk: FileChunk) => Promise<void>,
   signal: AbortSignal,
 ): Promise<void> {
-  const reasons: string[] = [];
-  for (const member of members) {
-    let hasSent = false;
-    try {
-      using client = (await node.upstreams.connectTo(node.requireGroups().peers.upstream(member, database))).client;
-      for await (const content of signal.aborted ? [] : client.exportDatabase(database)) {
-        if (signal.aborted) {
-          break;
-        }
-        hasSent = true;
-        await send({ content: Buffer.from(content) });
+  let hasSent = false;
+  const relay = async (member: GroupMember) => {
+    using client = (await node.upstreams.connectTo(node.requireGroups().peers.upstream(member, database))).client;
+    for await (const content of signal.aborted ? [] : client.exportDatabase(database)) {
+      if (signal.aborted) {
+        break;
       }
-      return;
-    } catch (thrown) {
-      const { code, message } = asQuorateError(thrown);
-      if (hasSent || !['UNAVAILABLE', 'UNAUTHENTICATED', 'WRONG_ROLE'].includes(code)) {
-        throw thrown;
-      }
-      reasons.push(`${member.name}: ${message}`);
+      hasSent = true;
+      await send({ content: Buffer.from(content) });
     }
+  };
+  const mayAskNext = (error: unknown) =>
+    !hasSent && ['UNAVAILABLE', 'UNAUTHENTICATED', 'WRONG_ROLE'].includes(asQuorateError(error).code);
+  const outcome = await askInTurn(members, relay, mayAskNext);
+  if ('reasons' in outcome) {
+    throw noCopyAnswersError(database, outcome.reasons);
   }
-  throw noCopyAnswersError(database, reasons);
 }
 
 async function sendFile(

@@ -8,7 +8,7 @@ import { sqlError } from '../driver/sqlite-errors.ts';
 import { closeStatement } from '../driver/sqlite-statement.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { distancesTo } from './distances.ts';
-import { blobSize, elementTypes, parseVector, typeOf, type Vector } from './vector-format.ts';
+import { arrayOf, blobSize, parseVector, typeOf, type Vector } from './vector-format.ts';
 import { readVectorIndex, type VectorIndex } from './vector-index.ts';
 
 /** Larger blocks of memory are slower to allocate. */
@@ -102,7 +102,7 @@ function* batchesOf(db: DatabaseSync, index: VectorIndex): Generator<Batch> {
       if (length !== Number(count) * rowBytes) {
         throw searchError('a row has a value that does not fit its column');
       }
-      const Elements = type === elementTypes.float32 ? Float32Array : Float64Array;
+      const Elements = arrayOf(type);
       yield {
         count: Number(count),
         keys,

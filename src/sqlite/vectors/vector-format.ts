@@ -33,7 +33,7 @@ export function typeOf(vector: Vector): ElementType {
   return vector instanceof Float32Array ? elementTypes.float32 : elementTypes.float64;
 }
 
-function arrayOf(type: ElementType): typeof Float32Array | typeof Float64Array {
+export function arrayOf(type: ElementType): typeof Float32Array | typeof Float64Array {
   return type === elementTypes.float32 ? Float32Array : Float64Array;
 }
 

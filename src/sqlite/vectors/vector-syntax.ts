@@ -26,6 +26,9 @@ export function withVectorSyntax(db: DatabaseSync, sql: string): string {
   }
   const tokens = tokenize(sql);
   const calls = findSearches(tokens);
+  if (calls.length === 0) {
+    return withPlainVectorIndex(db, sql, tokens);
+  }
   const names = tokens.map((token) => foldCase(identifierOf(sql, token)));
   const selects = enclosingSelects(tokens);
   const rowidUses = new Set(
@@ -34,12 +37,8 @@ export function withVectorSyntax(db: DatabaseSync, sql: string): string {
     ),
   );
   const edits = calls.flatMap((call) => subqueryEdits({ tokens, names, selects, rowidUses }, call));
-  return calls.length === 0
-    ? withPlainVectorIndex(db, sql, tokens)
-    : withEdits(
-        sql,
-        edits.sort((a, b) => a.start - b.start),
-      );
+  edits.sort((a, b) => a.start - b.start);
+  return withEdits(sql, edits);
 }
 
 /** For each token, the index of the innermost SELECT that it belongs to, or -1. */
