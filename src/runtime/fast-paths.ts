@@ -12,6 +12,8 @@ export type FastPath =
   | 'program-writer'
   /** The first transaction of a commit batch runs without a savepoint. */
   | 'no-first-savepoint'
+  /** What was derived from a statement's text or from a schema outlasts the connection. */
+  | 'thread-caches'
   /** A companion process ends the lease of a node that has exited, and renews that of a busy one. */
   | 'companion'
   /** The SQL that one node passes to another shares a stream. */

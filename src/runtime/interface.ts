@@ -44,6 +44,7 @@ export {
   type ListeningProcess,
   type ProcessLink,
 } from './process-links.ts';
+export { whenResolved } from './promise-listeners.ts';
 export { BoundedQueue, countUsers, exceedsShare, hardFactor, MessageBatch, mapConcurrently, Slots } from './queues.ts';
 export { type IssuedToken, SharedTokens } from './shared-tokens.ts';
 export {
@@ -64,6 +65,7 @@ export {
   type StoredFormat,
   upgradeStored,
 } from './stored-files.ts';
+export { cachedByText } from './text-cache.ts';
 export { isProcessSuspended, systemThreadId, type ThreadActivity, threadActivity } from './thread-activity.ts';
 export { answerInTime, type Backoff, createBackoff, holdsInTime, inTime, isoTime, Schedule } from './time.ts';
 export {

@@ -11,7 +11,9 @@ const longestWaitMs = 60_000;
 export class Schedule implements Disposable {
   readonly #timers: Timers;
   readonly #waiting = new Map<string, Timer>();
-  readonly #stop = new AbortController();
+  /** Created on first use, because aborting is slow, and a schedule may last for one request only. */
+  #stop: AbortController | undefined;
+  #hasEnded = false;
 
   constructor(timers: Timers) {
     this.#timers = timers;
@@ -19,11 +21,15 @@ export class Schedule implements Disposable {
 
   /** Aborted when the object ends. */
   get signal(): AbortSignal {
+    this.#stop ??= new AbortController();
+    if (this.#hasEnded && !this.#stop.signal.aborted) {
+      this.#stop.abort();
+    }
     return this.#stop.signal;
   }
 
   get hasEnded(): boolean {
-    return this.#stop.signal.aborted;
+    return this.#hasEnded;
   }
 
   /** Runs `action` once after `delayMs`, instead of what was waiting under this name. */
@@ -73,7 +79,8 @@ export class Schedule implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#stop.abort();
+    this.#hasEnded = true;
+    this.#stop?.abort();
     for (const name of this.#waiting.keys()) {
       this.cancel(name);
     }

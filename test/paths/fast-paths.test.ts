@@ -1,8 +1,10 @@
 /** Random programs reach the fast paths, and avoid them when they are switched off. Otherwise both settings would test the same. */
+
 import assert from 'node:assert/strict';
 import { DatabaseSync, StatementSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { HranaConnection } from '../../src/client/hrana-connection.ts';
+import { BoundedCache } from '../../src/runtime/bounded-cache.ts';
 import type { FastPath } from '../../src/runtime/fast-paths.ts';
 import { compare } from './comparison.ts';
 import type { PathName } from './paths.ts';
@@ -62,6 +64,11 @@ const measures: Readonly<Record<SqlFastPath, (t: TestContext, sites: Sites) => P
     await run(sites, 'adapter');
     const isFirst = (at: number) => statements[at - 1] === 'BEGIN IMMEDIATE';
     return statements.filter((sql, at) => /^INSERT INTO (item|owner|log)/.test(sql) && isFirst(at)).length;
+  },
+  'thread-caches': async (t, sites) => {
+    const lookups = t.mock.method(BoundedCache.prototype, 'get');
+    await run(sites, 'adapter');
+    return lookups.mock.calls.filter(({ result }) => 'hasNamedParameters' in Object(result)).length;
   },
   'binary-reads': async (t, sites) => {
     const read = t.mock.method(HranaConnection.prototype, 'read');

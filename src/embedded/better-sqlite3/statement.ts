@@ -26,6 +26,14 @@ type Given<Bound extends BindParameters> = Bound extends unknown[] ? Bound : [Bo
 
 /** A prepared statement with the methods of better-sqlite3. */
 export class Statement<Bound extends BindParameters = unknown[], Row = unknown> {
+  /** All statements share this getter. With one of its own, V8 would store the fields of each statement in a slow dictionary. */
+  static readonly #busyProperty = {
+    get(this: Statement): boolean {
+      return this.#isLocked;
+    },
+    enumerable: true,
+  };
+
   declare readonly reader: boolean;
   declare readonly readonly: boolean;
   declare readonly source: string;
@@ -47,16 +55,13 @@ export class Statement<Bound extends BindParameters = unknown[], Row = unknown> 
     this.#parameters = parametersOf(statement.parameters);
     this.#safeIntegers = connection.safeIntegers;
     this.#bound = kind === 'explain' ? new Array<null>(this.#parameters.count).fill(null) : undefined;
-    const constants = {
-      reader: kind === 'pragma' || statement.isReader,
-      readonly: statement.isReadOnly,
-      source,
-      database,
-    };
-    for (const [name, value] of Object.entries(constants)) {
-      Object.defineProperty(this, name, { value, enumerable: true });
-    }
-    Object.defineProperty(this, 'busy', { get: () => this.#isLocked, enumerable: true });
+    Object.defineProperties(this, {
+      reader: { value: kind === 'pragma' || statement.isReader, enumerable: true },
+      readonly: { value: statement.isReadOnly, enumerable: true },
+      source: { value: source, enumerable: true },
+      database: { value: database, enumerable: true },
+      busy: Statement.#busyProperty,
+    });
   }
 
   run(...args: Given<Bound>): RunResult {

@@ -50,6 +50,7 @@ import {
   readPragmaRefusal,
 } from '../sql/pragmas.ts';
 import { isSchemaTable, withInternalTablesHidden } from '../sql/rewritten-statement.ts';
+import { readSingleStatement } from '../sql/statement-text.ts';
 import { counterFunctions, initialCounters } from '../statements/connection-counters.ts';
 import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from '../statements/forwarded-triggers.ts';
 import { readRefusal, reservedNameRefusal, revealsPath } from '../statements/statement-authorizer.ts';
@@ -173,8 +174,8 @@ export class ReadConnection implements Disposable {
    */
   prepare(text: string, pragmas?: TransactionPragmas): PreparedStatement {
     return withMappedErrors(() => {
-      const sql = singleStatement(text);
-      return this.#prepareUncached(sql, classifyStatement(sql), pragmas);
+      const { sql, kind } = readSingleStatement(text);
+      return this.#prepareUncached(sql, kind, pragmas);
     });
   }
 
@@ -378,7 +379,7 @@ export class ReadConnection implements Disposable {
   /** Broken foreign keys are an error only if the client is known to enforce them. Otherwise the writer decides when the statement runs. */
   #prepareForClient(sql: string, pragmas: TransactionPragmas | undefined): StatementSync {
     // SQLite prepares statements with the last schema that it read, and detects a newer one only when a statement runs.
-    this.#stateTable.read();
+    this.#stateTable.position();
     try {
       return this.#prepareAuthorized(this.#db, sql);
     } catch (error) {

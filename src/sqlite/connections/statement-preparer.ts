@@ -56,7 +56,7 @@ export class StatementPreparer {
     this.authorizer = new StatementAuthorizer(db, () => catalogue.current);
     this.#catalogue = catalogue;
     this.#capture = capture;
-    this.#memoryLimit = new StatementMemoryLimit(db, options);
+    this.#memoryLimit = new StatementMemoryLimit(db, catalogue, options);
     this.#cache = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
   }
 

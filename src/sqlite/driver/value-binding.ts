@@ -1,6 +1,8 @@
 /** Finds the parameters of a statement, checks a client's values against them, and converts the values for node:sqlite. */
+
 import { unsupportedValue } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import { cachedByText } from '../../runtime/interface.ts';
 import { firstKeyword, nextToken } from '../../sql-text/interface.ts';
 import type { SqlParameters, SqlValue } from './types.ts';
 
@@ -24,7 +26,9 @@ const maximumInteger = 2n ** 63n - 1n;
 const maxParameters = 32_766;
 
 /** Lists the parameters of a statement in SQLite's numbering, up to the first invalid one, which SQLite reports. */
-export function listParameters(sql: string): ParameterList {
+export const listParameters: (sql: string) => ParameterList = cachedByText(parseParameters);
+
+function parseParameters(sql: string): ParameterList {
   const names: (string | null)[] = [];
   const seenNames = new Set<string>();
   const hasParameters = sql.includes('?') || /[:@$]/.test(sql);

@@ -64,11 +64,16 @@ export function inTransaction(db: DatabaseSync, action: () => void): void {
   }
 }
 
+let hasNodeFeatures: boolean | undefined;
+
 /** @throws QuorateError INVALID_ARGUMENT if `node:sqlite` of this Node.js lacks features that Quorate needs */
 export function requireNodeFeatures(): void {
-  const database = new DatabaseSync(':memory:');
-  database.close();
-  if (database.limits === undefined) {
+  if (hasNodeFeatures === undefined) {
+    const database = new DatabaseSync(':memory:');
+    database.close();
+    hasNodeFeatures = database.limits !== undefined;
+  }
+  if (!hasNodeFeatures) {
     const message = `this is Node ${process.version}, but Quorate needs Node 24.15.0 or newer, except 25.0 to 25.7`;
     throw new QuorateError('INVALID_ARGUMENT', message, { hint: 'Install a newer Node from https://nodejs.org.' });
   }

@@ -2,7 +2,9 @@
  * What the text of a statement reveals without a connection: its kind, parameters, and transaction or savepoint command. Also has the
  * checks of savepoints and scripts that need only this.
  */
+
 import { QuorateError } from '../../errors/interface.ts';
+import { cachedByText } from '../../runtime/interface.ts';
 import {
   classifyStatement,
   firstKeyword,
@@ -12,6 +14,7 @@ import {
   type PragmaCall,
   parsePragma,
   pragmaOf,
+  singleStatement,
   splitStatements,
   startsWithKeyword,
   type Token,
@@ -47,9 +50,14 @@ export interface StatementText {
 }
 
 /** Describes each statement of a text. Omits comments and empty statements. */
-export function readStatements(text: string): StatementText[] {
-  return splitStatements(text).map(readStatement);
-}
+export const readStatements: (text: string) => readonly StatementText[] = cachedByText((text) =>
+  splitStatements(text).map(readStatement),
+);
+
+/** Describes the only statement of a text. @throws QuorateError INVALID_ARGUMENT if there is none, or more than one */
+export const readSingleStatement: (text: string) => StatementText = cachedByText((text) =>
+  readStatement(singleStatement(text)),
+);
 
 /** Describes one statement, as `splitStatements` returns it. */
 export function readStatement(sql: string): StatementText {

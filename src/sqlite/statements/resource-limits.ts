@@ -2,12 +2,15 @@
  * Limits what a client's statement may use on the connection that writes: memory for values, and the size of the database file. No client
  * may exhaust memory or disk for others (invariant I11).
  */
+
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
+import { BoundedCache, isFastPathOn } from '../../runtime/interface.ts';
 import { firstKeyword, quoteIdentifier } from '../../sql-text/interface.ts';
 import { resultCodeOf } from '../driver/sqlite-errors.ts';
 import type { StatementKind } from '../driver/types.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
+import type { TableCatalogue } from '../tables/table-catalogue.ts';
 import { internalFunctionNames } from './internal-functions.ts';
 import type { StatementEffects } from './statement-authorizer.ts';
 
@@ -20,6 +23,11 @@ const sqliteTooBig = 18;
 /** Whether a statement may compute or copy more values than the authorizer reports. */
 const computingSqlPattern = /\|\||\b(cast|select)\b/i;
 
+const maxCountedTables = 2_000;
+
+/** How many values a new row takes with its defaults, constraints and indexes. A program may open its file again for each write. */
+const rowValueCountsOfThread = new BoundedCache<string, number>(maxCountedTables);
+
 /**
  * Limits the memory for the texts, blobs and rows that one statement holds at the same time.
  *
@@ -31,11 +39,20 @@ export class StatementMemoryLimit {
   readonly #maxValueBytes: number;
   readonly #writerMemoryBytes: number;
   readonly #onTooLarge: (() => void) | undefined;
-  /** How many values a new row takes with its defaults, constraints and indexes, by table. */
-  readonly #valueCountsByTable = new Map<string, number | undefined>();
+  readonly #catalogue: TableCatalogue;
+  readonly #rowValueCounts = isFastPathOn('thread-caches')
+    ? rowValueCountsOfThread
+    : new BoundedCache<string, number>(maxCountedTables);
+  /** Identifies the file, its schema and the settings of the connection, until `clear`. */
+  #schemaKey: string | undefined;
 
-  constructor(db: DatabaseSync, { maxValueBytes, writerMemoryBytes, onTooLarge }: PrimaryOptions) {
+  constructor(
+    db: DatabaseSync,
+    catalogue: TableCatalogue,
+    { maxValueBytes, writerMemoryBytes, onTooLarge }: PrimaryOptions,
+  ) {
     this.#db = db;
+    this.#catalogue = catalogue;
     this.#maxValueBytes = maxValueBytes ?? db.limits.length;
     this.#writerMemoryBytes = writerMemoryBytes ?? Number.POSITIVE_INFINITY;
     this.#onTooLarge = onTooLarge;
@@ -57,7 +74,7 @@ export class StatementMemoryLimit {
 
   /** Call this when the schema has changed. */
   clear(): void {
-    this.#valueCountsByTable.clear();
+    this.#schemaKey = undefined;
   }
 
   /** An upper bound for statements that change rows of one table with given values: they are frequent, and EXPLAIN takes time. */
@@ -75,15 +92,27 @@ export class StatementMemoryLimit {
 
   /** Undefined if SQLite refuses new rows because of an unusable foreign key; other statements may still work. */
   #countValuesOfNewRow(table: string): number | undefined {
-    if (!this.#valueCountsByTable.has(table)) {
+    const key = this.#keyOf(table);
+    if (!this.#rowValueCounts.has(key)) {
       try {
         const insert = `INSERT INTO main.${quoteIdentifier(table)} DEFAULT VALUES`;
-        this.#valueCountsByTable.set(table, countValuesInMemory(this.#db, insert));
+        this.#rowValueCounts.set(key, countValuesInMemory(this.#db, insert));
       } catch {
-        this.#valueCountsByTable.set(table, undefined);
+        return undefined;
       }
     }
-    return this.#valueCountsByTable.get(table);
+    return this.#rowValueCounts.get(key);
+  }
+
+  /** Names everything on which the bytecode of an insert into a table depends. */
+  #keyOf(table: string): string {
+    const { rows, netTables, replacedTables } = this.#catalogue.current;
+    this.#schemaKey ??= [
+      this.#db.location(),
+      rows.hash,
+      this.#db.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'],
+    ].join();
+    return [this.#schemaKey, netTables.has(table), replacedTables.has(table), table].join();
   }
 
   #runWithValueLimit<Result>(action: () => Result, count: number, limitBytes: number): Result {

@@ -156,6 +156,9 @@ function insertionIndex(row: SchemaRow, sorted: readonly SchemaRow[]): number {
 }
 
 function selectEntries(db: DatabaseSync, sql: string, afterId: number): SchemaEntry[] {
-  const rows = db.prepare(sql, { readBigInts: false }).all(afterId) as unknown as (SchemaRow & { id: number })[];
-  return rows.map((row) => ({ ...row, canonical: canonicalRow(row) }));
+  const rows: unknown = db.prepare(sql, { readBigInts: false, returnArrays: true }).all(afterId);
+  return (rows as [number, string, string, string, string | null][]).map(([id, type, name, tbl_name, sql]) => {
+    const canonical = canonicalRow({ type, name, tbl_name, sql });
+    return { id, type, name, tbl_name, sql, canonical };
+  });
 }

@@ -1,0 +1,26 @@
+import { BoundedCache } from './bounded-cache.ts';
+import { isFastPathOn } from './fast-paths.ts';
+
+const maxCachedTexts = 200;
+const maxTextLength = 2_000;
+
+/**
+ * Caches a pure function of a text, for all connections of this thread. Programs that open a file for each request parse the same texts
+ * each time. Callers share the results, and must not change them.
+ */
+export function cachedByText<Result extends NonNullable<unknown>>(
+  parse: (text: string) => Result,
+): (text: string) => Result {
+  const results = new BoundedCache<string, Result>(maxCachedTexts);
+  const add = (text: string): Result => {
+    // A slice of a long script would keep all of that script in memory.
+    const copy = structuredClone(text);
+    const result = parse(copy);
+    results.set(copy, result);
+    return result;
+  };
+  return (text) => {
+    const isCached = text.length <= maxTextLength && isFastPathOn('thread-caches');
+    return isCached ? (results.get(text) ?? add(text)) : parse(text);
+  };
+}
