@@ -32,7 +32,7 @@ import {
   visibleClusterStatus,
   writerOf,
 } from '../node/interface.ts';
-import { holdsInTime } from '../runtime/interface.ts';
+import { holdsInTime, whenResolved } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Statement } from '../sqlite/interface.ts';
 import { ApplicationFiles } from './files/application-files.ts';
@@ -232,7 +232,8 @@ export class NodeHost {
     }
     const { port1, port2 } = new MessageChannel();
     ServedWriter.serve(portChannel(port1, signals && createPostNotifier(signals)), this.#writerOf(database));
-    void database.ended.then(() => port1.close());
+    const stopListening = whenResolved(database.ended, () => port1.close());
+    port1.once('close', stopListening);
     return { port: port2 };
   }
 

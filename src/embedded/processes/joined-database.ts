@@ -9,6 +9,7 @@ import {
 } from '../../database/interface.ts';
 import { isQuorateError } from '../../errors/interface.ts';
 import type { Runtime } from '../../runtime/interface.ts';
+import { whenResolved } from '../../runtime/interface.ts';
 import type { Attachment, HostCalls } from '../host-messages.ts';
 import type { DatabaseEnd, OwnerSession } from './owner-session.ts';
 import type { PositionsNews } from './process-messages.ts';
@@ -34,6 +35,7 @@ export class JoinedDatabase {
   readonly #positions = new SharedPositions();
   readonly #channel = new MessageChannel();
   #attached: Promise<Attached> | undefined;
+  #stopListening: (() => void) | undefined;
   #isNew = true;
   #isClosed = false;
 
@@ -74,6 +76,7 @@ export class JoinedDatabase {
   async #close(): Promise<void> {
     this.#isClosed = true;
     (await this.#attached?.catch(() => undefined))?.port.close();
+    this.#stopListening?.();
   }
 
   /** Positions and changes of the schema must also arrive while this client writes nothing, so it does not wait for a write. */
@@ -82,7 +85,9 @@ export class JoinedDatabase {
       const attached = this.#attach();
       this.#attached = attached;
       attached.then(
-        ({ session }) => session.ended.then(() => this.#attachAgain()),
+        ({ session }) => {
+          this.#stopListening = whenResolved(session.ended, () => this.#attachAgain());
+        },
         (error: unknown) => {
           this.#attached = undefined;
           if (isQuorateError(error) && error.code === 'DATABASE_NOT_FOUND') {

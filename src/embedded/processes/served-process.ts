@@ -2,7 +2,7 @@ import { ServedWriter, type WriterPort } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { RoleEvent } from '../../node/interface.ts';
 import type { TermStart } from '../../position/interface.ts';
-import { holdsInTime, type ProcessLink, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { holdsInTime, type ProcessLink, type Runtime, Schedule, whenResolved } from '../../runtime/interface.ts';
 import type { HostCall, HostCalls, HostReady } from '../host-messages.ts';
 import type { NodeHost, SharedDatabase } from '../node-host.ts';
 import { type FromOwner, type OwnedDatabase, otherNodeVersion, type ToOwner } from './process-messages.ts';
@@ -129,12 +129,12 @@ export class ServedProcess {
   #attach(id: number, shared: SharedDatabase): OwnedDatabase {
     const { directory, limits, ended } = shared;
     const send = (kind: 'positions' | 'replies', content: unknown) => this.#send([kind, id, content] as FromOwner);
-    this.#databases.set(id, new ServedDatabase({ shared, runtime: this.#runtime, send }));
-    void ended.then(() => {
-      if (this.#databases.has(id)) {
-        this.#send(['ended', id, shared.positions.get('replaced') === 1]);
-      }
-    });
+    const stopListening = whenResolved(ended, () => this.#send(['ended', id, shared.positions.get('replaced') === 1]));
+    const release = () => {
+      stopListening();
+      shared.release();
+    };
+    this.#databases.set(id, new ServedDatabase({ shared: { ...shared, release }, runtime: this.#runtime, send }));
     return { directory, limits };
   }
 
