@@ -30,6 +30,8 @@ export interface BlockingNode {
     request: FileThreadCalls[K]['request'],
     transfer?: readonly Transferable[],
   ): FileThreadCalls[K]['answer'];
+  /** Sends a request that cannot fail, in order with the others, and does not wait for it. */
+  notify(kind: 'detach', request: HostCalls['detach']['request']): void;
   requestAsync<K extends HostCall>(kind: K, request: HostCalls[K]['request']): Promise<HostCalls[K]['answer']>;
 }
 
@@ -70,6 +72,7 @@ export class BlockingHost {
     return {
       directory,
       request: (kind, request, transfer) => this.request(kind, request, { directory, transfer }),
+      notify: (kind, request) => this.#port.post({ id: this.#nextId(), kind, request, directory }),
       requestAsync: (kind, request) => this.client.request(kind, request, directory),
     };
   }
@@ -82,11 +85,15 @@ export class BlockingHost {
       transfer,
     }: { readonly directory?: string; readonly transfer?: readonly Transferable[] | undefined } = {},
   ): FileThreadCalls[K]['answer'] {
-    this.#lastId += 1;
-    const id = this.#lastId;
+    const id = this.#nextId();
     this.#port.post({ id, kind, request, directory }, transfer);
     const message = this.#await((received) => 'id' in received && received.id === id);
     return (message as { readonly answer: unknown }).answer as FileThreadCalls[K]['answer'];
+  }
+
+  #nextId(): number {
+    this.#lastId += 1;
+    return this.#lastId;
   }
 
   /**

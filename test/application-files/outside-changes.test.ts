@@ -55,6 +55,23 @@ test('an open file has each commit, and in WAL mode after a checkpoint', (t) => 
   db.close();
 });
 
+test('WAL mode outlasts the connection that chose it, until another mode or another file replaces it', (t) => {
+  const file = new Workplace(t).file();
+  const copyAfter = (value: string) => {
+    const db = new Database(file).exec(insert(value));
+    const copy = copyOf(file);
+    db.close();
+    return usePlain(copy);
+  };
+  use(file, `PRAGMA journal_mode = WAL; ${insert('a')}`);
+  assert.equal(copyAfter('b'), 'a');
+  use(file, 'PRAGMA journal_mode = DELETE');
+  assert.equal(copyAfter('c'), 'a,b,c');
+  use(file, 'PRAGMA journal_mode = WAL');
+  fs.rmSync(file);
+  assert.equal(copyAfter('d'), 'd');
+});
+
 test('changes to a closed file reach the backup, whose earlier history stays restorable', async (t) => {
   t.mock.method(process, 'emitWarning', () => {});
   const place = new Workplace(t);

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import path from 'node:path';
 import * as v from 'valibot';
-import { type FileState, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
+import { cachedByText, type FileState, fileState, nodeFileSystem as files } from '../../runtime/interface.ts';
 
 const recordSchema = v.object({
   /** The file has at least this transaction, also without its WAL. */
@@ -41,10 +41,12 @@ function recordPath(contentDirectory: string): string {
   return path.join(contentDirectory, 'checkpoint.json');
 }
 
+const parseRecord = cachedByText((text) => v.parse(recordSchema, JSON.parse(text)));
+
 /** A missing or damaged record counts as a crash with a file that may have changed. */
 export function readRecord(contentDirectory: string): CheckpointRecord {
   try {
-    return v.parse(recordSchema, JSON.parse(Buffer.from(files.readFileSync(recordPath(contentDirectory))).toString()));
+    return parseRecord(Buffer.from(files.readFileSync(recordPath(contentDirectory))).toString());
   } catch {
     return { txId: 0, isClosed: false };
   }
@@ -56,7 +58,7 @@ export function readRecord(contentDirectory: string): CheckpointRecord {
  */
 export function writeRecord(contentDirectory: string, record: CheckpointRecord): void {
   const target = recordPath(contentDirectory);
-  const content = Buffer.from(JSON.stringify(record).padEnd(recordBytes));
+  const content = encode(record);
   using handle = files.openSync(target, files.existsSync(target) ? 'readwrite' : 'create');
   handle.writeSync(content, 0);
   if (!record.isClosed) {
@@ -67,6 +69,16 @@ export function writeRecord(contentDirectory: string, record: CheckpointRecord):
     Atomics.wait(new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)), 0, 0, Math.min(polls, 1));
     handle.writeSync(content, 0);
   }
+}
+
+/** Adds the hash to the record of a close. That record is durable, and valid without a hash, so this needs no fsync. */
+export function recordHash(contentDirectory: string, record: CheckpointRecord, sha256: string): void {
+  using handle = files.openSync(recordPath(contentDirectory), 'readwrite');
+  handle.writeSync(encode({ ...record, sha256 }), 0);
+}
+
+function encode(record: CheckpointRecord): Buffer {
+  return Buffer.from(JSON.stringify(record).padEnd(recordBytes));
 }
 
 /** Whether a later write could have got the recorded timestamps again, as in https://git-scm.com/docs/racy-git. */

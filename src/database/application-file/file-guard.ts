@@ -2,7 +2,14 @@ import type { TransactionLog } from '../../log/interface.ts';
 import { type FileState, fileState, nodeFileSystem as files, machine } from '../../runtime/interface.ts';
 import { removeWal, WalObserver, type WritingConnection } from '../../sqlite/interface.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
-import { type CheckpointRecord, hashOf, hasRecordedState, readRecord, writeRecord } from './checkpoint-record.ts';
+import {
+  type CheckpointRecord,
+  hashOf,
+  hasRecordedState,
+  readRecord,
+  recordHash,
+  writeRecord,
+} from './checkpoint-record.ts';
 import { changedFileError, type FileChange, inspectFile } from './file-inspection.ts';
 
 /** Size up to which a closed file is hashed: each time, and when its database closes or its process ends. */
@@ -23,6 +30,8 @@ interface OpenFile {
   readonly walInode: number | undefined;
   /** The state of the file at the last check or checkpoint. */
   state: FileState | undefined;
+  /** The record that was last written. Nothing else writes it while the file is open. */
+  record?: CheckpointRecord;
 }
 
 /**
@@ -76,10 +85,9 @@ export class FileGuard {
 
   /** A transaction can write to the WAL without a record in the log, so the log alone does not show that the file is in use again. */
   #recordUse(): void {
-    const { contentDirectory } = this.#options;
     if (!this.#isUseRecorded) {
-      writeRecord(contentDirectory, {
-        ...readRecord(contentDirectory),
+      this.#writeRecord({
+        ...this.#readRecord(),
         isClosed: false,
         use: this.#use({ isCheckpointing: false }),
       });
@@ -106,6 +114,11 @@ export class FileGuard {
     return hasSameWal && hasRecordedState({ state: this.#open?.state }, state);
   }
 
+  /** Like `findChange`, but begins with the quick check that each transaction makes. */
+  #findChangeSeenBy(connection: WritingConnection): FileChange | undefined {
+    return this.#isAsLeft() && !connection.mayOthersHaveCommitted ? undefined : this.#findChange();
+  }
+
   #findChange(): FileChange | undefined {
     const { file, contentDirectory, log } = this.#options;
     const open = this.#open;
@@ -126,10 +139,9 @@ export class FileGuard {
 
   /** Records a state that differs only in its metadata, so that the next check is quick. */
   #accept(state: FileState | undefined): void {
-    const { contentDirectory } = this.#options;
-    const record = readRecord(contentDirectory);
+    const record = this.#readRecord();
     if (!hasRecordedState(record, state)) {
-      writeRecord(contentDirectory, { ...record, state });
+      this.#writeRecord({ ...record, state });
     }
     if (this.#open !== undefined) {
       this.#open.state = state;
@@ -140,33 +152,37 @@ export class FileGuard {
    * Runs a checkpoint, unless its pages would be written into another program's content.
    * @param run returns the last transaction in the file, or undefined if the checkpoint is incomplete
    */
-  checkpoint(run: () => number | undefined): number | undefined {
-    const { contentDirectory } = this.#options;
+  checkpoint(connection: WritingConnection, run: () => number | undefined): number | undefined {
     if (this.#open === undefined || (!this.#isAsLeft() && this.#findChange() !== undefined)) {
       return undefined;
     }
-    const before = readRecord(contentDirectory);
-    writeRecord(contentDirectory, { ...before, isClosed: false, use: this.#use({ isCheckpointing: true }) });
+    const before = this.#readRecord();
+    this.#writeRecord({ ...before, isClosed: false, use: this.#use({ isCheckpointing: true }) });
     let txId: number | undefined;
     try {
       txId = run();
       return txId;
     } finally {
       // A checkpoint that fails may have written pages, too.
-      this.#recordCheckpoint(this.#open, before, txId);
+      this.#recordCheckpoint(connection, this.#open, before, txId);
     }
   }
 
-  #recordCheckpoint(open: OpenFile, before: CheckpointRecord, txId: number | undefined): void {
-    const { file, contentDirectory } = this.#options;
+  #recordCheckpoint(
+    connection: WritingConnection,
+    open: OpenFile,
+    before: CheckpointRecord,
+    txId: number | undefined,
+  ): void {
+    const { file } = this.#options;
     const use = this.#use({ isCheckpointing: false });
     // With the commit of another program in it, the file must differ from its record, because the WAL may be emptied next.
-    if (this.#isAsLeft() || open.observer.lastWriter() === 'other') {
-      writeRecord(contentDirectory, { ...before, use });
+    if (this.#isAsLeft() || (connection.mayOthersHaveCommitted && open.observer.lastWriter() === 'other')) {
+      this.#writeRecord({ ...before, use });
     } else {
       const state = fileState(file);
       open.state = state;
-      writeRecord(contentDirectory, { txId: txId ?? before.txId, isClosed: false, state, use });
+      this.#writeRecord({ txId: txId ?? before.txId, isClosed: false, state, use });
     }
   }
 
@@ -175,21 +191,21 @@ export class FileGuard {
    * @param checkpoint like `run` of the method `checkpoint`, which it calls
    */
   recordClose(connection: WritingConnection, checkpoint: () => number | undefined): CloseOutcome {
-    const { contentDirectory, positions } = this.#options;
-    const change = this.#findChange();
+    const { positions } = this.#options;
+    const change = this.#findChangeSeenBy(connection);
     this.#isUseRecorded = false;
     if (change !== undefined) {
       this.#recordChange(change, connection);
       return 'changed';
     }
     // A commit of another program between the first check and the checkpoint must not be recorded as ours.
-    if (checkpoint() === undefined || this.#findChange() !== undefined) {
+    if (checkpoint() === undefined || this.#findChangeSeenBy(connection) !== undefined) {
       return 'busy';
     }
-    const record = readRecord(contentDirectory);
+    const record = this.#readRecord();
     const txId = positions.get('applied');
     if (!record.isClosed || record.txId !== txId) {
-      writeRecord(contentDirectory, { txId, isClosed: true, state: this.#open?.state });
+      this.#writeRecord({ txId, isClosed: true, state: this.#open?.state });
     }
     return 'clean';
   }
@@ -205,10 +221,21 @@ export class FileGuard {
       }
     }
     if (wasComplete && files.existsSync(contentDirectory)) {
-      writeRecord(contentDirectory, { txId: positions.get('applied'), isClosed: true });
+      this.#writeRecord({ txId: positions.get('applied'), isClosed: true });
     }
     if (wasComplete && kind === 'changed') {
       removeWal(file);
+    }
+  }
+
+  #readRecord(): CheckpointRecord {
+    return this.#open?.record ?? readRecord(this.#options.contentDirectory);
+  }
+
+  #writeRecord(record: CheckpointRecord): void {
+    writeRecord(this.#options.contentDirectory, record);
+    if (this.#open !== undefined) {
+      this.#open.record = record;
     }
   }
 
@@ -228,7 +255,7 @@ export class FileGuard {
     if (record.sha256 === undefined && isSmall && !files.existsSync(`${file}-wal`)) {
       const sha256 = hashOf(file);
       if (isAsClosed()) {
-        writeRecord(contentDirectory, { ...record, sha256 });
+        recordHash(contentDirectory, record, sha256);
       }
     }
   }

@@ -109,7 +109,7 @@ export class WalCheckpoints {
       }
       const run = () => (connection.checkpoint('passive').complete ? positions.get('applied') : undefined);
       const guard = this.#services.fileGuard?.();
-      return guard === undefined ? run() : guard.checkpoint(run);
+      return guard === undefined ? run() : guard.checkpoint(connection, run);
     } catch (error) {
       positions.set('walIsTorn', 1);
       throw error;

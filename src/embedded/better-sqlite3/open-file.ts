@@ -1,5 +1,5 @@
 import process from 'node:process';
-import { BlockingPort, SharedPositions, ThreadSignals } from '../../database/interface.ts';
+import { BlockingPort, contentPath, SharedPositions, ThreadSignals } from '../../database/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import { ConnectionSettings, type PragmaCall } from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
@@ -7,6 +7,7 @@ import { AdoptedFile } from '../files/adopted-file.ts';
 import type { FileRequest, OpenedFile } from '../host-messages.ts';
 import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
+import { JournalMode } from './journal-mode.ts';
 import { OwnWriter, type ProgramWriters } from './own-writer.ts';
 import { type EngineAttachment, ReplicatedEngine } from './replicated-engine.ts';
 
@@ -29,7 +30,7 @@ export class OpenFile {
   readonly #adopted: AdoptedFile | undefined;
   #ownWriter: OwnWriter | undefined;
   /** Unless a program has chosen WAL mode, it may read or copy the file after each commit. */
-  #hasChosenWal = false;
+  #journalMode: JournalMode | undefined;
   #hasWritten = false;
 
   constructor(options: OpenFileOptions) {
@@ -76,20 +77,21 @@ export class OpenFile {
     const attachment = node.request('attach', { name, signals: signals.buffer, isMovable: true });
     const { directory } = attachment;
     const positions = new SharedPositions(attachment.positions);
+    this.#journalMode ??= new JournalMode(contentPath(directory, positions.get('content')));
     this.#ownWriter ??= new OwnWriter({ node, name, directory, writers, clock });
     return {
       directory,
       positions,
       hasCurrentPositions: attachment.isJoined !== true,
       writing: { channel: new BlockingPort(attachment.port, signals), ownWriter: this.#ownWriter, positions, clock },
-      detach: () => void node.request('detach', { name }),
+      detach: () => node.notify('detach', { name }),
     };
   }
 
   #afterWrite(): void {
     this.#hasWritten = true;
     this.#adopted?.afterWrite();
-    if (!this.#hasChosenWal && this.#adopted === undefined) {
+    if (!this.#journalMode?.isWal && this.#adopted === undefined) {
       this.#checkpoint();
     }
     this.#options.afterWrite();
@@ -98,10 +100,10 @@ export class OpenFile {
   /** Returns the SQL that gives the result of a pragma, if that is not its own. */
   #runPragma({ name, argument }: PragmaCall): string | undefined {
     if (name === 'journal_mode' && argument !== null) {
-      this.#hasChosenWal = argument.toLowerCase() === 'wal';
+      this.#journalMode?.choose(argument);
     }
     const checkpoints =
-      name === 'wal_checkpoint' || (name === 'journal_mode' && argument !== null && !this.#hasChosenWal);
+      name === 'wal_checkpoint' || (name === 'journal_mode' && argument !== null && !this.#journalMode?.isWal);
     const isBusy = checkpoints && !this.#checkpoint();
     return isBusy && name === 'wal_checkpoint' ? 'SELECT 1 AS busy, 0 AS log, 0 AS checkpointed' : undefined;
   }

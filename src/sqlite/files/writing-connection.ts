@@ -106,6 +106,7 @@ export abstract class WritingConnection implements Disposable {
   readonly #readContentSize: StatementSync;
   /** Present for an application file; see `guardWrites`. */
   #checkFile: (() => void) | undefined;
+  #hasUncheckedCommit = (): boolean => true;
   #hasWrittenPosition = false;
 
   protected constructor(db: DatabaseSync) {
@@ -157,9 +158,20 @@ export abstract class WritingConnection implements Disposable {
       check({ mayOthersHaveCommitted: version !== checkedVersion });
       checkedVersion = version;
     };
+    this.#hasUncheckedCommit = () => readDataVersion.get()?.['data_version'] !== checkedVersion;
     if (!hasHiddenTables(db)) {
       // A VACUUM was interrupted.
       withMappedErrors(() => inTransaction(db, () => hideInternalTables(db)));
+    }
+  }
+
+  /** False if no other connection has committed since the check of `guardWrites` last passed. */
+  get mayOthersHaveCommitted(): boolean {
+    try {
+      return this.#hasUncheckedCommit();
+    } catch {
+      // Another program can leave a file that this connection cannot read.
+      return true;
     }
   }
 
