@@ -511,6 +511,7 @@ const settingsSchema = v.object({
   replaceThrough: v.optional(v.pipe(v.number(), v.integer(), v.minValue(0))),
   term,
   group: v.optional(v.object({ id: v.pipe(v.string(), v.minLength(1)) })),
+  hasLeftGroup: v.optional(v.boolean()),
   promisedTerm: v.optional(term),
   promisedTo: v.optional(v.string()),
   promotedFrom: v.optional(v.pick(upstreamSchema, ['host', 'port'])),

@@ -86,6 +86,8 @@ export interface DatabaseSettings {
   readonly acks?: AckSettings | undefined;
   /** Group of the database. A member of one always opens as a replica without an upstream. */
   readonly group?: { readonly id: string } | undefined;
+  /** Whether it has ever left a group. That tells a former member from a replica that an external replicator feeds. */
+  readonly hasLeftGroup?: boolean | undefined;
 }
 
 /** The position that a member of a group reports when it promises a term. */

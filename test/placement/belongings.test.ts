@@ -120,6 +120,23 @@ test('a node that was away keeps the source of its publication, and serves no re
   );
 });
 
+test('a copy that has left its group is not served after a deletion that its node has missed', async (t) => {
+  const cluster = await PlacedCluster.start(t, { one: [], two: [], three: [] }, { copies: 3 }, shortLease);
+  const one = cluster.server('one');
+  await run(one, 'database create shop');
+  await one.execute('shop', 'CREATE TABLE t AS SELECT 1');
+  await untilOn(cluster, 'shop', 'one,three,two');
+  await cluster.change({ paused: true });
+  const { members, leader } = await cluster.group('shop');
+  const name = members.find((member) => member.name !== 'one' && member.nodeId !== leader)?.name as string;
+  await run(cluster.server(name), 'group leave shop');
+  await cluster.stop(name, 'SIGTERM');
+  await run(one, 'database delete shop --yes');
+  const returned = await cluster.add(name);
+  await assert.rejects(returned.query('shop', 'SELECT * FROM t'), { hint: /database discard shop/ });
+  await run(returned, 'database discard shop --yes');
+});
+
 test('a new machine takes the places of a lost one, and status names a database that was lost with it', async (t) => {
   const cluster = await PlacedCluster.start(t, zones, { copies: 3 }, shortLease);
   const one = cluster.server('one');

@@ -27,14 +27,20 @@ test('publications in a cluster', async (t) => {
     assert.match(await errorOf('two', 'publication create shop eu --table t'), /DATABASE_EXISTS/);
   });
 
+  await t.test('a database cannot take the name of a publication on another node', async () => {
+    assert.match(await errorOf('one', 'database create shop-all --copies 1 --zones a'), /already exists, on two/);
+  });
+
   await t.test('another node deletes a source only after its publication', async () => {
     assert.match(await errorOf('one', 'database delete shop --yes'), /on two takes its rows from shop/);
     assert.equal(await errorOf('two', 'database delete shop-all --yes'), '');
     assert.equal(await errorOf('one', 'database delete shop --yes'), '');
+    assert.equal(await errorOf('one', 'database create shop-all --copies 1 --zones a'), '');
   });
 
   await t.test('a source stays while the node of its publication is away', async () => {
     await cluster.stop('two', 'SIGTERM');
     assert.match(await errorOf('one', 'database delete blog --yes'), /takes its rows from blog.*Start two/s);
+    assert.match(await errorOf('one', 'database create blog-all --copies 1 --zones a'), /already exists, on two/);
   });
 });

@@ -22,6 +22,8 @@ const nodeSchema = v.object({
   placement: v.optional(v.boolean()),
   /** Whether it has no room for new databases. */
   isFull: v.optional(v.boolean()),
+  /** With placement: its primaries that have no group, such as publications. No new database may take their names. */
+  ungrouped: v.optional(v.array(v.string())),
   /** With a bucket: the revision of the coordinator when its process started. */
   startRevision: v.optional(v.number()),
 });

@@ -3,6 +3,7 @@
  * parts fit together.
  */
 
+import { refuseUngroupedName, ungroupedNames } from './ungrouped-names.ts';
 import {
   countsForAcks,
   type GroupConfig,
@@ -10,6 +11,7 @@ import {
   type GroupState,
   type GroupStore,
   type NodeCoordination,
+  type NodeEntry,
   type PlacementRule,
 } from '../../cluster/interface.ts';
 import { replicaIdOf } from '../../database/interface.ts';
@@ -110,8 +112,14 @@ export class Placement implements Disposable {
   }
 
   /** What this node publishes about itself in the coordinator. */
-  get announcement(): { readonly placement: true; readonly isFull?: true } {
-    return this.#isFull ? { placement: true, isFull: true } : { placement: true };
+  get announcement(): Pick<NodeEntry, 'placement' | 'isFull' | 'ungrouped'> {
+    const ungrouped = this.isEnabled ? ungroupedNames(this.#options.databases) : [];
+    return { placement: true, ...(this.#isFull && { isFull: true }), ...(ungrouped.length > 0 && { ungrouped }) };
+  }
+
+  /** @throws QuorateError as `refuseUngroupedName` does */
+  async refuseUngroupedName(database: string): Promise<void> {
+    await refuseUngroupedName({ ...this.#options, cluster: this.cluster }, database);
   }
 
   /** What must leave a node; undefined if it is not drained. */
@@ -178,6 +186,7 @@ export class Placement implements Disposable {
     this.#linksDueAtMs = runtime.clock.monotonicMs() + linkIntervalMs;
     try {
       await recordLinks({ ...this.#options, cluster: this.cluster, storeOf: (name) => coordination.storeOf(name) });
+      await coordination.announce();
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
       runtime.logger.warn({ code, error }, 'could not record which databases must stay together');
@@ -322,11 +331,9 @@ export class Placement implements Disposable {
   /** A full node has few databases, so it would get all new ones unless the others knew. It needs some room before it is no longer full. */
   #announceRoom(): void {
     const { coordination, databases, maxDatabases, minFreeBytes } = this.#options;
-    const isFull = this.#roomBytes < (this.#isFull ? minFreeBytes : 0) || databases.list().length >= maxDatabases;
-    if (isFull !== this.#isFull) {
-      this.#isFull = isFull;
-      void coordination.announce();
-    }
+    this.#isFull = this.#roomBytes < (this.#isFull ? minFreeBytes : 0) || databases.list().length >= maxDatabases;
+    // This sends a request only if the announcement has changed.
+    void coordination.announce();
   }
 
   /** A failure, such as on a full disk, is only logged. The next change of a group tries again. */

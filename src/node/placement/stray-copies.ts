@@ -18,7 +18,7 @@ export function isCompleteCopy(config: GroupConfig, nodeId: string, copy: Manage
 export function refuseStrayCopy(config: GroupConfig | undefined, nodeId: string, copy: ManagedDatabase): void {
   const { name, specification } = copy;
   if (config === undefined) {
-    if (specification.isInGroup) {
+    if (specification.isInGroup || (specification.isDetached && copy.settings?.hasLeftGroup)) {
       throw new QuorateError('UNAVAILABLE', `the cluster has no database ${name}, although this node has a copy`, {
         hint: `If it was deleted, run on this node: quorate database discard ${name}. To save its data: quorate database export ${name} FILE`,
       });

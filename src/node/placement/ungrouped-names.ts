@@ -1,0 +1,44 @@
+/**
+ * A publication or collection is on one node and has no group, so the coordinator would let another node create a database with its name.
+ * It would then be set aside as a stray copy. Each node therefore announces such names.
+ */
+import type { NodeCoordination } from '../../cluster/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
+import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { GrpcGroupPeers } from '../peers/group-peers.ts';
+import { builtInDatabases } from '../settings/database-names.ts';
+import type { ClusterLayout } from './cluster-layout.ts';
+import { collectInventories } from './inventories.ts';
+
+const maxAnnouncedNames = 1_000;
+
+/** The primaries of this node that have no group, and are not about to get one. */
+export function ungroupedNames(databases: DatabaseCatalog): string[] {
+  return databases
+    .list()
+    .filter(({ settings }) => settings?.role === 'primary' && settings.group === undefined)
+    .map(({ name }) => name)
+    .filter((name) => !builtInDatabases.has(name) && databases.creations.stateOf(name) === undefined)
+    .slice(0, maxAnnouncedNames);
+}
+
+interface NameContext {
+  readonly nodeId: string;
+  readonly cluster: ClusterLayout;
+  readonly coordination: Pick<NodeCoordination, 'map'>;
+  readonly peers: Pick<GrpcGroupPeers, 'requestInventory'>;
+}
+
+/** @throws QuorateError DATABASE_EXISTS if another node has a database with this name and without a group */
+export async function refuseUngroupedName({ nodeId, cluster, coordination, peers }: NameContext, name: string): Promise<void> {
+  const others = cluster.systemGroup?.members.filter((node) => node.nodeId !== nodeId) ?? [];
+  for (const node of others.filter((one) => coordination.map.node(one.nodeId)?.ungrouped?.includes(name))) {
+    // A name is still announced for a moment after its deletion, so a node that answers decides itself.
+    const { rooms, bytes } = await collectInventories(peers, [node], { withDatabases: true });
+    if (!rooms.has(node.nodeId) || bytes.has(name)) {
+      throw new QuorateError('DATABASE_EXISTS', `database ${name} already exists, on ${node.name}`, {
+        hint: 'Use another name.',
+      });
+    }
+  }
+}
