@@ -184,13 +184,6 @@ export class DatabaseFiles {
     this.#removeOldContent();
   }
 
-  /** Syncs the parent folders: a process that was killed may have created them without doing so. */
-  syncFolders(): void {
-    const { runtime, directory } = this.#context;
-    runtime.files.syncDirectorySync(path.dirname(directory));
-    runtime.files.syncDirectorySync(directory);
-  }
-
   get settings(): DatabaseSettings {
     return this.#settings;
   }

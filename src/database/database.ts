@@ -225,7 +225,6 @@ export class Database implements AsyncDisposable {
 
   async #start(): Promise<void> {
     const { name, origin, limits, runtime, signal, startWriter = new DataThreads(runtime).start } = this.#context;
-    this.#files.syncFolders();
     const start = {
       name,
       origin,

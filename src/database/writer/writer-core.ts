@@ -22,7 +22,14 @@ import { maxBlockedMs } from './thread-signals.ts';
 import { WalCheckpoints } from './wal-checkpoints.ts';
 import { WriterFile } from './writer-file.ts';
 import { WriterLock } from './writer-lock.ts';
-import { createLog, Handover, openLog, publishLogState, requireSameDatabase } from './writer-log.ts';
+import {
+  createLog,
+  Handover,
+  openLog,
+  publishLogState,
+  requireSameDatabase,
+  syncDatabaseFolders,
+} from './writer-log.ts';
 import {
   type AppendRequest,
   type ClientRequest,
@@ -281,6 +288,7 @@ export class WriterCore {
   /** Opens log and SQLite and recovers. @throws QuorateError LOG_CORRUPT, DATABASE_CORRUPT, IO_ERROR, DISK_FULL */
   open(): void {
     this.#lock.run(() => {
+      syncDatabaseFolders(this.#services);
       this.#openContent(this.#services.start.role);
       // The node needs the database id first, or no replica could follow the database.
       this.#outbox.flush();

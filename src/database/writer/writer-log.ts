@@ -2,6 +2,7 @@
  * Opens the transaction log for the writer of a database, and hands it over when the writer moves to another thread: the successor resumes
  * at the published end of the log instead of reading and recovering it.
  */
+import { dirname } from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
 import { type LogTail, TransactionLog } from '../../log/interface.ts';
 import { logPath } from '../database-files.ts';
@@ -11,6 +12,18 @@ import type { RoleSettings, SuccessorStart, WriterPort, WriterStart } from './wr
 import type { WriterServices } from './writer-role.ts';
 
 type LogServices = Pick<WriterServices, 'runtime' | 'start' | 'positions' | 'hybridClock'>;
+
+/**
+ * Syncs the folder of a database that is opening, and the one above it: a process that was killed may have changed them without doing so.
+ * The writer does this, because all clients would wait for the node's thread. @throws QuorateError IO_ERROR
+ */
+export function syncDatabaseFolders({ runtime, start }: LogServices): void {
+  const hasMoved = start.segments !== undefined;
+  if (!hasMoved) {
+    runtime.files.syncDirectorySync(dirname(dirname(start.directory)));
+    runtime.files.syncDirectorySync(dirname(start.directory));
+  }
+}
 
 /** Opens the log in a content folder, if there is one. @throws QuorateError LOG_CORRUPT, IO_ERROR */
 export function openLog(services: LogServices, directory: string): TransactionLog | undefined {

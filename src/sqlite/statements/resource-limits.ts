@@ -25,7 +25,7 @@ const computingSqlPattern = /\|\||\b(cast|select)\b/i;
 
 const maxCountedTables = 2_000;
 
-/** How many values a new row takes with its defaults, constraints and indexes. A program may open its file again for each write. */
+/** How many values a new row takes with its defaults, constraints and indexes. Thousands of databases may share a schema. */
 const rowValueCountsOfThread = new BoundedCache<string, number>(maxCountedTables);
 
 /**
@@ -43,7 +43,7 @@ export class StatementMemoryLimit {
   readonly #rowValueCounts = isFastPathOn('thread-caches')
     ? rowValueCountsOfThread
     : new BoundedCache<string, number>(maxCountedTables);
-  /** Identifies the file, its schema and the settings of the connection, until `clear`. */
+  /** Identifies the schema and the settings of the connection, until `clear`. */
   #schemaKey: string | undefined;
 
   constructor(
@@ -108,8 +108,9 @@ export class StatementMemoryLimit {
   #keyOf(table: string): string {
     const { rows, netTables, replacedTables } = this.#catalogue.current;
     this.#schemaKey ??= [
-      this.#db.location(),
       rows.hash,
+      // A database with several primaries runs rewritten triggers.
+      rows.triggers.length > 0 && this.#db.location(),
       this.#db.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'],
     ].join();
     return [this.#schemaKey, netTables.has(table), replacedTables.has(table), table].join();
