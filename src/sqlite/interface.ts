@@ -261,3 +261,5 @@ export { lacksInternalTables } from './tables/hidden-tables.ts';
 export { isDatabaseEmptySql, suspendedTriggersTable } from './tables/internal-schema.ts';
 export type { ConsumerRow, LogRetentionNeeds } from './tables/log-needs.ts';
 export { sqlLiteral } from './tables/sql-literal.ts';
+export { registerVectorFunctions } from './vectors/vector-functions.ts';
+export { hasVectorSyntax, withVectorSyntax } from './vectors/vector-syntax.ts';

@@ -1,4 +1,5 @@
 /** Vectors behave as in the npm package `libsql`. */
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -6,6 +7,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { after, test } from 'node:test';
 import Libsql from 'libsql';
 import { Quorate } from '../../src/embedded/interface.ts';
+import { DatabaseSync as QuorateSqlite } from '../../src/embedded/node-sqlite/entry.ts';
 import { createSeededRandom } from '../../src/runtime/simulation.ts';
 import { distancesTo } from '../../src/sqlite/vectors/distances.ts';
 import { createScalarKernel, createSimdKernel } from '../../src/sqlite/vectors/simd-sums.ts';
@@ -76,12 +78,23 @@ test('functions give the results and errors of libSQL', () => {
   const ours = new Database(':memory:');
   const theirs = new Libsql(':memory:');
   for (const value of values) {
-    // Each function names the fault of a malformed vector, where some of libSQL's first guess its length.
+    // Some of libSQL's functions return arbitrary numbers for a blob that ends within an element.
     const parsed = outcome(theirs, `SELECT vector(${value})`);
     for (const sql of calls.map((call) => `SELECT ${call.replace('?', value)}`)) {
-      assert.deepEqual(outcome(ours, sql), typeof parsed === 'string' ? parsed : outcome(theirs, sql), sql);
+      assert.deepEqual(outcome(ours, sql), /data part size/.test(String(parsed)) ? parsed : outcome(theirs, sql), sql);
     }
   }
+});
+
+test('quorate/sqlite has vectors in memory, also after it is opened again', () => {
+  using db = new QuorateSqlite(':memory:');
+  db.close();
+  db.open();
+  db.exec(`CREATE TABLE e (v F32_BLOB(2)); CREATE INDEX near ON e (libsql_vector_idx(v));
+    INSERT INTO e VALUES (vector('[1,0]')), (vector('[0,1]'))`);
+  assert.equal(db.prepare("SELECT id FROM vector_top_k('near', ?, 1)").get('[0,2]')?.['id'], 2);
+  db.function('vector', (_value) => 'own');
+  assert.equal(db.prepare("SELECT vector('[1]') AS v").get()?.['v'], 'own');
 });
 
 const statements = [

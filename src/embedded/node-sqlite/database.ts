@@ -1,5 +1,5 @@
 import native from 'node:sqlite';
-import { readStatements } from '../../sqlite/interface.ts';
+import { hasVectorSyntax, readStatements, registerVectorFunctions, withVectorSyntax } from '../../sqlite/interface.ts';
 import { PendingCopy, requireReplaceable } from '../better-sqlite3/database-copies.ts';
 import type { Health } from '../types.ts';
 import { engineError, nodeError, requireType, resultError, unsupported } from './errors.ts';
@@ -76,7 +76,11 @@ export class DatabaseSync {
       if (Object.values(this.#options.limits ?? {}).some((limit) => limit !== undefined)) {
         this.#inMemory('setting limits', limitsHint);
       }
-      this.#file = this.#location && FileConnection.open(this.#location, this.#options);
+      if (this.#location === undefined) {
+        registerVectorFunctions(this.#native);
+      } else {
+        this.#file = FileConnection.open(this.#location, this.#options);
+      }
     } catch (error) {
       this.#native.close();
       throw error;
@@ -99,7 +103,7 @@ export class DatabaseSync {
 
   prepare(sql: string, options: native.PrepareOptions = {}): native.StatementSync {
     if (this.#file === undefined) {
-      return this.#native.prepare(sql, options);
+      return this.#native.prepare(hasVectorSyntax(sql) ? withVectorSyntax(this.#native, sql) : sql, options);
     }
     requireType(sql, 'string', 'sql');
     requireType(options, 'object', 'options');
@@ -113,7 +117,7 @@ export class DatabaseSync {
 
   exec(source: string): void {
     if (this.#file === undefined) {
-      this.#native.exec(source);
+      this.#execInMemory(source);
       return;
     }
     requireType(source, 'string', 'sql');
@@ -124,6 +128,17 @@ export class DatabaseSync {
         // `run` would stop a query at its first row, and miss the errors and function calls of later ones.
         return kind === 'read' ? statement.all(values, true) : statement.run(values);
       });
+    }
+  }
+
+  #execInMemory(source: string): void {
+    if (!hasVectorSyntax(source)) {
+      this.#native.exec(source);
+      return;
+    }
+    // A vector index is rewritten for its table, which an earlier statement may create.
+    for (const { sql } of readStatements(source)) {
+      this.#native.exec(withVectorSyntax(this.#native, sql));
     }
   }
 

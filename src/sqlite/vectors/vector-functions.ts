@@ -25,15 +25,34 @@ const parseFirst = rememberingParser();
 const parseSecond = rememberingParser();
 
 function distance(metric: Metric, first: SqlValue, second: SqlValue): number {
-  const a = parseFirst(first);
-  const b = parseSecond(second);
+  const [a, b] = parsePair(first, second);
   if (typeOf(a) !== typeOf(b)) {
     throw sqlError(`vector_distance: vectors must have the same type: ${typeOf(a)} != ${typeOf(b)}`);
   }
-  if (a.length !== b.length) {
-    throw sqlError(`vector_distance: vectors must have the same length: ${a.length} != ${b.length}`);
-  }
+  requireSameLength(a.length, b.length);
   return distancesTo(metric, a, { rows: b, count: 1 })[0] as number;
+}
+
+/** libSQL counts the elements of texts before it parses them, so it reports different lengths before a malformed text. */
+function parsePair(first: SqlValue, second: SqlValue): readonly [Vector, Vector] {
+  try {
+    return [parseFirst(first), parseSecond(second)];
+  } catch (error) {
+    requireSameLength(apparentLength(first), apparentLength(second));
+    throw error;
+  }
+}
+
+function apparentLength(value: SqlValue): number {
+  return typeof value === 'string'
+    ? value.replace(/[^,]+/g, '').length + Number(/\d/.test(value))
+    : parseVector(value).length;
+}
+
+function requireSameLength(first: number, second: number): void {
+  if (first !== second) {
+    throw sqlError(`vector_distance: vectors must have the same length: ${first} != ${second}`);
+  }
 }
 
 const converterTo = (type: ElementType) => (value: SqlValue) => toBlob(parseVector(value, type), type);

@@ -19,9 +19,14 @@ const clauseWords = new Set(
 );
 const joinWords = new Set('JOIN INNER CROSS LEFT RIGHT FULL NATURAL ON USING'.split(' '));
 
+/** Whether a text may need `withVectorSyntax`. */
+export function hasVectorSyntax(sql: unknown): boolean {
+  return typeof sql === 'string' && /vector_(top_k|idx)/i.test(sql);
+}
+
 /** @throws QuorateError SQL_ERROR or UNSUPPORTED_STATEMENT for an invalid index */
 export function withVectorSyntax(db: DatabaseSync, sql: string): string {
-  if (!/vector_(top_k|idx)/i.test(sql)) {
+  if (!hasVectorSyntax(sql)) {
     return sql;
   }
   const tokens = tokenize(sql);
