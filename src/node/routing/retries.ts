@@ -10,6 +10,25 @@ import {
 } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 
+/**
+ * The delay between two attempts is this share of the time since the first failure, within the bounds in milliseconds. Doubling it would
+ * make the pause of a move or a switchover up to twice as long.
+ */
+const retryDelay = { share: 0.2, minMs: 10, maxMs: 1_000 };
+
+/** The delays of one request. They begin anew with each term, whose primary is known a moment before it accepts writes. */
+class RetryDelays {
+  #since: { readonly term: number | undefined; readonly atMs: number } | undefined;
+
+  nextMs(term: number | undefined, nowMs: number): number {
+    if (this.#since === undefined || this.#since.term !== term) {
+      this.#since = { term, atMs: nowMs };
+    }
+    const { share, minMs, maxMs } = retryDelay;
+    return Math.min(maxMs, Math.max(minMs, Math.round(share * (nowMs - this.#since.atMs))));
+  }
+}
+
 export interface RetriedRequest<Result> {
   readonly idempotency: Idempotency;
   /** Milliseconds for which attempts are repeated. */
@@ -24,8 +43,10 @@ export interface RetriedRequest<Result> {
   isTransient(error: QuorateError): boolean;
   /** What the client is told if a transient error lasts. The client has not chosen the node that refused. */
   explain(error: QuorateError): QuorateError;
-  /** Waits for the next attempt. @param untilMs the end of all attempts, by the monotonic clock */
-  pause(error: QuorateError, untilMs: number): Promise<void>;
+  /** The last known term of the database's group. */
+  term(): number | undefined;
+  /** Waits for the next attempt, at most for `delayMs`. */
+  pause(error: QuorateError, delayMs: number): Promise<void>;
 }
 
 /** @throws QuorateError COMMIT_IN_DOUBT if any attempt may have taken effect, whatever became of later ones */
@@ -34,6 +55,7 @@ export async function withRetries<Result>(clock: Clock, request: RetriedRequest<
   const deadline = new LockDeadline(clock, request.lockTimeoutMs);
   const endOfWaitMs = () => clock.monotonicMs() + Math.min(waitMs, deadline.remainingMs);
   let untilMs = endOfWaitMs();
+  const delays = new RetryDelays();
   let doubt: QuorateError | undefined;
   let failure = request.refusal?.();
   for (let isFirst = true; failure === undefined; isFirst = false) {
@@ -52,7 +74,8 @@ export async function withRetries<Result>(clock: Clock, request: RetriedRequest<
         failure = deadline.finalError({ error: isTransient ? request.explain(error) : error, isTransient });
         break;
       }
-      await request.pause(error, untilMs);
+      const nowMs = clock.monotonicMs();
+      await request.pause(error, Math.min(delays.nextMs(request.term(), nowMs), Math.max(1, untilMs - nowMs)));
       failure = request.refusal?.();
     }
   }

@@ -25,12 +25,6 @@ import type { NodeOptions } from '../settings/node-options.ts';
 import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { isNotPrimary, withRetries } from './retries.ts';
 
-/**
- * The delay between two attempts is this share of the time since the first one, within the bounds in milliseconds. Doubling it would make the
- * pause of a move up to twice as long.
- */
-const retryDelay = { share: 0.2, minMs: 10, maxMs: 200 };
-
 /** Milliseconds that one attempt waits for a connection. */
 const connectTimeoutMs = 2_000;
 
@@ -163,13 +157,13 @@ export class SqlProxy implements Disposable {
       },
       isTransient: (error) => maySucceedLater(placement, name, request, { member, error }),
       explain: (error) => noAnswerError(name, error),
-      pause: (error) => {
+      term: () => placement.cluster.termOf(name),
+      pause: (error, delayMs) => {
         const waitedMs = runtime.clock.monotonicMs() - startMs;
         if (member !== undefined && !isAskedAgain(placement, name, { member, error }, waitedMs)) {
           failedNodes.add(member.nodeId);
         }
-        const { share, minMs, maxMs } = retryDelay;
-        return runtime.timers.sleep(Math.min(maxMs, Math.max(minMs, Math.round(share * waitedMs))));
+        return runtime.timers.sleep(delayMs);
       },
     });
   }

@@ -16,7 +16,7 @@ import {
   type Writer,
 } from '../../database/interface.ts';
 import { asQuorateError, endsWithFailover, type Idempotency, QuorateError } from '../../errors/interface.ts';
-import { type Clock, createBackoff, type Runtime } from '../../runtime/interface.ts';
+import type { Clock, Runtime } from '../../runtime/interface.ts';
 import type { Statement } from '../../sqlite/interface.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { Groups } from '../groups/groups.ts';
@@ -244,9 +244,6 @@ interface GroupWriterOptions {
   readonly visibilityWaitMs: number;
 }
 
-/** Backoff between attempts in milliseconds. Hundreds of writes may wait during a failover; a change of the group ends their pauses. */
-const backoffMs = { initial: 10, max: 1_000 };
-
 /** Writes to a database of a group, on whichever member is primary. Writes wait during a failover. */
 export class GroupWriter implements Writer {
   readonly #options: GroupWriterOptions;
@@ -272,7 +269,6 @@ export class GroupWriter implements Writer {
     action: (writer: Writer, options: Options) => Promise<Result>,
   ): Promise<Result> {
     const { runtime, waitMs, refusal, pacer } = this.#options;
-    let backoffWait: (() => Promise<void>) | undefined;
     return withRetries(runtime.clock, {
       idempotency,
       waitMs,
@@ -285,29 +281,16 @@ export class GroupWriter implements Writer {
       },
       isTransient: (error) => isNotPrimary(error) || endsWithFailover(error),
       explain: (error) => (isNotPrimary(error) ? this.#noPrimaryError(error) : error),
-      pause: (_error, untilMs) => {
-        backoffWait ??= this.#newBackoffWait(untilMs);
-        return backoffWait();
-      },
+      term: () => this.#options.membership()?.primary?.term,
+      pause: (_error, delayMs) => this.#awaitChangeOfGroup(delayMs),
     });
   }
 
-  /** Returns a function that waits until the next attempt, and puts the election of this group ahead of those that nobody waits for. */
-  #newBackoffWait(retryUntilMs: number): () => Promise<void> {
-    const { clock, random, timers } = this.#options.runtime;
-    const backoff = createBackoff(random, backoffMs.initial, backoffMs.max);
-    let term: number | undefined;
-    return async () => {
-      const membership = this.#options.membership();
-      if (membership?.primary?.term !== term) {
-        // Retry quickly in a new term: its primary is known a moment before it accepts writes.
-        term = membership?.primary?.term;
-        backoff.reset();
-      }
-      membership?.requestPrimary();
-      const limitMs = Math.min(backoff.nextDelayMs(), Math.max(1, retryUntilMs - clock.monotonicMs()));
-      await (membership?.waitForReconcile(limitMs) ?? timers.sleep(limitMs));
-    };
+  /** Also puts the election of this group ahead of those that nobody waits for. */
+  async #awaitChangeOfGroup(limitMs: number): Promise<void> {
+    const membership = this.#options.membership();
+    membership?.requestPrimary();
+    await (membership?.waitForReconcile(limitMs) ?? this.#options.runtime.timers.sleep(limitMs));
   }
 
   /** @throws QuorateError UNAVAILABLE while no primary is known; DATABASE_NOT_FOUND after the deletion of the database */
