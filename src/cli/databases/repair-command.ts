@@ -16,7 +16,7 @@ import {
   comparisonText,
   isGenerated,
   maxRounds,
-  repairRows,
+  repairInRounds,
   repairText,
   type Sides,
   tolerate,
@@ -179,37 +179,34 @@ class Repair {
    */
   async #repairPrimary(): Promise<void> {
     const { client, database } = this.#trusted;
-    const tolerance = await tolerate(this.#context, client, database).catch((cause: unknown) => {
+    const { name } = this.#primary;
+    const explain = (cause: unknown): never => {
       throw this.#cannotCatchUp(cause);
+    };
+    const tolerance = await tolerate(this.#context, client, database).catch(explain);
+    const wanted = { maxDifferences: rowsPerRound, content: true, mayGoOn: tolerance.renew };
+    await repairInRounds({
+      target: this.#primary,
+      onPrimary: true,
+      tolerance,
+      compare: () => compare(this.#context, sidesOf(this.#primary, this.#trusted), wanted).catch(explain),
+      continues: (comparison, round) => this.#primaryNeedsRows(comparison, round),
+      onRepaired: (summary) =>
+        this.#print('rows', { node: name, ...summary }, `${name}: ${repairText(summary).trimEnd()}`),
     });
-    try {
-      const wanted = { maxDifferences: rowsPerRound, content: true, mayGoOn: tolerance.renew };
-      for (let round = 1; ; round += 1) {
-        await tolerance.renew();
-        const comparison = await compare(this.#context, sidesOf(this.#primary, this.#trusted), wanted).catch(
-          (cause: unknown) => {
-            throw this.#cannotCatchUp(cause);
-          },
-        );
-        // The primary computes generated columns itself, and the replica gets them with its snapshot.
-        if (comparison.differences.every(isGenerated) && !comparison.more) {
-          return await tolerance.end(true);
-        }
-        this.#requireRepairable(comparison, round);
-        if (round === 1) {
-          await this.#checkCaughtUpCopy();
-        }
-        const summary = await repairRows(this.#primary, comparison, { onPrimary: true });
-        this.#print(
-          'rows',
-          { node: this.#primary.name, ...summary },
-          `${this.#primary.name}: ${repairText(summary).trimEnd()}`,
-        );
-      }
-    } catch (error) {
-      await tolerance.end(false).catch(() => {});
-      throw error;
+  }
+
+  /** @throws QuorateError DIVERGED … if overwriting its rows cannot make the primary equal */
+  async #primaryNeedsRows(comparison: Comparison, round: number): Promise<boolean> {
+    // The primary computes generated columns itself, and the replica gets them with its snapshot.
+    if (comparison.differences.every(isGenerated) && !comparison.more) {
+      return false;
     }
+    this.#requireRepairable(comparison, round);
+    if (round === 1) {
+      await this.#checkCaughtUpCopy();
+    }
+    return true;
   }
 
   /** Later writes of the primary can contradict rows of the replica that belong together, such as those of a full-text index. */

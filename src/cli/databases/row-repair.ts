@@ -147,11 +147,44 @@ interface RepairSummary {
   readonly files: readonly string[];
 }
 
+/** What a command decides and shows in `repairInRounds`. */
+interface RepairRounds {
+  /** The copy whose rows are overwritten. */
+  readonly target: { readonly client: NodeClient; readonly database: string };
+  readonly onPrimary: boolean;
+  /** Of a replica that continues past records which do not fit its rows. It ends with the repair. */
+  readonly tolerance: Tolerance | undefined;
+  compare(): Promise<Comparison>;
+  /** Whether to overwrite the rows that differ, and compare again. Rounds count from 1. */
+  continues(comparison: Comparison, round: number): boolean | Promise<boolean>;
+  onRepaired(summary: RepairSummary): void;
+}
+
+/** Compares and overwrites repeatedly, because clients may write meanwhile. Returns the last comparison. */
+export async function repairInRounds(rounds: RepairRounds): Promise<Comparison> {
+  const { target, onPrimary, tolerance } = rounds;
+  try {
+    for (let round = 1; ; round += 1) {
+      await tolerance?.renew();
+      const comparison = await rounds.compare();
+      if (!(await rounds.continues(comparison, round))) {
+        await tolerance?.end(comparison.differences.every(isGenerated));
+        return comparison;
+      }
+      rounds.onRepaired(await repairRows(target, comparison, { onPrimary }));
+    }
+  } catch (error) {
+    // The replica also ends a tolerance that is not renewed.
+    await tolerance?.end(false).catch(() => {});
+    throw error;
+  }
+}
+
 /** Overwrites the differing rows of a replica, or with `onPrimary` of a primary, with those of the reference. */
-export async function repairRows(
-  { client, database }: { readonly client: NodeClient; readonly database: string },
+async function repairRows(
+  { client, database }: RepairRounds['target'],
   { txId, differences }: Comparison,
-  { onPrimary = false } = {},
+  { onPrimary }: Pick<RepairRounds, 'onPrimary'>,
 ): Promise<RepairSummary> {
   let repaired = 0;
   let skipped = 0;
@@ -190,13 +223,19 @@ function rowRepair({ key, found, row }: RowDifference): RowRepair {
 /** How often the repair is renewed, in milliseconds. The replica aborts a repair that is not renewed. */
 const renewalIntervalMs = 10_000;
 
+interface Tolerance {
+  /** Tells the replica that the repair is still running. */
+  readonly renew: () => Promise<true>;
+  /** @param isEqual whether a comparison found no differences; if not, the replica stops again */
+  readonly end: (isEqual: boolean) => Promise<void>;
+}
+
 /**
  * Makes a replica continue past rows that do not fit the records of its upstream, until `end` is called.
  * @throws QuorateError why it stops again, if wrong rows are not the reason
  */
-export async function tolerate(context: CommandContext, client: NodeClient, database: string) {
+export async function tolerate(context: CommandContext, client: NodeClient, database: string): Promise<Tolerance> {
   let renewedAtMs = Number.NEGATIVE_INFINITY;
-  /** Tells the replica that the repair is still running. */
   const renew = async (): Promise<true> => {
     const nowMs = context.runtime.clock.monotonicMs();
     if (nowMs - renewedAtMs >= renewalIntervalMs) {
@@ -207,7 +246,6 @@ export async function tolerate(context: CommandContext, client: NodeClient, data
   };
   await renew();
   await untilStreaming({ context, client, database });
-  /** @param isEqual whether a comparison found no differences; if not, the replica stops again */
   const end = (isEqual: boolean) => client.verification.setRepairPhase(database, isEqual ? 'equal' : 'given-up');
   return { renew, end };
 }

@@ -14,7 +14,7 @@ import {
   comparisonText,
   isGenerated,
   maxRounds,
-  repairRows,
+  repairInRounds,
   repairText,
   type Sides,
   tolerate,
@@ -188,22 +188,19 @@ async function repairAll(context: CommandContext, sides: Sides, options: RepairO
   const hasStopped = databases[0]?.replicator?.state === 'diverged';
   const stopped = hasStopped ? await tolerate(context, sides.here, sides.database) : undefined;
   let before: readonly Difference[] = [];
-  try {
-    for (let round = 1; ; round += 1) {
-      const comparison = await compare(context, sides, { maxDifferences, content: true, mayGoOn: stopped?.renew });
+  return await repairInRounds({
+    target: { client: sides.here, database: sides.database },
+    onPrimary: false,
+    tolerance: stopped,
+    compare: () => compare(context, sides, { maxDifferences, content: true, mayGoOn: stopped?.renew }),
+    continues: (comparison, round) => {
       show(comparison);
-      if (round === maxRounds || !isRepairable(comparison.differences, before)) {
-        await stopped?.end(comparison.differences.every(isGenerated));
-        return comparison;
-      }
+      const mayHelp = round < maxRounds && isRepairable(comparison.differences, before);
       before = comparison.differences;
-      const summary = await repairRows({ client: sides.here, database: sides.database }, comparison);
-      context.print(json, { database: sides.database, ...summary }, () => repairText(summary));
-    }
-  } catch (error) {
-    await stopped?.end(false);
-    throw error;
-  }
+      return mayHelp;
+    },
+    onRepaired: (summary) => context.print(json, { database: sides.database, ...summary }, () => repairText(summary)),
+  });
 }
 
 /** A repair computes generated columns again. If they still differ afterwards, another round cannot help. */
