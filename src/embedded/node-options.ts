@@ -228,6 +228,11 @@ export function hostOptions(options: QuorateOptions): HostOptions {
   };
 }
 
+/** The backup target in which a node holds a lease, if it does. */
+export function leaseUrlOf({ bucket, backup }: HostOptions): string | undefined {
+  return bucket && backup?.backupTo?.split(',')[0];
+}
+
 /** @throws QuorateError INVALID_ARGUMENT */
 function bucketValues({ coordinator, bucket, backup }: QuorateOptions): HostOptions['bucket'] {
   if (coordinator === undefined && bucket === undefined) {

@@ -67,6 +67,7 @@ export { ManagedDatabase } from './databases/managed-database.ts';
 export { toWirePosition } from './group-config/group-wire.ts';
 export type { GroupsReport } from './groups/groups.ts';
 export { maxWaitingReplicas, type Waiter } from './idle/waiting-replicas.ts';
+export { advertisedAddress } from './lifecycle/choose-mode.ts';
 export { Node } from './lifecycle/node.ts';
 export { admissionRequestSchema } from './managed/admission.ts';
 export { recoverCluster } from './managed/cluster-etcd.ts';
@@ -89,7 +90,6 @@ export { copyRowsBack } from './restore/row-writer.ts';
 export { askInTurn } from './routing/retries.ts';
 export { requireJoined, writerOf } from './routing/writers.ts';
 export { EventLoopWatch, HungWriters } from './services/writer-watch.ts';
-export { advertisedAddress } from './settings/advertised-address.ts';
 export {
   builtInDatabases,
   defaultDatabaseName,

@@ -94,7 +94,14 @@ export class Leadership {
         this.#lease.set(undefined);
       }
       const term = isPromoted ? Math.max(before.term, this.#latestTerm) + 1 : before.term;
-      const ignoredFields = { term: 0, acks: undefined, group: undefined, hasLeftGroup: undefined, backupTo: undefined, zoneRule: undefined };
+      const ignoredFields = {
+        term: 0,
+        acks: undefined,
+        group: undefined,
+        hasLeftGroup: undefined,
+        backupTo: undefined,
+        zoneRule: undefined,
+      };
       const isSameRole =
         !isPromoted && isDeepStrictEqual({ ...settings, ...ignoredFields }, { ...before, ...ignoredFields });
       checkAckSettings(settings.acks ?? defaultAckSettings);

@@ -50,7 +50,7 @@ export function openFile(given: string, options: FileOptions): Engine {
   const isNew = !nodeFileSystem.existsSync(
     path.join(directory, 'databases', relativePath && rootDatabaseName(relativePath)),
   );
-  if (isNew && mustExist && settings.host.bucket === undefined && !nodeFileSystem.existsSync(file)) {
+  if (isNew && mustExist && !settings.restoresFiles && !nodeFileSystem.existsSync(file)) {
     throw missingFileError();
   }
   if (isNew && staysPlain(location, settings, options)) {
@@ -68,10 +68,10 @@ export function openFile(given: string, options: FileOptions): Engine {
 /** Whether a file without a database is only read, and need not be replicated. It then stays as it is. */
 function staysPlain(
   { file, relativePath }: FileLocation,
-  { host, upstream }: NodeSettings,
+  { host, upstream, restoresFiles }: NodeSettings,
   { readonly }: FileOptions,
 ): boolean {
-  if (upstream !== undefined || host.bucket !== undefined) {
+  if (upstream !== undefined || restoresFiles) {
     return false;
   }
   const isUnderRoot = relativePath !== '';
@@ -123,7 +123,7 @@ class OpenFiles {
   open(location: FileLocation, settings: NodeSettings, options: OpenOptions): OpenFile {
     const { file, directory, relativePath } = location;
     const used = this.#nodes.get(directory) ?? this.#useNode(location, settings, options);
-    const sharesBackupTarget = relativePath === '' && settings.isTargetShared && settings.host.bucket === undefined;
+    const sharesBackupTarget = relativePath === '' && settings.isTargetShared;
     try {
       return this.#openIn(used, {
         file,

@@ -22,6 +22,7 @@ import {
   type BucketOptions,
   type HostOptions,
   hostOptions,
+  leaseUrlOf,
   type TlsOptions,
 } from '../node-options.ts';
 import type { UpstreamOptions } from '../types.ts';
@@ -75,7 +76,9 @@ export interface NodeSettings {
   readonly host: HostOptions;
   /** Undefined for a primary. */
   readonly upstream: UpstreamOptions | undefined;
-  /** Whether the backup target comes from the environment, which all files share. */
+  /** Whether the node restores a file that is missing here. */
+  readonly restoresFiles: boolean;
+  /** Whether the backup target comes from the environment, which all files share, and no lease keeps them apart. */
   readonly isTargetShared: boolean;
   /** About settings that have no effect, or another one than it seems. */
   readonly warnings: readonly string[];
@@ -114,11 +117,13 @@ export function readNodeSettings(
     ...(values.coordinator === 'bucket' && { coordinator: 'bucket', bucket: bucketOf(values) }),
     limits: { ...patientLimits, groupWriteWaitMs, ...limits },
   });
+  const hasLease = leaseUrlOf(host) !== undefined;
   return {
     host,
     defaultTimeoutMs,
     upstream: upstreamOf(values),
-    isTargetShared: givenWith(parsed, 'backup-to').some(({ source }) => source !== configFile),
+    restoresFiles: hasLease,
+    isTargetShared: !hasLease && givenWith(parsed, 'backup-to').some(({ source }) => source !== configFile),
     warnings: [...parsed.warnings, ...unusedSettings(parsed)],
   };
 }

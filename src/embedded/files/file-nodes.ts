@@ -7,7 +7,7 @@ import { answerInTime, type Runtime, Schedule } from '../../runtime/interface.ts
 import { nodeClosed } from '../host-client.ts';
 import { exitWaitMs, type FileThreadCalls, type FileThreadRequest, type HostCalls } from '../host-messages.ts';
 import { HostedNode } from '../hosted-node.ts';
-import type { HostOptions } from '../node-options.ts';
+import { type HostOptions, leaseUrlOf } from '../node-options.ts';
 
 /** How long the node of a single file runs after its last close, in milliseconds, and how many such nodes may run. */
 const maxUnusedMs = 60_000;
@@ -88,7 +88,7 @@ export class FileNodes {
       return false;
     }
     await (this.#stopping.get(options.directory) ?? this.#stopQuietly(options.directory));
-    this.#requireOwnBucket(options);
+    this.#requireOwnLease(options);
     this.#threads ??= new DataThreads(this.#runtime, options.limits.dataThreads);
     const hosted = new HostedNode(options, { runtime: this.#runtime, threads: this.#threads, onRole: () => {} });
     await hosted.open();
@@ -97,9 +97,9 @@ export class FileNodes {
   }
 
   /** Two nodes with one bucket would wait for each other's lease. @throws QuorateError INVALID_ARGUMENT */
-  #requireOwnBucket(options: HostOptions): void {
-    const url = bucketUrlOf(options);
-    const other = [...this.#nodes.values()].find((node) => url !== undefined && bucketUrlOf(node.options) === url);
+  #requireOwnLease(options: HostOptions): void {
+    const url = leaseUrlOf(options);
+    const other = [...this.#nodes.values()].find((node) => url !== undefined && leaseUrlOf(node.options) === url);
     if (other !== undefined) {
       const names = [options, other.options].map(({ directory }) => ownFileOf(directory) ?? directory);
       throw new QuorateError('INVALID_ARGUMENT', `${names.join(' and ')} cannot both use ${url}`, {
@@ -184,7 +184,7 @@ export class FileNodes {
     const prepare = async ({ hosted, options, unused }: FileNode) => {
       const warnings = unused?.mark.state === 'gone' ? [] : await hosted.prepareExit(exit);
       // After a handover, the files are open as replicas, without their triggers.
-      if (options.bucket !== undefined && !exit.mayWriteLater) {
+      if (leaseUrlOf(options) !== undefined && !exit.mayWriteLater) {
         await this.#stop(options.directory);
       }
       return warnings;
@@ -196,10 +196,6 @@ export class FileNodes {
     );
     return (await Promise.all(prepared)).flat();
   }
-}
-
-function bucketUrlOf({ bucket, backup }: HostOptions): string | undefined {
-  return bucket && backup?.backupTo?.split(',')[0];
 }
 
 /** Ignores what depends on the arguments of one connection. */

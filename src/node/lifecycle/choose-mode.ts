@@ -6,7 +6,8 @@ import { openBucket } from '../bucket/bucket-start.ts';
 import type { Admission } from '../managed/admission.ts';
 import { ManagedMode } from '../managed/managed-mode.ts';
 import { ClusterMode, type ModeHost } from '../modes/cluster-mode.ts';
-import type { NodeOptions } from '../settings/node-options.ts';
+import { addressTowardsEtcd, firstAddress } from '../settings/advertised-address.ts';
+import type { ClusterSettings, NodeOptions } from '../settings/node-options.ts';
 
 /** @throws QuorateError as `openBucket` does */
 export async function chooseMode(options: NodeOptions, backups: NodeBackups): Promise<ClusterMode> {
@@ -17,6 +18,29 @@ export async function chooseMode(options: NodeOptions, backups: NodeBackups): Pr
       return new ManagedMode(options);
     default:
       return new ClusterMode(options);
+  }
+}
+
+/**
+ * The address with which others reach a node that listens on `host`; undefined for that one.
+ * @throws QuorateError INVALID_ARGUMENT if there is no such address
+ */
+export async function advertisedAddress(
+  host: string,
+  settings: ClusterSettings | undefined,
+): Promise<string | undefined> {
+  const listensOnAllAddresses = host === '0.0.0.0' || host === '::';
+  if (settings === undefined || settings.advertiseAddress !== undefined || !listensOnAllAddresses) {
+    return settings?.advertiseAddress;
+  }
+  switch (settings.coordinator) {
+    case 'bucket':
+      // In a container, the first address is the only one.
+      return firstAddress(host);
+    case 'etcd':
+      return await addressTowardsEtcd(host, settings);
+    default:
+      return undefined;
   }
 }
 

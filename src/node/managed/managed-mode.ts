@@ -2,6 +2,7 @@ import type { ManagedEtcd } from '../../cluster/interface.ts';
 import type { EtcdMember } from '../../proto/interface.ts';
 import { ClusterMode, type ModeHost, type StartSteps } from '../modes/cluster-mode.ts';
 import type { CoordinatorAccess } from '../modes/open-groups.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import { Admission } from './admission.ts';
 import { openClusterEtcd } from './cluster-etcd.ts';
 import { moveFormerGroups } from './former-coordinator.ts';
@@ -11,6 +12,16 @@ import { ManagedPolicy } from './managed-policy.ts';
 export class ManagedMode extends ClusterMode {
   #etcd: ManagedEtcd | undefined;
   #admission: Admission | undefined;
+
+  /** A node that `quorate cluster` has removed must not join again at its next start. */
+  override mustJoin(node: Pick<ModeHost, 'databases' | 'runtime'>): boolean {
+    if (node.databases.find(systemDatabaseName)?.specification.isDetached) {
+      const hint = 'To let it join again, use an empty folder.';
+      node.runtime.logger.warn({ hint }, 'this node was removed from its cluster');
+      return false;
+    }
+    return super.mustJoin(node);
+  }
 
   protected override async reachCoordinator(node: ModeHost, steps: StartSteps): Promise<CoordinatorAccess | undefined> {
     const { options, identity, runtime } = node;

@@ -147,5 +147,10 @@ export function checkSharedUsers(systemGroup: GroupConfig | undefined, primary: 
 
 /** Settings of a database that has left its group. It gets no upstream, because the cluster secret is only for members. */
 export function withoutGroup({ group: _, replication, ...current }: DatabaseSettings): DatabaseSettings {
-  return { ...current, hasLeftGroup: true, acks: undefined, replication: { ...replication, enabled: false, upstream: undefined } };
+  return {
+    ...current,
+    hasLeftGroup: true,
+    acks: undefined,
+    replication: { ...replication, enabled: false, upstream: undefined },
+  };
 }

@@ -31,7 +31,7 @@ interface JoiningNode {
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function mustJoin({ cluster, replication }: NodeOptions, settings: DatabaseSettings | undefined): boolean {
-  if (cluster?.join !== true || settings?.group !== undefined || wasRemoved({ cluster }, settings)) {
+  if (cluster?.join !== true || settings?.group !== undefined) {
     return false;
   }
   if (replication.enabled) {
@@ -40,13 +40,6 @@ export function mustJoin({ cluster, replication }: NodeOptions, settings: Databa
     });
   }
   return true;
-}
-
-/** Whether `quorate cluster` has removed this node permanently. Such a node must not join again at its next start. */
-export function wasRemoved({ cluster }: Pick<NodeOptions, 'cluster'>, settings: DatabaseSettings | undefined): boolean {
-  const hasLeft = settings?.role === 'replica' && settings.group === undefined && !settings.replication.upstream;
-  // 'managed' is the etcd that the nodes run themselves, as set up by `quorate cluster`.
-  return cluster?.coordinator === 'managed' && hasLeft;
 }
 
 /** Milliseconds between attempts. */

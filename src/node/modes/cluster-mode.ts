@@ -16,7 +16,7 @@ import { defaultDatabaseName, systemDatabaseName } from '../settings/database-na
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
 import type { Problem } from '../status/assess/node-problems.ts';
-import { joinCluster, mustJoin, wasRemoved } from './cluster-joining.ts';
+import { joinCluster, mustJoin } from './cluster-joining.ts';
 import type { CoordinatorAccess } from './open-groups.ts';
 
 /** What a mode uses of its node. */
@@ -62,14 +62,7 @@ export class ClusterMode implements AsyncDisposable {
   /** Opens the databases and the groups, and creates the built-in databases if they are missing. */
   async start(node: ModeHost, steps: StartSteps): Promise<void> {
     const { options, runtime, databases, backups, security } = node;
-    const settings = databases.find(systemDatabaseName)?.settings;
-    this.isJoining = mustJoin(options, settings);
-    if (!this.isJoining && wasRemoved(options, settings)) {
-      runtime.logger.warn(
-        { hint: 'To let it join again, use an empty folder.' },
-        'this node was removed from its cluster',
-      );
-    }
+    this.isJoining = this.mustJoin(node);
     const isNew = !databases.has(systemDatabaseName) && options.replication.enabled === undefined;
     let unrestoredBackupWarnings = isNew ? await unrestoredNodeWarnings(backups, databases) : [];
     await databases.openAll();
@@ -90,6 +83,11 @@ export class ClusterMode implements AsyncDisposable {
     for (const warning of unrestoredBackupWarnings) {
       runtime.logger.warn({}, warning);
     }
+  }
+
+  /** Whether the node has to join a cluster before it accepts writes. @throws QuorateError INVALID_ARGUMENT */
+  mustJoin({ databases }: Pick<ModeHost, 'databases' | 'runtime'>): boolean {
+    return mustJoin(this.options, databases.find(systemDatabaseName)?.settings);
   }
 
   /** Undefined without a coordinator. @param etcd instead of the one that the options name */

@@ -3,7 +3,6 @@
  * parts fit together.
  */
 
-import { refuseUngroupedName, ungroupedNames } from './ungrouped-names.ts';
 import {
   countsForAcks,
   type GroupConfig,
@@ -33,6 +32,7 @@ import { Rebalancer } from './rebalancer.ts';
 import { type ReleaseContext, removeReleasedCopy, setCopyAside, strayReason } from './released-copies.ts';
 import { ReleasedFolders } from './released-folders.ts';
 import { isCompleteCopy, refuseStrayCopy } from './stray-copies.ts';
+import { refuseUngroupedName, ungroupedNames } from './ungrouped-names.ts';
 
 /** What placement needs to know about the disk and the limits of its node. */
 export interface PlacementResources {

@@ -30,7 +30,10 @@ interface NameContext {
 }
 
 /** @throws QuorateError DATABASE_EXISTS if another node has a database with this name and without a group */
-export async function refuseUngroupedName({ nodeId, cluster, coordination, peers }: NameContext, name: string): Promise<void> {
+export async function refuseUngroupedName(
+  { nodeId, cluster, coordination, peers }: NameContext,
+  name: string,
+): Promise<void> {
   const others = cluster.systemGroup?.members.filter((node) => node.nodeId !== nodeId) ?? [];
   for (const node of others.filter((one) => coordination.map.node(one.nodeId)?.ungrouped?.includes(name))) {
     // A name is still announced for a moment after its deletion, so a node that answers decides itself.

@@ -9,23 +9,11 @@ import type { NodeAddress } from './follow-settings.ts';
 import type { ClusterSettings } from './node-options.ts';
 
 /**
- * Address that other nodes and clients use to reach this node; undefined for the one that it listens on. If it listens on all
- * addresses, it is the one with which this machine reaches etcd, because the nodes share that network. With a bucket, it is the first
- * address of this machine, which in a container is the only one.
- * @param host address to listen on
+ * The address with which this machine reaches etcd, whose network the nodes share.
+ * @param host `0.0.0.0` or `::`
  * @throws QuorateError INVALID_ARGUMENT if there is no such address
  */
-export async function advertisedAddress(
-  host: string,
-  settings: ClusterSettings | undefined,
-): Promise<string | undefined> {
-  const listensOnAllAddresses = host === '0.0.0.0' || host === '::';
-  if (settings?.coordinator === 'bucket' && listensOnAllAddresses) {
-    return settings.advertiseAddress ?? firstAddress(host, Object.values(networkInterfaces()).flat());
-  }
-  if (settings?.advertiseAddress !== undefined || settings?.coordinator !== 'etcd' || !listensOnAllAddresses) {
-    return settings?.advertiseAddress;
-  }
+export async function addressTowardsEtcd(host: string, settings: ClusterSettings): Promise<string> {
   for (const etcd of etcdAddresses(settings)) {
     const source = await sourceAddress(etcd.host).catch(() => undefined);
     if (source !== undefined && !isLoopback(source) && (host === '::' || !isIPv6(source))) {
@@ -40,7 +28,9 @@ export async function advertisedAddress(
 /** The first IPv4 address that is no loopback address; without one, the first such IPv6 address that works beyond its link. */
 export function firstAddress(
   host: string,
-  addresses: readonly (Pick<NetworkInterfaceInfo, 'address' | 'family' | 'internal'> | undefined)[],
+  addresses: readonly (Pick<NetworkInterfaceInfo, 'address' | 'family' | 'internal'> | undefined)[] = Object.values(
+    networkInterfaces(),
+  ).flat(),
 ): string | undefined {
   const external = addresses.filter((one) => one?.internal === false);
   const ipv4 = external.find((one) => one?.family === 'IPv4');

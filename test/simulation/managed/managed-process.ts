@@ -4,8 +4,9 @@ import type { NodeDirectory, NodeIdentity } from '../../../src/node/data-directo
 import type { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
 import { Admission } from '../../../src/node/managed/admission.ts';
 import { openClusterEtcd, recoverCluster } from '../../../src/node/managed/cluster-etcd.ts';
+import { ManagedMode } from '../../../src/node/managed/managed-mode.ts';
 import { ManagedPolicy } from '../../../src/node/managed/managed-policy.ts';
-import { joinCluster, mustJoin } from '../../../src/node/modes/cluster-joining.ts';
+import { joinCluster } from '../../../src/node/modes/cluster-joining.ts';
 import type { NodeServices } from '../../../src/node/services/node-services.ts';
 import { builtInDatabases, systemDatabaseName } from '../../../src/node/settings/database-names.ts';
 import {
@@ -105,7 +106,7 @@ export class ManagedProcess extends MemberProcess {
     databases: DatabaseCatalog,
   ): Promise<CoordinatorAccess> {
     const { options, identity, runtime } = services;
-    this.#mustJoin = mustJoin(options, databases.find(systemDatabaseName)?.settings);
+    this.#mustJoin = new ManagedMode(options).mustJoin({ databases, runtime });
     for (const name of [...builtInDatabases].filter((one) => !databases.has(one))) {
       await databases.create(name, standalonePrimary);
     }

@@ -3,7 +3,8 @@ import os from 'node:os';
 import { test } from 'node:test';
 import { bucketOptions, clusterOptions, coordinatorOptions, parseOptions } from '../../config/interface.ts';
 import { nodeFileSystem } from '../../runtime/interface.ts';
-import { advertisedAddress, firstAddress } from './advertised-address.ts';
+import { firstAddress } from '../settings/advertised-address.ts';
+import { advertisedAddress } from './choose-mode.ts';
 
 /** An address of this machine that others could use. */
 const own = Object.values(os.networkInterfaces())
