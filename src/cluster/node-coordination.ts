@@ -227,6 +227,10 @@ export class NodeCoordination implements AsyncDisposable {
 
   /** Publishes this node in the coordinator, unless the map shows that already. Failures are retried in the background. */
   async announce(): Promise<void> {
+    // One that is under way may have described the node before its last change.
+    if (this.#announcementInFlight !== undefined) {
+      await this.#announcementInFlight;
+    }
     this.#announcementInFlight ??= this.#announce().finally(() => {
       this.#announcementInFlight = undefined;
     });

@@ -158,7 +158,6 @@ export async function checkNewDatabase(node: Node, name: string, rule: Placement
       hint: 'Use another name. To import into an empty database, send the file to one of these nodes.',
     });
   }
-  await groups.placement?.refuseUngroupedName(name);
   requireNodeInZones(node, name, rule);
 }
 

@@ -173,6 +173,7 @@ export class CollectionAdministration {
         await using database = await Database.create(context, settings);
         await database.writer.transact(collectionStatements(source));
       });
+      await this.#node.groups?.placement?.recordLinks();
       return;
     }
     const { part } = databases.get(name).specification;

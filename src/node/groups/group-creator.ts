@@ -59,6 +59,7 @@ export class GroupCreator {
     const systemGroup = await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
     if (systemGroup?.newDatabases) {
       await requireNoGroup(this.#options, name);
+      await this.#options.placement?.refuseUngroupedName(name);
     }
   }
 
@@ -95,6 +96,7 @@ export class GroupCreator {
       return;
     }
     requireVotingMember(own);
+    await placement?.refuseUngroupedName(name);
     // The map has new settings before the membership does, and a rule is ignored without them.
     const { clusterPlacement } = placement?.cluster.systemGroup ?? systemGroup;
     const placed = placement?.placeNewDatabase({ ...systemGroup, clusterPlacement }, { name, rule });

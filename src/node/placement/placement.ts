@@ -3,6 +3,7 @@
  * parts fit together.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import {
   countsForAcks,
   type GroupConfig,
@@ -83,6 +84,7 @@ export class Placement implements Disposable {
   #isRoundRunning = false;
   #linksDueAtMs = -Infinity;
   #isFull = false;
+  #announced: Placement['announcement'] = { placement: true };
   /** What the data folder says about `isEnabled`. */
   #isMarkedPlaced: boolean;
 
@@ -186,7 +188,7 @@ export class Placement implements Disposable {
     this.#linksDueAtMs = runtime.clock.monotonicMs() + linkIntervalMs;
     try {
       await recordLinks({ ...this.#options, cluster: this.cluster, storeOf: (name) => coordination.storeOf(name) });
-      await coordination.announce();
+      await this.#announceChanges();
     } catch (thrown) {
       const { code, message: error } = asQuorateError(thrown);
       runtime.logger.warn({ code, error }, 'could not record which databases must stay together');
@@ -330,10 +332,17 @@ export class Placement implements Disposable {
 
   /** A full node has few databases, so it would get all new ones unless the others knew. It needs some room before it is no longer full. */
   #announceRoom(): void {
-    const { coordination, databases, maxDatabases, minFreeBytes } = this.#options;
+    const { databases, maxDatabases, minFreeBytes } = this.#options;
     this.#isFull = this.#roomBytes < (this.#isFull ? minFreeBytes : 0) || databases.list().length >= maxDatabases;
-    // This sends a request only if the announcement has changed.
-    void coordination.announce();
+    void this.#announceChanges();
+  }
+
+  async #announceChanges(): Promise<void> {
+    const { announcement } = this;
+    if (!isDeepStrictEqual(announcement, this.#announced)) {
+      this.#announced = announcement;
+      await this.#options.coordination.announce();
+    }
   }
 
   /** A failure, such as on a full disk, is only logged. The next change of a group tries again. */

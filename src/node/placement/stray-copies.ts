@@ -18,7 +18,9 @@ export function isCompleteCopy(config: GroupConfig, nodeId: string, copy: Manage
 export function refuseStrayCopy(config: GroupConfig | undefined, nodeId: string, copy: ManagedDatabase): void {
   const { name, specification } = copy;
   if (config === undefined) {
-    if (specification.isInGroup || (specification.isDetached && copy.settings?.hasLeftGroup)) {
+    const isFormerMember =
+      specification.isDetached && copy.settings?.hasLeftGroup && copy.replicatorStatus === undefined;
+    if (specification.isInGroup || isFormerMember) {
       throw new QuorateError('UNAVAILABLE', `the cluster has no database ${name}, although this node has a copy`, {
         hint: `If it was deleted, run on this node: quorate database discard ${name}. To save its data: quorate database export ${name} FILE`,
       });

@@ -25,6 +25,9 @@ import type { NodeOptions } from '../settings/node-options.ts';
 import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { isNotPrimary, withRetries } from './retries.ts';
 
+/** Maximum pause between two attempts, in milliseconds. Only members of a group are woken by its new primary. */
+const maxPauseMs = 200;
+
 /** Milliseconds that one attempt waits for a connection. */
 const connectTimeoutMs = 2_000;
 
@@ -163,7 +166,7 @@ export class SqlProxy implements Disposable {
         if (member !== undefined && !isAskedAgain(placement, name, { member, error }, waitedMs)) {
           failedNodes.add(member.nodeId);
         }
-        return runtime.timers.sleep(delayMs);
+        return runtime.timers.sleep(Math.min(delayMs, maxPauseMs));
       },
     });
   }
