@@ -6,12 +6,25 @@ import { nodeFileSystem as files } from '../../runtime/interface.ts';
  * always in WAL mode, so an empty file in the content folder records it. A replaced or restored file has a new folder without it.
  */
 export class JournalMode {
-  readonly #markPath: string;
+  #contentDirectory: string;
   #isWal: boolean;
 
   constructor(contentDirectory: string) {
-    this.#markPath = path.join(contentDirectory, 'wal-mode');
+    this.#contentDirectory = contentDirectory;
     this.#isWal = files.existsSync(this.#markPath);
+  }
+
+  get #markPath(): string {
+    return path.join(this.#contentDirectory, 'wal-mode');
+  }
+
+  /** Takes the mode along if the open file has got a new content folder, as after a takeover. */
+  follow(contentDirectory: string): void {
+    const hasChanged = contentDirectory !== this.#contentDirectory;
+    this.#contentDirectory = contentDirectory;
+    if (hasChanged && this.#isWal) {
+      this.#mark();
+    }
   }
 
   get isWal(): boolean {

@@ -77,14 +77,17 @@ export class OpenFile {
     const attachment = node.request('attach', { name, signals: signals.buffer, isMovable: true });
     const { directory } = attachment;
     const positions = new SharedPositions(attachment.positions);
-    this.#journalMode ??= new JournalMode(contentPath(directory, positions.get('content')));
+    const contentDirectory = contentPath(directory, positions.get('content'));
+    this.#journalMode ??= new JournalMode(contentDirectory);
+    this.#journalMode.follow(contentDirectory);
     this.#ownWriter ??= new OwnWriter({ node, name, directory, writers, clock });
     return {
       directory,
       positions,
       hasCurrentPositions: attachment.isJoined !== true,
       writing: { channel: new BlockingPort(attachment.port, signals), ownWriter: this.#ownWriter, positions, clock },
-      detach: () => node.notify('detach', { name }),
+      // The node of another process learns of it from the end of the channel, which must arrive before a close.
+      detach: () => (attachment.isJoined ? node.request('detach', { name }) : node.notify('detach', { name })),
     };
   }
 

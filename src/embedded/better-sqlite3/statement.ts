@@ -24,12 +24,15 @@ export type BindParameters = unknown[] | object;
 
 type Given<Bound extends BindParameters> = Bound extends unknown[] ? Bound : [Bound];
 
+/** Leads from a proxy, which has no private fields, to its statement. */
+const unwrapped = Symbol('statement');
+
 /** A prepared statement with the methods of better-sqlite3. */
 export class Statement<Bound extends BindParameters = unknown[], Row = unknown> {
   /** All statements share this getter. With one of its own, V8 would store the fields of each statement in a slow dictionary. */
   static readonly #busyProperty = {
     get(this: Statement): boolean {
-      return this.#isLocked;
+      return this[unwrapped].#isLocked;
     },
     enumerable: true,
   };
@@ -39,6 +42,7 @@ export class Statement<Bound extends BindParameters = unknown[], Row = unknown> 
   declare readonly source: string;
   declare readonly database: object;
   declare readonly busy: boolean;
+  declare private readonly [unwrapped]: Statement;
   readonly #connection: Connection;
   readonly #statement: EngineStatement;
   readonly #list: ParameterList;
@@ -60,6 +64,7 @@ export class Statement<Bound extends BindParameters = unknown[], Row = unknown> 
       readonly: { value: statement.isReadOnly, enumerable: true },
       source: { value: source, enumerable: true },
       database: { value: database, enumerable: true },
+      [unwrapped]: { value: this, configurable: true },
       busy: Statement.#busyProperty,
     });
   }
