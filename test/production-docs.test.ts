@@ -1,9 +1,11 @@
 /** docs/production.md and the same with another etcd, as a reader follows them on three machines. */
+
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
 import { findFreePorts } from '../demo/free-port.ts';
 import { etcdMissing } from './coordinators/etcd-cluster.ts';
 import { type Block, readPage, Sandbox } from './docs-page.ts';
@@ -38,6 +40,8 @@ async function follow(t: TestContext, name: string): Promise<Group> {
   }
   const [group] = JSON.parse(cluster.run('one', 'quorate group list shop --json')) as [Group];
   assert.deepEqual(group.members.map((member) => member.name).sort(), ['one', 'three', 'two']);
+  // The reader has logged in to one machine, and commands reach the others with that login.
+  assert.match(cluster.run('one', 'quorate repair shop --trust two --dry-run'), /two passes the integrity check/);
   return group;
 }
 
@@ -141,6 +145,7 @@ class Cluster {
       XDG_CONFIG_HOME: path.join(folder, 'config'),
       // On a busy machine no primary is replaced but by the commands of the page.
       QUORATE_LEASE: '20s',
+      QUORATE_BACKUP_TO: pathToFileURL(path.join(this.#sandbox.root, 'backups')).href,
     });
   }
 }

@@ -61,6 +61,21 @@ export class CommandContext {
     });
   }
 
+  /**
+   * Connects to another member of a group of the server in `values`, with the token and the TLS settings for that server. A user
+   * logs in to one node of a cluster, and not to each.
+   */
+  connectToMember(values: Omit<ClientValues, 'json'>, { host, port }: Pick<ClientValues, 'host' | 'port'>): NodeClient {
+    const saved = this.tokens.find(values.host, values.port);
+    return new NodeClient({
+      host,
+      port,
+      token: values.token ?? saved?.token ?? this.tokens.find(host, port)?.token,
+      clock: this.runtime.clock,
+      security: securityOf(values) ?? (this.tokens.find(host, port) ?? saved)?.security,
+    });
+  }
+
   /** Connects to another server as a user, with the saved token if there is no password. */
   async connectAs(
     address: { readonly host: string; readonly port: number },

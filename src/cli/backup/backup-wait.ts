@@ -111,8 +111,7 @@ async function otherMembers(
   const groups = await values.client.groups.list('');
   const members = groups.flatMap((group) => group.members.filter(({ witness }) => !witness));
   const addresses = new Map(members.map(({ host, port }) => [`${host}:${port}`, { host, port }]));
-  const token = values.token ?? context.tokens.find(values.host, values.port)?.token;
-  return [...addresses.values()].map((address) => context.connect({ ...values, ...address, token }));
+  return [...addresses.values()].map((address) => context.connectToMember(values, address));
 }
 
 /** @throws QuorateError UNAUTHENTICATED, UNAVAILABLE … if no member answers */

@@ -116,12 +116,18 @@ export class Copies implements Disposable {
   async #addMember({ host, port }: GroupMember, database: string): Promise<void> {
     const context = this.#context;
     const values = this.#values;
-    if (values.withPassword !== undefined || context.tokens.find(host, port) !== undefined) {
+    if (context.tokens.find(host, port) !== undefined) {
       await this.#add(await this.#connectTo({ host, port }), database);
       return;
     }
-    const token = values.token ?? context.tokens.find(values.host, values.port)?.token;
-    await this.#add(context.connect({ ...values, host, port, token }), database);
+    const client = context.connectToMember(values, { host, port });
+    if (values.withPassword !== undefined) {
+      await client.login(values.withUsername, values.withPassword).catch((error: unknown) => {
+        client[Symbol.dispose]();
+        throw error;
+      });
+    }
+    await this.#add(client, database);
   }
 
   async #addAddress(flag: string, text: string): Promise<Copy> {
