@@ -63,3 +63,35 @@ test('an alarm ends when the content is replaced, without waiting for the next r
   assert.equal(scrubber.currentAlarm.alarm, undefined);
   assert.equal(scrubber.status().differences, 0);
 });
+
+test('the markers of two replicas end when nothing else is written', async () => {
+  let txId = 1;
+  let isWritten = true;
+  const node = {
+    ...emptyNode(),
+    writeMarker: async () => {
+      txId += 1;
+      return 1;
+    },
+  };
+  const start = () => {
+    const scrubber = hourlyScrubber({
+      localNode: node,
+      withUpstream: (action) => action(node),
+      caughtUpTxId: () => (isWritten ? undefined : txId),
+      intervalMs: () => 50,
+    });
+    scrubber.start();
+    return scrubber;
+  };
+  await using one = start();
+  await using other = start();
+  await until('both write markers', () => one.status().rounds > 1 && other.status().rounds > 1);
+  assert.ok(txId > 4);
+  isWritten = false;
+  await until('rounds pass without a marker', async () => {
+    const before = { txId, rounds: one.status().rounds };
+    await until('two rounds end', () => one.status().rounds >= before.rounds + 2);
+    return txId === before.txId;
+  });
+});

@@ -27,6 +27,12 @@ const maxRequestBytes = 1024 * 1024;
 /** Minimum pause between two steps, in milliseconds. */
 const stepIntervalMs = 500;
 
+/**
+ * The share of the pause before a step in which nothing must be written for it to need no marker. If all of the pause counted, the markers
+ * of two replicas would make each other necessary forever, and each would be uploaded to the backup.
+ */
+const quietShareOfPause = 0.02;
+
 /** Maximum number of differing rows to count; one is enough for an alarm. */
 const maxDifferences = 100;
 
@@ -93,8 +99,8 @@ export class Scrubber implements AsyncDisposable {
   #restartController = new AbortController();
   #loop: Promise<void> | undefined;
   #cursor: ComparisonCursor | undefined;
-  /** The value of `caughtUpTxId` when the last wait began. If it is unchanged afterwards, nothing was written. */
-  #txIdBeforeWait: number | undefined;
+  /** The value of `caughtUpTxId` shortly before the next step. If it is unchanged afterwards, nothing was written. */
+  #txIdBeforeStep: number | undefined;
   /** When the rate limit allows the next step, by the monotonic clock. */
   #throttledUntilMs = 0;
   #differences = 0;
@@ -170,15 +176,17 @@ export class Scrubber implements AsyncDisposable {
   /** Waits for the next step or a restart; returns false when scrubbing ends. */
   async #waitForNextStep(delayMs: number): Promise<boolean> {
     const { timers, clock } = this.#options.runtime;
-    this.#txIdBeforeWait = this.#options.caughtUpTxId();
     this.#nextAtMs = clock.nowMs() + delayMs;
     // Either signal only ends the wait.
-    await timers
-      .sleep(delayMs, AbortSignal.any([this.#stopController.signal, this.#restartController.signal]))
-      .catch(() => {});
+    const signal = AbortSignal.any([this.#stopController.signal, this.#restartController.signal]);
+    await timers.sleep(delayMs * (1 - quietShareOfPause), signal).catch(() => {});
+    if (!signal.aborted) {
+      this.#txIdBeforeStep = this.#options.caughtUpTxId();
+      await timers.sleep(delayMs * quietShareOfPause, signal).catch(() => {});
+    }
     if (this.#restartController.signal.aborted) {
       this.#restartController = new AbortController();
-      this.#txIdBeforeWait = this.#options.caughtUpTxId();
+      this.#txIdBeforeStep = this.#options.caughtUpTxId();
       this.#cursor = undefined;
       this.#beganAtMs = undefined;
       this.#differences = 0;
@@ -216,7 +224,7 @@ export class Scrubber implements AsyncDisposable {
   /** Compares the nodes directly if nothing was written for a while, otherwise at a marker in the log. */
   async #compareAtCommonPosition(upstream: ComparedNode): Promise<Comparison> {
     const caughtUpTxId = this.#options.caughtUpTxId();
-    if (caughtUpTxId === undefined || caughtUpTxId !== this.#txIdBeforeWait) {
+    if (caughtUpTxId === undefined || caughtUpTxId !== this.#txIdBeforeStep) {
       return await this.#compare(upstream, { atMarker: true });
     }
     try {
