@@ -25,6 +25,9 @@ export interface GrpcUsage {
 
 const drainPollMs = 10;
 
+/** How long connections get to end by themselves after the last answer, in milliseconds. A reset can discard an answer that is not read yet. */
+const lingerMs = 250;
+
 function channelOptions({ maxMessageBytes, grpcMaxConnectionCalls }: NodeLimits): ChannelOptions {
   return {
     'grpc.max_receive_message_length': maxMessageBytes,
@@ -109,6 +112,8 @@ export class GrpcServer {
       holdsInTime(runtime, { limitMs: drainMs, tickMs: drainPollMs }, () => !this.#calls.hasOpenRequests),
     ]);
     timer.cancel();
+    const linger = { limitMs: Math.min(drainMs, lingerMs), tickMs: drainPollMs };
+    await holdsInTime(runtime, linger, () => this.#listener.connections === 0);
     this.#listener.destroy();
   }
 }
