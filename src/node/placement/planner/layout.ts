@@ -77,7 +77,9 @@ export class PlacedDatabase {
 
   /** Whether somebody wants this database on this member: by a pin, by a switchover, or by a priority for this database alone. */
   isWantedOn(member: NodeLoad): boolean {
-    const isPinnedPrimary = member === this.#primary && this.database.isPrimaryPinned === true;
+    // A drain takes the role away, and with it the reason to keep this copy instead of another.
+    const isPinnedPrimary =
+      member === this.#primary && this.database.isPrimaryPinned === true && member.drain === undefined;
     return this.isPinnedTo(member) || isPinnedPrimary || this.priorityOf(member) > Math.max(0, member.priority ?? 0);
   }
 

@@ -378,6 +378,11 @@ describe('random clusters', () => {
     });
   });
 
+  test('a drained node does not keep a surplus copy for a pinned primary that it gives up', () => {
+    const random = new RandomSource(611_819_480);
+    assert.equal(converge(randomCluster(random, 0), random, 1).returns.copies, 0);
+  });
+
   // A node that has got room by one plan takes part in the next, and may then get back a database that it has given up.
   test('with full disks, three plans leave nothing to move, and hardly any database returns', () => {
     forSeeds(400, (random) => {
