@@ -18,3 +18,7 @@ test('a member that writes the value which the hub has already is its last write
 test('the hub decides as a model that knows who wrote what after having seen what', () => {
   runWorlds(VersionWorld, seeds);
 });
+
+test('a member that replaces a default which it has never seen causes an entry in the conflict log', () => {
+  runWorlds(VersionWorld, [611_819_514]);
+});

@@ -246,6 +246,10 @@ export class VersionWorld implements Disposable {
       return;
     }
     const current = found.cells.get(column);
+    if (current === undefined && (version.replaced?.value ?? null) !== null && version.value !== null) {
+      // The writer's insert has lost against a row from before this column. It now replaces the default there, which it has never seen.
+      this.#lostWriteCount += 1;
+    }
     if (current === undefined || current.writerSlot === writerSlot || this.#hasSeen(version, current)) {
       this.#hubView.rows = applyWrite(rows, { ...write, row: found });
       return;
