@@ -78,7 +78,12 @@ function setAside({ runtime, name, applicationFile }: FileContext): void {
   const target = path.join(replacedDirectory, `${name}-${Math.floor(clock.nowMs())}.sqlite`);
   files.makeDirectorySync(replacedDirectory);
   files.syncDirectorySync(path.dirname(replacedDirectory));
+  const wasDeleted = !files.existsSync(file);
   moveWithWal(file, target);
+  if (wasDeleted) {
+    logger.info({ database: name }, `the WAL of the deleted file ${file} was moved to ${replacedDirectory}`);
+    return;
+  }
   logger.warn(
     { ...alertFields, database: name, hint: 'Delete that file if it is outdated.' },
     `the former file ${file} is not used, because the database ${name} has taken its place. It was moved to ${target}`,

@@ -17,7 +17,7 @@ export async function discardCopies(node: Node, name: string): Promise<number> {
   const count = Number(wasUnused) + (groups.placement?.folders.discard(name) ?? 0);
   if (count === 0) {
     throw new QuorateError('WRONG_ROLE', `${node.identity.nodeName} has no unused copy of ${name}`, {
-      hint: `Select the node with --host and --port. To replace the copy of a member: quorate database rejoin ${name} --snapshot`,
+      hint: `Select the node with --host and --port. To replace the copy of a member: quorate database rejoin ${name} --snapshot. To delete all copies: quorate database delete ${name}`,
     });
   }
   return count;
