@@ -74,24 +74,27 @@ test('the markers of two replicas end when nothing else is written', async () =>
       return 1;
     },
   };
-  const start = () => {
+  const runtime = createNodeRuntime();
+  const start = (phase: number) => {
     const scrubber = hourlyScrubber({
+      runtime: { ...runtime, random: { ...runtime.random, next: () => phase } },
       localNode: node,
       withUpstream: (action) => action(node),
       caughtUpTxId: () => (isWritten ? undefined : txId),
-      intervalMs: () => 50,
+      intervalMs: () => 200,
     });
     scrubber.start();
     return scrubber;
   };
-  await using one = start();
-  await using other = start();
+  await using one = start(0);
+  await using other = start(0.99);
   await until('both write markers', () => one.status().rounds > 1 && other.status().rounds > 1);
   assert.ok(txId > 4);
   isWritten = false;
-  await until('rounds pass without a marker', async () => {
-    const before = { txId, rounds: one.status().rounds };
-    await until('two rounds end', () => one.status().rounds >= before.rounds + 2);
-    return txId === before.txId;
-  });
+  const afterRounds = async (count: number) => {
+    const rounds = one.status().rounds + count;
+    await until(`round ${rounds} ends`, () => one.status().rounds >= rounds);
+    return txId;
+  };
+  assert.equal(await afterRounds(4), await afterRounds(2));
 });
