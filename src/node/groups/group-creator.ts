@@ -3,7 +3,13 @@ import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inheritedConfig, newGroupConfig } from '../group-config/group-changes.ts';
 import { requireGroupInZones, zoneRuleOf } from '../group-config/zone-rules.ts';
-import { awaitMajority, awaitPromotion, clusterGroupConfig, requireVotingMember } from '../membership/group-joining.ts';
+import {
+  awaitMajority,
+  awaitPromotion,
+  awaitRunningMembers,
+  clusterGroupConfig,
+  requireVotingMember,
+} from '../membership/group-joining.ts';
 import type { GroupReconcilerOptions } from '../membership/group-reconciler.ts';
 import type { Placement } from '../placement/placement.ts';
 import { systemDatabaseName } from '../settings/database-names.ts';
@@ -16,6 +22,8 @@ interface GroupCreatorOptions
   readonly placement: Placement | undefined;
   readonly automaticMembership: AutomaticMembership | undefined;
   readonly maintenance: GroupMaintenance;
+  /** Whether a node holds its lease; undefined if it uses none. */
+  readonly isAlive: (nodeId: string) => boolean | undefined;
   /** The group of a database, if this node is a member. */
   readonly config: (database: string) => GroupConfig | undefined;
   readonly startMembership: (database: string) => Membership;
@@ -104,13 +112,15 @@ export class GroupCreator {
     // The rule has had no effect if placement is off, or if the database goes to the nodes of its source.
     requireGroupInZones({ ...template, database: name }, name, rule);
     await this.#createAndLead(inheritedConfig(template, own, database, name));
-    await awaitMajority(runtime, template, () => {
+    const currentConfig = () => {
       const config = this.#options.config(name);
       if (config) {
         this.#options.maintenance.run(name, config);
       }
       return config;
-    });
+    };
+    await awaitMajority(runtime, template, currentConfig);
+    await awaitRunningMembers(runtime, currentConfig, this.#options.isAlive);
   }
 
   async #createAndLead(config: GroupConfig): Promise<wire.Group> {

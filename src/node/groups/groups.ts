@@ -158,6 +158,7 @@ export class Groups implements AsyncDisposable {
       placement: this.placement,
       automaticMembership: this.policy.automaticMembership,
       maintenance: this.#maintenance,
+      isAlive: (nodeId) => this.isAlive(nodeId),
       config,
       startMembership: (database) => this.#startMembership(database),
       describe: (database) => this.#describeLoadedGroup(database),

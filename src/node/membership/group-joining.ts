@@ -12,8 +12,11 @@ import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import { standalonePrimary } from '../settings/node-options.ts';
 
-/** How long creating a database waits for a promotion or for the other members of its group, and how often it checks, in milliseconds. */
+/** How long creating a database waits for a promotion or for a majority of its group, and how often it checks, in milliseconds. */
 const majorityPolling = { limitMs: 10_000, tickMs: 4 };
+
+/** The same for its other members that run. */
+const otherMembersPolling = { limitMs: 1_000, tickMs: 4 };
 
 /**
  * Returns the configuration of the group of `systemdb`, which new databases can inherit. Waits until it is loaded; undefined if this node
@@ -71,6 +74,16 @@ export async function awaitMajority(
   const majority = Math.floor(members.filter(countsForAcks).length / 2) + 1;
   const isReached = () => (currentConfig()?.members.filter(countsForAcks).length ?? 0) >= majority;
   await holdsInTime(runtime, majorityPolling, isReached);
+}
+
+/** Waits briefly until all running members of a new group have votes. Until then, it may not survive the loss of a node. */
+export async function awaitRunningMembers(
+  runtime: Runtime,
+  currentConfig: () => GroupConfig | undefined,
+  isAlive: (nodeId: string) => boolean | undefined,
+): Promise<void> {
+  const isAwaited = ({ nodeId, learner }: GroupMember) => learner && isAlive(nodeId) === true;
+  await holdsInTime(runtime, otherMembersPolling, () => currentConfig()?.members.some(isAwaited) !== true);
 }
 
 /** Checks that this node can create the replica. @throws QuorateError WRONG_DATABASE, OVERLOADED, DISK_FULL */
