@@ -167,7 +167,7 @@ export interface FileThreadCalls extends HostCalls {
     readonly answer: boolean;
   };
   /** Sent when the last one was closed. */
-  leaveNode: { readonly request: undefined; readonly answer: undefined };
+  leaveNode: { readonly request: undefined; readonly answer: { readonly hasNodes: boolean } };
   /** Answers with warnings. */
   prepareExit: { readonly request: ProcessExit; readonly answer: readonly string[] };
 }

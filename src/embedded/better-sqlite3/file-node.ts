@@ -95,6 +95,8 @@ class OpenFiles {
   readonly #writers: ProgramWriters;
   /** By their data directories. */
   readonly #nodes = new Map<string, UsedNode>();
+  /** Whether any node may be running. Nodes outlive their open files. */
+  #hasNodes = false;
   /** Present once the process is ending. */
   #exit: ProcessExit | undefined;
 
@@ -151,6 +153,7 @@ class OpenFiles {
     }
     const used = { node, settings, files: new Map<string, OpenFile>() };
     this.#nodes.set(directory, used);
+    this.#hasNodes = true;
     return used;
   }
 
@@ -179,14 +182,14 @@ class OpenFiles {
   #leaveIfUnused({ node, files }: UsedNode): void {
     if (files.size === 0) {
       this.#nodes.delete(node.directory);
-      node.request('leaveNode', undefined);
+      this.#hasNodes = node.request('leaveNode', undefined).hasNodes;
     }
   }
 
   /** Completes the files and their backups. Later listeners of the event `exit` can still write, and this then runs after each commit. */
   #saveIfExiting(): void {
     const exit = this.#exit;
-    if (exit === undefined) {
+    if (exit === undefined || !this.#hasNodes) {
       return;
     }
     for (const file of [...this.#nodes.values()].flatMap(({ files }) => [...files.values()])) {

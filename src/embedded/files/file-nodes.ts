@@ -46,7 +46,8 @@ export class FileNodes {
       case 'useNode':
         return await this.#use(message.request);
       case 'leaveNode':
-        return await this.#leave(directory);
+        await this.#leave(directory);
+        return { hasNodes: this.#nodes.size > 0 };
       case 'prepareExit':
         return await this.#prepareExit(message.request);
       case 'lend':
