@@ -89,6 +89,8 @@ const forcedRestartFlags = ['--force-new-cluster', '--snapshot-count=1'];
  */
 const writesUntilSnapshot = 3;
 
+const divergedReason = 'its content differs from that of the other members';
+
 /** The etcd member that this node starts, monitors and maintains. It ends with this process, however that ends. */
 export class ManagedEtcd implements AsyncDisposable {
   readonly #options: ManagedEtcdOptions;
@@ -111,6 +113,8 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Rounds in a row in which this node's member seemed stuck. Undefined once it has served a client, or was replaced. */
   #stuckRounds: number | undefined = 0;
   #comparisonRounds = 0;
+  /** Whether this node's member was found to differ from the majority, and is not removed yet. */
+  #hasDiverged = false;
   /** Why this node is giving up its member. Without a majority, each round tries that again, and must not log it again. */
   #loggedDiscardReason: string | undefined;
   #nextVacancyFillAtMs = -Infinity;
@@ -466,6 +470,7 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#process = undefined;
     this.#stuckRounds = undefined;
     this.#loggedDiscardReason = undefined;
+    this.#hasDiverged = false;
     this.#memberFile.write({ members: this.#memberFile.content?.members ?? [], removed: true });
     this.#addresses = this.#currentAddresses();
   }
@@ -510,7 +515,8 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     await this.#announceAddress();
     if (leader !== 0n && (await this.#detectDivergence())) {
-      return await this.#discardOwnMember('its content differs from that of the other members');
+      this.#hasDiverged = true;
+      return await this.#discardOwnMember(divergedReason);
     }
     if (isLeader) {
       await this.#maintainCluster(own);
@@ -563,6 +569,9 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Why the member of this node must begin again without data; undefined if it can continue. */
   get #reasonToReplace(): string | undefined {
     const { host, peerPort } = this.#options;
+    if (this.#hasDiverged) {
+      return divergedReason;
+    }
     if (this.#listsWithoutOwnMember >= maxListsWithoutOwnMember) {
       // Without a majority, its own etcd answers no client, and another cluster sends it no removal.
       return 'the others have founded a cluster without it';
@@ -583,6 +592,10 @@ export class ManagedEtcd implements AsyncDisposable {
     if (reason !== this.#loggedDiscardReason) {
       this.#loggedDiscardReason = reason;
       this.#runtime.logger.warn({ reason }, 'this node gives up its member of the managed etcd');
+    }
+    if (this.#hasDiverged) {
+      // A diverged member with the highest term becomes the leader, and then nothing commits, not even its removal.
+      await this.#process?.[Symbol.asyncDispose]();
     }
     await this.#removeOwnMember();
     await this.#process?.[Symbol.asyncDispose]();
