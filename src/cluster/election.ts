@@ -713,7 +713,7 @@ class Election {
       resigned: state.leader?.resigned,
       reason: state.planned?.reason,
       numbers: this.#quorumSizes,
-      votes: [...this.#votes.values()],
+      votes: [...this.#votes.values()].sort((one, other) => (one.name < other.name ? -1 : 1)),
       term: refusal === undefined ? this.#term : undefined,
       refusal,
       answered: this.#answeringDataMembers,

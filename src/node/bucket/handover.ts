@@ -159,7 +159,7 @@ async function recordCompletion(context: BucketContext, name: string, term: Prim
       const { config } = state;
       const next = config && !mayLeadFromBucket(config) ? withOneOtherVoter(context, config) : undefined;
       const isUseful = next !== undefined && mayLeadFromBucket(next);
-      return await (isUseful ? store.configureAsPrimary(term.acquiredRevision, state, next) : undefined);
+      return isUseful ? await store.configureAsPrimary(term.acquiredRevision, state, next) : undefined;
     } catch (error) {
       const { code, message } = asQuorateError(error);
       // That is also the code if a member has joined or got its vote meanwhile.

@@ -63,7 +63,9 @@ export class RollbackGuard implements Disposable {
         if (!this.#schedule.hasEnded) {
           this.#mayVote = true;
           onChecked();
-          void (isOriginal ? this.#keepIncrementing() : undefined);
+          if (isOriginal) {
+            void this.#keepIncrementing();
+          }
         }
       },
       (error: unknown) => {
