@@ -38,6 +38,20 @@ function content(disk: SimulatedFileSystem): string {
 }
 
 describe('a simulated file system', () => {
+  it('does not apply the removals in a former directory to another one that is renamed to its name', () => {
+    const replace = (disk: SimulatedFileSystem) => {
+      for (const directory of ['/old', '/new']) {
+        disk.makeDirectorySync(directory);
+        disk.writeFileAtomicSync(`${directory}/file`, Buffer.from(directory));
+      }
+      disk.removeSync('/old');
+      disk.renameSync('/new', '/old');
+      disk.syncDirectorySync('/');
+      disk.syncDirectorySync('/old');
+    };
+    assert.deepEqual([...outcomes(replace, (disk) => disk.listSync('/old').join())], ['file']);
+  });
+
   it('keeps synced bytes and names, and may lose each sector that was not synced', () => {
     const overwrite = (disk: SimulatedFileSystem) =>
       disk.openSync(file, 'readwrite').writeSync(Buffer.alloc(600, 'b'), 300);

@@ -134,7 +134,8 @@ export class SimulatedFileSystem implements FileSystem {
   /** As in a file system with a journal, the names inside the directory reach the disk before its new name does. */
   #renameDirectory(from: string, to: string): void {
     this.#begin('rename', from);
-    this.#makeDurable((change) => isWithin(change.path, from));
+    // Changes are kept by path. Those of a removed directory with the new name must not reach the files of this one later.
+    this.#makeDurable((change) => isWithin(change.path, from) || isWithin(change.path, to));
     this.#change({ kind: 'rename-directory', path: to, from });
   }
 
