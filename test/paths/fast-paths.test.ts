@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { DatabaseSync, StatementSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { HranaConnection } from '../../src/client/hrana-connection.ts';
-import { BoundedCache } from '../../src/runtime/bounded-cache.ts';
 import type { FastPath } from '../../src/runtime/fast-paths.ts';
 import { compare } from './comparison.ts';
 import type { PathName } from './paths.ts';
@@ -66,9 +65,19 @@ const measures: Readonly<Record<SqlFastPath, (t: TestContext, sites: Sites) => P
     return statements.filter((sql, at) => /^INSERT INTO (item|owner|log)/.test(sql) && isFirst(at)).length;
   },
   'thread-caches': async (t, sites) => {
-    const lookups = t.mock.method(BoundedCache.prototype, 'get');
+    // The bundled adapter has its own class of caches, and a mock that records each call would be too slow for all maps.
+    const { get } = Map.prototype;
+    let hits = 0;
+    Map.prototype.get = function (key) {
+      const value = get.call(this, key);
+      hits += Number(value?.hasNamedParameters !== undefined);
+      return value;
+    };
+    t.after(() => {
+      Map.prototype.get = get;
+    });
     await run(sites, 'adapter');
-    return lookups.mock.calls.filter(({ result }) => 'hasNamedParameters' in Object(result)).length;
+    return hits;
   },
   'binary-reads': async (t, sites) => {
     const read = t.mock.method(HranaConnection.prototype, 'read');
