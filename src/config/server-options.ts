@@ -11,7 +11,10 @@ export const nodeOptions = defineOptions('Node', {
   ),
   dir: option.path({ placeholder: 'DIR', default: './data' }, 'Data directory of this node; created if missing.'),
   nodeName: option.string('Display name of this node (default: host name).'),
-  address: option.address({ default: '127.0.0.1' }, 'Address to listen on.'),
+  address: option.address(
+    { default: '127.0.0.1' },
+    'Address to listen on. Without it, "quorate cluster create" and "join" save 0.0.0.0, for all addresses, instead of the default.',
+  ),
   port: option.integer({ default: defaultPort, max: 65_535 }, 'gRPC port; 0 picks a free one.'),
   httpPort: option.integer(
     { default: 3380, max: 65_535 },

@@ -17,7 +17,7 @@ import { statusOptions, untilBackedUp } from './backup-wait.ts';
 const { backupKeyFile } = backupOptions;
 
 /** Chooses one of several databases that had the same name. */
-export const databaseIdOption = defineOptions('Backup', {
+export const databaseIdOption = defineOptions('Backups', {
   databaseId: option.string(
     { placeholder: 'ID', default: '' },
     'Database ID from "quorate backup list", if the name was reused (default: the newest).',
@@ -26,7 +26,7 @@ export const databaseIdOption = defineOptions('Backup', {
 
 /** How a command reads a backup. */
 const archiveOptions = {
-  ...defineOptions('Backup', {
+  ...defineOptions('Backups', {
     target: option.string(
       { placeholder: 'URL' },
       'Read backups directly from this URL, without a server (default: the server reads its own backups).',

@@ -36,7 +36,7 @@ import { restoreRows } from './restore-rows-command.ts';
 import { chooseServer, refuseOtherServers } from './server-choice.ts';
 
 const restoreOptions = {
-  ...defineOptions('Backup', {
+  ...defineOptions('Backups', {
     from: option.string(
       { placeholder: 'URL' },
       'Backup location: s3://BUCKET/PREFIX or file:///DIRECTORY (default: the backup target of the database).',
