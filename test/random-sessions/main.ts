@@ -5,7 +5,11 @@
  * Ctrl-C ends it early, with the figures so far. Ends with exit code 1 when a session finds a difference.
  */
 import { parseArgs } from 'node:util';
-import { describeFailure, runSeed, shrink } from './run-seeds.ts';
+import { useProgram } from '../../scripts/program.ts';
+
+// The build has the progress handler of SQLite, as in the tests. Modules read its path when they are loaded.
+await useProgram();
+const { describeFailure, runSeed, shrink } = await import('./run-seeds.ts');
 
 /** The number of differences after which the run ends. More of them probably have the same cause. */
 const maxDifferences = 10;

@@ -19,7 +19,7 @@ interface RunningStatement {
 /** The innermost call of `runInterruptibly` on this thread. */
 let running: RunningStatement | undefined;
 
-/** The extension calls `mustStop` through this connection. Undefined until the first use; null without the extension. */
+/** The extension calls `mustStop` through this connection. Undefined while it is not open; null without the extension. */
 let callbackConnection: DatabaseSync | null | undefined;
 
 function extensionPath(): string {
@@ -52,15 +52,53 @@ function openCallbackConnection(): DatabaseSync | null {
   }
 }
 
-/** Whether the extension is available. */
-export function hasProgressHandler(): boolean {
+function connectHandler(): void {
   if (callbackConnection === undefined) {
     callbackConnection = openCallbackConnection();
   }
+}
+
+/** Whether the extension is available. */
+export function hasProgressHandler(): boolean {
+  connectHandler();
   return callbackConnection !== null;
 }
 
-/** Prepares a connection that was opened with `allowExtension` for `runInterruptibly`. It can load no further extension. */
+/**
+ * A connection whose SQL functions can throw although it has the progress handler. SQLite may call the handler once more after a statement
+ * has failed. If that call entered JavaScript, V8 would drop the pending exception, and node:sqlite would report no error at all. So a
+ * function that throws disconnects the handler from JavaScript until the next `runInterruptibly`.
+ */
+export class InterruptibleDatabase extends DatabaseSync {
+  override function(...parameters: unknown[]): void {
+    Reflect.apply(super.function, this, parameters.map(disconnectingOnError));
+  }
+
+  override aggregate(name: string, options: object): void {
+    const entries = Object.entries(options).map(([key, value]) => [key, disconnectingOnError(value)]);
+    super.aggregate(name, Object.fromEntries(entries));
+  }
+}
+
+/** Wraps a callback, and returns any other value as it is. */
+function disconnectingOnError(callback: unknown): unknown {
+  if (typeof callback !== 'function') {
+    return callback;
+  }
+  const wrapped = (...values: unknown[]): unknown => {
+    try {
+      return callback(...values);
+    } catch (error) {
+      callbackConnection?.close();
+      callbackConnection = undefined;
+      throw error;
+    }
+  };
+  // SQLite learns the number of arguments from the length of a function.
+  return Object.defineProperty(wrapped, 'length', { value: callback.length });
+}
+
+/** Prepares an `InterruptibleDatabase` that was opened with `allowExtension` for `runInterruptibly`. It can load no further extension. */
 export function installProgressHandler(db: DatabaseSync): void {
   try {
     if (db.location() !== null) {
@@ -76,6 +114,7 @@ export function installProgressHandler(db: DatabaseSync): void {
  * may roll back the whole transaction. So `action` must not run statements that clean up after an error.
  */
 export function runInterruptibly<Result>(statement: RunningStatement, action: () => Result): Result {
+  connectHandler();
   const outer = running;
   running = statement;
   try {

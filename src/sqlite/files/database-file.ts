@@ -6,6 +6,7 @@ import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
 import { isReadOnlyStorage, nodeFileSystem } from '../../runtime/interface.ts';
+import { InterruptibleDatabase } from '../driver/progress-handler.ts';
 import { lacksSharedMemory, mapSqliteError } from '../driver/sqlite-errors.ts';
 import { registerVectorFunctions } from '../vectors/vector-functions.ts';
 
@@ -15,7 +16,9 @@ import { registerVectorFunctions } from '../vectors/vector-functions.ts';
  * may have the parameters `:a`, `@a` and `$a`, so values are bound by names with their prefix.
  */
 export function openDatabaseFile(path: string, options: DatabaseSyncOptions = {}): DatabaseSync {
-  const db = new DatabaseSync(path, {
+  // The progress handler is the only extension.
+  const Database = options.allowExtension ? InterruptibleDatabase : DatabaseSync;
+  const db = new Database(path, {
     enableDoubleQuotedStringLiterals: true,
     allowBareNamedParameters: false,
     ...options,
