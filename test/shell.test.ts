@@ -106,7 +106,7 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     const sql = `SELECT 9007199254740993 AS a, 'x,"y' AS b, NULL AS c, x'00ff' AS a`;
     const show = (mode: string) => shell([name, '--mode', mode, '-c', sql]);
     assert.equal(await show('csv'), `a,b,c,a\n9007199254740993,"x,""y",,x'00ff'\n`);
-    assert.equal(await show('json'), `[{"a":9007199254740993,"b":"x,\\"y","c":null,"a":{"base64":"AP8="}}]\n`);
+    assert.equal(await show('json'), `[{"a":9007199254740993,"b":"x,\\"y","c":null,"a:1":{"base64":"AP8="}}]\n`);
     assert.equal(await show('line'), `a = 9007199254740993\nb = x,"y\nc = NULL\na = x'00ff'\n`);
     assert.equal(await show('list'), `a|b|c|a\n9007199254740993|x,"y||x'00ff'\n`);
     assert.match(await show('table'), /^ {15}a {2}b {5}c {5}a\n-+ .*\n9007199254740993 {2}x,"y {2}NULL {2}x'00ff'\n$/);

@@ -102,6 +102,9 @@ describe('tracing', () => {
     replica = await fixture.start('replica', ...traced('replica'), ...follow(primary));
     await replica.until('defaultdb', ({ replicator }) => replicator?.state === 'streaming');
     await primary.execute('defaultdb', create);
+    // Only records that a replica gets while it follows the end of the log have traces.
+    const { tipTxId } = await primary.database('defaultdb');
+    await replica.until('defaultdb', ({ appliedTxId }) => appliedTxId >= tipTxId);
     hrana = new HranaServer(primary, await loginToken(primary));
   });
 

@@ -1,6 +1,6 @@
 /** A good request, or several in their order, for every method that the fuzzer calls. */
 import { randomBytes } from 'node:crypto';
-import { ExportStart } from '../../src/proto/interface.ts';
+import { ExecuteRequest, ExportStart } from '../../src/proto/interface.ts';
 
 const database = 'shop';
 const marker = Buffer.alloc(16, 7);
@@ -72,6 +72,12 @@ const publication = {
   database: 'made',
   source: database,
   tables: [{ name: 't', columns: ['a'], where: 'a > 1' }],
+};
+
+const forwarded = {
+  ...ExecuteRequest.decode(new Uint8Array()),
+  database,
+  statements: [{ ...statement, sql: 'SELECT 1', positional: [] }],
 };
 
 const pastRows = {
@@ -155,6 +161,10 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
       idempotencyKey: 'key',
       keepResults: true,
     },
+  ],
+  'Query/Forward': [
+    { id: 1, user: 'bob', request: Buffer.from(ExecuteRequest.encode(forwarded).finish()) },
+    { id: 1, user: 'bob' },
   ],
   'Query/Transaction': [
     { request: { $case: 'begin', value: { database, foreignKeysOff: false } } },

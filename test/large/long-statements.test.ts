@@ -73,7 +73,7 @@ test('quorate migrate shows how far the primary of a long migration is, also thr
   const folder = path.join(fixture.root, 'migrations');
   mkdirSync(folder);
   writeFileSync(path.join(folder, '1_backfill.sql'), runawayUpdate);
-  const output = await command(two, 'migrate', folder, `--databases=${database}`);
+  const output = await command(two, 'migrate', folder, `--databases=${database}`, '--baseline=none');
   assert.match(output, /^shop on one: \d+ rows, .*B in \d+ s$/m);
   assert.match(output, /^1 migrated/m);
 });
