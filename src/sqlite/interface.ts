@@ -44,6 +44,7 @@ export {
   splitIntoMergeRuns,
 } from './connections/record-merger.ts';
 export { ReplicaConnection } from './connections/replica-connection.ts';
+export { forgetBuiltInError } from './driver/built-in-errors.ts';
 export { pragmaColumns } from './driver/pragma-columns.ts';
 export type { PreparedStatement } from './driver/prepared-statement.ts';
 export {

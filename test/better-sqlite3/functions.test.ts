@@ -165,3 +165,19 @@ test('the name of a type is no call, and a check uses the function of the connec
     db.exec('CREATE TABLE offer (price decimal(10, 2)); ALTER TABLE offer ADD tax decimal(10, 2)');
     return db.prepare("INSERT INTO person VALUES ('Ä')").run();
   }));
+
+test('the error of a built-in function inside an aggregate reaches its statement, and no other', () =>
+  both.replicated(({ db }) => {
+    db.exec("CREATE TABLE point (v); INSERT INTO point VALUES ('[1]'), ('[1, 2]')");
+    db.aggregate('total_of', { start: 0, step: (total: number, n: number) => total + n });
+    const select = "SELECT total_of(vector_distance_l2(v, '[0]')) FROM point";
+    assert.throws(() => db.prepare(select).all(), /same length/);
+    assert.throws(() => db.prepare(`INSERT INTO point ${select}`).run(), /same length/);
+    assert.equal(firstValue(db, `${select} WHERE 0`), 0);
+    let groups = 0;
+    for (const _ of db.prepare('SELECT total_of(1) FROM point GROUP BY v').iterate()) {
+      assert.throws(() => db.prepare(select).get(), /same length/);
+      groups += 1;
+    }
+    assert.equal(groups, 2);
+  }));

@@ -1,4 +1,5 @@
 import { QuorateError } from '../../errors/interface.ts';
+import { forgetBuiltInError } from '../../sqlite/interface.ts';
 
 /**
  * Carries what a function of the program throws to the caller of the statement, unchanged.
@@ -27,6 +28,7 @@ export class FunctionErrors {
   /** Call this before each statement. */
   clear(): void {
     this.#thrown = undefined;
+    forgetBuiltInError();
   }
 
   /** @throws what a function has thrown since `clear` */

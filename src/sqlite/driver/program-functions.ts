@@ -1,6 +1,8 @@
 /** User-defined SQL functions, which the program that embeds Quorate registers, and a search for function calls in SQL text. */
+
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
 import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
+import { forgettingError, rethrowingError } from './built-in-errors.ts';
 
 /** A scalar function or an aggregate of the program. SQLite identifies it by its name and the number of its arguments. */
 export interface ProgramFunction {
@@ -34,7 +36,7 @@ export interface AggregateFunction<State> extends Pick<AggregateOptions, 'direct
 }
 
 export function scalarFunction({ name, length, call, ...options }: ScalarFunction): ProgramFunction {
-  const callWithArity = withArity(call, length ?? 0);
+  const callWithArity = withArity(forgettingError(call), length ?? 0);
   const functionOptions = { ...options, varargs: length === undefined, useBigIntArguments: true };
   return {
     name: foldCase(name),
@@ -48,13 +50,13 @@ export function scalarFunction({ name, length, call, ...options }: ScalarFunctio
 export function aggregateFunction<State>(definition: AggregateFunction<State>): ProgramFunction {
   const { name, length, start, step, inverse, result, directOnly } = definition;
   const options = {
-    start,
-    result,
+    start: forgettingError(start),
+    result: rethrowingError(result),
     directOnly,
     varargs: length === undefined,
     useBigIntArguments: true,
-    step: withArity(step, (length ?? 0) + 1),
-    ...(inverse === undefined ? {} : { inverse: withArity(inverse, (length ?? 0) + 1) }),
+    step: withArity(forgettingError(step), (length ?? 0) + 1),
+    ...(inverse === undefined ? {} : { inverse: withArity(forgettingError(inverse), (length ?? 0) + 1) }),
   };
   return {
     name: foldCase(name),

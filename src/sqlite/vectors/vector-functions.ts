@@ -1,5 +1,7 @@
 /** libSQL's vector functions. */
+
 import type { DatabaseSync } from 'node:sqlite';
+import { recordingError } from '../driver/built-in-errors.ts';
 import { sqlError } from '../driver/sqlite-errors.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { distancesTo, type Metric } from './distances.ts';
@@ -76,9 +78,9 @@ const options = { varargs: true, useBigIntArguments: true } as const;
 
 export function registerVectorFunctions(db: DatabaseSync): void {
   for (const [name, call] of Object.entries(pureFunctions)) {
-    db.function(name, { ...options, deterministic: true }, withCheckedCount(name, call));
+    db.function(name, { ...options, deterministic: true }, recordingError(withCheckedCount(name, call)));
   }
-  db.function(searchFunction, options, searchOn(new WeakRef(db)));
+  db.function(searchFunction, options, recordingError(searchOn(new WeakRef(db))));
 }
 
 function withCheckedCount(
