@@ -5,6 +5,7 @@ import {
   isUp,
   isZoneAllowed,
   type Layout,
+  mayLead,
   type NodeLoad,
   type PlacedDatabase,
 } from './layout.ts';
@@ -47,11 +48,16 @@ export function freeFullDisks(layout: Layout): void {
 
 /** Replaces as few members of each database as possible, so that most moves keep a majority of the members. */
 export function balanceCopies(layout: Layout): void {
+  const meanPrimaries = layout.databases.length / layout.nodes.filter(isInService).length;
   level(layout, {
     load: 'copies',
     sourcesOf: movableCopies,
-    costOf: ({ database, members, joiningCount }) =>
-      joiningCount + (database.bytes < largeDatabaseBytes ? 0 : members.length),
+    costOf: ({ database, members, joiningCount, primary }, source) => {
+      const copyCost = joiningCount + (database.bytes < largeDatabaseBytes ? 0 : members.length);
+      // A node that gives up more primaries than it can spare must get others back, each by a switchover. This only breaks ties.
+      const needsPrimary = source === primary && source.primaries - 1 < meanPrimaries;
+      return 2 * copyCost + Number(needsPrimary);
+    },
     chooseTarget: (placed, leaving) => chooseReplacement(layout, placed, leaving),
     takeStep: (placed, leaving, node) => placed.replace(leaving, node, 'balance'),
   });
@@ -127,8 +133,4 @@ function choosePrimary(placed: PlacedDatabase): NodeLoad | undefined {
     }
   }
   return best;
-}
-
-function mayLead(placed: PlacedDatabase, node: NodeLoad): boolean {
-  return isInService(node) && node.roomBytes >= 0 && placed.priorityOf(node) > -Infinity;
 }

@@ -21,6 +21,10 @@ export function isZoneAllowed({ zones }: Pick<PlannedDatabase, 'zones'>, { zone 
   return zones === undefined || zones.includes(zone);
 }
 
+export function mayLead(placed: PlacedDatabase, node: NodeLoad): boolean {
+  return isInService(node) && node.roomBytes >= 0 && placed.priorityOf(node) > -Infinity;
+}
+
 /** One database in the layout. Its methods keep the loads of the nodes up to date. */
 export class PlacedDatabase {
   readonly database: PlannedDatabase;
@@ -59,10 +63,10 @@ export class PlacedDatabase {
 
   /** Number of members that get a new copy. */
   get joiningCount(): number {
-    return this.isChanged ? this.#members.filter((member) => !this.#hasCopyNow(member)).length : 0;
+    return this.isChanged ? this.#members.filter((member) => !this.hasCopyNow(member)).length : 0;
   }
 
-  #hasCopyNow({ id }: NodeLoad): boolean {
+  hasCopyNow({ id }: NodeLoad): boolean {
     return this.database.members.includes(id);
   }
 
@@ -72,7 +76,7 @@ export class PlacedDatabase {
     if (priorities?.has(node.id)) {
       return priorities.get(node.id) ?? -Infinity;
     }
-    return node.priority === undefined || this.#hasCopyNow(node) ? 0 : node.priority;
+    return node.priority === undefined || this.hasCopyNow(node) ? 0 : node.priority;
   }
 
   /** Whether somebody wants this database on this member: by a pin, by a switchover, or by a priority for this database alone. */
@@ -125,7 +129,7 @@ export class PlacedDatabase {
 
   /** A copy that leaves a node makes no room for others of the same plan, because moves run in any order and can fail. */
   #reserveRoom(node: NodeLoad, copies: 1 | -1): void {
-    if (!this.#hasCopyNow(node)) {
+    if (!this.hasCopyNow(node)) {
       node.roomBytes -= copies * this.database.bytes;
       node.roomDatabases -= copies;
     }
@@ -159,12 +163,25 @@ export class PlacedDatabase {
 
   /** Lets a member that was to leave keep its copy and its role. */
   keepAsPrimary(node: NodeLoad): void {
-    const replacement = this.#members.findLast((member) => !this.#hasCopyNow(member) && !this.isPinnedTo(member));
+    const replacement = this.#members.findLast((member) => !this.hasCopyNow(member) && !this.isPinnedTo(member));
     if (replacement) {
       this.remove(replacement, 'balance');
     }
     this.add(node, 'balance');
     this.setPrimary(node, 'balance');
+  }
+
+  /** The database as the next plan will find it. */
+  afterMove(): PlannedDatabase {
+    if (!this.isChanged) {
+      return this.database;
+    }
+    // Former members keep their priorities, because one that is to return need not leave at all.
+    const priorities = new Map(this.database.priorities);
+    for (const node of [...this.#presentMembers, ...this.#members]) {
+      priorities.set(node.id, this.priorityOf(node));
+    }
+    return { ...this.database, members: this.#members.map(({ id }) => id), primary: this.#primary?.id, priorities };
   }
 
   /** The difference from where the database is now; undefined if the changes cancel out. */
@@ -186,6 +203,8 @@ export class PlacedDatabase {
 
 export interface Layout {
   readonly nodes: readonly NodeLoad[];
+  /** Also has the members that are no nodes of the cluster any more. */
+  readonly nodesById: ReadonlyMap<string, NodeLoad>;
   readonly databases: readonly PlacedDatabase[];
   readonly hasSeveralZones: boolean;
 }
@@ -202,6 +221,7 @@ export function createLayout(planned: readonly PlannedNode[], databases: readonl
   const nodeOf = (id: string) => nodesById.get(id) ?? addRemovedNode(id);
   return {
     nodes,
+    nodesById,
     databases: databases.map((database) => new PlacedDatabase(database, database.members.map(nodeOf))),
     hasSeveralZones: new Set(nodes.map(({ zone }) => zone)).size > 1,
   };

@@ -13,7 +13,7 @@ export interface Leveling {
   /** The nodes that may give up their load of this database. */
   readonly sourcesOf: (placed: PlacedDatabase) => readonly NodeLoad[];
   /** A small whole number. A node gives up the databases with the lowest one first. */
-  readonly costOf: (placed: PlacedDatabase) => number;
+  readonly costOf: (placed: PlacedDatabase, source: NodeLoad) => number;
   /** The node with the least load that may take over from `source`. */
   readonly chooseTarget: (placed: PlacedDatabase, source: NodeLoad) => NodeLoad | undefined;
   readonly takeStep: (placed: PlacedDatabase, source: NodeLoad, target: NodeLoad) => void;
@@ -43,14 +43,14 @@ export function level(layout: Layout, leveling: Leveling): void {
   if (!hasStep(layout, leveling, (source, target) => source - target > stepTolerance, least)) {
     return;
   }
-  const databases = shuffled(layout.databases);
-  // Steps across the mean come first, because any other step passes load through a third node.
+  // Steps across the mean come first, because any other step passes load through a third node. A target that lacks less than one
+  // unit has its share already.
   const rules: readonly StepRule[] = [
-    (source, target) => source > mean && target < mean && source - target > 1,
+    (source, target) => source > mean && target + 1 <= mean && source - target > 1,
     (source, target) => source - target > 1,
   ];
   for (const isWanted of rules) {
-    while (takeSteps(nodes, databases, leveling, isWanted)) {
+    while (takeSteps(nodes, layout.databases, leveling, isWanted)) {
       // A step can make another one possible for a database that was passed over.
     }
   }
@@ -125,11 +125,21 @@ function offersOf(
       lists.get(source)?.push(placed);
     }
   }
-  return new Map(lists.entries().map(([source, list]) => [source, cheapestFirst(list, costOf)]));
+  return new Map(
+    lists
+      .entries()
+      .map(([source, list], index) => [
+        source,
+        cheapestFirst(shuffled(list, index), (placed) => costOf(placed, source)),
+      ]),
+  );
 }
 
 /** Sorting would not do: the steps of other nodes raise the cost of a database while it waits. */
-function* cheapestFirst(databases: PlacedDatabase[], costOf: Leveling['costOf']): Generator<PlacedDatabase, void> {
+function* cheapestFirst(
+  databases: PlacedDatabase[],
+  costOf: (placed: PlacedDatabase) => number,
+): Generator<PlacedDatabase, void> {
   let waiting = databases;
   for (let cost = 0; waiting.length > 0; cost++) {
     const dearer: PlacedDatabase[] = [];
@@ -147,10 +157,11 @@ function* cheapestFirst(databases: PlacedDatabase[], costOf: Leveling['costOf'])
 /**
  * Mixes the databases in a fixed way, so that a new node gets old and new ones alike, and with them its share of the bytes and of the
  * work. This is the shuffle of Fisher and Yates, with the linear congruential generator of Numerical Recipes.
+ * @param seed differs between nodes. With one order, some nodes would share all their databases, and could not replace each other
  */
-function shuffled(databases: readonly PlacedDatabase[]): PlacedDatabase[] {
+function shuffled(databases: readonly PlacedDatabase[], seed: number): PlacedDatabase[] {
   const mixed: PlacedDatabase[] = [];
-  let state = 0;
+  let state = seed;
   for (const placed of databases) {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
     const index = Math.floor((state / 2 ** 32) * (mixed.length + 1));

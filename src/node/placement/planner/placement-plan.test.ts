@@ -220,6 +220,22 @@ describe('repair', () => {
     );
   });
 
+  test('a full disk keeps its small databases if a large one can leave in the next plan', () => {
+    const nodes = [
+      plannedNode('a', { roomBytes: -gibibyte }),
+      plannedNode('b', { roomBytes: gibibyte }),
+      plannedNode('c', { roomBytes: 0 }),
+    ];
+    const cluster = new ModelCluster(nodes, [
+      plannedDatabase('surplus', ['c', 'b'], { copies: 1, bytes: 2 * gibibyte, isPrimaryPinned: true }),
+      plannedDatabase('large', ['a'], { bytes: 2 * gibibyte }),
+      ...manyDatabases(100, ['a']),
+    ]);
+    const { returns } = converge(cluster, new RandomSource(1), 1);
+    assert.equal(returns.copies, 0);
+    assert.deepEqual(cluster.databases.get('large')?.members, ['b']);
+  });
+
   test('a move for balance leaves room on the disk', () => {
     const nodes = [plannedNode('a'), plannedNode('b', { roomBytes: 2.1 * gibibyte })];
     assert.equal(new ModelCluster(nodes, manyDatabases(10, ['a'], { bytes: gibibyte })).settle().length, 1);
@@ -271,8 +287,8 @@ function pickSome<Item>(random: RandomSource, items: readonly Item[], count: num
 }
 
 /** Runs a check for many seeds, and names the one that fails. */
-function forSeeds(count: number, check: (random: RandomSource) => void): void {
-  for (const seed of seedRange(count)) {
+function forSeeds(seeds: readonly number[], check: (random: RandomSource) => void): void {
+  for (const seed of seeds) {
     try {
       check(new RandomSource(seed));
     } catch (cause) {
@@ -371,7 +387,7 @@ function balancedCluster(random: RandomSource, nodes: readonly PlannedNode[], co
 describe('random clusters', () => {
   // A surplus copy that leads the database may have to give up its role in one plan, and leave in the next.
   test('no move breaks a rule, and with enough room two plans leave nothing to move and nothing returns', () => {
-    forSeeds(400, (random) => {
+    forSeeds(seedRange(400), (random) => {
       const { plans, returns } = converge(randomCluster(random, 0), random, 1);
       assert.ok(plans <= 2, `${plans} plans`);
       assert.equal(returns.copies + returns.primaries, 0);
@@ -385,7 +401,7 @@ describe('random clusters', () => {
 
   // A node that has got room by one plan takes part in the next, and may then get back a database that it has given up.
   test('with full disks, three plans leave nothing to move, and hardly any database returns', () => {
-    forSeeds(400, (random) => {
+    forSeeds(seedRange(400), (random) => {
       const { plans, returns } = converge(randomCluster(random), random, 1);
       assert.ok(plans <= 3, `${plans} plans`);
       assert.ok(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
@@ -393,14 +409,14 @@ describe('random clusters', () => {
   });
 
   test('the plans end also if only some moves of each are made', () => {
-    forSeeds(200, (random) => {
+    forSeeds(seedRange(200), (random) => {
       const { returns } = converge(randomCluster(random), random, 0.3);
       assert.ok(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
     });
   });
 
   test('each database with too few copies or a lost one is an obstacle in the end', () => {
-    forSeeds(200, (random) => {
+    forSeeds(seedRange(200), (random) => {
       const cluster = randomCluster(random);
       converge(cluster, random, 1);
       const { obstacles, isSuspended } = cluster.plan();
@@ -414,7 +430,8 @@ describe('random clusters', () => {
 
   for (const share of [1, 0.3]) {
     test(`equal nodes end even with few moves after growth, a drain and a loss, making ${share} of each plan`, () => {
-      forSeeds(share === 1 ? 30 : 12, (random) => {
+      // The added seeds tempt the planner to return a copy, to take too many primaries from a node, and to give nodes the same databases.
+      forSeeds([...seedRange(share === 1 ? 30 : 12), 117, 209, 319], (random) => {
         const zones = random.pick([1, 1, 3, 100]);
         const size = zones === 3 ? random.pick([6, 9]) : random.int(5, 9);
         const cluster = balancedCluster(
@@ -448,7 +465,7 @@ describe('random clusters', () => {
   }
 
   test('three nodes that grow to four, five or six end even', () => {
-    forSeeds(30, (random) => {
+    forSeeds(seedRange(30), (random) => {
       const cluster = new ModelCluster(equalNodes(3), manyDatabases(random.int(150, 500), firstThree));
       cluster.growTo(equalNodes(random.int(4, 6)));
       cluster.settle();
@@ -457,7 +474,7 @@ describe('random clusters', () => {
   });
 
   test('a new database on any nodes of a balanced cluster moves nothing, also if the zones are unequal', () => {
-    forSeeds(40, (random) => {
+    forSeeds(seedRange(40), (random) => {
       const cluster = new ModelCluster(
         equalNodes(random.int(3, 8), random.pick([1, 3])),
         manyDatabases(random.int(30, 300), firstThree),

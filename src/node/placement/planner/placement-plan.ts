@@ -4,8 +4,16 @@
  */
 import { balanceCopies, balancePrimaries, freeFullDisks, replacePrimary } from './balance.ts';
 import { enforceCopyRule } from './copy-rules.ts';
-import { createLayout, type PlacedDatabase } from './layout.ts';
-import { moveReasons, type Obstacle, type PlacementPlan, type PlannedDatabase, type PlannedNode } from './types.ts';
+import { createLayout, type Layout, type PlacedDatabase } from './layout.ts';
+import { avoidDetours } from './lookahead.ts';
+import {
+  type Move,
+  moveReasons,
+  type Obstacle,
+  type PlacementPlan,
+  type PlannedDatabase,
+  type PlannedNode,
+} from './types.ts';
 
 /** Returns the moves that the cluster needs. As a rule nothing is left to move after them, unless they make room on a full disk. */
 export function planPlacement(nodes: readonly PlannedNode[], databases: readonly PlannedDatabase[]): PlacementPlan {
@@ -13,6 +21,19 @@ export function planPlacement(nodes: readonly PlannedNode[], databases: readonly
     return { moves: [], obstacles: [], isSuspended: true };
   }
   const layout = createLayout(nodes, databases);
+  const obstacles = arrange(layout);
+  const firstMoves = movesOf(layout);
+  if (firstMoves.length === 0) {
+    return { moves: firstMoves, obstacles, isSuspended: false };
+  }
+  avoidDetours(layout, arrange);
+  const directMoves = movesOf(layout);
+  // If only detours are possible, they make the room that the other moves wait for.
+  return { moves: directMoves.length > 0 ? directMoves : firstMoves, obstacles, isSuspended: false };
+}
+
+/** Makes the changes for which the nodes have room now. */
+function arrange(layout: Layout): Obstacle[] {
   const obstacles = new Map<string, Obstacle>();
   const recordObstacle = (database: string, cause: Obstacle['cause'] | undefined) =>
     cause && !obstacles.has(database) && obstacles.set(database, { database, cause });
@@ -30,9 +51,12 @@ export function planPlacement(nodes: readonly PlannedNode[], databases: readonly
     recordObstacle(placed.database.name, replacePrimary(placed));
   }
   balancePrimaries(layout);
+  return [...obstacles.values()];
+}
+
+function movesOf(layout: Layout): Move[] {
   const moves = layout.databases.flatMap((placed) => placed.toMove() ?? []);
-  moves.sort((a, b) => moveReasons.indexOf(a.reason) - moveReasons.indexOf(b.reason));
-  return { moves, obstacles: [...obstacles.values()], isSuspended: false };
+  return moves.sort((a, b) => moveReasons.indexOf(a.reason) - moveReasons.indexOf(b.reason));
 }
 
 /** When many nodes are away at once, the cause is probably the network, and copying their databases would overload the others. */

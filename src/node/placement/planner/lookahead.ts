@@ -1,0 +1,71 @@
+/**
+ * Avoids moves that a later plan would undo. A plan cannot use the room that its own moves make, so a cluster with full disks needs
+ * several plans. A node might give up a hundred small databases in the first, a large one in the second, and get the small ones back in
+ * the third. The planner therefore simulates the later plans, and sends each database straight to its final nodes if they have room now.
+ */
+import { createLayout, type Layout, mayLead, type NodeLoad, type PlacedDatabase } from './layout.ts';
+
+/** Limits the time of a plan. Clusters hardly ever need more than three further plans. */
+const maxSimulatedPlans = 5;
+
+/** Changes the moves of a layout as described at the top of this file. @param plan adds the moves of one plan to a layout */
+export function avoidDetours(layout: Layout, plan: (layout: Layout) => void): void {
+  const outcome = simulateLaterPlans(layout, plan);
+  if (outcome === layout) {
+    return;
+  }
+  for (const [index, placed] of layout.databases.entries()) {
+    moveDirectly(layout, placed, outcome.databases[index] as PlacedDatabase);
+  }
+}
+
+/** Returns the layout of the last plan that moves anything. */
+function simulateLaterPlans(first: Layout, plan: (layout: Layout) => void): Layout {
+  let last = first;
+  for (let count = 0; count < maxSimulatedPlans; count++) {
+    const next = afterMoves(last);
+    plan(next);
+    if (next.databases.every((placed) => placed.toMove() === undefined)) {
+      break;
+    }
+    last = next;
+  }
+  return last;
+}
+
+/** The layout from which the next plan starts if all moves succeed. */
+function afterMoves({ nodes, databases }: Layout): Layout {
+  const next = createLayout(
+    nodes,
+    databases.map((placed) => placed.afterMove()),
+  );
+  for (const { leaving, database } of databases) {
+    for (const node of leaving.flatMap(({ id }) => next.nodesById.get(id) ?? [])) {
+      node.roomBytes += database.bytes;
+      node.roomDatabases += 1;
+    }
+  }
+  return next;
+}
+
+/** Gives a database the members and the primary of its outcome, unless one of them must get room first. */
+function moveDirectly({ nodesById }: Layout, placed: PlacedDatabase, outcome: PlacedDatabase): void {
+  const members = outcome.members.map(({ id }) => nodesById.get(id) as NodeLoad);
+  const joining = members.filter((node) => !placed.members.includes(node));
+  const leaving = placed.members.filter((node) => !members.includes(node));
+  const primary =
+    members.find((node) => node.id === outcome.primary?.id && mayLead(placed, node)) ??
+    members.find((node) => node.id === placed.database.primary && node.drain === undefined);
+  if (primary === undefined || !joining.every((node) => placed.hasCopyNow(node) || placed.mayAdd(node))) {
+    return;
+  }
+  for (const node of leaving) {
+    placed.remove(node, 'balance');
+  }
+  for (const node of joining) {
+    placed.add(node, 'balance');
+  }
+  if (primary !== placed.primary) {
+    placed.setPrimary(primary, 'balance');
+  }
+}
