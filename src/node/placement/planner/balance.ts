@@ -13,7 +13,7 @@ import { level } from './leveling.ts';
 import type { Obstacle } from './types.ts';
 
 /** Bytes that a node must have left after a copy that it gets only for balance. Otherwise it might soon have to give it up again. */
-const balanceSpareBytes = 256 * 1024 * 1024;
+export const balanceSpareBytes = 256 * 1024 * 1024;
 
 /** A database of this size moves for balance only if smaller ones do not suffice. */
 const largeDatabaseBytes = 1024 * 1024 * 1024;

@@ -3,19 +3,28 @@
  * several plans. A node might give up a hundred small databases in the first, a large one in the second, and get the small ones back in
  * the third. The planner therefore simulates the later plans, and sends each database straight to its final nodes if they have room now.
  */
-import { createLayout, type Layout, mayLead, type NodeLoad, type PlacedDatabase } from './layout.ts';
+import { balanceSpareBytes } from './balance.ts';
+import { createLayout, isInService, type Layout, mayLead, type NodeLoad, type PlacedDatabase } from './layout.ts';
+import type { Obstacle } from './types.ts';
 
 /** Limits the time of a plan. Clusters hardly ever need more than three further plans. */
 const maxSimulatedPlans = 5;
 
-/** Changes the moves of a layout as described at the top of this file. @param plan adds the moves of one plan to a layout */
-export function avoidDetours(layout: Layout, plan: (layout: Layout) => void): void {
+/**
+ * Changes the moves of a layout as described at the top of this file.
+ * @param obstacles their databases are left to later plans, which give the moves their true urgency
+ * @param plan adds the moves of one plan to a layout
+ */
+export function avoidDetours(layout: Layout, obstacles: readonly Obstacle[], plan: (layout: Layout) => void): void {
   const outcome = simulateLaterPlans(layout, plan);
   if (outcome === layout) {
     return;
   }
+  const blocked = new Set(obstacles.map(({ database }) => database));
   for (const [index, placed] of layout.databases.entries()) {
-    moveDirectly(layout, placed, outcome.databases[index] as PlacedDatabase);
+    if (!blocked.has(placed.database.name)) {
+      moveDirectly(layout, placed, outcome.databases[index] as PlacedDatabase);
+    }
   }
 }
 
@@ -53,10 +62,9 @@ function moveDirectly({ nodesById }: Layout, placed: PlacedDatabase, outcome: Pl
   const members = outcome.members.map(({ id }) => nodesById.get(id) as NodeLoad);
   const joining = members.filter((node) => !placed.members.includes(node));
   const leaving = placed.members.filter((node) => !members.includes(node));
-  const primary =
-    members.find((node) => node.id === outcome.primary?.id && mayLead(placed, node)) ??
-    members.find((node) => node.id === placed.database.primary && node.drain === undefined);
-  if (primary === undefined || !joining.every((node) => placed.hasCopyNow(node) || placed.mayAdd(node))) {
+  const primary = directPrimary(placed, members, outcome);
+  const hasRoom = joining.every((node) => placed.hasCopyNow(node) || placed.mayAdd(node, balanceSpareBytes));
+  if (primary === undefined || !hasRoom) {
     return;
   }
   for (const node of leaving) {
@@ -68,4 +76,18 @@ function moveDirectly({ nodesById }: Layout, placed: PlacedDatabase, outcome: Pl
   if (primary !== placed.primary) {
     placed.setPrimary(primary, 'balance');
   }
+}
+
+/** The final primary if it can lead now, otherwise the planned one. A database that needs no new copy can also keep its present one. */
+function directPrimary(
+  placed: PlacedDatabase,
+  members: readonly NodeLoad[],
+  outcome: PlacedDatabase,
+): NodeLoad | undefined {
+  const keepsCopies = members.every((node) => placed.hasCopyNow(node));
+  return (
+    members.find((node) => node.id === outcome.primary?.id && mayLead(placed, node)) ??
+    members.find((node) => node === placed.primary) ??
+    members.find((node) => keepsCopies && node.id === placed.database.primary && isInService(node))
+  );
 }

@@ -26,7 +26,7 @@ export function planPlacement(nodes: readonly PlannedNode[], databases: readonly
   if (firstMoves.length === 0) {
     return { moves: firstMoves, obstacles, isSuspended: false };
   }
-  avoidDetours(layout, arrange);
+  avoidDetours(layout, obstacles, arrange);
   const directMoves = movesOf(layout);
   // If only detours are possible, they make the room that the other moves wait for.
   return { moves: directMoves.length > 0 ? directMoves : firstMoves, obstacles, isSuspended: false };
