@@ -97,7 +97,7 @@ export class BenchGroup implements AsyncDisposable {
   /** With etcd, each member in a network of its own, so that one can be cut off. */
   static async startInNetwork(): Promise<BenchGroup> {
     const closing = new Closing();
-    const { fixture, network } = await startGroupNetwork(closing, names);
+    const { fixture, network } = await startGroupNetwork(closing, names, [], ['--pre-vote']);
     return await BenchGroup.#start(fixture, closing, network);
   }
 
@@ -211,7 +211,7 @@ export class BenchGroup implements AsyncDisposable {
   async #bringBack(member: Member, fault: Fault): Promise<void> {
     if (fault === 'cut') {
       this.#network?.heal();
-      // The returning member of etcd causes an election there, during which a switchover fails. That is over when it answers reads.
+      // A switchover needs the returning node to reach etcd, which it does when it answers reads.
       await untilDecisions(member.server);
     } else if (fault !== 'stop') {
       await member.server.stop('SIGKILL');

@@ -9,17 +9,20 @@ const port = 3322;
 
 /**
  * A network of its own with a node for each name, where a member of etcd runs and the server of that name in the fixture.
- * This process reaches the servers past the network. @param flags that every server gets
+ * This process reaches the servers past the network.
+ * @param flags that every server gets
+ * @param etcdFlags that every member of etcd gets
  */
 export async function startGroupNetwork(
   t: TestScope,
   names: readonly string[],
   flags: readonly string[] = [],
+  etcdFlags: readonly string[] = [],
 ): Promise<{ network: NetworkNamespaces; fixture: GroupFixture }> {
   const network = NetworkNamespaces.open(names);
   t.after(() => network[Symbol.dispose]());
   const places = names.map((name) => ({ host: network.address(name), prefix: network.prefix(name) }));
-  const etcd = await EtcdCluster.start({ places });
+  const etcd = await EtcdCluster.start({ places, args: etcdFlags });
   t.after(() => etcd.stop());
   const doors = new Map<string, NamespaceDoor>();
   for (const name of names) {

@@ -73,6 +73,8 @@ export function etcdFlagsOf(options: ManagedEtcdOptions, begin: NonNullable<Memb
     'auto-compaction-retention': '5m',
     // Entries of the Raft log kept in memory.
     'snapshot-count': 10_000,
+    // Without pre-vote, a member that returns from a partition forces an election. It is the default only since etcd 3.5.
+    'pre-vote': true,
     'client-cert-auth': true,
     'cert-file': tls.certificate,
     'key-file': tls.key,
