@@ -46,7 +46,7 @@ export function level(layout: Layout, leveling: Leveling): void {
   // Steps across the mean come first, because any other step passes load through a third node. A target that lacks less than one
   // unit has its share already.
   const rules: readonly StepRule[] = [
-    (source, target) => source > mean && target + 1 <= mean && source - target > 1,
+    (source, target) => source > mean && target + 1 <= mean,
     (source, target) => source - target > 1,
   ];
   for (const isWanted of rules) {

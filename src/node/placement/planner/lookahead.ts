@@ -11,14 +11,14 @@ import type { Obstacle } from './types.ts';
 const maxSimulatedPlans = 5;
 
 /**
- * Changes the moves of a layout as described at the top of this file.
+ * Changes the moves of a layout as described at the top of this file. Returns false if no later plan is needed, so that the layout is unchanged.
  * @param obstacles their databases are left to later plans, which give the moves their true urgency
  * @param plan adds the moves of one plan to a layout
  */
-export function avoidDetours(layout: Layout, obstacles: readonly Obstacle[], plan: (layout: Layout) => void): void {
+export function avoidDetours(layout: Layout, obstacles: readonly Obstacle[], plan: (layout: Layout) => void): boolean {
   const outcome = simulateLaterPlans(layout, plan);
   if (outcome === layout) {
-    return;
+    return false;
   }
   const blocked = new Set(obstacles.map(({ database }) => database));
   for (const [index, placed] of layout.databases.entries()) {
@@ -26,6 +26,7 @@ export function avoidDetours(layout: Layout, obstacles: readonly Obstacle[], pla
       moveDirectly(layout, placed, outcome.databases[index] as PlacedDatabase);
     }
   }
+  return true;
 }
 
 /** Returns the layout of the last plan that moves anything. */

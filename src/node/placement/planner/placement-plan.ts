@@ -26,8 +26,8 @@ export function planPlacement(nodes: readonly PlannedNode[], databases: readonly
   if (firstMoves.length === 0) {
     return { moves: firstMoves, obstacles, isSuspended: false };
   }
-  avoidDetours(layout, obstacles, arrange);
-  const directMoves = movesOf(layout);
+  const needsLaterPlans = avoidDetours(layout, obstacles, arrange);
+  const directMoves = needsLaterPlans ? movesOf(layout) : firstMoves;
   // If only detours are possible, they make the room that the other moves wait for.
   return { moves: directMoves.length > 0 ? directMoves : firstMoves, obstacles, isSuspended: false };
 }
