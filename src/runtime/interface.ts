@@ -6,6 +6,7 @@
  */
 
 export { alertFields, isAlert } from './alerts.ts';
+export { BackgroundWork, backgroundWork, maxWaitingJobs } from './background-work.ts';
 export { BoundedCache } from './bounded-cache.ts';
 export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts';
 export { FoldingLogger } from './folding-logger.ts';
@@ -66,7 +67,15 @@ export {
   upgradeStored,
 } from './stored-files.ts';
 export { cachedByText } from './text-cache.ts';
-export { isProcessSuspended, systemThreadId, type ThreadActivity, threadActivity } from './thread-activity.ts';
+export {
+  isProcessSuspended,
+  occupiedMs,
+  systemThreadId,
+  type ThreadActivity,
+  type ThreadTimes,
+  threadActivity,
+  threadTimes,
+} from './thread-activity.ts';
 export { answerInTime, type Backoff, createBackoff, holdsInTime, inTime, isoTime, Schedule } from './time.ts';
 export {
   type Clock,

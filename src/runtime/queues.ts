@@ -16,6 +16,11 @@ export class Slots {
     return this.#taken;
   }
 
+  /** How many wait for one. */
+  get waiting(): number {
+    return this.#waiting.length;
+  }
+
   /** Whether the next one must wait. */
   get isFull(): boolean {
     return this.#taken >= this.limit;
@@ -24,11 +29,20 @@ export class Slots {
   /** Resolves when there is a free slot, which is taken until the result is disposed of. @throws the reason of `signal` */
   async acquire(signal?: AbortSignal): Promise<Disposable> {
     signal?.throwIfAborted();
-    if (this.isFull) {
-      await this.#next(signal);
-    } else {
-      this.#taken += 1;
+    const free = this.tryAcquire();
+    if (free !== undefined) {
+      return free;
     }
+    await this.#next(signal);
+    return { [Symbol.dispose]: () => this.#release() };
+  }
+
+  /** Takes a slot if one is free. */
+  tryAcquire(): Disposable | undefined {
+    if (this.isFull) {
+      return undefined;
+    }
+    this.#taken += 1;
     return { [Symbol.dispose]: () => this.#release() };
   }
 

@@ -34,11 +34,51 @@ export function threadActivity(threadId: number): ThreadActivity {
     const othersUs = all.user + all.system - own.user - own.system;
     return { isRunnable: false, workCount: Math.floor(othersUs / processorStepUs) };
   }
-  // The name of the thread stands in parentheses, and can contain spaces.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  const fields = statFields(stat);
   const transferredBytes = readThreadFile(threadId, 'io')?.match(/(?<=^[rw]char: )\d+/gm) ?? [];
   const counts = [...workFields.map((index) => fields[index]), ...transferredBytes];
   return { isRunnable: fields[0] === 'R', workCount: counts.reduce((sum, count) => sum + Number(count), 0) };
+}
+
+/** How a thread has spent its time since it started, in milliseconds. */
+export interface ThreadTimes {
+  readonly runningMs: number;
+  /** The time in which it could have run, but had no core. A wait counts only when it has ended. */
+  readonly starvedMs: number;
+  readonly isRunnable: boolean;
+}
+
+/**
+ * The times of a thread of this process, or of the main thread of another. Undefined where the system does not tell.
+ * See https://docs.kernel.org/scheduler/sched-stats.html#proc-pid-schedstat
+ */
+export function threadTimes(threadId: number, processId: number | 'self' = 'self'): ThreadTimes | undefined {
+  const [runningNs = 0, starvedNs = 0] = readThreadFile(threadId, 'schedstat', processId)?.split(' ').map(Number) ?? [];
+  const stat = readThreadFile(threadId, 'stat', processId);
+  if (runningNs === 0 || stat === undefined) {
+    return undefined;
+  }
+  return { runningMs: runningNs / 1e6, starvedMs: starvedNs / 1e6, isRunnable: statFields(stat)[0] === 'R' };
+}
+
+/**
+ * The part of `elapsedMs` between two looks at a thread in which it has run or has been blocked, as opposed to waiting for a core. On a
+ * machine that is short of processor time, even short work takes long, and would be no faster on another thread or in another process.
+ */
+export function occupiedMs(elapsedMs: number, first: ThreadTimes | undefined, last: ThreadTimes | undefined): number {
+  if (first === undefined || last === undefined) {
+    return elapsedMs;
+  }
+  // A runnable thread may be in a wait for a core that is not counted yet.
+  return Math.max(
+    0,
+    last.isRunnable ? last.runningMs - first.runningMs : elapsedMs - (last.starvedMs - first.starvedMs),
+  );
+}
+
+/** The fields of `/proc/PID/stat` from the state on. The name before it stands in parentheses, and can contain spaces. */
+function statFields(stat: string): string[] {
+  return stat.slice(stat.lastIndexOf(')') + 2).split(' ');
 }
 
 /** Whether a signal or a debugger has stopped a process. Only Linux tells; elsewhere this is false. */
@@ -50,9 +90,13 @@ export function isProcessSuspended(processId: number): boolean {
   }
 }
 
-function readThreadFile(threadId: number, name: 'stat' | 'io'): string | undefined {
+function readThreadFile(
+  threadId: number,
+  name: 'stat' | 'io' | 'schedstat',
+  processId: number | 'self' = 'self',
+): string | undefined {
   try {
-    return threadId === 0 ? undefined : readFileSync(`/proc/self/task/${threadId}/${name}`, 'latin1');
+    return threadId === 0 ? undefined : readFileSync(`/proc/${processId}/task/${threadId}/${name}`, 'latin1');
   } catch {
     return undefined;
   }
