@@ -9,6 +9,7 @@ import { createNodeRuntime } from '../../runtime/interface.ts';
 import { PrimaryConnection } from '../../sqlite/interface.ts';
 import type { ReadOptions } from './read-queue.ts';
 import { ReaderPool, type ReaderPoolOptions } from './reader-pool.ts';
+import { ReaderProcess } from './reader-process.ts';
 
 const endless = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT';
 const withoutRows = { sql: `${endless} count(*) FROM n` };
@@ -297,4 +298,20 @@ test('nobody reads a file while it is to have no readers, and what was asked is 
   assert.deepEqual(await late, [['hello']]);
   assert.deepEqual((await running).results[0]?.rows, [[3_000_000]]);
   await assert.rejects(snapshot.query({ sql: 'SELECT 1' }, { bigint: false }), { code: 'TRANSACTION_CLOSED' });
+});
+
+test('a node whose own thread was blocked does not kill the process that has answered a batch meanwhile', async (t) => {
+  const { pool, file } = setUp(t, { maxProcesses: 1 });
+  const scan = () => pool.query(file, [{ sql: 'SELECT count(*) FROM t' }], defaults);
+  await Promise.all(Array.from({ length: 50 }, scan));
+  const started = t.mock.method(ReaderProcess, 'start');
+  for (let round = 0; round < 3; round += 1) {
+    const [first, ...batch] = Array.from({ length: 10 }, scan);
+    await first;
+    // Timers run before the next answer is read.
+    await new Promise(setImmediate);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+    await Promise.all(batch);
+  }
+  assert.equal(started.mock.callCount(), 0);
 });

@@ -4,8 +4,11 @@ import {
   durationBounds,
   Histogram,
   type HistogramCounts,
+  occupiedMs,
   type Runtime,
+  type ThreadTimes,
   type Timer,
+  threadTimes,
 } from '../../runtime/interface.ts';
 import type { Statement, StatementDescription } from '../../sqlite/interface.ts';
 import { type ReadLoad, type ReadOptions, ReadQueue, ReadRequest } from './read-queue.ts';
@@ -240,9 +243,10 @@ export class ReaderPool implements AsyncDisposable {
     if (this.#queue.size === 0) {
       return;
     }
-    const starting = [...this.#readers].filter((reader) => reader.state === 'starting').length;
+    // Processes start one at a time, because on a busy machine each would delay the other, and the first one answers all quick queries.
+    const isStarting = [...this.#readers].some((reader) => reader.state === 'starting');
     const maxProcesses = this.#options.maxProcesses + Number(this.#hasExtraProcess);
-    if (this.#idleReaders.length === 0 && this.#queue.size > starting && this.#readers.size < maxProcesses) {
+    if (this.#idleReaders.length === 0 && !isStarting && this.#readers.size < maxProcesses) {
       this.#startReader();
     }
     this.#starvationTimer ??= this.#options.runtime.timers.after(stallThresholdMs, () => this.#preemptIfStarved());
@@ -320,7 +324,7 @@ export class ReaderPool implements AsyncDisposable {
     reader.timer?.cancel();
     reader.timer =
       onlyRequest === undefined
-        ? timers.after(stallThresholdMs, () => this.#onStall(reader))
+        ? timers.after(stallThresholdMs / 2, () => this.#watchBatch(reader))
         : timers.after(onlyRequest.options.timeoutMs - onlyRequest.preemptedRunMs, () =>
             this.#onTimeout(reader, onlyRequest),
           );
@@ -375,6 +379,27 @@ export class ReaderPool implements AsyncDisposable {
     } catch (error) {
       request.fail(error as QuorateError);
     }
+  }
+
+  /**
+   * Call this when a batch has run for half of its time. The second half counts only while the process does not wait for a core. A node
+   * whose own thread was blocked reads the answer meanwhile. Otherwise overload would kill healthy processes, whose starts add to it.
+   */
+  #watchBatch(reader: Reader): void {
+    const { timers, clock } = this.#options.runtime;
+    const { processId = 0 } = reader.process;
+    const look = (): ThreadTimes | undefined => threadTimes(processId, processId);
+    const first = look();
+    const sinceMs = clock.monotonicMs();
+    const check = () => {
+      const remainingMs = stallThresholdMs / 2 - occupiedMs(clock.monotonicMs() - sinceMs, first, look());
+      if (remainingMs > 0) {
+        reader.timer = timers.after(remainingMs + 1, check);
+      } else {
+        this.#onStall(reader);
+      }
+    };
+    check();
   }
 
   /** It is unknown which query of the batch is slow, so the process is killed and each query is retried alone. */

@@ -22,6 +22,7 @@ import { availableParallelism } from 'node:os';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, type Transferable, Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
+  backgroundWork,
   type Clock,
   holdsInTime,
   type Logger,
@@ -63,6 +64,15 @@ const databasesBeforeNewThread = 2;
 /** Maximum number of threads beyond `count`. They start when all others are stalled, or reserved for quarantined or immovable databases. */
 const maxSpareThreads = 16;
 
+/**
+ * Maximum number of writers that leave a stalled thread in one check. Each opens its database again on the next thread, and hundreds at once
+ * would stall that one.
+ */
+const maxMovesPerCheck = 8;
+
+/** Minimum time between two log entries about evacuated threads, in milliseconds. */
+const evacuationLogIntervalMs = 10_000;
+
 /** Time limit and retry interval for moving a writer that is in use, in milliseconds. */
 const separationTimeoutMs = 500;
 const moveRetryMs = 5;
@@ -85,6 +95,8 @@ export class DataThreads implements AsyncDisposable {
   /** Messages to and from writers. The watchdog runs only while this grows or a writer is busy. */
   #messageCount = 0;
   #messageCountAtLastCheck = 0;
+  /** When an evacuation was last logged, by the monotonic clock. */
+  #evacuationLoggedAtMs = Number.NEGATIVE_INFINITY;
 
   /**
    * @param count number of threads; 0 for one per processor core, at least 2
@@ -178,7 +190,8 @@ export class DataThreads implements AsyncDisposable {
         ({ hasDirectClients, start }) => hasDirectClients || this.#quarantinedDatabases.has(start.name),
       );
     // A stalled thread is no candidate, because its other writers are being moved away.
-    const isFree = (thread: DataThread) => thread.busyMs < this.#stallThresholdMs || thread.busyWriter === undefined;
+    const isFree = (thread: DataThread) =>
+      thread.occupiedMs < this.#stallThresholdMs || thread.busyWriter === undefined;
     const free = [...this.#threads]
       .filter((thread) => isFree(thread) && !isReserved(thread))
       .sort((one, other) => one.size - other.size);
@@ -262,11 +275,12 @@ export class DataThreads implements AsyncDisposable {
           writer.reportCommitted();
         }
       }
+      thread.occupiedMs = busyWriter?.watchdog.occupiedMs(watchdogIntervalMs) ?? 0;
       if (
         busyWriter !== undefined &&
-        thread.busyMs >= (busyWriter.isDoingDiskIo ? diskStallThresholdMs : this.#stallThresholdMs)
+        thread.occupiedMs >= (busyWriter.isDoingDiskIo ? diskStallThresholdMs : this.#stallThresholdMs)
       ) {
-        this.#evacuate(thread);
+        this.#evacuate(thread, busyWriter);
       }
     }
     return hasChanged || isBusy;
@@ -286,17 +300,26 @@ export class DataThreads implements AsyncDisposable {
     return isBusy;
   }
 
-  /** Moves the writers that have work away from a stalled thread. */
-  #evacuate(thread: DataThread): void {
+  /** Moves writers that have work away from a stalled thread, first those whose clients wait. */
+  #evacuate(thread: DataThread, busyWriter: PlacedWriter): void {
     thread.lastStallAtMs = this.#runtime.clock.monotonicMs();
     const isFull = this.size >= this.count + maxSpareThreads;
     if (thread.size === 1 || (isFull && [...this.#threads].every(({ busyWriter }) => busyWriter !== undefined))) {
       return;
     }
-    for (const writer of [...thread.writers]) {
-      if (writer.hasWork(thread.busyMs)) {
-        writer.move(() => this.#chooseThread());
+    const clientsFirst = (one: PlacedWriter, other: PlacedWriter) =>
+      Number(other.client.hasUnansweredRequests) - Number(one.client.hasUnansweredRequests);
+    const waiting = [...thread.writers].filter((writer) => writer.hasWork(thread.busyMs)).sort(clientsFirst);
+    let moveCount = 0;
+    for (const writer of waiting) {
+      if (moveCount < maxMovesPerCheck && writer.move(() => this.#chooseThread())) {
+        moveCount += 1;
       }
+    }
+    if (moveCount > 0 && thread.lastStallAtMs - this.#evacuationLoggedAtMs >= evacuationLogIntervalMs) {
+      this.#evacuationLoggedAtMs = thread.lastStallAtMs;
+      const fields = { database: busyWriter.start.name, busyMs: Math.round(thread.busyMs), threads: this.size };
+      this.#runtime.logger.info(fields, 'a database keeps its thread busy, so others continue on another thread');
     }
   }
 }
@@ -470,6 +493,7 @@ class PlacedWriter {
       // The writer has crashed, so the node opens the database again.
       return false;
     }
+    using _job = backgroundWork.begin('writer-move');
     void from.discard(this.#writerId);
     this.#start = { ...this.#start, lockSequence };
     this.#assignTo(chooseThread(), this.client.requestsToResend);
@@ -604,6 +628,8 @@ class DataThread {
   lastStallAtMs = Number.NEGATIVE_INFINITY;
   /** How long the present critical section had lasted when this was last checked, in milliseconds. */
   busyMs = 0;
+  /** The part of that in which the thread did not wait for a core. */
+  occupiedMs = 0;
 
   private constructor(port: MessagePort, signals: ThreadSignals, worker?: Worker) {
     this.#worker = worker;

@@ -112,3 +112,24 @@ test('a statement that goes on after it was stopped or has exceeded its limit is
     assert.deepEqual(seen, ['rolled back']);
   }
 });
+
+test('a thread that waits for a core is not occupied by its statement, but one that runs or is blocked is', () => {
+  let nowMs = 0;
+  const times = { runningMs: 500, starvedMs: 500, isRunnable: true };
+  const positions = new SharedPositions();
+  const clock = { nowMs: () => nowMs, monotonicMs: () => nowMs };
+  const watchdog = new WriterWatchdog(positions, clock, undefined, () => ({ ...times }));
+  const occupiedAfter = (ms: number, change: Partial<typeof times>) => {
+    nowMs += ms;
+    Object.assign(times, change);
+    return watchdog.occupiedMs(25);
+  };
+  new WriterLock(positions).run(() => {
+    assert.equal(occupiedAfter(0, {}), 0);
+    assert.equal(occupiedAfter(200, {}), 25, 'the node itself was late');
+    assert.equal(occupiedAfter(300, {}), 25, 'a wait that has not ended');
+    assert.equal(occupiedAfter(100, { runningMs: 510, starvedMs: 890 }), 35);
+    assert.equal(occupiedAfter(100, { isRunnable: false }), 135);
+  });
+  assert.equal(occupiedAfter(100, {}), 0);
+});

@@ -5,7 +5,14 @@
  * A writer is *busy* while it is in one critical section. It is *stalled* if its thread has meanwhile stopped to use the processor and to
  * complete reads and writes, as with a hung disk, or if it goes on with a statement that it should have ended (`running-write.ts`).
  */
-import { type Clock, type ThreadActivity, threadActivity } from '../../runtime/interface.ts';
+import {
+  type Clock,
+  occupiedMs,
+  type ThreadActivity,
+  type ThreadTimes,
+  threadActivity,
+  threadTimes,
+} from '../../runtime/interface.ts';
 import type { SharedPositions } from './shared-positions.ts';
 
 /**
@@ -21,6 +28,7 @@ export class WriterWatchdog {
   readonly #positions: SharedPositions;
   readonly #clock: Clock;
   readonly #activityOf: (threadId: number) => ThreadActivity;
+  readonly #timesOf: (threadId: number) => ThreadTimes | undefined;
   #lastCount = 0;
   #unchangedSinceMs = 0;
   /** Undefined until the thread was observed in the present critical section. */
@@ -28,8 +36,11 @@ export class WriterWatchdog {
   /** Until when the writer may do nothing, by the monotonic clock. */
   #excusedUntilMs = 0;
   #overdueSinceMs: number | undefined;
+  /** The first look at the times of the thread in the present critical section, which had then lasted for `busyMs`. */
+  #firstTimes: (ThreadTimes & { readonly busyMs: number }) | undefined;
 
-  constructor(positions: SharedPositions, clock: Clock, activityOf = threadActivity) {
+  constructor(positions: SharedPositions, clock: Clock, activityOf = threadActivity, timesOf = threadTimes) {
+    this.#timesOf = timesOf;
     this.#positions = positions;
     this.#clock = clock;
     this.#activityOf = activityOf;
@@ -43,9 +54,25 @@ export class WriterWatchdog {
       this.#lastCount = count;
       this.#unchangedSinceMs = nowMs;
       this.#workCount = undefined;
+      this.#firstTimes = undefined;
       this.#overdueSinceMs = undefined;
     }
     return count % 2 === 0 ? 0 : nowMs - this.#unchangedSinceMs;
+  }
+
+  /**
+   * The milliseconds of `busyMs` in which the thread did not wait for a core.
+   * @param assumedMs how much of the time before the first call in this critical section counts at most
+   */
+  occupiedMs(assumedMs: number): number {
+    const busyMs = this.busyMs();
+    const times = busyMs === 0 ? undefined : this.#timesOf(this.#positions.get('threadId'));
+    if (times === undefined) {
+      return busyMs;
+    }
+    this.#firstTimes ??= { ...times, busyMs };
+    const first = this.#firstTimes;
+    return Math.min(first.busyMs, assumedMs) + occupiedMs(busyMs - first.busyMs, first, times);
   }
 
   /** Milliseconds for which the writer has been stalled; 0 if it is idle or makes progress. */
