@@ -49,12 +49,11 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
   // These start rarely, and need much the same code for schemas and records.
   {
     'maintenance-thread': 'database/maintenance-thread',
-    'verification-thread': 'database/verify/verification-thread',
+    'background-thread': 'database/background-thread',
     'change-thread': 'changes/change-thread',
   },
   { 'resolver-thread': 'database/merge/resolver-thread' },
   { 'planner-thread': 'node/placement/planner/planner-thread' },
-  { 'file-hash-thread': 'database/file-hash-thread' },
 ];
 
 /** The command line, and what programs import. */

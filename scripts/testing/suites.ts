@@ -94,7 +94,7 @@ const invariantTests = {
   I4: ['test/replication.test.ts', 'test/large/chunks.test.ts'],
   I5: ['test/failover/failover.test.ts', 'test/failover/node-lease.test.ts'],
   I6: ['test/lost-writes.test.ts', 'test/multi/multi.test.ts'],
-  I7: ['test/divergence-docs.test.ts'],
+  I7: ['test/divergence-docs.test.ts', 'test/background/budget.test.ts'],
   I8: ['test/hrana/transactions.test.ts'],
   I9: ['test/client/keys.test.ts', 'test/faults/lost-answers.test.ts'],
   I10: ['test/crash.test.ts', 'test/exhaustion/full-disk.test.ts'],

@@ -204,11 +204,11 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   scrubIntervalMs: option.duration(
     { default: 20 * second },
-    'Pause between two background comparisons of a replica with its upstream, longer on servers with more than four replicas; 0 turns them off.',
+    'Pause between two background comparisons of a replica with its upstream, longer on servers with more than 20 changed or 2 unchanged replicas; 0 turns them off.',
   ),
   scrubRateBytes: option.bytes(
     { flag: 'scrub-bytes-per-second', default: 4 * mebibyte, min: 64 * kibibyte },
-    'Maximum bytes of rows that background comparisons read per second.',
+    'Maximum bytes of rows that the background comparisons of all replicas read per second.',
   ),
   maxReplicas: option.integer(
     { default: 1000, min: 1, max: 100_000 },

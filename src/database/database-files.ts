@@ -50,6 +50,11 @@ export function lastSettings({ runtime, directory }: DatabaseLocation): Database
   return readSettings(runtime.files, directory).settings;
 }
 
+/** The SQLite file of a database that is closed. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
+export function lastSqlitePath({ runtime, directory }: DatabaseLocation): string {
+  return sqlitePath(contentPath(directory, readSettings(runtime.files, directory).content));
+}
+
 /** The settings a database opens with: a group member is a replica without an upstream until it gets a role. */
 export function settingsAtOpening(settings: DatabaseSettings): DatabaseSettings {
   return settings.group === undefined ? settings : withoutUpstream(settings);

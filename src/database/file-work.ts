@@ -6,8 +6,9 @@
 import { createHash } from 'node:crypto';
 import { Worker } from 'node:worker_threads';
 import { asQuorateError, QuorateError, type SerializedError } from '../errors/interface.ts';
-import { type FileHandle, siblingModule } from '../runtime/interface.ts';
+import { backgroundWork, type FileHandle, siblingModule } from '../runtime/interface.ts';
 import { type AdoptedFile, checkSnapshot, copySnapshot, type InPlaceAdoption } from '../sqlite/interface.ts';
+import { BackgroundSession } from './background-sessions.ts';
 import type { LogBuild } from './snapshots/log-building.ts';
 
 /** SHA-256 of a file while others read or write it. */
@@ -29,6 +30,7 @@ export interface FileWork {
 export const threadedFileWork: FileWork = {
   async run<T>(task: MaintenanceTask) {
     if (task.task === 'snapshot') {
+      using _job = backgroundWork.begin('snapshot');
       return (await copySnapshot(task.file, task.target)) as T;
     }
     const isSmall = task.task === 'check' && (task.sizeBytes ?? Number.POSITIVE_INFINITY) <= smallFileBytes;
@@ -41,7 +43,7 @@ export const threadedFileWork: FileWork = {
 /** Files up to this size are checked and hashed on the thread of the node, within a few milliseconds. */
 export const smallFileBytes = 1024 * 1024;
 
-/** A `Hasher` that starts the thread of a `FileHasher` only for files that are not small. */
+/** A `Hasher` that uses a `FileHasher` only for files that are not small. */
 class LazyHasher implements AsyncDisposable {
   readonly #handle: FileHandle;
   #thread: FileHasher | undefined;
@@ -82,71 +84,59 @@ class LazyHasher implements AsyncDisposable {
   }
 }
 
-export interface HashStart {
-  readonly descriptor: number;
-}
-
-export interface HashRequest {
-  readonly toBytes: number;
-  /** The file ends here. */
-  readonly isEndOfFile: boolean;
-}
-
-export type HashAnswer = { readonly sha256: Uint8Array } | { readonly error: SerializedError };
-
-const hashThreadUrl = siblingModule('file-hash-thread', import.meta.url);
+/** Bytes that are hashed in one request to the shared background thread, whose other sessions wait meanwhile. */
+const hashPartBytes = 4 * 1024 * 1024;
 
 /**
- * SHA-256 of a file, computed on its own thread while other threads read or write the same bytes, so that it reads them from the
- * page cache. It hashes the file from the start, only as far as `advance` allows.
+ * SHA-256 of a file, computed on the shared background thread while other threads read or write the same bytes, so that it reads them from
+ * the page cache. It hashes the file from the start, only as far as `advance` allows.
  */
 class FileHasher implements AsyncDisposable {
-  readonly #worker: Worker;
-  readonly #answer = Promise.withResolvers<Uint8Array>();
+  readonly #session = BackgroundSession.onSharedThread();
+  readonly #descriptor: number;
+  #hashedBytes = 0;
   #toBytes = 0;
-  #isDigestRequested = false;
+  /** Settled when the hash has reached `#toBytes`. It stays after a failure, which `digest` reports. */
+  #hashing: Promise<void> | undefined;
+  #digest: Promise<Uint8Array> | undefined;
 
   /** `descriptor`: an open file; dispose of this object before closing it. */
   constructor(descriptor: number) {
-    const workerData: HashStart = { descriptor };
-    this.#worker = new Worker(hashThreadUrl, { workerData, name: 'quorate hash' });
-    this.#worker.on('message', (answer: HashAnswer) => {
-      if ('error' in answer) {
-        this.#answer.reject(QuorateError.deserialize(answer.error));
-      } else {
-        this.#answer.resolve(answer.sha256);
-      }
-    });
-    this.#worker.on('error', (error) => this.#answer.reject(asQuorateError(error)));
-    this.#worker.on('exit', () => this.#answer.reject(new QuorateError('CANCELLED', 'hashing the file was cancelled')));
-    // A caller that cancels does not wait for the result.
-    this.#answer.promise.catch(() => {});
+    this.#descriptor = descriptor;
   }
 
   /** The bytes up to this offset can be hashed now. */
   advance(toBytes: number): void {
-    if (toBytes > this.#toBytes && !this.#isDigestRequested) {
+    if (toBytes > this.#toBytes && this.#digest === undefined) {
       this.#toBytes = toBytes;
-      this.#send({ toBytes, isEndOfFile: false });
+      this.#hashing ??= this.#hashAllowedBytes();
+      this.#hashing.catch(() => {});
     }
+  }
+
+  async #hashAllowedBytes(): Promise<void> {
+    using _job = backgroundWork.begin('hash');
+    while (this.#hashedBytes < this.#toBytes) {
+      const fromBytes = this.#hashedBytes;
+      const toBytes = Math.min(this.#toBytes, fromBytes + hashPartBytes);
+      await this.#session.call('hashPart', { descriptor: this.#descriptor, fromBytes, toBytes });
+      this.#hashedBytes = toBytes;
+    }
+    this.#hashing = undefined;
   }
 
   /** SHA-256 of the whole file, 32 bytes. @throws QuorateError IO_ERROR, CANCELLED */
   digest(sizeBytes: number): Promise<Uint8Array> {
-    if (!this.#isDigestRequested) {
-      this.#isDigestRequested = true;
-      this.#send({ toBytes: sizeBytes, isEndOfFile: true });
-    }
-    return this.#answer.promise;
-  }
-
-  #send(request: HashRequest): void {
-    this.#worker.postMessage(request);
+    this.advance(sizeBytes);
+    this.#digest ??= Promise.resolve(this.#hashing).then(() => this.#session.call('endHash', {}));
+    // A caller that cancels does not wait for the result.
+    this.#digest.catch(() => {});
+    return this.#digest;
   }
 
   /** Resolves when the thread no longer reads the file. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#worker.terminate();
+    await this.#session[Symbol.asyncDispose]();
   }
 }
 
@@ -175,10 +165,10 @@ export type MaintenanceAnswer = { readonly value: unknown } | { readonly error: 
 
 const maintenanceThreadUrl = siblingModule('maintenance-thread', import.meta.url);
 
-/** Runs a task on its own thread. */
+/** Runs a task on its own thread, when the node's budget has a slot for it. Tasks get their slots in order. */
 export async function runMaintenance<T>(task: ThreadTask): Promise<T> {
-  const transferList = task.task === 'replay' ? [task.records] : [];
-  const worker = new Worker(maintenanceThreadUrl, { workerData: task, transferList, name: `quorate ${task.task}` });
+  const job = await backgroundWork.acquire('file');
+  const worker = startMaintenanceThread(task, job);
   const answer = Promise.withResolvers<MaintenanceAnswer>();
   worker.once('message', answer.resolve);
   worker.once('error', (error) => answer.reject(asQuorateError(error)));
@@ -186,10 +176,24 @@ export async function runMaintenance<T>(task: ThreadTask): Promise<T> {
     answer.reject(new QuorateError('INTERNAL', `the ${task.task} thread ended without an answer`)),
   );
   const result = await answer.promise;
+  // A stream that the task has not read to its end would keep the thread, and so its slot.
+  void worker.terminate();
   if ('error' in result) {
     throw QuorateError.deserialize(result.error);
   }
   return result.value as T;
+}
+
+/** The job lasts until the thread has ended, which is a moment after its answer. */
+function startMaintenanceThread(task: ThreadTask, job: Disposable): Worker {
+  const transferList = task.task === 'replay' ? [task.records] : [];
+  try {
+    const worker = new Worker(maintenanceThreadUrl, { workerData: task, transferList, name: `quorate ${task.task}` });
+    return worker.once('exit', () => job[Symbol.dispose]());
+  } catch (error) {
+    job[Symbol.dispose]();
+    throw error;
+  }
 }
 
 /** A database whose file may be closed or replaced during the work. */

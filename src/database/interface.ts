@@ -5,6 +5,7 @@
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 export { createInPlace, takeOverFile } from './application-file/takeover.ts';
+export type { SnapshotCall, SnapshotCalls } from './background-sessions.ts';
 export {
   adoptContent,
   type ContentFilling,
@@ -18,6 +19,7 @@ export type { ApplicationFile, DatabaseContext } from './database-context.ts';
 export {
   contentPath,
   lastSettings,
+  lastSqlitePath,
   logPath,
   makeDatabase,
   readSettings,
@@ -104,8 +106,7 @@ export type {
 } from './types.ts';
 export { type KnownReplica, nodeIdOf, type ReplicaHold, type ReplicaUser, replicaIdOf } from './types.ts';
 export type { DifferenceReport } from './verify/difference-reports.ts';
-export type { SnapshotCall, SnapshotCalls } from './verify/verifications.ts';
-export { maxVerifications, Verifications } from './verify/verifications.ts';
+export { maxVerifications, type VerificationPurpose, Verifications } from './verify/verifications.ts';
 export { type BlockingChannel, BlockingPort } from './writer/blocking-port.ts';
 export { BlockingWriter } from './writer/blocking-writer.ts';
 export type { DataThreadStart } from './writer/data-thread-messages.ts';

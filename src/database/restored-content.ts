@@ -72,6 +72,7 @@ export class RestoredContent {
    */
   async apply(records: AsyncIterable<Uint8Array>): Promise<void> {
     const { fileWork = threadedFileWork } = this.#context;
+    // The check is queued first, because the replay holds its slot while it waits for the check.
     const checking = fileWork.run({ task: 'check', file: this.#file });
     // An error is reported after the last record.
     checking.catch(() => {});

@@ -1,12 +1,19 @@
 import type { SnapshotCall, SnapshotCalls } from '../database/interface.ts';
 
+export interface PrepareOptions {
+  /** Whether `pin` follows, so that a replica that has stopped can take part. */
+  readonly acceptsStopped?: boolean;
+  /**
+   * Present if nobody waits for the comparison, so that a busy node may refuse it. With `staysClosed`, `pin` follows, and an idle database
+   * is not opened; earlier versions refuse that with NOT_IMPLEMENTED.
+   */
+  readonly routine?: { readonly staysClosed: boolean } | undefined;
+}
+
 /** One side of a comparison: a database on a node. Markers are 16 bytes, in hexadecimal. */
 export interface ComparedNode {
-  /**
-   * Makes the node pin a snapshot when the marker arrives. Returns the id of its database.
-   * @param options `acceptsStopped`: `pin` follows, so a replica that has stopped can take part
-   */
-  prepare(marker: string, options?: { readonly acceptsStopped: boolean }): Promise<Uint8Array>;
+  /** Makes the node pin a snapshot when the marker arrives. Returns the id of its database. */
+  prepare(marker: string, options?: PrepareOptions): Promise<Uint8Array>;
   /** Writes the marker into the log of the primary. Returns its transaction. */
   writeMarker(marker: string): Promise<number>;
   /** Pins a snapshot immediately, without a marker in the log. Returns its last transaction. */

@@ -1,6 +1,6 @@
 import { QuorateError } from '../errors/interface.ts';
 import type { RangeDigest, SnapshotOverview, SnapshotRow } from '../sqlite/interface.ts';
-import { type ComparedNode, pageLimits, rangeLimits } from './compared-node.ts';
+import { type ComparedNode, type PrepareOptions, pageLimits, rangeLimits } from './compared-node.ts';
 
 /** A difference between two databases. "Here" is the checked database; the other one is the reference. */
 export type Difference =
@@ -72,6 +72,8 @@ export interface ComparisonOptions {
   readonly ownHistories?: boolean | undefined;
   /** Only with `ownHistories`: a replica that has stopped is compared as it is. */
   readonly acceptsStopped?: boolean | undefined;
+  /** Present for a scrub. */
+  readonly routine?: PrepareOptions['routine'];
   /** 16 random bytes in hexadecimal. */
   readonly marker: string;
   /** Maximum number of differing rows to list. */
@@ -104,10 +106,12 @@ export async function compareNodes(options: ComparisonOptions): Promise<Comparis
     ownHistories = false,
     still = ownHistories,
     acceptsStopped = false,
+    routine,
   } = options;
   const nodes = [here, reference];
+  const preparations = nodes.map((node) => node.prepare(marker, { acceptsStopped, routine }));
   try {
-    const [id, otherId] = await Promise.all(nodes.map((node) => node.prepare(marker, { acceptsStopped })));
+    const [id, otherId] = await Promise.all(preparations);
     if (!ownHistories && Buffer.compare(id ?? new Uint8Array(0), otherId ?? new Uint8Array(0)) !== 0) {
       throw new QuorateError('WRONG_DATABASE', 'the two databases are not copies of each other', {
         hint: 'Compare a replica with its primary, or with another replica of the same primary.',
@@ -120,8 +124,8 @@ export async function compareNodes(options: ComparisonOptions): Promise<Comparis
     }
     return await new SnapshotComparison(options).run();
   } finally {
-    // A snapshot that cannot be released now expires when it is no longer queried.
-    await Promise.allSettled(nodes.map((node) => node.end(marker)));
+    // If one node has refused, the other may still be preparing. A snapshot that cannot be released expires when it is no longer queried.
+    await Promise.allSettled(nodes.map((node, index) => preparations[index]?.then(() => node.end(marker))));
   }
 }
 

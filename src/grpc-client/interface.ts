@@ -1,7 +1,7 @@
 /** Interface of the `client` layer: the internal gRPC client for nodes. */
 export type { BackupArchive, BackupRestorer, Receiver } from './backup-access.ts';
 export { unary, writeMessage } from './call.ts';
-export { type ComparedNode, pageLimits, rangeLimits } from './compared-node.ts';
+export { type ComparedNode, type PrepareOptions, pageLimits, rangeLimits } from './compared-node.ts';
 export {
   type Comparison,
   type ComparisonCursor,

@@ -1,5 +1,6 @@
 import type { Metadata } from '@grpc/grpc-js';
 import type { RepairPhase, SnapshotCall, SnapshotCalls } from '../database/interface.ts';
+import { asQuorateError } from '../errors/interface.ts';
 import type {
   KeyRange,
   PinResponse,
@@ -18,7 +19,7 @@ import type {
 } from '../proto/interface.ts';
 import type * as stored from '../sqlite/interface.ts';
 import { unary } from './call.ts';
-import type { ComparedNode } from './compared-node.ts';
+import type { ComparedNode, PrepareOptions } from './compared-node.ts';
 
 /** Client of the Verification service. */
 export class RemoteVerification {
@@ -91,9 +92,21 @@ class RemoteDatabase implements ComparedNode {
     return { database: this.#database, marker: Buffer.from(marker, 'hex') };
   }
 
-  async prepare(marker: string, options?: { readonly acceptsStopped: boolean }): Promise<Uint8Array> {
+  async prepare(marker: string, { acceptsStopped, routine }: PrepareOptions = {}): Promise<Uint8Array> {
+    if (routine !== undefined) {
+      try {
+        const request = { ...this.#at(marker), ...routine };
+        const call = unary<PrepareResponse>((callback) => this.#client.prepareScrub(request, this.#metadata, callback));
+        return (await call).databaseId;
+      } catch (error) {
+        // An earlier version knows only Prepare, which opens an idle database.
+        if (routine.staysClosed || asQuorateError(error).code !== 'NOT_IMPLEMENTED') {
+          throw error;
+        }
+      }
+    }
     const { databaseId } = await unary<PrepareResponse>((callback) =>
-      this.#client.prepare({ ...this.#at(marker), ...options }, this.#metadata, callback),
+      this.#client.prepare({ ...this.#at(marker), acceptsStopped }, this.#metadata, callback),
     );
     return databaseId;
   }

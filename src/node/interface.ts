@@ -134,4 +134,4 @@ export { type NodeView, nodeViews } from './status/collect/node-views.ts';
 export { Summaries } from './status/render/summary.ts';
 export { visibleClusterStatus, visibleStatus } from './status/render/visible-status.ts';
 export { SerialQueue } from './tasks/serial-queue.ts';
-export { LocalComparedNode } from './upstream/scrubber.ts';
+export { LocalComparedNode } from './upstream/local-compared-node.ts';

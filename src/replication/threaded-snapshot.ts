@@ -5,7 +5,7 @@ import { on } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
 import { decodeSnapshotMessage, type ExportSnapshotResponse } from '../proto/interface.ts';
-import { createNodeRuntime, SpareThreads, siblingModule } from '../runtime/interface.ts';
+import { backgroundWork, SpareThreads, siblingModule } from '../runtime/interface.ts';
 import type { ConnectionSecurity } from '../tls/interface.ts';
 
 /** Start parameters of a thread that receives a snapshot. */
@@ -36,15 +36,6 @@ const spareThreads = new SpareThreads(
   spareThreadTimeoutMs,
 );
 
-/** Keeps a thread for the next snapshot. @param streamClosed resolves when its stream is closed */
-async function keepThreadForReuse(worker: Worker, streamClosed: Promise<void>): Promise<void> {
-  worker.unref();
-  const timer = createNodeRuntime().timers.after(spareThreadTimeoutMs, () => void worker.terminate());
-  await streamClosed;
-  timer.cancel();
-  spareThreads.keep(worker);
-}
-
 /**
  * Receives a snapshot on its own thread. Otherwise HTTP/2 and gRPC would keep the node's network thread busy, and their garbage
  * would trigger collections all the time, which are only cheap on a thread with little else in memory.
@@ -55,7 +46,9 @@ export async function* receiveSnapshot(
   call: SnapshotDownload,
   signal: AbortSignal,
 ): AsyncGenerator<ExportSnapshotResponse> {
-  const worker = spareThreads.acquire();
+  // The option `max-snapshot-copies` limits these threads. They take no slot, because they wait for another node.
+  using _job = backgroundWork.begin('snapshot');
+  const worker = await spareThreads.acquire();
   const streamClosed = Promise.withResolvers<void>();
   const watchForStreamEnd = (event: SnapshotEvent) => ('bytes' in event ? undefined : streamClosed.resolve());
   worker.on('message', watchForStreamEnd);
@@ -88,7 +81,7 @@ export async function* receiveSnapshot(
     // close.
     if (isComplete) {
       worker.postMessage('taken');
-      void keepThreadForReuse(
+      spareThreads.keep(
         worker,
         streamClosed.promise.then(() => void worker.off('message', watchForStreamEnd)),
       );

@@ -22,7 +22,7 @@ test('memory that was freed between other allocations goes back to the system', 
   assert.equal(kept.length, 600);
 });
 
-test('a busy process postpones the thorough collection after closing, which could cost a node its lease', (t) => {
+test('a busy process postpones the thorough collection after closing, which could cost a node its lease', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let usage = { user: 5_000_000, system: 0 };
   t.mock.method(process, 'cpuUsage', () => usage);
@@ -32,10 +32,18 @@ test('a busy process postpones the thorough collection after closing, which coul
   const collections = () => profiler.stop().statistics.filter(({ gcType }) => gcType === 'MarkSweepCompact').length;
   const profiler = new GCProfiler();
   profiler.start();
-  t.mock.timers.tick(10_000);
+  const pass = async () => {
+    t.mock.timers.tick(10_000);
+    // The collection waits for its turn in the budget for background work.
+    for (let step = 0; step < 5; step += 1) {
+      await new Promise(setImmediate);
+      t.mock.timers.tick(200);
+    }
+  };
+  await pass();
   assert.equal(collections(), 0);
   usage = { user: 1_000, system: 0 };
   profiler.start();
-  t.mock.timers.tick(10_000);
+  await pass();
   assert.ok(collections() > 0);
 });

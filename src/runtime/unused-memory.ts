@@ -2,6 +2,7 @@
 import process from 'node:process';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { backgroundWork } from './background-work.ts';
 
 /** Freeing memory stops this thread, so it waits until so many databases were closed. */
 const minClosed = 100;
@@ -51,15 +52,20 @@ function freeAfterClosing(): void {
   }
   if (!isBusy) {
     closed = 0;
-    freeUnusedMemory('last-resort');
+    void freeInTurn('last-resort');
     return;
   }
   if (closed >= maxClosed) {
     // The thorough collection is still due when the load ends.
     closed = minClosed;
-    freeUnusedMemory('regular');
+    void freeInTurn('regular');
   }
   restartTimer();
+}
+
+async function freeInTurn(flavor: 'regular' | 'last-resort'): Promise<void> {
+  using _job = await backgroundWork.awaitTurn('garbage-collection');
+  freeUnusedMemory(flavor);
 }
 
 /** @param flavor `last-resort` collects several times, and compacts the heap */

@@ -138,7 +138,19 @@ function certificateText(certificate: StatusResponse['certificate']): string {
   return `TLS certificate valid until ${isoTime(expiresAtMs)}${problem}\n`;
 }
 
-/** One line each about the node, its certificate and the server that it follows. */
+function scrubRoundText(roundMs: number | undefined): string {
+  return roundMs === undefined
+    ? ''
+    : `compares all its replicas with their upstreams every ${roundedDurationText(roundMs)}\n`;
+}
+
+/** A duration in whole seconds, or in whole minutes if it is long. */
+function roundedDurationText(durationMs: number): string {
+  const unitMs = durationMs < 600_000 ? 1_000 : 60_000;
+  return formatDuration(Math.max(1, Math.round(durationMs / unitMs)) * unitMs);
+}
+
+/** One line each about the node, its certificate, the server that it follows and its background comparison. */
 export function nodeText({
   nodeName,
   nodeId,
@@ -148,12 +160,13 @@ export function nodeText({
   uptimeMs,
   following,
   certificate,
+  scrubRoundMs,
 }: StatusResponse): string {
   const seconds = Math.round(uptimeMs / 1_000);
   const runtime = versions === undefined ? '' : `, Node.js ${versions.node}, SQLite ${versions.sqlite}`;
   const build = commit === undefined ? '' : `, commit ${commit}`;
   const node = `node ${nodeName} (${nodeId}), Quorate ${version}, up ${seconds} s${runtime}${build}\n`;
-  return node + certificateText(certificate) + followingText(following);
+  return node + certificateText(certificate) + followingText(following) + scrubRoundText(scrubRoundMs);
 }
 
 /** The node and a table of its databases. */
@@ -307,7 +320,7 @@ function scrubText({
       ? 'not completed yet'
       : `${isoTime(finishedAtMs)} in ${formatDuration(durationMs)}, ${differences} differences`;
   const next = running ? 'running now' : `next at ${isoTime(nextAtMs)}`;
-  return `${last}; ${next}; a full comparison every ${formatDuration(Math.round(periodMs / 1_000) * 1_000)}`;
+  return `${last}; ${next}; a full comparison every ${roundedDurationText(periodMs)}`;
 }
 
 /** Prints the status of a database. */

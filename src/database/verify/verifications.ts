@@ -1,15 +1,7 @@
-import { Worker } from 'node:worker_threads';
-import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
-import { type Runtime, Schedule, SpareThreads, siblingModule } from '../../runtime/interface.ts';
-import type {
-  KeyRange,
-  LogicalDigest,
-  RangeDigest,
-  RangeLimits,
-  RowLimits,
-  RowPage,
-  SnapshotOverview,
-} from '../../sqlite/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { backgroundWork, type Runtime, Schedule } from '../../runtime/interface.ts';
+import type { LogicalDigest } from '../../sqlite/interface.ts';
+import { BackgroundSession, type SnapshotCall, type SnapshotCalls } from '../background-sessions.ts';
 import type { DatabaseFailure } from '../types.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
 
@@ -26,28 +18,31 @@ const idleTimeoutMs = 60_000;
 const totalTimeoutMs = 60 * 60_000;
 
 /**
- * A database up to this size, in bytes, is read at normal priority. Its thread can then serve the next verification, whereas a lowered
- * priority is permanent, and would keep the next writer waiting at its marker.
+ * A database up to this size, in bytes, is read on the shared background thread. A larger one gets a thread of its own, whose priority can
+ * be lowered. That is permanent, and would keep the next writer waiting at its marker.
  */
 const smallDatabaseBytes = 4 * 1024 * 1024;
 
 /**
- * How long the thread for a small database is kept for reuse, in milliseconds. A server with many replicas compares one every few
- * seconds.
+ * Who wants a verification: a person (`awaited`), this node in its turn of routine work (`own-routine`), or another node in such a turn
+ * (`other-routine`).
  */
-const spareThreadTimeoutMs = 15_000;
+export type VerificationPurpose = 'awaited' | 'own-routine' | 'other-routine';
 
 interface VerificationsOptions {
   readonly runtime: Runtime;
   readonly name: string;
   readonly file: () => string;
-  readonly client: () => WriterClient;
+  /** Absent for an idle database: nothing writes to its file, and no marker arrives. */
+  readonly client?: () => WriterClient;
   /** The failure that stopped the database, so that no marker will arrive. */
   readonly failure: () => DatabaseFailure | undefined;
 }
 
 interface Verification {
-  readonly thread: SnapshotThread;
+  readonly session: BackgroundSession;
+  /** The session, and the job and the slot in the node's budget. */
+  readonly resources: AsyncDisposable;
   readonly pinned: PromiseWithResolvers<void>;
   /** Time limits: `pin`, `idle` and `total`. */
   readonly schedule: Schedule;
@@ -56,13 +51,15 @@ interface Verification {
 }
 
 /**
- * The running verifications of one database: comparisons of its content with that of another node. Each pins a snapshot on a worker thread
- * when the writer reaches a marker. A marker is a record in the log, so snapshots pinned at the same marker are at exactly the same
+ * The running verifications of one database: comparisons of its content with that of another node. Each pins a snapshot on a background
+ * thread when the writer reaches a marker. A marker is a record in the log, so snapshots pinned at the same marker are at exactly the same
  * transaction. Markers are identified by their id in hexadecimal.
  */
 export class Verifications implements AsyncDisposable {
   readonly #options: VerificationsOptions;
   readonly #runningByMarker = new Map<string, Verification>();
+  /** Verifications that are opening or closing the file. */
+  readonly #inTransition = new Set<Promise<unknown>>();
   #startingCount = 0;
   #isClosed = false;
 
@@ -74,8 +71,8 @@ export class Verifications implements AsyncDisposable {
     return this.#runningByMarker.size + this.#startingCount;
   }
 
-  /** Prepares to pin a snapshot when the marker arrives. @throws QuorateError OVERLOADED */
-  async prepare(marker: string): Promise<void> {
+  /** Prepares to pin a snapshot when the marker arrives. It never waits for other work. @throws QuorateError OVERLOADED */
+  async prepare(marker: string, purpose: VerificationPurpose = 'awaited'): Promise<void> {
     if (this.#runningByMarker.has(marker)) {
       throw new QuorateError('INVALID_ARGUMENT', `cannot compare ${this.#options.name} with itself`, {
         hint: 'Choose another node or another database.',
@@ -92,25 +89,55 @@ export class Verifications implements AsyncDisposable {
     }
     this.#startingCount += 1;
     try {
-      const thread = await SnapshotThread.start(this.#threadParameters());
-      if (this.#runningByMarker.has(marker) || this.#isClosed) {
-        await thread[Symbol.asyncDispose]();
-        throw new QuorateError('CANCELLED', `${this.#options.name} is closing, or would be compared with itself`);
-      }
-      this.#runningByMarker.set(marker, this.#newVerification(marker, thread));
+      await this.#track(this.#start(marker, purpose));
     } finally {
       this.#startingCount -= 1;
     }
-    await this.#options.client().call('awaitMarker', marker);
+    try {
+      await this.#options.client?.().call('awaitMarker', marker);
+    } catch (error) {
+      await this.end(marker);
+      throw error;
+    }
   }
 
-  #threadParameters(): VerificationStart {
-    const { files } = this.#options.runtime;
+  async #track(transition: Promise<void>): Promise<void> {
+    this.#inTransition.add(transition);
+    try {
+      await transition;
+    } finally {
+      this.#inTransition.delete(transition);
+    }
+  }
+
+  async #start(marker: string, purpose: VerificationPurpose): Promise<void> {
+    const { runtime, name, client } = this.#options;
+    this.#refuseIfUnwanted(marker);
     const file = this.#options.file();
-    return { file, isSmall: files.fileSizeSync(file) + files.fileSizeSync(`${file}-wal`) <= smallDatabaseBytes };
+    const wal = `${file}-wal`;
+    const isLarge = runtime.files.fileSizeSync(file) + runtime.files.fileSizeSync(wal) > smallDatabaseBytes;
+    await using resources = new AsyncDisposableStack();
+    resources.use(beginJob(name, purpose));
+    const slot = isLarge ? resources.use(backgroundWork.takeSpareSlot()) : undefined;
+    if (isLarge && slot === undefined && purpose !== 'awaited') {
+      throw busyError(name);
+    }
+    const session = resources.use(
+      slot === undefined ? BackgroundSession.onSharedThread() : BackgroundSession.onOwnThread(),
+    );
+    // Without a WAL, no connection has the file open, and a reader that opens it as usual would leave one behind.
+    await session.call('open', { file, isImmutable: client === undefined && !runtime.files.existsSync(wal) });
+    this.#refuseIfUnwanted(marker);
+    this.#runningByMarker.set(marker, this.#newVerification(marker, { session, resources: resources.move() }));
   }
 
-  #newVerification(marker: string, thread: SnapshotThread): Verification {
+  #refuseIfUnwanted(marker: string): void {
+    if (this.#runningByMarker.has(marker) || this.#isClosed) {
+      throw new QuorateError('CANCELLED', `${this.#options.name} is closing, or would be compared with itself`);
+    }
+  }
+
+  #newVerification(marker: string, opened: Pick<Verification, 'session' | 'resources'>): Verification {
     const pinned = Promise.withResolvers<void>();
     // The next request reports a failure; until then nobody may be waiting.
     pinned.promise.catch(() => {});
@@ -118,7 +145,7 @@ export class Verifications implements AsyncDisposable {
     schedule.after(pinTimeoutMs, () => pinned.reject(this.#markerTimeoutError()), 'pin');
     schedule.after(pinTimeoutMs + idleTimeoutMs, () => this.#expire(marker, 'it was idle for too long'), 'idle');
     schedule.after(totalTimeoutMs, () => this.#expire(marker, 'it took too long'), 'total');
-    return { thread, pinned, schedule, needsMarker: true };
+    return { ...opened, pinned, schedule, needsMarker: true };
   }
 
   #markerTimeoutError(): QuorateError {
@@ -158,13 +185,13 @@ export class Verifications implements AsyncDisposable {
   }
 
   #releaseWriter(marker: string): void {
-    const release = async () => await this.#options.client().call('releaseMarker', marker);
+    const release = async () => await this.#options.client?.().call('releaseMarker', marker);
     // If the writer has ended or is closing, nothing is blocked.
     release().catch(() => {});
   }
 
   async #pin(verification: Verification, txId: number): Promise<void> {
-    const pinnedTxId = await verification.thread.pin();
+    const pinnedTxId = await pinSnapshot(verification.session);
     verification.schedule.cancel('pin');
     if (pinnedTxId !== txId) {
       throw new QuorateError(
@@ -183,7 +210,7 @@ export class Verifications implements AsyncDisposable {
     const verification = this.#requireVerification(marker);
     verification.needsMarker = false;
     verification.schedule.cancel('pin');
-    const txId = await verification.thread.pin();
+    const txId = await pinSnapshot(verification.session);
     verification.pinned.resolve();
     return txId;
   }
@@ -194,11 +221,11 @@ export class Verifications implements AsyncDisposable {
     call: K,
     request: SnapshotCalls[K]['request'],
   ): Promise<SnapshotCalls[K]['answer']> {
-    return this.#read(marker, (thread) => thread.ask(call, request));
+    return this.#read(marker, (session) => session.call<SnapshotCall>(call, request));
   }
 
   /**
-   * SHA-256 of the newest content, computed on a thread of its own.
+   * SHA-256 of the newest content, computed on a background thread.
    * @throws QuorateError CANCELLED when the database is closed or SQLite's WAL becomes too long meanwhile; OVERLOADED …
    */
   async digest(): Promise<LogicalDigest> {
@@ -207,7 +234,7 @@ export class Verifications implements AsyncDisposable {
     try {
       const txId = await this.pin(marker);
       for (;;) {
-        const digest = await this.#read(marker, (thread) => thread.digest());
+        const digest = await this.#read(marker, (session) => session.call('digest', {}));
         if (digest !== undefined) {
           return { txId, digest };
         }
@@ -226,7 +253,7 @@ export class Verifications implements AsyncDisposable {
     });
   }
 
-  async #read<T>(marker: string, read: (thread: SnapshotThread) => Promise<T>): Promise<T> {
+  async #read<T>(marker: string, read: (session: BackgroundSession) => Promise<T>): Promise<T> {
     const verification = this.#requireVerification(marker);
     if (verification.needsMarker) {
       this.#throwIfDatabaseFailed();
@@ -234,7 +261,7 @@ export class Verifications implements AsyncDisposable {
     await verification.pinned.promise;
     verification.schedule.cancel('idle');
     try {
-      return await read(verification.thread);
+      return await read(verification.session);
     } finally {
       verification.schedule.after(idleTimeoutMs, () => this.#expire(marker, 'it was idle for too long'), 'idle');
     }
@@ -245,6 +272,7 @@ export class Verifications implements AsyncDisposable {
     if (verification === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `${this.#options.name} has no snapshot for this verification`, {
         hint: 'The verification has ended or took too long. Run it again.',
+        details: { isSnapshotGone: true },
       });
     }
     return verification;
@@ -274,7 +302,11 @@ export class Verifications implements AsyncDisposable {
   /** Writes the marker to the log of a primary; returns its transaction. @throws QuorateError WRONG_ROLE … */
   writeMarker(marker: string): Promise<number> {
     const bytes = Uint8Array.from(Buffer.from(marker, 'hex'));
-    return this.#options.client().call('writeMarker', bytes);
+    const { client, name } = this.#options;
+    if (client === undefined) {
+      throw new QuorateError('DATABASE_UNLOADED', `database ${name} is closed`);
+    }
+    return client().call('writeMarker', bytes);
   }
 
   /** Releases a snapshot, if there is one. */
@@ -285,156 +317,46 @@ export class Verifications implements AsyncDisposable {
       verification.schedule[Symbol.dispose]();
       verification.pinned.reject(cancelledError());
       this.#releaseWriter(marker);
-      await verification.thread[Symbol.asyncDispose]();
+      await this.#track(Promise.resolve(verification.resources[Symbol.asyncDispose]()));
     }
   }
 
+  /** Resolves when no verification has the file open any more. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
     await Promise.all([...this.#runningByMarker.keys()].map((marker) => this.end(marker)));
+    await Promise.allSettled(this.#inTransition);
   }
 }
 
-interface PendingRequest {
-  readonly resolve: (value: unknown) => void;
-  readonly reject: (error: QuorateError) => void;
+/** Enters a verification in the node's budget, unless its caller has done so. @throws QuorateError OVERLOADED */
+function beginJob(name: string, purpose: VerificationPurpose): Disposable | undefined {
+  if (purpose === 'own-routine') {
+    return undefined;
+  }
+  const job = purpose === 'awaited' ? backgroundWork.begin('comparison') : backgroundWork.admitRoutine('comparison');
+  if (job === undefined) {
+    throw busyError(name);
+  }
+  return job;
 }
 
-const workerModuleUrl = siblingModule('verification-thread', import.meta.url);
-
-const spareThreads = new SpareThreads(
-  () => new Worker(workerModuleUrl, { name: 'quorate verification' }),
-  spareThreadTimeoutMs,
-);
-
-/** Client of a thread that holds one pinned snapshot. Bytes from it are plain Uint8Arrays. */
-class SnapshotThread implements AsyncDisposable {
-  readonly #worker: Worker;
-  readonly #pendingRequests = new Map<number, PendingRequest>();
-  readonly #isReusable: boolean;
-  #nextId = 1;
-  #failure: QuorateError | undefined;
-
-  readonly #onMessage = (answer: VerificationAnswer) => this.#receive(answer);
-  readonly #onError = (error: unknown) => this.#fail(asQuorateError(error));
-  readonly #onExit = () => this.#fail(cancelledError());
-
-  private constructor(worker: Worker, { isSmall }: VerificationStart) {
-    this.#worker = worker;
-    this.#isReusable = isSmall;
-    worker.on('message', this.#onMessage).on('error', this.#onError).on('exit', this.#onExit);
+/** Pins the current content of the file, and returns its last transaction. */
+async function pinSnapshot(session: BackgroundSession): Promise<number> {
+  const txId = await session.call('pin', {});
+  if (session.hasOwnThread) {
+    // The writer was blocked until now; from here on, writers and readers have priority. A later request reports an ended thread.
+    session.call('lowerPriority', {}).catch(() => {});
   }
+  return txId;
+}
 
-  /** Resolves when the thread has opened the file, so that pinning takes only two messages. */
-  static async start(start: VerificationStart): Promise<SnapshotThread> {
-    const thread = new SnapshotThread(spareThreads.acquire(), start);
-    try {
-      await thread.#request((id) => ({ id, call: 'open', start }));
-      return thread;
-    } catch (error) {
-      await thread[Symbol.asyncDispose]();
-      throw error;
-    }
-  }
-
-  /** Pins the current content of the file, and returns its last transaction. */
-  pin(): Promise<number> {
-    return this.#request((id) => ({ id, call: 'pin' })) as Promise<number>;
-  }
-
-  /** Computes the next part of the digest; undefined until it is complete. */
-  digest(): Promise<Uint8Array | undefined> {
-    return this.#request((id) => ({ id, call: 'digest' })) as Promise<Uint8Array | undefined>;
-  }
-
-  ask<K extends SnapshotCall>(call: K, request: SnapshotCalls[K]['request']): Promise<SnapshotCalls[K]['answer']> {
-    const buildRequest = (id: number) => ({ id, call, request }) as VerificationRequest;
-    return this.#request(buildRequest) as Promise<SnapshotCalls[K]['answer']>;
-  }
-
-  #request(buildRequest: (id: number) => VerificationRequest): Promise<unknown> {
-    if (this.#failure !== undefined) {
-      return Promise.reject(this.#failure);
-    }
-    const id = this.#nextId;
-    this.#nextId += 1;
-    return new Promise((resolve, reject) => {
-      this.#pendingRequests.set(id, { resolve, reject });
-      this.#worker.postMessage(buildRequest(id));
-    });
-  }
-
-  #receive(answer: VerificationAnswer): void {
-    const pending = this.#pendingRequests.get(answer.id);
-    this.#pendingRequests.delete(answer.id);
-    if ('error' in answer) {
-      pending?.reject(QuorateError.deserialize(answer.error));
-    } else {
-      pending?.resolve(answer.value);
-    }
-  }
-
-  #fail(failure: QuorateError): void {
-    this.#failure ??= failure;
-    for (const pending of this.#pendingRequests.values()) {
-      pending.reject(failure);
-    }
-    this.#pendingRequests.clear();
-  }
-
-  /** Closes the snapshot after the current request. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    const closing = this.#request((id) => ({ id, call: 'close' }));
-    // The thread may serve another database next, so it must get no further request from here.
-    this.#failure ??= cancelledError();
-    const isClosed = await closing.then(
-      () => true,
-      () => false,
-    );
-    if (isClosed && this.#isReusable) {
-      this.#worker.off('message', this.#onMessage).off('error', this.#onError).off('exit', this.#onExit);
-      spareThreads.keep(this.#worker);
-    } else {
-      await this.#worker.terminate();
-    }
-  }
+function busyError(name: string): QuorateError {
+  return new QuorateError('OVERLOADED', `this node has too much background work to compare ${name} now`, {
+    hint: 'The comparison is repeated later.',
+  });
 }
 
 function cancelledError(): QuorateError {
   return new QuorateError('CANCELLED', 'the verification was cancelled');
-}
-
-/**
- * Requests to a pinned snapshot, and their answers. `ranges` divides a table into key ranges and hashes them; `measure` hashes given
- * ranges.
- */
-export interface SnapshotCalls {
-  overview: { request: Record<string, never>; answer: SnapshotOverview };
-  ranges: { request: { table: string; after: Uint8Array; limits: RangeLimits }; answer: RangeDigest[] };
-  measure: { request: { table: string; ranges: readonly KeyRange[] }; answer: RangeDigest[] };
-  rows: { request: { table: string; range: KeyRange; limits: RowLimits }; answer: RowPage };
-}
-
-export type SnapshotCall = keyof SnapshotCalls;
-
-/**
- * Requests to a verification thread. `open` prepares as much as possible, `pin` pins the snapshot, `digest` computes the next part of
- * its digest, `close` closes the file.
- */
-export type VerificationRequest =
-  | { readonly id: number; readonly call: 'open'; readonly start: VerificationStart }
-  | { readonly id: number; readonly call: 'pin' | 'digest' | 'close' }
-  | {
-      [K in SnapshotCall]: { readonly id: number; readonly call: K; readonly request: SnapshotCalls[K]['request'] };
-    }[SnapshotCall];
-
-export type VerificationAnswer =
-  | { readonly id: number; readonly value: unknown }
-  | { readonly id: number; readonly error: SerializedError };
-
-interface VerificationStart {
-  /** The SQLite file. */
-  readonly file: string;
-  /** Whether the thread keeps its priority. */
-  readonly isSmall: boolean;
 }

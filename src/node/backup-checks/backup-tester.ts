@@ -5,7 +5,7 @@ import type { Database } from '../../database/interface.ts';
 import { asQuorateError, type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { TestBackupResponse } from '../../proto/interface.ts';
 import { parseSchedule } from '../../replication/interface.ts';
-import { OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { backgroundWork, OptionalFile, type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { LogicalDigest } from '../../sqlite/interface.ts';
 import type { BackupPeers } from '../backup/backup-peers.ts';
 import { type RestoredState, restoreForTest, type TestRestoreRequest } from '../backup/test-restore.ts';
@@ -77,12 +77,18 @@ export class BackupTester implements AsyncDisposable {
     for (const managed of databases.list()) {
       if (!this.#timer.hasEnded && managed.backups.length > 0) {
         // A failed test is already in the server log and the status, and must not stop the tests of other databases.
-        await this.#testIfUploading(managed).catch(() => {});
+        await this.#testInTurn(managed).catch(() => {});
       }
     }
     if (this.#testTimes !== undefined && !this.#timer.hasEnded) {
       this.#scheduleRunAt(this.#testTimes.nextAtMs(this.#saveLastRunTime(startMs), runtime.random));
     }
+  }
+
+  /** Nobody waits for a scheduled test, so it is routine work, including the opening of its database. */
+  async #testInTurn(managed: ManagedDatabase): Promise<void> {
+    using _job = await backgroundWork.awaitTurn('test-restore', this.#timer.signal);
+    await this.#testIfUploading(managed);
   }
 
   /** All members of a group have the schedule, so only the one that uploads starts the test. */
@@ -215,6 +221,7 @@ export class BackupTester implements AsyncDisposable {
     signal: AbortSignal,
   ): Promise<RestoredState> {
     const { runtime, seal, limits, newWorkPath } = this.#options;
+    using _job = await backgroundWork.acquire('file', signal);
     const directory = newWorkPath();
     runtime.files.makeDirectorySync(directory);
     const id = Buffer.from(databaseId).toString('hex');

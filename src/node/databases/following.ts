@@ -36,11 +36,7 @@ import type { DatabaseSpecification } from '../settings/specification.ts';
 import { versions } from '../settings/version.ts';
 import { DifferenceReporter } from '../upstream/difference-reporter.ts';
 import { explainDivergence } from '../upstream/rejoining.ts';
-import { LocalComparedNode, Scrubber } from '../upstream/scrubber.ts';
 import type { UpstreamChanges } from '../upstream/upstream-changes.ts';
-
-/** How many replicas a node compares with their upstreams per `scrub-interval`. With more replicas, each is compared less often. */
-const scrubsPerInterval = 4;
 
 /** How often the upstream of an embedded replica is checked, and how long it may be gone before another one is followed, in milliseconds. */
 const upstreamCheckIntervalMs = 250;
@@ -67,9 +63,9 @@ interface FollowingOptions {
 }
 
 /**
- * Keeps one database in sync with whatever it follows. A replica follows its upstream through its own replicator or an external one, and a
- * scrubber compares the two periodically; while the replica is idle, this only waits for changes. A member of a multi-primary database
- * exchanges changes with its hub. A publication takes selected rows and columns from one source database, a collection from several.
+ * Keeps one database in sync with whatever it follows. A replica follows its upstream through its own replicator or an external one; while
+ * the replica is idle, this only waits for changes. A member of a multi-primary database exchanges changes with its hub. A publication takes
+ * selected rows and columns from one source database, a collection from several.
  */
 export class DatabaseFollower {
   readonly #name: string;
@@ -80,7 +76,6 @@ export class DatabaseFollower {
   /** The stream from an external replicator; at most one at a time. */
   #inboundStream: InboundStream | undefined;
   #replicator: Replicator | ScheduledReplicator | undefined;
-  #scrubber: Scrubber | undefined;
   #differenceReporter: DifferenceReporter | undefined;
   #upstreamWatch: Schedule | undefined;
   #hubLink: HubLink | undefined;
@@ -180,12 +175,12 @@ export class DatabaseFollower {
 
   /** Resolves when the replica streams for the first time, or its first attempt has failed. Undefined without a continuous replicator. */
   get firstAttemptSettled(): Promise<void> | undefined {
-    return this.#replicator instanceof Replicator ? this.#replicator.firstAttemptSettled : undefined;
+    return this.continuousReplicator?.firstAttemptSettled;
   }
 
-  /** Compares the replica with its upstream. */
-  get scrubber(): Scrubber | undefined {
-    return this.#scrubber;
+  /** The replicator of an open replica that has no schedule. */
+  get continuousReplicator(): Replicator | undefined {
+    return this.#replicator instanceof Replicator ? this.#replicator : undefined;
   }
 
   /** How a multi-primary member exchanges changes with its hub; undefined for other databases. */
@@ -373,7 +368,6 @@ export class DatabaseFollower {
       const continuous = new Replicator(replicator);
       this.#replicator = continuous;
       database.knownReplicas.watch(() => continuous.reportIndirectReplicas());
-      this.#scrubber = this.#newScrubber(database, continuous);
     } else {
       this.#replicator = newScheduledReplicator(database, snapshotSchedule, {
         ...replicator,
@@ -382,7 +376,6 @@ export class DatabaseFollower {
       });
     }
     this.#replicator.start();
-    this.#scrubber?.start();
   }
 
   /** Whether a replica can do without its own stream until its upstream changes. */
@@ -407,33 +400,6 @@ export class DatabaseFollower {
     await this.#replicator.refresh();
   }
 
-  /** Returns undefined if scrubbing is disabled or impossible. */
-  #newScrubber(database: Database, replicator: Replicator): Scrubber | undefined {
-    const { runtime, options, upstreams, scrubbers } = this.#services;
-    const { scrubIntervalMs, scrubRateBytes: bytesPerSecond } = options.limits;
-    // Scrubbing needs both nodes at the same transaction, so a delayed replica would keep the upstream's snapshot pinned for hours.
-    if (scrubIntervalMs === 0 || database.settings.replication.delayMs !== undefined) {
-      return undefined;
-    }
-    const scrubber = new Scrubber({
-      runtime,
-      database: database.name,
-      localNode: new LocalComparedNode(database, () => replicator.status(), upstreams),
-      withUpstream: (action) => upstreams.use(database, (client, name) => action(client.verification.database(name))),
-      isFollowing: () => replicator.status().state === 'streaming',
-      caughtUpTxId: () => (replicator.isCaughtUp ? database.positions().applied : undefined),
-      openedAtTxId: database.positions().applied,
-      databaseBytes: () => database.source.databaseBytes(),
-      intervalMs: () => scrubIntervalMs * Math.max(1, scrubbers.size / scrubsPerInterval),
-      bytesPerSecond,
-      onDifference: (message) => database.recordComparison(message),
-      onEqual: () => database.recordComparison(undefined),
-      isDifferenceOpen: () => database.differences.ownReport !== undefined,
-    });
-    scrubbers.add(scrubber);
-    return scrubber;
-  }
-
   /** @param isIdle whether the database follows the same upstream when it is used again */
   async stop(reason: string, { isIdle = false } = {}): Promise<void> {
     this.#upstreamWatch?.[Symbol.dispose]();
@@ -444,16 +410,11 @@ export class DatabaseFollower {
     await this.#inboundStream?.stop(new QuorateError('CANCELLED', reason));
     const replicator = this.#replicator;
     this.#replicator = undefined;
-    const scrubber = this.#scrubber;
-    this.#scrubber = undefined;
-    if (scrubber !== undefined) {
-      this.#services.scrubbers.delete(scrubber);
-    }
     const hubLink = this.#hubLink;
     this.#hubLink = undefined;
     const publications = this.#publicationLinks;
     this.#publicationLinks = [];
-    await Promise.all([replicator, scrubber, hubLink, ...publications].map((one) => one?.[Symbol.asyncDispose]()));
+    await Promise.all([replicator, hubLink, ...publications].map((one) => one?.[Symbol.asyncDispose]()));
     this.setUpstreamPath(upstreamPath);
   }
 

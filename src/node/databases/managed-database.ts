@@ -5,6 +5,7 @@ import {
   type DatabaseContext,
   type DatabaseFailure,
   type DatabaseSettings,
+  lastSqlitePath,
   type RejoinReport,
   type RepairPhase,
   type RepairReport,
@@ -12,6 +13,7 @@ import {
   setContentAside,
   toDatabaseFailure,
   type Upstream,
+  Verifications,
 } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type AttachedReplica, Exporter, type ForkPoint, type ReplicatorStatus } from '../../replication/interface.ts';
@@ -28,9 +30,10 @@ import { versions } from '../settings/version.ts';
 import { SerialQueue } from '../tasks/serial-queue.ts';
 import { retryIfDiskRefusesWrites } from '../tasks/storage-retry.ts';
 import { findForkPointOf, planRejoin } from '../upstream/rejoining.ts';
-import type { Scrubber } from '../upstream/scrubber.ts';
+import { type CompletedScrub, Scrubber, type ScrubStatus } from '../upstream/scrubber.ts';
 import { CopyRepair } from './copy-repair.ts';
 import { DatabaseFollower, type InboundStream } from './following.ts';
+import { isScrubbed, ScrubbedDatabase } from './scrubbed-database.ts';
 import { WriterRestarts } from './writer-restarts.ts';
 
 /** Failures of a disk that refuses writes. */
@@ -64,6 +67,10 @@ export class ManagedDatabase {
   #state: DatabaseState;
   #openParts: OpenParts | undefined;
   #idleSummary: IdleDatabase | undefined;
+  /** Comparisons that read the file of the idle database. They end before anything else uses it. */
+  #idleVerifications: Verifications | undefined;
+  #isClosing = false;
+  #scrubber: Scrubber | undefined;
   #keepsTerm = false;
   #rejoinCount = 0;
   /**
@@ -81,6 +88,7 @@ export class ManagedDatabase {
     this.#services = services;
     this.#state = state;
     this.#idleSummary = idle;
+    this.#scrubber = idle?.scrub && this.#newScrubber(idle.scrub);
     this.#usage = new DatabaseUse(services.runtime.clock);
     this.writerRestarts = new WriterRestarts(services.runtime);
     this.following = new DatabaseFollower({
@@ -175,7 +183,7 @@ export class ManagedDatabase {
 
   /** Why the database is not open, or cannot write or apply. */
   get failure(): DatabaseFailure | undefined {
-    const { alarm, alarmAtMs = 0 } = this.scrubber?.currentAlarm ?? {};
+    const { alarm, alarmAtMs = 0 } = (isScrubbed(this) && this.#scrubber?.currentAlarm) || {};
     const crash = this.#state === 'opening' ? this.writerRestarts.failure : undefined;
     const stalled = crash ?? this.#services.writerWatch.failureOf(this.name);
     return this.#failure ?? this.openDatabase?.failure() ?? stalled ?? (alarm && toDatabaseFailure(alarm, alarmAtMs));
@@ -187,9 +195,58 @@ export class ManagedDatabase {
     return this.freeBytes < minFreeBytes || diskFailureCodes.has(this.failure?.code);
   }
 
-  /** Compares the replica with its upstream. */
+  /** Compares the replica with its upstream; undefined if that is turned off or impossible. */
   get scrubber(): Scrubber | undefined {
-    return this.following.scrubber;
+    if (this.#services.options.limits.scrubIntervalMs === 0 || !isScrubbed(this)) {
+      return undefined;
+    }
+    this.#scrubber ??= this.#newScrubber(undefined);
+    return this.#scrubber;
+  }
+
+  #newScrubber(lastScrub: CompletedScrub | undefined): Scrubber {
+    const { runtime, options } = this.#services;
+    const replica = new ScrubbedDatabase(this, this.#services);
+    return new Scrubber({ runtime, replica, bytesPerSecond: options.limits.scrubRateBytes, lastScrub });
+  }
+
+  get scrubStatus(): ScrubStatus | undefined {
+    const { scrubber } = this;
+    return scrubber && this.#services.scrubs.statusOf(scrubber);
+  }
+
+  /** Stores the last scrub of an idle database, so that a restart of the node does not begin the round again. */
+  saveScrub(scrub: CompletedScrub): void {
+    if (this.#idleSummary !== undefined && this.#isAtRest) {
+      this.#idleSummary = { ...this.#idleSummary, scrub };
+      this.#saveIdleFile(this.#idleSummary);
+    }
+  }
+
+  /** Whether it is idle, and nothing is closing or opening its files. */
+  get #isAtRest(): boolean {
+    return this.#state === 'idle' && this.#idleSummary !== undefined && !this.#isClosing;
+  }
+
+  /** The comparisons of the open database, or of the file of an idle one; undefined in any other state. */
+  get verifications(): Verifications | undefined {
+    if (!this.#isAtRest) {
+      return this.openDatabase?.verifications;
+    }
+    this.#idleVerifications ??= new Verifications({
+      runtime: this.#services.runtime,
+      name: this.name,
+      file: () => lastSqlitePath(this.#context()),
+      failure: () => undefined,
+    });
+    return this.#idleVerifications;
+  }
+
+  /** Call this when the database has left the state `idle`. */
+  async #endIdleVerifications(): Promise<void> {
+    const verifications = this.#idleVerifications;
+    this.#idleVerifications = undefined;
+    await verifications?.[Symbol.asyncDispose]();
   }
 
   get replicatorStatus(): ReplicatorStatus | undefined {
@@ -434,7 +491,10 @@ export class ManagedDatabase {
 
   async repair(request: RepairRequest): Promise<RepairReport> {
     const report = await this.use((database) => database.repair(request));
-    this.scrubber?.restart();
+    const { scrubber } = this;
+    if (scrubber !== undefined) {
+      this.#services.scrubs.restart(scrubber);
+    }
     return report;
   }
 
@@ -628,6 +688,7 @@ export class ManagedDatabase {
     this.#state = 'opening';
     this.#failure = undefined;
     try {
+      await this.#endIdleVerifications();
       const { settings } = this.#idleSummary ?? {};
       // With `resumes`, the settings from its clean close, a member of a group continues without an election.
       const resumes = settings?.role === 'replica' || this.#keepsTerm ? settings : undefined;
@@ -733,12 +794,14 @@ export class ManagedDatabase {
     this.#keepsTerm &&= state === 'idle';
     if (opened === undefined) {
       this.#idleSummary = undefined;
+      await this.#endIdleVerifications();
       return this.#onClosed();
     }
     const { database, exporter } = opened;
     const isIdle = state === 'idle';
     const idle = isIdle ? this.following.describeAsIdle(database, this.backup.status()) : undefined;
     this.#openParts = undefined;
+    this.#isClosing = true;
     this.#idleSummary = idle;
     this.#services.openDatabases.delete(this);
     const reason = new QuorateError('DATABASE_UNLOADED', `database ${this.name} was closed on this node`);
@@ -751,10 +814,15 @@ export class ManagedDatabase {
       await database[Symbol.asyncDispose]();
       if (idle !== undefined) {
         // Measure the size again, because closing has checkpointed the WAL into the file.
-        this.#idleSummary = { ...idle, databaseBytes: database.source.databaseBytes() };
+        this.#idleSummary = {
+          ...idle,
+          databaseBytes: database.source.databaseBytes(),
+          scrub: this.#scrubber?.lastScrub,
+        };
         this.#saveIdleFile(this.#idleSummary);
       }
     } finally {
+      this.#isClosing = false;
       // Also after an error: an idle replica must learn when its upstream changes.
       this.#onClosed();
     }

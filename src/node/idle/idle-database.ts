@@ -13,6 +13,7 @@ import {
   type ReplicaHold,
 } from '../../database/interface.ts';
 import type { TestedBackupStatus } from '../backup/database-backup.ts';
+import type { CompletedScrub } from '../upstream/scrubber.ts';
 
 /** What a node knows about an idle database without opening it. */
 export interface IdleDatabase {
@@ -36,6 +37,8 @@ export interface IdleDatabase {
   readonly backups: readonly TestedBackupStatus[];
   /** Whether its primary counted its acknowledgements when it was closed. Absent in files of the previous release. */
   readonly isSync?: boolean;
+  /** Its last comparison with its upstream. Earlier versions neither write nor use it. */
+  readonly scrub?: CompletedScrub | undefined;
 }
 
 type ReplicationSummary = Pick<IdleDatabase, 'upstreamPath' | 'backups' | 'isSync'>;

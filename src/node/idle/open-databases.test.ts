@@ -23,7 +23,7 @@ function simulated(): { readonly runtime: Runtime; pass: (ms: number) => Promise
 
 /** A database that nobody needs. */
 const specification = { isInGroup: false, sources: [] };
-const unused = { openDatabase: undefined, specification, hasHeartbeat: false, scrubber: undefined, unusedMs: minuteMs };
+const unused = { openDatabase: undefined, specification, hasHeartbeat: false };
 
 test('databases close soon while too many are open, and others after a minute without use', async () => {
   const { runtime, pass } = simulated();
@@ -76,34 +76,4 @@ test('groups with a node lease count only for a max-groups below its default', (
   const counts = (maxGroups: number) =>
     openLimits({ maxOpenDatabases: 500, minOpenDatabases: 10, maxGroups }).countsAllGroups;
   assert.deepEqual([8, 250, 900].map(counts), [true, false, false]);
-});
-
-test('replicas that have changed are compared with their upstream before they close', async () => {
-  const { runtime, pass } = simulated();
-  using open = new OpenDatabases(runtime, { maxOpen: 100, minOpen: 1, maxOpenInGroups: 100 });
-  const done: string[] = [];
-  for (const name of ['one', 'two', 'three']) {
-    // The upstream of the second is gone.
-    const scrubber = {
-      needsFirstScrub: name !== 'three',
-      startFirstScrub: () => {
-        scrubber.needsFirstScrub = name === 'two';
-        done.push(`compare ${name}`);
-      },
-    };
-    const database: EvictableDatabase = {
-      ...unused,
-      name,
-      unusedSinceMs: () => 0,
-      scrubber,
-      closeUnused: async () => {
-        done.push(`close ${name}`);
-        open.delete(database);
-      },
-    };
-    open.add(database);
-  }
-  await pass(minuteMs / 2);
-  await pass(minuteMs);
-  assert.deepEqual([...new Set(done)], ['compare one', 'compare two', 'close one', 'close three']);
 });

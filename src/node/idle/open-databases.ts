@@ -1,6 +1,6 @@
 /**
  * Closes databases that nobody uses, so that a node can have many more databases than it keeps open. Most groups share the lease of their
- * node, and a few send heartbeats of their own. To scrub a replica is to compare its content with that of its upstream.
+ * node, and a few send heartbeats of their own.
  */
 import { defaultMaxGroups } from '../../config/interface.ts';
 import type { Database } from '../../database/interface.ts';
@@ -8,7 +8,6 @@ import { QuorateError } from '../../errors/interface.ts';
 import { mapConcurrently, noteClosedDatabase, type Runtime, Schedule, Slots } from '../../runtime/interface.ts';
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { DatabaseSpecification } from '../settings/specification.ts';
-import type { Scrubber } from '../upstream/scrubber.ts';
 
 /** How many databases are opened or closed in parallel; each uses a core for a moment. */
 const maxConcurrency = 4;
@@ -18,15 +17,6 @@ const minUnusedMs = 3_000;
 
 /** After this time, in milliseconds, an unused database is closed even if there is room for more open ones. */
 const idleTimeoutMs = 60_000;
-
-/** A changed replica that is unused for this many milliseconds is scrubbed, while it and its upstream are still open. */
-const scrubAfterUnusedMs = 30_000;
-
-/** How long an unused replica may stay open for that scrub, in milliseconds. The wait is limited because its upstream may be gone. */
-const maxScrubWaitMs = 600_000;
-
-/** Maximum number of these scrubs that start in one periodic check, every 15 s. */
-const maxScrubStarts = 8;
 
 /** Interval of evictions while too many databases are open, in milliseconds. It grows with the number of open databases. */
 const minEvictionIntervalMs = 250;
@@ -66,10 +56,6 @@ export interface EvictableDatabase {
   readonly hasHeartbeat: boolean;
   /** When it was last used, by the monotonic clock; undefined if that was after `latestMs`, or while it must stay open. */
   unusedSinceMs(latestMs?: number): number | undefined;
-  /** Milliseconds since it was last used, even if other members of its group decide when it closes; undefined while it is in use. */
-  readonly unusedMs: number | undefined;
-  /** Compares a replica with its upstream. */
-  readonly scrubber: Pick<Scrubber, 'needsFirstScrub' | 'startFirstScrub'> | undefined;
   /** Closes it, unless something has used it after `sinceMs`. */
   closeUnused(sinceMs: number): Promise<void>;
 }
@@ -139,20 +125,7 @@ export class OpenDatabases implements Disposable {
     if (this.#countOverLimit > 0 || this.#groupCountOverLimit > 0) {
       this.#schedule.within(Math.max(minEvictionIntervalMs, size * evictionIntervalPerDatabaseMs), close, 'soon');
     } else if (size > minOpen) {
-      const work = () => {
-        this.#scrubUnused();
-        close();
-      };
-      this.#schedule.within(idleTimeoutMs / 4, work, 'later');
-    }
-  }
-
-  /** Scrubs changed replicas before they are evicted, because a closed replica is never compared with its upstream. */
-  #scrubUnused(): void {
-    const isDue = (database: EvictableDatabase) =>
-      database.scrubber?.needsFirstScrub && (database.unusedMs ?? 0) >= scrubAfterUnusedMs;
-    for (const { scrubber } of [...this.#open].filter(isDue).slice(0, maxScrubStarts)) {
-      scrubber?.startFirstScrub();
+      this.#schedule.within(idleTimeoutMs / 4, close, 'later');
     }
   }
 
@@ -172,8 +145,7 @@ export class OpenDatabases implements Disposable {
     const { size } = this.#open;
     const { minOpen } = this.limits;
     const nowMs = this.#runtime.clock.monotonicMs();
-    const isExpired = ({ database, sinceMs }: EvictionCandidate) =>
-      nowMs - sinceMs >= (database.scrubber?.needsFirstScrub ? maxScrubWaitMs : idleTimeoutMs);
+    const isExpired = ({ sinceMs }: EvictionCandidate) => nowMs - sinceMs >= idleTimeoutMs;
     const candidates = this.#evictionCandidates();
     const overLimit = candidates.slice(0, Math.max(0, this.#countOverLimit));
     const overGroupLimit = candidates
@@ -181,7 +153,9 @@ export class OpenDatabases implements Disposable {
       .slice(0, Math.max(0, this.#groupCountOverLimit));
     const longUnused = candidates.filter(isExpired).slice(0, Math.max(0, size - minOpen));
     const toClose = [...new Set([...longUnused, ...overLimit, ...overGroupLimit])];
-    await mapConcurrently(toClose, maxConcurrency, async ({ database, sinceMs }) => {
+    // Closing is urgent only beyond a limit. Otherwise it goes one database at a time, so that clients hardly notice it.
+    const concurrency = overLimit.length + overGroupLimit.length > 0 ? maxConcurrency : 1;
+    await mapConcurrently(toClose, concurrency, async ({ database, sinceMs }) => {
       if (!this.#schedule.hasEnded) {
         await database.closeUnused(sinceMs).catch((error: unknown) => {
           const fields = { database: database.name, error: String(error) };

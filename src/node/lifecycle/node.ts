@@ -10,7 +10,7 @@ import type {
   StatusResponse,
 } from '../../proto/interface.ts';
 import { CoalescedHeartbeats, DirectConnectionBudget, GrpcReplicationTransport } from '../../replication/interface.ts';
-import { type Runtime, Slots } from '../../runtime/interface.ts';
+import { backgroundWork, type Runtime, Slots } from '../../runtime/interface.ts';
 import { cutsTextAtNul } from '../../sqlite/interface.ts';
 import {
   type CertificateStatus,
@@ -60,6 +60,7 @@ import { commit, version, versions } from '../settings/version.ts';
 import { findNodeProblems, type Problem } from '../status/assess/node-problems.ts';
 import { databaseStatus } from '../status/collect/database-status.ts';
 import { ProblemRecorder } from '../status/render/problem-recorder.ts';
+import { ScrubScheduler } from '../upstream/scrub-scheduler.ts';
 import { UpstreamChangesPool } from '../upstream/upstream-changes.ts';
 import { UpstreamClients } from '../upstream/upstream-clients.ts';
 import { chooseMode, requireAdmission } from './choose-mode.ts';
@@ -115,6 +116,7 @@ export class Node implements AsyncDisposable {
   /** Limits how many replicas on this node copy a snapshot at the same time. */
   readonly snapshotCopySlots: Slots;
   readonly #upstreamChanges: UpstreamChangesPool;
+  readonly #scrubs: ScrubScheduler;
   /** Detects stalled writers. */
   readonly writerWatch: WriterWatch;
   /** Certificate of its endpoints; undefined for plain text. */
@@ -170,6 +172,7 @@ export class Node implements AsyncDisposable {
     this.#upstreamChanges = new UpstreamChangesPool({ runtime, transport: this.#transport, limits: replicationLimits });
     this.writerWatch = this.#newWriterWatch();
     this.backupPeers = this.#newBackupPeers();
+    this.#scrubs = this.#newScrubScheduler();
     this.databases = new DatabaseCatalog(this.#newServices());
     this.backupTester = this.#newBackupTester();
     this.pastStates = new PastStates({
@@ -252,6 +255,17 @@ export class Node implements AsyncDisposable {
     });
   }
 
+  #newScrubScheduler(): ScrubScheduler {
+    const { scrubIntervalMs, scrubRateBytes } = this.options.limits;
+    return new ScrubScheduler({
+      runtime: this.runtime,
+      work: backgroundWork,
+      scrubbers: () => this.databases.list().flatMap(({ scrubber }) => scrubber ?? []),
+      intervalMs: scrubIntervalMs,
+      bytesPerSecond: scrubRateBytes,
+    });
+  }
+
   #newBackupTester(): BackupTester {
     const { runtime, options } = this;
     return new BackupTester({
@@ -294,7 +308,7 @@ export class Node implements AsyncDisposable {
       upstreamChanges: this.#upstreamChanges,
       directory: this.#directory,
       transport: this.#transport,
-      scrubbers: new Set(),
+      scrubs: this.#scrubs,
       heartbeats: this.heartbeats,
       // Limits the direct connections, which link the thread of a writer to a replica and bypass the main thread.
       directBudget: new DirectConnectionBudget(runtime.clock),
@@ -389,6 +403,7 @@ export class Node implements AsyncDisposable {
       startGroups: (access) => this.#startGroups(access),
     });
     this.backupTester.start();
+    this.#scrubs.start();
     this.#isReady = true;
   }
 
@@ -550,6 +565,7 @@ export class Node implements AsyncDisposable {
     const listed = database === '' ? this.databases.list() : [this.databases.get(database)];
     const unrestored = (database === '' && this.#groups?.policy.automaticMembership?.missingGroups()) || [];
     const requestRates = this.backups.targetStores.requestRates();
+    const { roundMs } = this.#scrubs;
     return {
       ...this.identity,
       version,
@@ -562,6 +578,7 @@ export class Node implements AsyncDisposable {
         ...unrestored.map(unrestoredStatus),
       ],
       following: this.#follower?.status(),
+      ...(roundMs !== undefined && { scrubRoundMs: Math.round(roundMs) }),
       certificate: this.certificate && certificateStatus(this.certificate.status()),
     };
   }
@@ -619,6 +636,7 @@ export class Node implements AsyncDisposable {
     this.sqlProxy[Symbol.dispose]();
     this.timeSeries[Symbol.dispose]();
     this.#problemRecorder[Symbol.dispose]();
+    this.#scrubs[Symbol.dispose]();
     this.openDatabases[Symbol.dispose]();
     this.#upstreamChanges[Symbol.dispose]();
     await this.#follower?.[Symbol.asyncDispose]();

@@ -4,7 +4,7 @@
  */
 import type { Receiver } from '../../grpc-client/interface.ts';
 import type { CompareRowsRequest, CompareRowsResponse } from '../../proto/interface.ts';
-import { type Runtime, siblingModule } from '../../runtime/interface.ts';
+import { type Runtime, Slots, siblingModule } from '../../runtime/interface.ts';
 import type { PresentNames } from '../../sqlite/interface.ts';
 import type { Node } from '../lifecycle/node.ts';
 import { runInWorkProcess } from '../tasks/work-process.ts';
@@ -35,6 +35,9 @@ export interface PastStateOptions {
 
 /** Time limit of a comparison, in milliseconds. While it reads, SQLite cannot reset the WAL of the database, which keeps growing. */
 const timeoutMs = 60 * 60_000;
+
+/** Limits the processes of comparisons. They take no slot of the node's budget, because they run only as fast as their clients read. */
+const processSlots = new Slots(4);
 
 const childProcessModule = siblingModule('compare-rows-main', import.meta.url);
 
@@ -67,6 +70,7 @@ export async function compareFiles(
   receive: Receiver<CompareRowsResponse>,
   signal: AbortSignal,
 ): Promise<void> {
+  using _slot = await processSlots.acquire(signal);
   const timeout = new AbortController();
   const timer = timers.after(timeoutMs, () => timeout.abort());
   try {

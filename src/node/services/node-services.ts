@@ -28,7 +28,7 @@ import type { OpenDatabases } from '../idle/open-databases.ts';
 import type { WaitingReplicas } from '../idle/waiting-replicas.ts';
 import type { NodeAddress } from '../settings/follow-settings.ts';
 import type { NodeOptions } from '../settings/node-options.ts';
-import type { Scrubber } from '../upstream/scrubber.ts';
+import type { ScrubScheduler } from '../upstream/scrub-scheduler.ts';
 import type { UpstreamChangesPool } from '../upstream/upstream-changes.ts';
 import type { UpstreamClients } from '../upstream/upstream-clients.ts';
 import type { WriterWatch } from './writer-watch.ts';
@@ -47,8 +47,8 @@ export interface NodeServices {
   readonly heartbeats: CoalescedHeartbeats;
   /** Limits direct connections, which link the thread of a writer to a replica and bypass the main thread. */
   readonly directBudget: DirectConnectionBudget;
-  /** The scrubbers of all replicas on this node, which compare them with their upstreams in the background. */
-  readonly scrubbers: Set<Scrubber>;
+  /** Compares the replicas on this node with their upstreams in the background. */
+  readonly scrubs: Pick<ScrubScheduler, 'restart' | 'statusOf'>;
   /** Limits how many replicas copy a snapshot at the same time. */
   readonly snapshotCopySlots: Slots;
   readonly upstreams: UpstreamClients;

@@ -2,31 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { SnapshotCall, SnapshotCalls } from '../../database/interface.ts';
 import type { ComparedNode } from '../../grpc-client/interface.ts';
-import { createNodeRuntime, type Runtime } from '../../runtime/interface.ts';
-import { Scrubber } from './scrubber.ts';
+import { FakeReplica, ScrubbedNode } from './testing/scrubbed-node.ts';
 
 const mebibyte = 1024 * 1024;
 const bytesPerSecond = 4 * mebibyte;
 const rangeBytes = 512 * 1024;
 const digest = new Uint8Array(32);
-
-/** A clock that moves when somebody sleeps, and only then. */
-function fakeRuntime(): Runtime & { nowMs: number } {
-  const runtime = {
-    ...createNodeRuntime(),
-    nowMs: 0,
-    clock: { nowMs: () => runtime.nowMs, monotonicMs: () => runtime.nowMs },
-    timers: {
-      after: () => ({ cancel: () => {} }),
-      sleep: async (delayMs: number, signal?: AbortSignal) => {
-        await new Promise((resolve) => setImmediate(resolve));
-        signal?.throwIfAborted();
-        runtime.nowMs += delayMs;
-      },
-    },
-  };
-  return runtime;
-}
 
 /** A node with one table of `ranges` ranges; the key of a range is its number. Notes what is read in each snapshot. */
 class FakeNode implements ComparedNode {
@@ -80,32 +61,30 @@ class FakeNode implements ComparedNode {
   }
 }
 
+const sizeBytes = 200 * mebibyte;
+
+function largeReplica(upstream = new FakeNode(sizeBytes / rangeBytes)): FakeReplica {
+  return Object.assign(new FakeReplica(), { localNode: new FakeNode(0), upstream, sizeBytes });
+}
+
 test('the scrub reads what is due in ten seconds at once, and no more than its rate in all', async () => {
-  const runtime = fakeRuntime();
-  const sizeBytes = 200 * mebibyte;
+  using node = new ScrubbedNode({ intervalMs: 1, bytesPerSecond });
   const upstream = new FakeNode(sizeBytes / rangeBytes);
-  await using scrubber = new Scrubber({
-    runtime,
-    database: 'shop',
-    localNode: new FakeNode(0),
-    withUpstream: (action) => action(upstream),
-    isFollowing: () => true,
-    caughtUpTxId: () => undefined,
-    openedAtTxId: 0,
-    databaseBytes: () => sizeBytes,
-    onDifference: () => {},
-    onEqual: () => {},
-    isDifferenceOpen: () => true,
-    intervalMs: () => 1,
-    bytesPerSecond,
-  });
-  scrubber.start();
-  while (scrubber.status().rounds < 3) {
-    await new Promise((resolve) => setImmediate(resolve));
-  }
-  const secondsOfRounds = runtime.nowMs / 1000 / 3;
+  const scrubber = node.add(largeReplica(upstream));
+  await node.time.pass(600_000, () => scrubber.status().rounds === 3);
+  const secondsOfRounds = node.time.nowMs / 1000 / 3;
   assert.ok(secondsOfRounds >= 40, `a round of 50 s took ${secondsOfRounds} s`);
   assert.ok(secondsOfRounds <= 60, `a round of 50 s took ${secondsOfRounds} s`);
   const largest = Math.max(...upstream.snapshots);
   assert.equal(largest, 40 * mebibyte);
+});
+
+test('the rate limit holds for all replicas together, and small ones do not wait for the end of large ones', async () => {
+  using node = new ScrubbedNode({ bytesPerSecond });
+  const large = Array.from({ length: 3 }, () => node.add(largeReplica()));
+  const small = node.add(new FakeReplica());
+  await node.time.pass(600_000, () => large.every((scrubber) => scrubber.status().rounds > 0));
+  assert.ok(node.time.nowMs >= 140_000, `600 MiB took ${node.time.nowMs} ms`);
+  assert.ok(small.status().rounds >= 2);
+  assert.equal(node.scheduler.roundMs, 150_000);
 });

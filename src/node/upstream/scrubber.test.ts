@@ -1,100 +1,155 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { until } from '../../../test/until.ts';
+import { SimulatedRuntime } from '../../../test/simulation/simulated-runtime.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import type { ComparedNode } from '../../grpc-client/interface.ts';
-import { createNodeRuntime } from '../../runtime/interface.ts';
-import { Scrubber } from './scrubber.ts';
+import { emptyCopy, FakeReplica, ScrubbedNode } from './testing/scrubbed-node.ts';
 
-/** A node with an empty database. */
-function emptyNode(stateDigest = Buffer.alloc(32)): ComparedNode {
-  const overview = { txId: 1, schemaDigest: Buffer.alloc(32), stateDigest, tables: [] };
-  return {
-    prepare: async () => Buffer.alloc(16),
-    writeMarker: async () => 1,
-    pin: async () => 1,
-    ask: async () => overview as never,
-    end: async () => {},
-  };
-}
+const minuteMs = 60_000;
+const hourMs = 60 * minuteMs;
+const otherContent = Buffer.alloc(32, 1);
 
-function hourlyScrubber(options: Partial<ConstructorParameters<typeof Scrubber>[0]>): Scrubber {
-  const node = emptyNode();
-  return new Scrubber({
-    runtime: createNodeRuntime(),
-    database: 'shop',
-    localNode: node,
-    withUpstream: (action) => action(node),
-    isFollowing: () => true,
-    caughtUpTxId: () => undefined,
-    openedAtTxId: 0,
-    databaseBytes: () => 0,
-    onDifference: () => {},
-    onEqual: () => {},
-    isDifferenceOpen: () => true,
-    intervalMs: () => 3_600_000,
-    bytesPerSecond: 1024,
-    ...options,
-  });
+function replicaWith(fields: Partial<FakeReplica>): FakeReplica {
+  return Object.assign(new FakeReplica(), fields);
 }
 
 test('a new round begins at once when it is asked for, however long the interval is', async () => {
-  await using scrubber = hourlyScrubber({});
-  scrubber.start();
+  using node = new ScrubbedNode({ intervalMs: hourMs });
+  const scrubber = node.add(new FakeReplica());
   for (const rounds of [1, 2]) {
-    scrubber.restart();
-    await until(`round ${rounds} begins`, () => scrubber.status().rounds >= rounds);
+    node.scheduler.restart(scrubber);
+    await node.time.pass(1_000);
+    assert.equal(scrubber.status().rounds, rounds);
   }
 });
 
 test('an alarm ends when the content is replaced, without waiting for the next round', async () => {
-  let isOpen = false;
-  await using scrubber = hourlyScrubber({
-    localNode: emptyNode(Buffer.alloc(32, 1)),
-    onDifference: () => {
-      isOpen = true;
-    },
-    isDifferenceOpen: () => isOpen,
-  });
-  scrubber.start();
-  scrubber.restart();
-  await until('the round ends', () => scrubber.status().rounds === 1);
+  using node = new ScrubbedNode();
+  const replica = replicaWith({ localNode: emptyCopy(otherContent) });
+  const scrubber = node.add(replica);
+  await node.time.pass(minuteMs, () => scrubber.status().rounds === 1);
   assert.equal(scrubber.currentAlarm.alarm?.code, 'DIVERGED');
-  isOpen = false;
+  replica.isDifferenceOpen = false;
   assert.equal(scrubber.currentAlarm.alarm, undefined);
   assert.equal(scrubber.status().differences, 0);
 });
 
 test('the markers of two replicas end when nothing else is written', async () => {
+  const time = new SimulatedRuntime();
   let txId = 1;
-  let isWritten = true;
-  const node = {
-    ...emptyNode(),
+  const copy: ComparedNode = {
+    ...emptyCopy(undefined, () => txId),
     writeMarker: async () => {
       txId += 1;
-      return 1;
+      one.appliedTxId = txId;
+      other.appliedTxId = txId;
+      return txId;
     },
   };
-  const runtime = createNodeRuntime();
-  const start = (phase: number) => {
-    const scrubber = hourlyScrubber({
-      runtime: { ...runtime, random: { ...runtime.random, next: () => phase } },
-      localNode: node,
-      withUpstream: (action) => action(node),
-      caughtUpTxId: () => (isWritten ? undefined : txId),
-      intervalMs: () => 200,
-    });
-    scrubber.start();
-    return scrubber;
-  };
-  await using one = start(0);
-  await using other = start(0.99);
-  await until('both write markers', () => one.status().rounds > 1 && other.status().rounds > 1);
+  const one = replicaWith({ localNode: copy, upstream: copy, isCaughtUp: false });
+  const other = replicaWith({ localNode: copy, upstream: copy, isCaughtUp: false });
+  using oneNode = new ScrubbedNode({ time });
+  const scrubber = oneNode.add(one);
+  await time.pass(300);
+  using otherNode = new ScrubbedNode({ time });
+  otherNode.add(other);
+  await time.pass(minuteMs);
   assert.ok(txId > 4);
-  isWritten = false;
-  const afterRounds = async (count: number) => {
-    const rounds = one.status().rounds + count;
-    await until(`round ${rounds} ends`, () => one.status().rounds >= rounds);
-    return txId;
+  one.isCaughtUp = true;
+  other.isCaughtUp = true;
+  await time.pass(minuteMs);
+  const before = { txId, rounds: scrubber.status().rounds };
+  await time.pass(2 * minuteMs);
+  assert.ok(scrubber.status().rounds >= before.rounds + 4);
+  assert.equal(txId, before.txId);
+});
+
+test('an idle replica stays closed if it equals its upstream, and only an open one raises an alarm', async () => {
+  using node = new ScrubbedNode();
+  const equal = replicaWith({ isOpen: false });
+  const damaged = replicaWith({ isOpen: false, localNode: emptyCopy(otherContent) });
+  const equalWhenOpened = replicaWith({ isOpen: false, localNode: emptyCopy(otherContent) });
+  equalWhenOpened.open = async () => void Object.assign(equalWhenOpened, { isOpen: true, localNode: emptyCopy() });
+  const replicas = [equal, damaged, equalWhenOpened];
+  const scrubbers = replicas.map((replica) => node.add(replica));
+  await node.time.pass(minuteMs, () => scrubbers.every((scrubber) => scrubber.status().rounds > 0));
+  assert.deepEqual(
+    replicas.map(({ isOpen, isDifferenceOpen }) => ({ isOpen, isDifferenceOpen })),
+    [
+      { isOpen: false, isDifferenceOpen: false },
+      { isOpen: true, isDifferenceOpen: true },
+      { isOpen: true, isDifferenceOpen: false },
+    ],
+  );
+});
+
+test('with an upstream of an earlier version, only open replicas are compared, so that it opens no idle database', async () => {
+  using node = new ScrubbedNode();
+  const upstream: ComparedNode = {
+    ...emptyCopy(),
+    prepare: async (_marker, options) => {
+      if (options?.routine?.staysClosed) {
+        throw new QuorateError('NOT_IMPLEMENTED', 'unknown method');
+      }
+      return Buffer.alloc(16);
+    },
   };
-  assert.equal(await afterRounds(4), await afterRounds(2));
+  const idle = replicaWith({ upstream, isOpen: false });
+  const scrubbers = [node.add(replicaWith({ upstream })), node.add(idle)];
+  await node.time.pass(25_000);
+  assert.deepEqual(
+    scrubbers.map((scrubber) => scrubber.status().rounds),
+    [1, 0],
+  );
+  assert.equal(idle.isOpen, false);
+});
+
+test('an upstream that does not answer delays the other replicas, but does not stop their scrubs', async () => {
+  using node = new ScrubbedNode();
+  node.add(replicaWith({ upstream: { ...emptyCopy(), prepare: () => new Promise(() => {}) } }));
+  const other = node.add(new FakeReplica());
+  await node.time.pass(5 * minuteMs);
+  assert.ok(other.status().rounds >= 3);
+});
+
+test('a comparison says nothing about a replica that was reconfigured meanwhile', async () => {
+  using node = new ScrubbedNode();
+  const replica = replicaWith({ localNode: emptyCopy(otherContent) });
+  replica.upstream.end = async () => {
+    replica.replication = {};
+  };
+  const scrubber = node.add(replica);
+  await node.time.pass(minuteMs);
+  assert.deepEqual([scrubber.status().rounds, replica.isDifferenceOpen], [0, false]);
+});
+
+test('each of 1,000 replicas is compared within the round that the status gives, and a changed one much sooner', async () => {
+  using node = new ScrubbedNode();
+  const replicas = Array.from({ length: 1_000 }, () => replicaWith({ isOpen: false }));
+  const scrubbers = replicas.map((replica) => node.add(replica));
+  const rounds = () => new Set(scrubbers.map((scrubber) => scrubber.status().rounds));
+  await node.time.pass(10 * minuteMs);
+  assert.deepEqual(rounds(), new Set([1]));
+  const roundMs = node.scheduler.roundMs ?? 0;
+  assert.ok(roundMs > 2 * hourMs);
+
+  replicas[500]!.appliedTxId += 1;
+  await node.time.pass(minuteMs, () => scrubbers[500]!.status().rounds === 2);
+  assert.deepEqual(rounds(), new Set([1, 2]));
+  replicas[500]!.appliedTxId -= 1;
+  await node.time.pass(roundMs - 15 * minuteMs);
+  assert.equal(scrubbers.filter((scrubber) => scrubber.status().rounds > 1).length, 1);
+  await node.time.pass(15 * minuteMs);
+  assert.ok(!rounds().has(1));
+});
+
+test('a node that starts again continues its round', async () => {
+  using node = new ScrubbedNode();
+  await node.time.pass(hourMs);
+  const finishedAt = (finishedAtMs: number) => node.add(new FakeReplica(), { txId: 1, finishedAtMs, durationMs: 1 });
+  const recent = Array.from({ length: 100 }, () => finishedAt(hourMs));
+  const overdue = finishedAt(0);
+  await node.time.pass(minuteMs);
+  assert.equal(overdue.status().rounds, 1);
+  assert.ok(recent.every((scrubber) => scrubber.status().rounds === 0));
 });

@@ -1,6 +1,5 @@
-/** Background comparison of a replica with its upstream and the adapter that lets a local database be one side of a comparison. */
-import type { Database, SnapshotCall, SnapshotCalls } from '../../database/interface.ts';
-import { asQuorateError, errorCodes, QuorateError } from '../../errors/interface.ts';
+/** The background comparison of one replica with its upstream. `scrub-scheduler.ts` decides when it runs. */
+import { asQuorateError, type ErrorCode, errorCodes, QuorateError } from '../../errors/interface.ts';
 import {
   type ComparedNode,
   type Comparison,
@@ -8,9 +7,7 @@ import {
   compareNodes,
   differingParts,
 } from '../../grpc-client/interface.ts';
-import type { ReplicatorStatus } from '../../replication/interface.ts';
-import type { Runtime } from '../../runtime/interface.ts';
-import type { UpstreamClients } from './upstream-clients.ts';
+import { inTime, type Runtime } from '../../runtime/interface.ts';
 
 /**
  * A step compares as many bytes as the rate limit allows in this many milliseconds, without a pause and at low priority. Steps are large
@@ -21,51 +18,73 @@ const stepBudgetMs = 10_000;
 /** Maximum time in milliseconds that a step keeps snapshots pinned; meanwhile, SQLite cannot shorten its WAL. */
 const maxStepMs = 10_000;
 
+/** After this many milliseconds, a step whose upstream does not answer is abandoned, so that other replicas get their turn. */
+const stepTimeoutMs = 45_000;
+
 /** Bytes of rows per request to a node; small, so that a step ends soon after its time. */
 const maxRequestBytes = 1024 * 1024;
-
-/** Minimum pause between two steps, in milliseconds. */
-const stepIntervalMs = 500;
-
-/**
- * The share of the pause before a step in which nothing must be written for it to need no marker. If all of the pause counted, the markers
- * of two replicas would make each other necessary forever, and each would be uploaded to the backup.
- */
-const quietShareOfPause = 0.02;
 
 /** Maximum number of differing rows to count; one is enough for an alarm. */
 const maxDifferences = 100;
 
 const millisecondsPerSecond = 1_000;
 
-interface ScrubberOptions {
-  readonly runtime: Runtime;
-  readonly database: string;
+/** Errors of a comparison of closed copies that opening them avoids: they are at different transactions, or one has an earlier version. */
+const codesForOpenCopies: ReadonlySet<ErrorCode> = new Set(['WAIT_TIMEOUT', 'NOT_IMPLEMENTED']);
+
+/** What a scrubber needs from its replica, which may be open or idle. */
+export interface ScrubbedReplica {
+  readonly name: string;
   readonly localNode: ComparedNode;
-  /** Runs an action with the upstream. */
-  readonly withUpstream: <T>(action: (upstream: ComparedNode) => Promise<T>) => Promise<T>;
-  /** Whether the replica is streaming, so that comparing makes sense. */
-  readonly isFollowing: () => boolean;
-  /** The last applied transaction if the replica has caught up with its upstream; undefined while it lags. */
-  readonly caughtUpTxId: () => number | undefined;
-  /** The last applied transaction when the replica was opened; 0 for a new one. */
-  readonly openedAtTxId: number;
-  /** Size of the database in bytes. */
-  readonly databaseBytes: () => number;
-  /** Current number of milliseconds between two scrubs. */
-  readonly intervalMs: () => number;
-  readonly bytesPerSecond: number;
-  /** Called with what a step has found. */
-  readonly onDifference: (message: string) => void;
-  /** Called when a whole scrub has found no difference. */
-  readonly onEqual: () => void;
+  readonly isOpen: boolean;
+  /** The last transaction in its SQLite file. */
+  readonly appliedTxId: number;
+  readonly sizeBytes: number;
+  /** Whether it is connected to a copy with which it can be compared now. */
+  readonly isFollowing: boolean;
+  /** Whether it has all transactions of its upstream. */
+  readonly isCaughtUp: boolean;
   /** Whether the last difference is unresolved. A snapshot that replaces the content resolves it without a scrub. */
-  readonly isDifferenceOpen: () => boolean;
+  readonly isDifferenceOpen: boolean;
+  /** Stays the same object until the replica is opened, closed or reconfigured, which can outdate a running comparison. */
+  readonly replication: object | undefined;
+  /** Runs an action with the upstream. */
+  withUpstream<T>(action: (upstream: ComparedNode) => Promise<T>): Promise<T>;
+  /** Opens an idle replica, and waits briefly until it follows its upstream. */
+  open(): Promise<void>;
+  /** Called with what a step has found. */
+  onDifference(message: string): void;
+  /** Called when a whole scrub has found no difference. */
+  onEqual(scrub: CompletedScrub): void;
+}
+
+/** The last scrub that has found no difference. An idle database keeps it across restarts. */
+export interface CompletedScrub {
+  /** The transaction at which it began. */
+  readonly txId: number;
+  /** Milliseconds since 1970. */
+  readonly finishedAtMs: number;
+  readonly durationMs: number;
+}
+
+/**
+ * What a replica needs, which determines how soon its next step is due.
+ * - `first`: it has never been compared. `next-step`: a scrub has begun. `restart`: a repair may have changed the result.
+ * - `changed`: it has changed since its last scrub, differs, or could not be compared for a temporary reason.
+ * - `unchanged`: only a damaged disk or another program can have made it differ.
+ */
+export type ScrubNeed = 'restart' | 'next-step' | 'first' | 'changed' | 'unchanged';
+
+export interface ScrubberOptions {
+  readonly runtime: Runtime;
+  readonly replica: ScrubbedReplica;
+  readonly bytesPerSecond: number;
+  readonly lastScrub?: CompletedScrub | undefined;
 }
 
 /** Result of scrubbing a replica. */
 export interface ScrubStatus {
-  /** Completed scrubs of the whole database since the replica started to follow. */
+  /** Completed scrubs of the whole database since the node started. */
   readonly rounds: number;
   /** Milliseconds since 1970 at the end of the last scrub; 0 before. */
   readonly finishedAtMs: number;
@@ -75,7 +94,7 @@ export interface ScrubStatus {
   readonly durationMs: number;
   /** Start of the next scrub in milliseconds since 1970; 0 while one is running. */
   readonly nextAtMs: number;
-  /** Expected milliseconds between the ends of two scrubs, from the size of the database and the options. */
+  /** Expected milliseconds between the ends of two scrubs, from the options, and the number and the sizes of the node's replicas. */
   readonly periodMs: number;
   /** Differences found in the previous or the current scrub, whichever is higher. */
   readonly differences: number;
@@ -86,222 +105,256 @@ export interface ScrubStatus {
 }
 
 /**
- * Scrubbing: compares a replica with its upstream in the background at a limited rate. It finds differences that replication does not
- * notice, such as manually changed rows or damaged pages, although two nodes at the same position must have the same content. The work is
- * split into steps, each at its own transaction, because a pinned snapshot keeps SQLite from shortening its WAL.
+ * Scrubbing: compares a replica with its upstream in the background. It finds differences that replication does not notice, such as
+ * manually changed rows or damaged pages, although two nodes at the same position must have the same content. The work is split into steps,
+ * each at its own transaction, because a pinned snapshot keeps SQLite from shortening its WAL.
  *
  * Both nodes must pin the same transaction. Under writes, a marker in the log selects one. Without writes, they are at the same transaction
- * already and are compared directly, so that markers do not make the log of an unused database grow.
+ * already and are compared directly, so that markers do not make the log of an unused database grow, and idle databases stay closed.
  */
-export class Scrubber implements AsyncDisposable {
+export class Scrubber {
   readonly #options: ScrubberOptions;
-  readonly #stopController = new AbortController();
-  #restartController = new AbortController();
-  #loop: Promise<void> | undefined;
-  #cursor: ComparisonCursor | undefined;
-  /** The value of `caughtUpTxId` shortly before the next step. If it is unchanged afterwards, nothing was written. */
+  #lastScrub: CompletedScrub | undefined;
+  /** When the last step ended, or the wait for the first one began, by the monotonic clock. */
+  #waitingSinceMs: number;
+  #running: { readonly beganAtMs: number; txId?: number; cursor?: ComparisonCursor | undefined } | undefined;
+  /** The transaction of a caught-up replica shortly before the next step. If it is unchanged afterwards, nothing was written. */
   #txIdBeforeStep: number | undefined;
-  /** When the rate limit allows the next step, by the monotonic clock. */
-  #throttledUntilMs = 0;
+  #isRestartDue = false;
+  #lastOutcome: 'none' | 'compared' | 'temporary-failure' | 'lasting-failure';
   #differences = 0;
   #previousDifferences = 0;
   #completedScrubs = 0;
-  #finishedAtMs = 0;
-  #durationMs = 0;
-  #beganAtMs: number | undefined;
-  #nextAtMs = 0;
+  #finished: Omit<CompletedScrub, 'txId'>;
   #alarm: QuorateError | undefined;
   #alarmAtMs = 0;
   /** Error of the last step, so that it is logged only once. */
   #lastError = '';
 
   constructor(options: ScrubberOptions) {
+    const { runtime, lastScrub } = options;
     this.#options = options;
+    this.#lastScrub = lastScrub;
+    this.#lastOutcome = lastScrub === undefined ? 'none' : 'compared';
+    this.#finished = lastScrub ?? { finishedAtMs: 0, durationMs: 0 };
+    const ageMs = lastScrub === undefined ? 0 : Math.max(0, runtime.clock.nowMs() - lastScrub.finishedAtMs);
+    this.#waitingSinceMs = runtime.clock.monotonicMs() - ageMs;
   }
 
-  start(): void {
-    this.#loop ??= this.#run();
+  get lastScrub(): CompletedScrub | undefined {
+    return this.#lastScrub;
+  }
+
+  /** Since when it has waited for its next step, by the monotonic clock. */
+  get waitingSinceMs(): number {
+    return this.#waitingSinceMs;
+  }
+
+  get sizeBytes(): number {
+    return this.#options.replica.sizeBytes;
+  }
+
+  get need(): ScrubNeed {
+    const { appliedTxId, isDifferenceOpen } = this.#options.replica;
+    if (this.#isRestartDue) {
+      return 'restart';
+    }
+    switch (this.#lastOutcome) {
+      case 'none':
+        return 'first';
+      case 'temporary-failure':
+        return 'changed';
+      case 'lasting-failure':
+        return 'unchanged';
+    }
+    if (this.#running !== undefined) {
+      return 'next-step';
+    }
+    return isDifferenceOpen || appliedTxId !== this.#lastScrub?.txId ? 'changed' : 'unchanged';
   }
 
   /** The difference from the upstream, if any, and its time. */
   get currentAlarm(): Pick<ScrubStatus, 'alarm' | 'alarmAtMs'> {
-    return { alarm: this.#options.isDifferenceOpen() ? this.#alarm : undefined, alarmAtMs: this.#alarmAtMs };
+    return { alarm: this.#options.replica.isDifferenceOpen ? this.#alarm : undefined, alarmAtMs: this.#alarmAtMs };
   }
 
-  status(): ScrubStatus {
-    const { intervalMs, bytesPerSecond, databaseBytes } = this.#options;
-    const differences = this.#options.isDifferenceOpen() ? Math.max(this.#differences, this.#previousDifferences) : 0;
-    const running = this.#beganAtMs !== undefined;
+  /** The part of the status that does not depend on other replicas. */
+  status(): Omit<ScrubStatus, 'nextAtMs' | 'periodMs'> {
+    const { isDifferenceOpen } = this.#options.replica;
     return {
-      running,
+      running: this.#running !== undefined && (this.#lastOutcome === 'compared' || this.#running.cursor === undefined),
       rounds: this.#completedScrubs,
-      finishedAtMs: this.#finishedAtMs,
-      durationMs: this.#durationMs,
-      nextAtMs: running ? 0 : this.#nextAtMs,
-      periodMs: intervalMs() + (databaseBytes() / bytesPerSecond) * millisecondsPerSecond,
-      differences,
+      finishedAtMs: this.#finished.finishedAtMs,
+      durationMs: this.#finished.durationMs,
+      differences: isDifferenceOpen ? Math.max(this.#differences, this.#previousDifferences) : 0,
       ...this.currentAlarm,
     };
   }
 
-  async #run(): Promise<void> {
-    const { intervalMs, runtime } = this.#options;
-    // Spreads the load of replicas that started together.
-    const firstDelayMs = intervalMs() * (0.5 + runtime.random.next() / 2);
-    for (let waitMs = firstDelayMs; await this.#waitForNextStep(waitMs); ) {
-      const pauseMs = (await this.#runStep()) ? intervalMs() : stepIntervalMs;
-      waitMs = Math.max(pauseMs, this.#throttledUntilMs - runtime.clock.monotonicMs());
-    }
-  }
-
-  /** Whether the replica has changed since it was opened, and no scrub was completed. */
-  get needsFirstScrub(): boolean {
-    const { caughtUpTxId, openedAtTxId } = this.#options;
-    // A new replica needs no scrub, because its snapshot was verified by a checksum.
-    return this.#completedScrubs === 0 && openedAtTxId !== 0 && ![undefined, openedAtTxId].includes(caughtUpTxId());
-  }
-
-  /** Begins the first scrub now, because the replica will be closed after it. */
-  startFirstScrub(): void {
-    if (this.#beganAtMs === undefined) {
-      this.restart();
-    }
-  }
-
-  /** Restarts scrubbing at once, because a repair may have changed the result. */
+  /** Makes the next step begin a new scrub. */
   restart(): void {
-    this.#restartController.abort();
+    this.#isRestartDue = true;
   }
 
-  /** Waits for the next step or a restart; returns false when scrubbing ends. */
-  async #waitForNextStep(delayMs: number): Promise<boolean> {
-    const { timers, clock } = this.#options.runtime;
-    this.#nextAtMs = clock.nowMs() + delayMs;
-    // Either signal only ends the wait.
-    const signal = AbortSignal.any([this.#stopController.signal, this.#restartController.signal]);
-    await timers.sleep(delayMs * (1 - quietShareOfPause), signal).catch(() => {});
-    if (!signal.aborted) {
-      this.#txIdBeforeStep = this.#options.caughtUpTxId();
-      await timers.sleep(delayMs * quietShareOfPause, signal).catch(() => {});
-    }
-    if (this.#restartController.signal.aborted) {
-      this.#restartController = new AbortController();
-      this.#txIdBeforeStep = this.#options.caughtUpTxId();
-      this.#cursor = undefined;
-      this.#beganAtMs = undefined;
+  /** Call this shortly before a step, which needs no marker if nothing is written in between. */
+  notePosition(): void {
+    this.#txIdBeforeStep = this.#caughtUpTxId;
+  }
+
+  get #caughtUpTxId(): number | undefined {
+    const { isCaughtUp, appliedTxId } = this.#options.replica;
+    return isCaughtUp ? appliedTxId : undefined;
+  }
+
+  get #isQuiet(): boolean {
+    return this.#txIdBeforeStep !== undefined && this.#txIdBeforeStep === this.#caughtUpTxId;
+  }
+
+  /** Compares the next part of the replica, and returns the bytes of its rows. A failure is logged, and the step is repeated later. */
+  async runStep(signal: AbortSignal): Promise<number> {
+    const { runtime } = this.#options;
+    if (this.#isRestartDue) {
+      this.#isRestartDue = false;
+      this.#running = undefined;
       this.#differences = 0;
     }
-    return !this.#stopController.signal.aborted;
+    const running = this.#running ?? { beganAtMs: runtime.clock.monotonicMs() };
+    this.#running = running;
+    try {
+      const late = () => new QuorateError('UNAVAILABLE', `the comparison took longer than ${stepTimeoutMs} ms`);
+      const comparison = await inTime(runtime.timers, stepTimeoutMs, this.#compareNextPart(signal), late);
+      signal.throwIfAborted();
+      running.txId ??= comparison.txId;
+      running.cursor = comparison.next;
+      this.#recordDifferences(comparison);
+      if (comparison.next === undefined) {
+        this.#complete(running.txId, running.beganAtMs);
+      }
+      this.#lastOutcome = 'compared';
+      this.#lastError = '';
+      return comparison.sizeBytes;
+    } catch (error) {
+      this.#recordFailure(
+        signal.aborted ? new QuorateError('CANCELLED', 'the node is stopping') : asQuorateError(error),
+      );
+      return 0;
+    } finally {
+      this.#waitingSinceMs = runtime.clock.monotonicMs();
+    }
   }
 
-  /** Runs one step; returns true if the scrub is complete or cannot continue now. */
-  async #runStep(): Promise<boolean> {
-    const { runtime, database, isFollowing, withUpstream } = this.#options;
-    if (!isFollowing()) {
-      return true;
+  #recordFailure({ code, message, details }: QuorateError): void {
+    const { runtime, replica } = this.#options;
+    // A comparison is cancelled, or loses its snapshot, when one of the copies is opened or closed meanwhile.
+    const isInterrupted = code === 'CANCELLED' || code === 'DATABASE_UNLOADED' || details?.['isSnapshotGone'] === true;
+    const isTemporary = isInterrupted || errorCodes[code].retry !== undefined;
+    const isExpectedOrRepeated = isTemporary || code === 'NOT_IMPLEMENTED' || this.#lastError === message;
+    runtime.logger[isExpectedOrRepeated ? 'debug' : 'warn'](
+      { database: replica.name, code, error: message },
+      'could not compare the replica with its upstream',
+    );
+    this.#lastError = message;
+    this.#lastOutcome = isTemporary ? 'temporary-failure' : 'lasting-failure';
+    if (this.#running?.cursor === undefined) {
+      this.#running = undefined;
     }
-    this.#beganAtMs ??= runtime.clock.monotonicMs();
-    try {
-      const work = withUpstream((upstream) => this.#compareAtCommonPosition(upstream));
-      const comparison = await this.#unlessStopped(work);
-      this.#recordResult(comparison);
-      this.#lastError = '';
-      return comparison.next === undefined;
-    } catch (error) {
-      const { code, message } = asQuorateError(error);
-      const isTemporary = errorCodes[code].retry !== undefined;
-      const isExpectedOrRepeated = isTemporary || code === 'NOT_IMPLEMENTED' || this.#lastError === message;
-      this.#lastError = message;
-      runtime.logger[isExpectedOrRepeated ? 'debug' : 'warn'](
-        { database, code, error: message },
-        'could not compare the replica with its upstream',
-      );
-      this.#beganAtMs = undefined;
-      return true;
+  }
+
+  /**
+   * Only open copies can raise an alarm. The files of idle ones can differ for a good reason: another program has changed an application
+   * file, or a former primary has transactions that it will undo.
+   */
+  async #compareNextPart(signal: AbortSignal): Promise<Comparison> {
+    const { replica } = this.#options;
+    if (this.#isQuiet && !replica.isDifferenceOpen) {
+      const comparison = await this.#compare('closed', signal).catch((error: unknown) => {
+        if (replica.isOpen && codesForOpenCopies.has(asQuorateError(error).code)) {
+          return undefined;
+        }
+        throw error;
+      });
+      if (comparison?.differences.length === 0) {
+        return comparison;
+      }
+      await replica.open();
     }
+    if (!replica.isOpen) {
+      throw notFollowingError(replica.name);
+    }
+    return await this.#compareOpenCopies(signal);
   }
 
   /** Compares the nodes directly if nothing was written for a while, otherwise at a marker in the log. */
-  async #compareAtCommonPosition(upstream: ComparedNode): Promise<Comparison> {
-    const caughtUpTxId = this.#options.caughtUpTxId();
-    if (caughtUpTxId === undefined || caughtUpTxId !== this.#txIdBeforeStep) {
-      return await this.#compare(upstream, { atMarker: true });
-    }
+  async #compareOpenCopies(signal: AbortSignal): Promise<Comparison> {
     try {
-      return await this.#compare(upstream, { atMarker: false });
+      return await this.#compare(this.#isQuiet ? 'open' : 'at-marker', signal);
     } catch (error) {
-      if (asQuorateError(error).code === 'WAIT_TIMEOUT') {
-        return await this.#compare(upstream, { atMarker: true });
+      if (this.#isQuiet && asQuorateError(error).code === 'WAIT_TIMEOUT') {
+        return await this.#compare('at-marker', signal);
       }
       throw error;
     }
   }
 
-  /** Stopping does not wait for the network: a running comparison releases its snapshots by itself. */
-  async #unlessStopped<T>(work: Promise<T>): Promise<T> {
-    const stopped = Promise.withResolvers<never>();
-    const stop = () => stopped.reject(new QuorateError('CANCELLED', 'scrubbing was stopped'));
-    const { signal } = this.#stopController;
-    signal.addEventListener('abort', stop, { once: true });
-    try {
-      return await Promise.race([work, stopped.promise]);
-    } finally {
-      signal.removeEventListener('abort', stop);
+  /** @param mode `closed` leaves idle copies closed, `open` opens them; both compare the current states */
+  async #compare(mode: 'closed' | 'open' | 'at-marker', signal: AbortSignal): Promise<Comparison> {
+    const { replica, runtime, bytesPerSecond } = this.#options;
+    const { replication } = replica;
+    if (!replica.isFollowing || signal.aborted) {
+      throw notFollowingError(replica.name);
     }
-  }
-
-  async #compare(upstream: ComparedNode, { atMarker }: { readonly atMarker: boolean }): Promise<Comparison> {
-    const { localNode, runtime, bytesPerSecond } = this.#options;
-    const beganMs = runtime.clock.monotonicMs();
-    const bytesPerMs = bytesPerSecond / millisecondsPerSecond;
-    const comparison = await compareNodes({
-      here: localNode,
-      reference: upstream,
-      // `writer` writes the marker, `still` compares the current states without one, and `content` would fetch the full rows.
-      writer: upstream,
-      still: !atMarker,
-      marker: Buffer.from(runtime.random.bytes(16)).toString('hex'),
-      maxDifferences,
-      content: false,
-      from: this.#cursor,
-      stepBytes: maxRequestBytes,
-      mayGoOn: (sizeBytes) =>
-        sizeBytes < bytesPerMs * stepBudgetMs &&
-        runtime.clock.monotonicMs() < beganMs + maxStepMs &&
-        !this.#stopController.signal.aborted,
-    });
-    this.#throttledUntilMs = beganMs + comparison.sizeBytes / bytesPerMs;
+    const endMs = runtime.clock.monotonicMs() + maxStepMs;
+    const maxBytes = (bytesPerSecond / millisecondsPerSecond) * stepBudgetMs;
+    const comparison = await replica.withUpstream((upstream) =>
+      compareNodes({
+        here: replica.localNode,
+        reference: upstream,
+        // `writer` writes the marker, `still` compares the current states without one, and `content` would fetch the full rows.
+        writer: upstream,
+        still: mode !== 'at-marker',
+        routine: { staysClosed: mode === 'closed' },
+        marker: Buffer.from(runtime.random.bytes(16)).toString('hex'),
+        maxDifferences,
+        content: false,
+        from: this.#running?.cursor,
+        stepBytes: maxRequestBytes,
+        mayGoOn: (sizeBytes) => sizeBytes < maxBytes && runtime.clock.monotonicMs() < endMs && !signal.aborted,
+      }),
+    );
+    if (replica.replication !== replication) {
+      throw notFollowingError(replica.name);
+    }
     return comparison;
   }
 
-  #recordResult(comparison: Comparison): void {
-    const { runtime, database } = this.#options;
-    this.#cursor = comparison.next;
+  #recordDifferences(comparison: Comparison): void {
+    const { runtime, replica } = this.#options;
     this.#differences += comparison.differences.length;
     if (comparison.differences.length > 0) {
-      this.#alarm = alarmOf(database, comparison);
+      this.#alarm = alarmOf(replica.name, comparison);
       this.#alarmAtMs = runtime.clock.nowMs();
-      runtime.logger.error({ database, ...this.#alarm.details }, this.#alarm.message);
-      this.#options.onDifference(`differs from its upstream in ${differingParts(comparison.differences)}`);
-    }
-    if (comparison.next === undefined) {
-      if (this.#differences === 0) {
-        this.#alarm = undefined;
-        this.#options.onEqual();
-      }
-      this.#previousDifferences = this.#differences;
-      this.#differences = 0;
-      this.#completedScrubs += 1;
-      this.#finishedAtMs = runtime.clock.nowMs();
-      this.#durationMs = runtime.clock.monotonicMs() - (this.#beganAtMs ?? runtime.clock.monotonicMs());
-      this.#beganAtMs = undefined;
+      runtime.logger.error({ database: replica.name, ...this.#alarm.details }, this.#alarm.message);
+      replica.onDifference(`differs from its upstream in ${differingParts(comparison.differences)}`);
     }
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#stopController.abort();
-    await this.#loop;
+  #complete(txId: number, beganAtMs: number): void {
+    const { runtime, replica } = this.#options;
+    this.#finished = { finishedAtMs: runtime.clock.nowMs(), durationMs: runtime.clock.monotonicMs() - beganAtMs };
+    this.#lastScrub = this.#differences === 0 ? { ...this.#finished, txId } : undefined;
+    this.#previousDifferences = this.#differences;
+    this.#differences = 0;
+    this.#completedScrubs += 1;
+    this.#running = undefined;
+    if (this.#lastScrub !== undefined) {
+      this.#alarm = undefined;
+      replica.onEqual(this.#lastScrub);
+    }
   }
+}
+
+function notFollowingError(database: string): QuorateError {
+  return new QuorateError('UNAVAILABLE', `${database} does not follow its upstream now`);
 }
 
 function alarmOf(database: string, { txId, differences, ranges }: Comparison): QuorateError {
@@ -310,78 +363,4 @@ function alarmOf(database: string, { txId, differences, ranges }: Comparison): Q
     hint: `Find the rows: quorate verify ${database}. Either copy may be the right one. On the primary: quorate repair ${database} --trust NODE`,
     details: { txId, differences: differences.length, ranges: ranges.length },
   });
-}
-
-/** A local database as one side of a comparison. */
-export class LocalComparedNode implements ComparedNode {
-  readonly #database: Database;
-  readonly #replicatorStatus: () => ReplicatorStatus | undefined;
-  readonly #upstreams: UpstreamClients;
-  readonly #refresh: () => Promise<void>;
-
-  /** @param refresh refreshes a replica with a schedule */
-  constructor(
-    database: Database,
-    replication: () => ReplicatorStatus | undefined,
-    upstreams: UpstreamClients,
-    refresh: () => Promise<void> = async () => {},
-  ) {
-    this.#database = database;
-    this.#replicatorStatus = replication;
-    this.#upstreams = upstreams;
-    this.#refresh = refresh;
-  }
-
-  async prepare(marker: string, { acceptsStopped = false } = {}): Promise<Uint8Array> {
-    const { databaseId, name } = this.#database;
-    if (databaseId === undefined) {
-      throw new QuorateError('UNAVAILABLE', `replica ${name} has not connected to its upstream yet`);
-    }
-    const { state, reason, lastError } = this.#replicatorStatus() ?? { state: 'streaming', reason: '' };
-    if (!acceptsStopped && (state === 'diverged' || state === 'refused')) {
-      throw new QuorateError(
-        state === 'diverged' ? 'DIVERGED' : 'UNAVAILABLE',
-        `replica ${name} is ${state}: ${reason}`,
-        {
-          hint: `It cannot reach the transaction of the other node. ${lastError?.hint ?? 'See its status.'}`,
-        },
-      );
-    }
-    // Refresh a scheduled replica now, so that the next refresh, which receives the marker, is short and does not replace the file.
-    await this.#refreshScheduled();
-    await this.#database.verifications.prepare(marker);
-    return databaseId;
-  }
-
-  async #refreshScheduled(): Promise<void> {
-    if (this.#replicatorStatus()?.refresh !== undefined) {
-      await this.#refresh();
-    }
-  }
-
-  /** A replica forwards the request towards the primary. */
-  writeMarker(marker: string): Promise<number> {
-    return this.#database.settings.role === 'primary'
-      ? this.#database.verifications.writeMarker(marker)
-      : this.#upstreams.use(this.#database, (client, name) => client.verification.database(name).writeMarker(marker));
-  }
-
-  pin(marker: string): Promise<number> {
-    return this.#database.verifications.pin(marker);
-  }
-
-  async ask<K extends SnapshotCall>(
-    marker: string,
-    call: K,
-    request: SnapshotCalls[K]['request'],
-  ): Promise<SnapshotCalls[K]['answer']> {
-    if (call === 'overview') {
-      await this.#refreshScheduled();
-    }
-    return await this.#database.verifications.querySnapshot(marker, call, request);
-  }
-
-  end(marker: string): Promise<void> {
-    return this.#database.verifications.end(marker);
-  }
 }

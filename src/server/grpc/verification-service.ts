@@ -35,32 +35,32 @@ function comparisonMethods(node: Node): ComparisonMethods {
   const { databases } = node;
   // Comparisons pin snapshots, write markers and return rows.
   const may = onDatabase('admin');
-  const local = async ({ database }: { readonly database: string }) => {
-    const managed = databases.get(database);
-    return new LocalComparedNode(
-      await managed.wake(),
-      () => managed.replicatorStatus,
-      node.upstreams,
-      () => managed.refresh(),
-    );
-  };
+  const local = ({ database }: { readonly database: string }) =>
+    new LocalComparedNode(databases.get(database), node.upstreams, 'other-routine');
   return {
     prepare: {
       may,
       async run(request) {
         const options = { acceptsStopped: request.acceptsStopped === true };
-        return { databaseId: Buffer.from(await (await local(request)).prepare(markerOf(request), options)) };
+        return { databaseId: Buffer.from(await local(request).prepare(markerOf(request), options)) };
+      },
+    },
+    prepareScrub: {
+      may,
+      async run(request) {
+        const options = { routine: { staysClosed: request.staysClosed } };
+        return { databaseId: Buffer.from(await local(request).prepare(markerOf(request), options)) };
       },
     },
     writeMarker: {
       may,
-      run: async (request) => ({ txId: await (await local(request)).writeMarker(markerOf(request)) }),
+      run: async (request) => ({ txId: await local(request).writeMarker(markerOf(request)) }),
     },
-    pin: { may, run: async (request) => ({ txId: await (await local(request)).pin(markerOf(request)) }) },
+    pin: { may, run: async (request) => ({ txId: await local(request).pin(markerOf(request)) }) },
     overview: {
       may,
       async run(request) {
-        const overview = await (await local(request)).ask(markerOf(request), 'overview', {});
+        const overview = await local(request).ask(markerOf(request), 'overview', {});
         return {
           txId: overview.txId,
           schemaDigest: Buffer.from(overview.schemaDigest),
@@ -78,14 +78,14 @@ function comparisonMethods(node: Node): ComparisonMethods {
         const { table, after } = request;
         const limits = { ...rangeLimits, answerBytes: Math.min(request.answerBytes, maxAnswerBytes) };
         const wanted = { table, after: Uint8Array.from(after), limits };
-        return wireRanges(await (await local(request)).ask(markerOf(request), 'ranges', wanted));
+        return wireRanges(await local(request).ask(markerOf(request), 'ranges', wanted));
       },
     },
     measure: {
       may,
       async run(request) {
         const wanted = { table: request.table, ranges: request.ranges.map(rangeOf) };
-        return wireRanges(await (await local(request)).ask(markerOf(request), 'measure', wanted));
+        return wireRanges(await local(request).ask(markerOf(request), 'measure', wanted));
       },
     },
     rows: {
@@ -93,7 +93,7 @@ function comparisonMethods(node: Node): ComparisonMethods {
       async run(request, { identity, address }) {
         const { database, table, range, content, callerReports } = request;
         const wanted = { table, range: rangeOf(range), limits: { ...pageLimits, content } };
-        const { rows, done } = await (await local(request)).ask(markerOf(request), 'rows', wanted);
+        const { rows, done } = await local(request).ask(markerOf(request), 'rows', wanted);
         if (callerReports !== true) {
           databases.get(database).copyRepair.recordLegacyCaller(`${identity.user}@${address}`, table);
         }
@@ -103,7 +103,7 @@ function comparisonMethods(node: Node): ComparisonMethods {
     end: {
       may,
       async run(request) {
-        await (await local(request)).end(markerOf(request));
+        await local(request).end(markerOf(request));
         return {};
       },
     },

@@ -66,7 +66,8 @@ function stateMetrics(metrics: MetricsText, status: DatabaseStatus): void {
   if (status.replicator !== undefined) {
     replicatorMetrics(metrics, database, status.replicator);
   }
-  if (status.scrub !== undefined) {
+  // Idle replicas are compared too, but thousands of them would multiply the number of series.
+  if (status.scrub !== undefined && state === 'open') {
     scrubMetrics(metrics, labels, status.scrub);
   }
   if (status.multi?.hub) {

@@ -17,7 +17,7 @@ import {
   maxWaitingReplicas,
 } from '../../node/interface.ts';
 import type { StatusResponse } from '../../proto/interface.ts';
-import type { FileSystem } from '../../runtime/interface.ts';
+import { backgroundWork, type FileSystem, maxWaitingJobs } from '../../runtime/interface.ts';
 import type { SpanExport } from '../../tracing/interface.ts';
 import { databaseMetrics } from './database-metrics.ts';
 import type { HttpContext } from './http-context.ts';
@@ -32,6 +32,7 @@ export function renderNodeMetrics(context: HttpContext, isAnonymous: boolean): s
   const status = context.node.status();
   nodeMetrics(metrics, context, status);
   openUsage(metrics, context);
+  backgroundMetrics(metrics, status);
   processMetrics(metrics, context);
   limitMetrics(metrics, context);
   securityMetrics(metrics, context);
@@ -170,6 +171,24 @@ function openUsage(metrics: MetricsText, { node }: HttpContext): void {
       'max-snapshot-copies',
     ],
   ]);
+}
+
+/** The budget for background work. */
+function backgroundMetrics(metrics: MetricsText, { scrubRoundMs }: StatusResponse): void {
+  const { slots, totals } = backgroundWork;
+  usageMetrics(metrics, [
+    ['background_slots', 'Background jobs that have a thread or a process of their own.', slots.size, slots.limit],
+    ['background_queue', 'Background jobs that wait for a slot.', slots.waiting, maxWaitingJobs],
+  ]);
+  for (const [kind, { count, durationMs }] of totals) {
+    const seconds = durationMs / millisecondsPerSecond;
+    metrics.counter('quorate_background_jobs_total', 'Background jobs that have ended.', count, { kind });
+    metrics.counter('quorate_background_seconds_total', 'Duration of those jobs.', seconds, { kind });
+  }
+  if (scrubRoundMs !== undefined) {
+    const help = 'Expected time in which every replica on this node is compared with its upstream once.';
+    metrics.gauge('quorate_scrub_round_seconds', help, scrubRoundMs / millisecondsPerSecond);
+  }
 }
 
 /** Usage of data threads and reader processes. */

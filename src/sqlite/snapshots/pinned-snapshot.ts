@@ -5,6 +5,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ReadableValue } from '../../formats/interface.ts';
 import { isCannotOpen } from '../driver/sqlite-errors.ts';
@@ -115,11 +116,16 @@ export class SnapshotConnection implements Disposable {
     this.#stateTable.read();
   }
 
-  /** @throws QuorateError UNAVAILABLE while the database changes its role or its content; IO_ERROR, DATABASE_CORRUPT */
-  static open(path: string): SnapshotConnection {
+  /**
+   * @param options `isImmutable`: nothing else in this process has the file open, or writes to it meanwhile. The connection then takes no
+   * locks and creates no files (https://sqlite.org/uri.html#uriimmutable).
+   * @throws QuorateError UNAVAILABLE while the database changes its role or its content; IO_ERROR, DATABASE_CORRUPT
+   */
+  static open(path: string, { isImmutable = false } = {}): SnapshotConnection {
+    const location = isImmutable ? `${pathToFileURL(path).href}?immutable=1` : path;
     return withMappedErrors(() => {
       try {
-        return initializeOrClose(openDatabaseFile(path, { readOnly: true }), (db) => new SnapshotConnection(db));
+        return initializeOrClose(openDatabaseFile(location, { readOnly: true }), (db) => new SnapshotConnection(db));
       } catch (error) {
         throw isCannotOpen(error) ? reopeningError(error) : error;
       }

@@ -176,7 +176,7 @@ export class MemberProcess implements HostedProcess {
         withoutReaders: (_filePath, action) => action(),
       }),
       threads: partial<DataThreads>(this.writers),
-      scrubbers: new Set(),
+      scrubs: partial({}),
       snapshotCopySlots: new Slots(options.replicationLimits.maxSnapshotCopies),
       upstreams: partial<UpstreamClients>(new SimulatedUpstreams(this.#world, this.#endpoint)),
       writerWatch: { failureOf: () => undefined },

@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { siblingModule, type Timers } from '../../../runtime/interface.ts';
+import { backgroundWork, siblingModule, type Timers } from '../../../runtime/interface.ts';
 import { planPlacement } from './placement-plan.ts';
 import type { PlannerMessage } from './planner-thread.ts';
 import type { PlacementPlan, PlannedDatabase, PlannedNode } from './types.ts';
@@ -25,8 +25,10 @@ export async function planWithoutBlocking(
 ): Promise<PlacementPlan> {
   let batch = nextBatch(databases);
   if (batch.length < databasesPerBatch) {
+    using _job = backgroundWork.begin('plan');
     return planPlacement(nodes, batch);
   }
+  using _job = await backgroundWork.acquire('plan');
   const worker = new Worker(threadEntryUrl, { name: 'quorate planner' });
   const send = (message: PlannerMessage) => worker.postMessage(message);
   const sendAll = async () => {

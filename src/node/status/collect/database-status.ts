@@ -45,7 +45,7 @@ export function databaseStatus(
 ): Omit<DatabaseStatus, 'changeStreams'> {
   const toErrorInfo: ToErrorInfo = (failure) =>
     failure && { ...failure, message: withoutDataFolderPath(failure.message, options) };
-  const { openDatabase, idleSummary, scrubber, failure, specification } = managed;
+  const { openDatabase, idleSummary, scrubStatus, failure, specification } = managed;
   const { settings } = specification;
   // Read the positions once, and before the lag: the writer's thread advances them, and no other field may contradict them.
   const positions = openDatabase?.positions() ?? idleSummary?.positions ?? emptyPositions;
@@ -74,7 +74,7 @@ export function databaseStatus(
     lastError: toErrorInfo(failure ?? (storage && diskSpaceFailure(storage, nowMs))),
     ...primaryStatus(managed, positions),
     storage,
-    scrub: scrubber && scrubInfo(scrubber.status()),
+    scrub: scrubStatus && scrubInfo(scrubStatus),
     replication: settings && replicationSettings(settings, localAddress),
     publication: publicationStatus(managed, specification, toErrorInfo, nowMs),
     multi: multiPrimaryStatus(managed, specification, toErrorInfo, nowMs),

@@ -258,7 +258,11 @@ export interface StatusResponse {
     | NodeVersions
     | undefined;
   /** Abbreviated Git commit of the build, with "-dirty" for uncommitted changes; absent if unknown. */
-  commit?: string | undefined;
+  commit?:
+    | string
+    | undefined;
+  /** Expected milliseconds in which the node compares each of its replicas with its upstream once; absent if it compares none. */
+  scrubRoundMs?: number | undefined;
 }
 
 /** TLS certificate of a node. */
@@ -599,7 +603,7 @@ export interface LossStatus {
 export interface ScrubStatus {
   /** Whether a scrub is running. */
   running: boolean;
-  /** Completed scrubs of the whole database since the replica started to follow. */
+  /** Completed scrubs of the whole database since the node started. */
   rounds: number;
   /** Milliseconds since 1970 at the end of the last scrub; 0 before. */
   finishedAtMs: number;
@@ -607,7 +611,7 @@ export interface ScrubStatus {
   durationMs: number;
   /** Start of the next scrub in milliseconds since 1970; 0 while one is running. */
   nextAtMs: number;
-  /** Expected milliseconds between the ends of two scrubs, from the size of the database and the options. */
+  /** Expected milliseconds between the ends of two scrubs, from the options, and the number and the sizes of the node's replicas. */
   periodMs: number;
   /** Differences found in the previous or the current scrub, whichever is higher. */
   differences: number;
@@ -2825,6 +2829,7 @@ function createBaseStatusResponse(): StatusResponse {
     httpUrl: "",
     versions: undefined,
     commit: undefined,
+    scrubRoundMs: undefined,
   };
 }
 
@@ -2859,6 +2864,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.commit !== undefined) {
       writer.uint32(170).string(message.commit);
+    }
+    if (message.scrubRoundMs !== undefined) {
+      writer.uint32(176).uint64(message.scrubRoundMs);
     }
     return writer;
   },
@@ -2956,6 +2964,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.commit = reader.string();
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.scrubRoundMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2998,6 +3014,11 @@ export const StatusResponse: MessageFns<StatusResponse> = {
         : "",
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
       commit: isSet(object.commit) ? globalThis.String(object.commit) : undefined,
+      scrubRoundMs: isSet(object.scrubRoundMs)
+        ? globalThis.Number(object.scrubRoundMs)
+        : isSet(object.scrub_round_ms)
+        ? globalThis.Number(object.scrub_round_ms)
+        : undefined,
     };
   },
 };

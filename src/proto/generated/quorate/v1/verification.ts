@@ -33,6 +33,14 @@ export interface MarkerRequest {
   acceptsStopped?: boolean | undefined;
 }
 
+export interface PrepareScrubRequest {
+  database: string;
+  /** 16 bytes. */
+  marker: Buffer;
+  /** The snapshot will be pinned with Pin, and an idle database is read without being opened. */
+  staysClosed: boolean;
+}
+
 export interface PrepareResponse {
   /** Id of the database; databases with different ids cannot be compared. */
   databaseId: Buffer;
@@ -324,6 +332,86 @@ export const MarkerRequest: MessageFns<MarkerRequest> = {
         : isSet(object.accepts_stopped)
         ? globalThis.Boolean(object.accepts_stopped)
         : undefined,
+    };
+  },
+};
+
+function createBasePrepareScrubRequest(): PrepareScrubRequest {
+  return { database: "", marker: Buffer.alloc(0), staysClosed: false };
+}
+
+export const PrepareScrubRequest: MessageFns<PrepareScrubRequest> = {
+  encode(message: PrepareScrubRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== "") {
+      writer.uint32(10).string(message.database);
+    }
+    if (message.marker.length !== 0) {
+      writer.uint32(18).bytes(message.marker);
+    }
+    if (message.staysClosed !== false) {
+      writer.uint32(24).bool(message.staysClosed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrepareScrubRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrepareScrubRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.marker = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.staysClosed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): PrepareScrubRequest {
+    return {
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      marker: isSet(object.marker) ? Buffer.from(bytesFromBase64(object.marker)) : Buffer.alloc(0),
+      staysClosed: isSet(object.staysClosed)
+        ? globalThis.Boolean(object.staysClosed)
+        : isSet(object.stays_closed)
+        ? globalThis.Boolean(object.stays_closed)
+        : false,
     };
   },
 };
@@ -2583,6 +2671,15 @@ export const VerificationDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Like Prepare, for a background comparison. Fails with OVERLOADED while the node has no time for it. */
+    prepareScrub: {
+      name: "PrepareScrub",
+      requestType: PrepareScrubRequest as typeof PrepareScrubRequest,
+      requestStream: false,
+      responseType: PrepareResponse as typeof PrepareResponse,
+      responseStream: false,
+      options: {},
+    },
     /** A replica forwards the call to its upstream. */
     writeMarker: {
       name: "WriteMarker",
@@ -2731,6 +2828,16 @@ export const VerificationService = {
     responseStream: false as const,
     requestSerialize: (value: MarkerRequest): Buffer => Buffer.from(MarkerRequest.encode(value).finish()),
     requestDeserialize: (value: Buffer): MarkerRequest => MarkerRequest.decode(value),
+    responseSerialize: (value: PrepareResponse): Buffer => Buffer.from(PrepareResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PrepareResponse => PrepareResponse.decode(value),
+  },
+  /** Like Prepare, for a background comparison. Fails with OVERLOADED while the node has no time for it. */
+  prepareScrub: {
+    path: "/quorate.v1.Verification/PrepareScrub" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PrepareScrubRequest): Buffer => Buffer.from(PrepareScrubRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PrepareScrubRequest => PrepareScrubRequest.decode(value),
     responseSerialize: (value: PrepareResponse): Buffer => Buffer.from(PrepareResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PrepareResponse => PrepareResponse.decode(value),
   },
@@ -2888,6 +2995,8 @@ export const VerificationService = {
 
 export interface VerificationServer extends UntypedServiceImplementation {
   prepare: handleUnaryCall<MarkerRequest, PrepareResponse>;
+  /** Like Prepare, for a background comparison. Fails with OVERLOADED while the node has no time for it. */
+  prepareScrub: handleUnaryCall<PrepareScrubRequest, PrepareResponse>;
   /** A replica forwards the call to its upstream. */
   writeMarker: handleUnaryCall<MarkerRequest, WriteMarkerResponse>;
   /** Pins a snapshot immediately, without a marker: for nodes without writes. Both nodes must return the same transaction. */
@@ -2935,6 +3044,22 @@ export interface VerificationClient extends Client {
   ): ClientUnaryCall;
   prepare(
     request: MarkerRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PrepareResponse) => void,
+  ): ClientUnaryCall;
+  /** Like Prepare, for a background comparison. Fails with OVERLOADED while the node has no time for it. */
+  prepareScrub(
+    request: PrepareScrubRequest,
+    callback: (error: ServiceError | null, response: PrepareResponse) => void,
+  ): ClientUnaryCall;
+  prepareScrub(
+    request: PrepareScrubRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PrepareResponse) => void,
+  ): ClientUnaryCall;
+  prepareScrub(
+    request: PrepareScrubRequest,
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PrepareResponse) => void,
