@@ -93,6 +93,23 @@ test('what is no message of the protocol closes the connection with the code for
   }
 });
 
+test('a stream can name its database, which gets the checks of one in the address', () =>
+  withSocket(async (socket) => {
+    const open = (database: unknown) => socket.ask({ type: 'open_stream', stream_id: 1, quorate: { database } });
+    for (const invalid of ['', 'dev/defaultdb', 'defaultdb?', 'A', 7]) {
+      assert.equal((await open(invalid)).error.code, 'PROTOCOL_ERROR');
+    }
+    for (const [database, code] of [
+      ['systemdb', 'PERMISSION_DENIED'],
+      ['nothing', 'DATABASE_NOT_FOUND'],
+      ['defaultdb', undefined],
+    ]) {
+      await open(database);
+      assert.equal((await socket.ask(onStream(execute('SELECT 1'), 1))).error?.code, code);
+      await socket.ask({ type: 'close_stream', stream_id: 1, quorate: { at_once: true } });
+    }
+  }));
+
 test('the requests of one stream run in their order, and streams do not wait for each other', () =>
   withSocket(async (socket) => {
     await socket.ask({ type: 'open_stream', stream_id: 1 });

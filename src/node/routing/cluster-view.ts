@@ -42,6 +42,8 @@ interface ClusterReport {
   readonly standsForPrimary: boolean;
   /** Present if the reporting node has no usable copy. It passes requests on, so clients do better to ask the members. */
   readonly hasCopy?: false;
+  /** Present if a group elects the primary. A former one then refuses writes, so a client can try it without asking first. */
+  readonly hasElections?: true;
   /** Milliseconds since 1970. */
   readonly asOfMs: number;
   /** Nodes that have the database under the same name. */
@@ -275,6 +277,7 @@ export class GroupView implements ClusterView {
       term: primary?.term ?? 0,
       primary: primary?.member.nodeId ?? null,
       standsForPrimary: false,
+      hasElections: true,
       asOfMs: Math.floor(runtime.clock.nowMs()),
       members: config.members.map((member) => memberOf(member, localStatus, primary?.member.nodeId)),
     };
@@ -321,6 +324,7 @@ export class PlacedView implements ClusterView {
       primary: primary ?? null,
       standsForPrimary: false,
       hasCopy: false,
+      hasElections: true,
       asOfMs: Math.floor(runtime.clock.nowMs()),
       members: group.config.members.map((member) => memberOf(member, undefined, primary)),
     };

@@ -159,13 +159,16 @@ const closeGraceMs = 1_000;
 /** Number of maximum-size responses that may be queued for a client that does not read. */
 const maxUnreadAnswers = 4;
 
+/** Bytes that a shared connection receives between two signs of life, while its pings wait behind a large request. */
+const signOfLifeBytes = 64 * 1024;
+
 const frames = new WebSocketFrames();
 
 interface ClientSocket {
   readonly client: WebSocket;
   /** The underlying socket of `client`. */
   readonly socket: Socket;
-  /** Database of all its streams. */
+  /** Database of the streams that name none. */
   readonly database: string;
   /** Trace that all requests belong to; without one, each request starts its own. */
   readonly trace: TraceHeaders;
@@ -188,7 +191,6 @@ export class SocketConnection {
   readonly #context: HranaContext;
   readonly #client: WebSocket;
   readonly #socket: Socket;
-  readonly #database: string;
   readonly #trace: TraceHeaders;
   readonly #streams: SocketStreams;
   readonly #onGreeted: (user: string) => void;
@@ -197,6 +199,8 @@ export class SocketConnection {
   #hasGreeted = false;
   #checkedAtMs = 0;
   #running = 0;
+  /** Whether a stream has named its database. */
+  #isShared = false;
   readonly #unsent = new MessageBatch<string | Buffer>((messages) => this.#write(messages));
   /** The client as a reader; set when it first fails to read a response immediately. */
   #peer: Peer | undefined;
@@ -208,7 +212,6 @@ export class SocketConnection {
     this.#context = context;
     this.#client = client;
     this.#socket = socket;
-    this.#database = database;
     this.#trace = trace;
     this.#onGreeted = onGreeted;
     this.#streams = new SocketStreams(context, database, socket, () => client.terminate());
@@ -375,7 +378,9 @@ export class SocketConnection {
       }
     };
     const name = spanName(request);
-    void (name === undefined ? respond() : inSpan(() => hranaSpan(name, this.#database, this.#trace), respond));
+    void (name === undefined
+      ? respond()
+      : inSpan(() => hranaSpan(name, this.#streams.databaseOf(request), this.#trace), respond));
   }
 
   #sendError(requestId: number, encoded: string): void {
@@ -384,10 +389,29 @@ export class SocketConnection {
 
   /** Queues the request synchronously, before the next message is handled, which may refer to what this one opens. */
   #answer(request: ConnectionRequest): string | Promise<string | Buffer> {
+    if (request.type === 'open_stream' && request.database !== undefined) {
+      this.#share();
+    }
     if (this.#context.node.runtime.clock.monotonicMs() - this.#checkedAtMs > recheckIntervalMs) {
       this.#authenticate();
     }
     return this.#streams.run(request, this.#identity as Identity);
+  }
+
+  /** Sends unsolicited pongs while data arrives. Otherwise the slow upload of one client would end the connection of all. */
+  #share(): void {
+    if (this.#isShared) {
+      return;
+    }
+    this.#isShared = true;
+    let receivedBytes = 0;
+    this.#socket.on('data', (chunk: Buffer) => {
+      receivedBytes += chunk.length;
+      if (receivedBytes >= signOfLifeBytes && this.#client.bufferedAmount === 0) {
+        receivedBytes = 0;
+        this.#client.pong();
+      }
+    });
   }
 
   /** @throws QuorateError UNAUTHENTICATED, UNAVAILABLE */
@@ -408,10 +432,7 @@ export class SocketConnection {
       }
       this.#hasGreeted = true;
       this.#schedule.cancel('end');
-      const { hranaMaxRequestBytes } = this.#context.limits;
-      this.#unsent.add(
-        `{"type":"hello_ok","quorate":{"max_request_bytes":${hranaMaxRequestBytes},"binary_reads":true,"long_writes":true}}`,
-      );
+      this.#unsent.add(helloMessage(this.#context.limits));
     } catch (error) {
       this.#identity = undefined;
       this.#unsent.add(`{"type":"hello_error","error":${this.#encode(error)}}`);
@@ -456,6 +477,17 @@ export class SocketConnection {
       this.#client.terminate();
     }
   }
+}
+
+/** Tells a client the limits of its connection, and the extensions that it may use. */
+function helloMessage(limits: HranaContext['limits']): string {
+  const quorate = {
+    max_request_bytes: limits.hranaMaxRequestBytes,
+    binary_reads: true,
+    long_writes: true,
+    sharing: { max_streams: limits.hranaMaxConnectionStreams, max_requests: limits.hranaMaxConnectionRequests },
+  };
+  return JSON.stringify({ type: 'hello_ok', quorate });
 }
 
 function okMessage(requestId: number, response: string): string {

@@ -16,6 +16,7 @@ import {
   objectOf,
   textOf,
 } from '../http/http-messages.ts';
+import { isDatabaseName } from './routes.ts';
 import { decodeValue } from './values.ts';
 
 /**
@@ -105,7 +106,11 @@ export interface Pipeline {
 /** Requests on a WebSocket. */
 export type ConnectionRequest =
   | StoreRequest
-  | { readonly type: 'open_stream' | 'close_stream' | 'quorate_stop' | 'quorate_progress'; readonly streamId: number }
+  /** Without a `database`, the stream belongs to the one in the address of the connection. */
+  | { readonly type: 'open_stream'; readonly streamId: number; readonly database: string | undefined }
+  /** With `atOnce`, the stream ends as with its connection, without waiting for its requests. */
+  | { readonly type: 'close_stream'; readonly streamId: number; readonly atOnce: boolean }
+  | { readonly type: 'quorate_stop' | 'quorate_progress'; readonly streamId: number }
   | { readonly type: 'stream'; readonly streamId: number; readonly request: StreamRequest }
   | { readonly type: 'open_cursor'; readonly streamId: number; readonly cursorId: number; readonly batch: WireBatch }
   | { readonly type: 'fetch_cursor'; readonly cursorId: number; readonly maxCount: number }
@@ -182,7 +187,15 @@ export class RequestDecoder {
   #connectionRequest(request: JsonObject): ConnectionRequest {
     switch (request.type) {
       case 'open_stream':
-      case 'close_stream':
+        return {
+          type: 'open_stream',
+          streamId: numberOf(request.stream_id, 'stream_id'),
+          database: databaseOf(request),
+        };
+      case 'close_stream': {
+        const atOnce = flagOf(objectOf(request.quorate ?? {}, 'quorate').at_once, 'at_once', false);
+        return { type: 'close_stream', streamId: numberOf(request.stream_id, 'stream_id'), atOnce };
+      }
       case 'quorate_stop':
       case 'quorate_progress':
         return { type: request.type, streamId: numberOf(request.stream_id, 'stream_id') };
@@ -267,6 +280,15 @@ export function binaryMessage(message: Buffer): ClientMessage {
 
 function unknownRequest(request: JsonObject): never {
   malformed(`unknown request type: ${JSON.stringify(request.type)}`);
+}
+
+function databaseOf({ quorate }: JsonObject): string | undefined {
+  const { database } = objectOf(quorate ?? {}, 'quorate');
+  if (isAbsent(database)) {
+    return undefined;
+  }
+  const name = textOf(database, 'database');
+  return isDatabaseName(name) ? name : malformed('database must be the name of a database');
 }
 
 function batonOf(body: JsonObject): string | undefined {

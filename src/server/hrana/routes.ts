@@ -53,6 +53,11 @@ export function routedSocket(url: string, namespace: string | undefined): string
   return match === null ? undefined : (match[1] ?? (namespace || defaultDatabaseName));
 }
 
+/** Whether the address of a WebSocket could have this name. */
+export function isDatabaseName(name: string): boolean {
+  return routedSocket(`/${name}`, undefined) === name;
+}
+
 /**
  * Returns the database for an HTTP request that names none. Several clients drop the last part of a URL without a trailing
  * slash, so `http://HOST/shop` arrives as `http://HOST/`. WebSockets do not have this problem.

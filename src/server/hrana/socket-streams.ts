@@ -50,6 +50,13 @@ export class SocketStreams {
     return this.#store.usage;
   }
 
+  /** The database that a request is about. */
+  databaseOf(request: ConnectionRequest): string {
+    const ofCursor = 'cursorId' in request ? this.#cursors.get(request.cursorId)?.owner : undefined;
+    const open = 'streamId' in request ? this.#streams.get(request.streamId) : ofCursor;
+    return open?.stream.session.access.name ?? this.#database;
+  }
+
   /** Runs a request and returns the response as JSON, or the answer to a read as a binary message. @throws QuorateError */
   run(request: ConnectionRequest, identity: Identity): string | Promise<string | Buffer> {
     switch (request.type) {
@@ -58,10 +65,10 @@ export class SocketStreams {
       case 'stream':
         return this.#onStream(this.#unlocked(request.streamId), request.request);
       case 'open_stream':
-        this.#open(request.streamId, identity);
+        this.#open(request.streamId, request.database ?? this.#database, identity);
         return '{"type":"open_stream"}';
       case 'close_stream':
-        return this.#close(request.streamId);
+        return this.#close(request);
       // These two are about the request that is running, so they do not wait for their turn.
       case 'quorate_stop':
         this.#stream(request.streamId).stream.session.access.stopStatements();
@@ -96,7 +103,7 @@ export class SocketStreams {
     return inTurn(open, () => open.stream.read(read, sql));
   }
 
-  #open(streamId: number, identity: Identity): void {
+  #open(streamId: number, database: string, identity: Identity): void {
     const { hranaMaxConnectionStreams } = this.#context.limits;
     if (this.#streams.has(streamId)) {
       throw new QuorateError('PROTOCOL_ERROR', `stream ${streamId} is already open`);
@@ -106,7 +113,7 @@ export class SocketStreams {
         hint: 'Close unused streams, or raise hrana-max-connection-streams.',
       });
     }
-    const access = new DatabaseAccess(this.#context.sql, this.#database, identity, this.#client);
+    const access = new DatabaseAccess(this.#context.sql, database, identity, this.#client);
     const stream = new SqlStream(this.#context, access, this.#store);
     this.#streams.set(streamId, { stream, tail: Promise.resolve(), cursorId: undefined });
   }
@@ -129,14 +136,14 @@ export class SocketStreams {
     return open;
   }
 
-  /** Closes a stream after its earlier requests are answered. */
-  async #close(streamId: number): Promise<string> {
+  /** Closes a stream after its earlier requests are answered, or at once. */
+  async #close({ streamId, atOnce }: { streamId: number; atOnce: boolean }): Promise<string> {
     const open = this.#stream(streamId);
     this.#streams.delete(streamId);
     if (open.cursorId !== undefined) {
       this.#forgetCursor(open.cursorId);
     }
-    await inTurn(open, () => open.stream.close());
+    await (atOnce ? open.stream.close() : inTurn(open, () => open.stream.close()));
     return '{"type":"close_stream"}';
   }
 
