@@ -107,7 +107,7 @@ const interfaceTests = {
   'better-sqlite3': ['test/better-sqlite3'],
   'application files': ['test/application-files/outside-changes.test.ts', 'test/application-files/roots.test.ts'],
   'node:sqlite': ['test/node-sqlite/compare.test.ts', 'test/node-sqlite/register.test.ts'],
-  client: ['test/client/docs.test.ts', 'test/client/members.test.ts'],
+  client: ['test/client/docs.test.ts', 'test/client/members.test.ts', 'test/client/tenants.test.ts'],
   libSQL: ['test/hrana', 'test/clients/drizzle.test.ts', 'test/clients/kysely.test.ts'],
   'gRPC and HTTP': ['test/foreign-client.test.ts', 'test/http-methods.test.ts', 'test/health.test.ts'],
   'command line': [

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type RequestListener } from 'node:http';
+import { Agent, createServer, type RequestListener } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import net, { type AddressInfo, type Server } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { createAuthority, issueCertificate } from '../tls/interface.ts';
 import { connect } from './connect.ts';
+import { requestJson } from './http-json.ts';
 import type { ConnectOptions } from './types.ts';
 
 /** Listens until the test ends; returns the host and port. */
@@ -111,5 +112,25 @@ test('connect refuses a wrong option at once, with its name and the allowed valu
     await assert.rejects(connect({ ...options, consistency } as unknown as ConnectOptions), {
       code: 'INVALID_ARGUMENT',
     });
+  }
+});
+
+test('a poll is repeated if its idle connection turns out to be closed', async (t) => {
+  const used = new WeakSet<net.Socket>();
+  const node = await listen(
+    t,
+    createServer(({ socket }, response) => {
+      if (used.has(socket)) {
+        socket.resetAndDestroy();
+      } else {
+        used.add(socket);
+        response.end('{}');
+      }
+    }),
+  );
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  t.after(() => agent.destroy());
+  for (let poll = 0; poll < 3; poll += 1) {
+    assert.deepEqual(await requestJson({ url: new URL(`http://${node}`), timeoutMs: 60_000, agent }), {});
   }
 });

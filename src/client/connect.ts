@@ -16,12 +16,12 @@ import {
 import { followingOptions, limitValues } from '../config/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { createNodeRuntime, type Runtime } from '../runtime/interface.ts';
-import { Credentials } from './credentials.ts';
 import { Discovery } from './discovery.ts';
 import { Executor } from './executor.ts';
 import { RemoteFeed } from './remote-feed.ts';
 import { Operations } from './retries.ts';
 import { Session } from './session.ts';
+import { SharedNodes } from './shared-nodes.ts';
 import type { ClientLimits, ClientStatus, ConnectOptions, ReadPreference, Topology } from './types.ts';
 import { wrongAddress } from './unreachable.ts';
 
@@ -73,7 +73,12 @@ export class FollowingClient extends Session implements QuorateDatabase {
    */
   changes<R extends object = Row>(options: ChangeOptions = {}): AsyncIterable<ChangedTransaction<R>> {
     const open = () => {
-      const onClose = (closed: RemoteFeed) => this.#feeds.delete(closed);
+      // A stream from a former primary is only silent, so the polls must go on.
+      const unsubscribe = this.#parts.discovery.subscribe(() => {});
+      const onClose = (closed: RemoteFeed) => {
+        unsubscribe();
+        this.#feeds.delete(closed);
+      };
       const feed = new RemoteFeed({ ...this.#parts, wanted: options, onClose });
       this.#feeds.add(feed);
       return feed;
@@ -81,7 +86,9 @@ export class FollowingClient extends Session implements QuorateDatabase {
     return iterateChanges<R>(open, options);
   }
 
+  /** The nodes as last reported. An idle client polls no node; reading this makes it ask them again. */
   get topology(): Topology {
+    this.#parts.discovery.use();
     return this.#parts.discovery.topology;
   }
 
@@ -95,10 +102,13 @@ export class FollowingClient extends Session implements QuorateDatabase {
   status(): ClientStatus;
   status(): ClientStatus {
     const { discovery, operations } = this.#parts;
-    return { topology: discovery.topology, ...operations.counts, nodes: discovery.links.map((link) => link.use()) };
+    return { topology: this.topology, ...operations.counts, nodes: discovery.links.map((link) => link.use()) };
   }
 
-  /** Closes all connections. Change streams end; pending calls fail with CANCELLED, unanswered writes with COMMIT_IN_DOUBT. */
+  /**
+   * Closes the connections that no other client uses. Change streams end; pending calls fail with CANCELLED, unanswered writes with
+   * COMMIT_IN_DOUBT.
+   */
   async close(): Promise<void> {
     await Promise.all([...this.#feeds].map((feed) => feed[Symbol.asyncDispose]()));
     this.#parts.operations.close();
@@ -120,42 +130,30 @@ export async function connect(options: ConnectOptions): Promise<FollowingClient>
   return await connectWith(clientBasisOf(options), options);
 }
 
-/** What the clients of several databases can share, so that they log in once. */
+/** What the clients of several databases have in common. It keeps their logins, also while none of them is open. */
 export interface ClientBasis {
   readonly runtime: Runtime;
   readonly limits: ClientLimits;
-  readonly credentials: Credentials;
+  readonly shared: SharedNodes;
 }
 
 /** @throws QuorateError INVALID_ARGUMENT */
-export function clientBasisOf({
-  token,
-  user,
-  password,
-  ca,
-  ...options
-}: Omit<ConnectOptions, 'database'>): ClientBasis {
-  const runtime = createNodeRuntime(options.logger);
+export function clientBasisOf(options: Omit<ConnectOptions, 'database'>): ClientBasis {
   const limits = limitValues(followingOptions, options.limits ?? {});
-  const timeoutMs = limits.connectTimeoutMs;
-  return {
-    runtime,
-    limits,
-    credentials: new Credentials({ token, user, password, ca, timeoutMs, clock: runtime.clock }),
-  };
+  return { runtime: createNodeRuntime(options.logger), limits, shared: SharedNodes.of(options, limits) };
 }
 
 /** @throws as `connect` does */
 export async function connectWith(
-  { runtime, limits, credentials }: ClientBasis,
+  { runtime, limits, shared }: ClientBasis,
   options: ConnectOptions,
 ): Promise<FollowingClient> {
   const { nodes, database, ca, zone } = options;
   const { readPreference = 'nearest', consistency = 'session', idempotent = true } = options;
-  const discovery = new Discovery({ nodes, database, credentials, limits, ca, runtime, zone });
+  const discovery = new Discovery({ nodes, database, shared, limits, ca, runtime, zone });
   await firstAnswer(discovery, runtime, limits.timeoutMs);
   discovery.start();
-  const { canLogIn } = credentials;
+  const { canLogIn } = shared.credentials;
   const operations = new Operations({ discovery, limits, runtime, zone, canLogIn });
   const hasDefaultTimeouts = (options.limits?.timeoutMs ?? options.limits?.attemptTimeoutMs) === undefined;
   const executor = new Executor({

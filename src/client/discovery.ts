@@ -1,20 +1,19 @@
 import { isDeepStrictEqual } from 'node:util';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
-import { type Runtime, Schedule } from '../runtime/interface.ts';
-import type { Credentials } from './credentials.ts';
-import { requestJson } from './http-json.ts';
+import { answerInTime, type Runtime, Schedule } from '../runtime/interface.ts';
 import { viewsOfNearest } from './nearest-database.ts';
 import { NodeLink, type NodeLinkOptions } from './node-link.ts';
 import type { Candidate } from './node-order.ts';
 import { PrimaryProbe } from './primary-probe.ts';
-import { mergeViews, type NodeView, nodeViewOf, noTopology } from './topology.ts';
+import type { SharedNodes } from './shared-nodes.ts';
+import { mergeViews, type NodeView, noTopology } from './topology.ts';
 import type { ClientLimits, MemberView, Topology } from './types.ts';
 import { wrongAddress } from './unreachable.ts';
 
 export interface DiscoveryOptions {
   readonly nodes: readonly string[];
   readonly database: string;
-  readonly credentials: Credentials;
+  readonly shared: SharedNodes;
   readonly limits: ClientLimits;
   readonly ca: string | undefined;
   readonly runtime: Runtime;
@@ -27,7 +26,7 @@ const formerMemberKeptMs = 60_000;
 
 export type ReadCandidate = Candidate & { readonly link: NodeLink };
 
-/** Finds the nodes of a database and its primary by polling all known nodes. */
+/** Finds the nodes of a database and its primary by polling all known nodes, as long as its client is in use. */
 export class Discovery {
   readonly #options: DiscoveryOptions;
   /** By address. */
@@ -50,6 +49,12 @@ export class Discovery {
   readonly #terms = new Map<string, number>();
   /** Of each node whose last poll failed; the latest is last. */
   readonly #errors = new Map<NodeLink, QuorateError>();
+  /** Whether the client was used since the last regular poll began. */
+  #wasUsed = false;
+  /** Whether the regular polls have stopped, so that the views can be of any age. */
+  #isIdle = false;
+  /** The first poll after an idle time, while it runs and operations must wait for it. */
+  #waking: Promise<void> | undefined;
 
   /** @throws QuorateError INVALID_ARGUMENT for an invalid address */
   constructor(options: DiscoveryOptions) {
@@ -61,8 +66,8 @@ export class Discovery {
       primaryUrl: () => this.primary()?.url,
       ask: () => this.#askAnother(),
     });
-    for (const url of options.nodes) {
-      this.#add(originOf(url));
+    for (const url of options.nodes.map(originOf)) {
+      this.#add(url);
     }
     if (this.#links.size === 0) {
       throw new QuorateError('INVALID_ARGUMENT', 'connect needs the address of at least one node');
@@ -83,9 +88,10 @@ export class Discovery {
     return errors.findLast((error) => wrongAddress(error) === undefined) ?? errors.at(-1);
   }
 
-  /** Calls `listener` after every change. Returns a function that unsubscribes. */
+  /** Calls `listener` after every change, and keeps the polls going meanwhile. Returns a function that unsubscribes. */
   subscribe(listener: (topology: Topology) => void): () => void {
     this.#listeners.add(listener);
+    this.use();
     return () => this.#listeners.delete(listener);
   }
 
@@ -137,14 +143,47 @@ export class Discovery {
     return view !== undefined && view.term >= (this.#terms.get(databaseId) ?? 0);
   }
 
-  /** Starts polling all nodes periodically. */
+  /** Starts polling all nodes periodically, until a whole interval passes without a use or a listener. */
   start(): void {
-    const { limits } = this.#options;
-    const again = async () => {
-      await this.refresh();
-      this.#schedule.after(limits.topologyIntervalMs, () => void again());
-    };
-    void again();
+    void this.#pollRegularly();
+  }
+
+  async #pollRegularly(): Promise<void> {
+    this.#wasUsed = false;
+    await this.refresh();
+    this.#waking = undefined;
+    this.#schedule.after(this.#options.limits.topologyIntervalMs, () => {
+      this.#isIdle = !this.#wasUsed && this.#listeners.size === 0;
+      if (!this.#isIdle) {
+        this.start();
+      }
+    });
+  }
+
+  /** Notes that the client is in use, and resumes the polls if it was idle. Returns whether an operation must call `awaitViews`. */
+  use(): boolean {
+    this.#wasUsed = true;
+    if (this.#isIdle) {
+      this.#isIdle = false;
+      const polled = this.#pollRegularly();
+      this.#waking = this.#mayBeMisled() ? polled : undefined;
+    }
+    return this.#waking !== undefined;
+  }
+
+  /** A primary that was replaced by hand still accepts writes, and only other nodes can tell. One that lost an election refuses them. */
+  #mayBeMisled(): boolean {
+    const [first, ...others] = this.#views.values();
+    const isOneGroup = first?.hasElections && others.every(({ databaseId }) => databaseId === first.databaseId);
+    return this.#links.size > 1 && isOneGroup !== true;
+  }
+
+  /** Waits for the first poll after an idle time. Once that has taken too long for one operation, later ones do not wait. */
+  async awaitViews(limitMs: number): Promise<void> {
+    const polled = this.#waking ?? Promise.resolve();
+    await answerInTime(this.#options.runtime.timers, limitMs, 'a poll', polled).catch(() => {
+      this.#waking = undefined;
+    });
   }
 
   /** Polls all nodes, including newly discovered ones. Never throws. */
@@ -197,15 +236,9 @@ export class Discovery {
   }
 
   async #askOne(link: NodeLink): Promise<void> {
-    const { database, credentials, limits, ca, runtime } = this.#options;
-    const { connectTimeoutMs: timeoutMs } = limits;
-    const url = new URL(`/v1/cluster/${database}`, link.url);
-    let token: string | undefined;
+    const startMs = this.#options.runtime.clock.monotonicMs();
     try {
-      token = await credentials.tokenFor(link.url);
-      const startMs = runtime.clock.monotonicMs();
-      const view = nodeViewOf(await requestJson({ url, token, timeoutMs, ca }));
-      link.succeeded(runtime.clock.monotonicMs() - startMs);
+      const view = await link.poll();
       link.nodeId = view.nodeId;
       link.databaseId = view.databaseId || undefined;
       this.#views.set(link, view);
@@ -215,7 +248,6 @@ export class Discovery {
       this.#errors.delete(link);
     } catch (thrown) {
       const error = asQuorateError(thrown);
-      link.noteRefusal(error, token);
       link.failed();
       this.#errors.delete(link);
       this.#errors.set(link, error);
@@ -300,9 +332,9 @@ export class Discovery {
   }
 
   #add(url: string): void {
-    const { database, credentials, limits, ca, runtime } = this.#options;
+    const { database, shared, limits, ca, runtime } = this.#options;
     if (!this.#links.has(url)) {
-      const options: NodeLinkOptions = { url, database, credentials, limits, ca, runtime, probe: this.probe };
+      const options: NodeLinkOptions = { url, database, shared, limits, ca, runtime, probe: this.probe };
       this.#links.set(url, new NodeLink(options));
     }
   }
@@ -353,7 +385,6 @@ function identityOf({ term, primary, members }: Topology): unknown {
   };
 }
 
-/** @throws QuorateError INVALID_ARGUMENT */
 /** @throws QuorateError INVALID_ARGUMENT unless it is the HTTP address of a node */
 export function originOf(address: string): string {
   const url = URL.canParse(address) ? new URL(address) : undefined;

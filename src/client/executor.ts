@@ -17,10 +17,11 @@ import type { Runtime } from '../runtime/interface.ts';
 import type { LinkedStream, NodeLink, WriteWait } from './node-link.ts';
 import { RemoteTransaction } from './remote-transaction.ts';
 import { type Receipt, sendBatch, sendRead, sendScript, sendWrite, type WriteRequest } from './requests.ts';
-import { isUnclear, type Operations, reasonOf, requireSameDatabase } from './retries.ts';
+import { isUnclear, type Operations, requireSameDatabase } from './retries.ts';
 import type { SessionPosition } from './session-position.ts';
 import type { ClientLimits, ReadPreference, TimeLimit, TransactionOptions, WriteOptions } from './types.ts';
 import { decodeResult, type WireResult } from './values.ts';
+import { reasonOf } from './wire-error.ts';
 
 export interface ExecutorOptions {
   readonly operations: Operations;

@@ -25,8 +25,22 @@ export interface HranaConnectionOptions {
 interface Waiting {
   readonly resolve: (response: never) => void;
   readonly reject: (error: Error) => void;
+  readonly streamId: number | undefined;
   /** Only of a binary read. */
   readonly text?: StoredText | undefined;
+}
+
+/** The limits of a connection whose streams can belong to several databases. */
+interface Sharing {
+  readonly maxStreams: number;
+  /** Number of unanswered requests at which the node stops reading. */
+  readonly maxRequests: number;
+}
+
+/** A Hrana request. */
+interface Request {
+  readonly stream_id?: number;
+  readonly [field: string]: unknown;
 }
 
 type ServerMessage =
@@ -36,6 +50,7 @@ type ServerMessage =
         readonly max_request_bytes: number;
         readonly binary_reads?: boolean;
         readonly long_writes?: boolean;
+        readonly sharing?: { readonly max_streams: number; readonly max_requests: number };
       };
     }
   | { readonly type: 'hello_error'; readonly error: WireError }
@@ -56,6 +71,14 @@ function tooLarge(sizeBytes: number, maxBytes: number): QuorateError {
   });
 }
 
+function sharingOf(
+  offer: { readonly max_streams: number; readonly max_requests: number } | undefined,
+): Sharing | undefined {
+  return offer !== undefined && isFastPathOn('shared-connections')
+    ? { maxStreams: offer.max_streams, maxRequests: offer.max_requests }
+    : undefined;
+}
+
 /** A Hrana connection to one node over WebSocket. It does not reconnect. */
 export class HranaConnection {
   readonly #options: HranaConnectionOptions;
@@ -69,10 +92,13 @@ export class HranaConnection {
   #hasBinaryReads = false;
   /** Whether the node knows the requests `quorate_stop` and `quorate_progress`. */
   knowsLongWrites = false;
+  /** Undefined if all streams belong to the database in the address. */
+  sharing: Sharing | undefined;
   readonly #greeted = Promise.withResolvers<void>();
   #nextId = 1;
   #closed: QuorateError | undefined;
-  #isAlive = true;
+  /** Bytes that had arrived when the last ping was sent. */
+  #readBytesAtPing: number | undefined;
   /** Limit of the node for a request. It closes the connection after a larger one. */
   #maxBytes = Number.POSITIVE_INFINITY;
   readonly #schedule: Schedule;
@@ -93,9 +119,6 @@ export class HranaConnection {
     });
     this.#socket.on('open', () => this.#unsent.add(JSON.stringify({ type: 'hello', jwt: options.token })));
     this.#socket.on('message', (data, isBinary) => this.#read(data as Buffer, isBinary));
-    this.#socket.on('pong', () => {
-      this.#isAlive = true;
-    });
     this.#socket.on('error', (error) => this.#end(unreachable(url, error)));
     this.#socket.on('close', (_code, reason) =>
       this.#end(unreachable(url, new Error(reason.toString() || 'the connection was closed'))),
@@ -119,19 +142,23 @@ export class HranaConnection {
     return this.#closed === undefined;
   }
 
+  get unansweredCount(): number {
+    return this.#waiting.size;
+  }
+
   /**
    * Sends a request; answers may arrive in any order.
    * @throws AnswerLost if the connection breaks before the answer; QuorateError UNAVAILABLE if it was already closed,
    * MESSAGE_TOO_LARGE; otherwise the node's error
    */
-  request<Response>(request: object): Promise<Response> {
+  request<Response>(request: Request): Promise<Response> {
     if (this.#closed !== undefined) {
       return Promise.reject(this.#closed);
     }
     const id = this.#newId();
     const message = JSON.stringify({ type: 'request', request_id: id, request });
     const mayBeTooLarge = message.length * maxBytesPerUnit > this.#maxBytes;
-    return this.#send(id, message, mayBeTooLarge ? Buffer.byteLength(message) : 0);
+    return this.#send({ id, streamId: request.stream_id }, message, mayBeTooLarge ? Buffer.byteLength(message) : 0);
   }
 
   /** The same for a read as a binary message; undefined if it must be sent as a request. */
@@ -142,7 +169,7 @@ export class HranaConnection {
     }
     const requestId = this.#newId();
     const message = encodeRead({ ...read, requestId, sqlId: text.sqlId });
-    return this.#send(requestId, message, message.length, text);
+    return this.#send({ id: requestId, streamId: read.streamId, text }, message, message.length);
   }
 
   #newId(): number {
@@ -151,23 +178,31 @@ export class HranaConnection {
     return id;
   }
 
-  #send<Response>(id: number, message: string | Buffer, sizeBytes: number, text?: StoredText): Promise<Response> {
+  #send<Response>(
+    { id, streamId, text }: { readonly id: number } & Pick<Waiting, 'streamId' | 'text'>,
+    message: string | Buffer,
+    sizeBytes: number,
+  ): Promise<Response> {
     if (sizeBytes > this.#maxBytes) {
       return Promise.reject(tooLarge(sizeBytes, this.#maxBytes));
     }
     this.#unsent.add(message);
     return new Promise<Response>((resolve, reject) => {
-      this.#waiting.set(id, { resolve: resolve as (response: never) => void, reject, text });
+      this.#waiting.set(id, { resolve: resolve as (response: never) => void, reject, streamId, text });
     });
   }
 
-  close(): void {
-    this.#end(new QuorateError('CANCELLED', 'the client was closed'));
+  close(reason = new QuorateError('CANCELLED', 'the client was closed')): void {
+    this.#end(reason);
   }
 
-  /** Fails all pending requests because the node should no longer be waited for. */
-  abandon(reason: string): void {
-    this.#end(unreachable(this.#options.url, new Error(reason)));
+  /** Fails the unanswered requests of some streams. They stay in the list, because their answers can name columns for later ones. */
+  failRequests(streamIds: ReadonlySet<number>, reason: QuorateError): void {
+    for (const { streamId, reject } of this.#waiting.values()) {
+      if (streamId !== undefined && streamIds.has(streamId)) {
+        reject(new AnswerLost(reason));
+      }
+    }
   }
 
   #write(messages: readonly (string | Buffer)[]): void {
@@ -204,6 +239,7 @@ export class HranaConnection {
         this.#maxBytes = message.quorate?.max_request_bytes ?? this.#maxBytes;
         this.#hasBinaryReads = message.quorate?.binary_reads === true && isFastPathOn('binary-reads');
         this.knowsLongWrites = message.quorate?.long_writes === true;
+        this.sharing = sharingOf(message.quorate?.sharing);
         this.#greeted.resolve();
         this.#schedule.cancel();
         this.#keepAlive();
@@ -226,14 +262,16 @@ export class HranaConnection {
     return waiting;
   }
 
+  /** Any data shows that the node is alive, because the answer to a ping can be behind a large result. */
   #keepAlive(): void {
     const { pingIntervalMs, url } = this.#options;
     this.#schedule.every(pingIntervalMs, () => {
-      if (!this.#isAlive) {
+      const readBytes = this.#transport?.bytesRead;
+      if (readBytes === this.#readBytesAtPing) {
         this.#end(unreachable(url, new Error(`no answer to a ping within ${pingIntervalMs} ms`)));
         return;
       }
-      this.#isAlive = false;
+      this.#readBytesAtPing = readBytes;
       this.#socket.ping();
     });
   }

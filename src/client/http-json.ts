@@ -1,4 +1,4 @@
-import { request as httpRequest } from 'node:http';
+import { type Agent, request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { unreachable } from './unreachable.ts';
 import { errorFromWire, type WireError } from './wire-error.ts';
@@ -10,19 +10,30 @@ export interface JsonRequest {
   readonly body?: object | undefined;
   readonly timeoutMs: number;
   readonly ca?: string | undefined;
+  /** Keeps connections open between requests, which must then be safe to repeat. Default: a connection for this request. */
+  readonly agent?: Agent | undefined;
   /** Default: 1 MiB, which is enough for the view of a group. */
   readonly maxAnswerBytes?: number | undefined;
 }
 
 /** @throws QuorateError UNAVAILABLE if there is no answer; otherwise the node's error */
-export function requestJson({
-  url,
-  token,
-  body,
-  timeoutMs,
-  ca,
-  maxAnswerBytes = 1024 * 1024,
-}: JsonRequest): Promise<unknown> {
+export async function requestJson(request: JsonRequest): Promise<unknown> {
+  const { url, timeoutMs } = request;
+  const signal = AbortSignal.timeout(timeoutMs);
+  const { status, text } = await exchange(request, signal).catch((cause: Error) => {
+    throw unreachable(url, signal.aborted ? new Error(`no answer within ${timeoutMs} ms`, { cause }) : cause);
+  });
+  return answerOf(status, text, url);
+}
+
+/** Codes of errors that show that the other end has closed a connection. */
+const closedCodes: ReadonlySet<string | undefined> = new Set(['ECONNRESET', 'EPIPE']);
+
+function exchange(
+  given: JsonRequest,
+  signal: AbortSignal,
+): Promise<{ readonly status: number; readonly text: string }> {
+  const { url, token, body, ca, agent = false, maxAnswerBytes = 1024 * 1024 } = given;
   const send = url.protocol === 'https:' ? httpsRequest : httpRequest;
   const headers = {
     ...(token !== undefined && { authorization: `Bearer ${token}` }),
@@ -31,17 +42,16 @@ export function requestJson({
   const options = {
     method: body === undefined ? 'GET' : 'POST',
     headers,
-    agent: false,
+    agent,
     ...(ca !== undefined && { ca }),
   };
   return new Promise((resolve, reject) => {
-    const signal = AbortSignal.timeout(timeoutMs);
-    const fail = (cause: Error) =>
-      reject(unreachable(url, signal.aborted ? new Error(`no answer within ${timeoutMs} ms`, { cause }) : cause));
+    // A request that waits for a connection of its agent does not report the signal.
+    signal.addEventListener('abort', () => reject(signal.reason));
     const request = send(url, { ...options, signal }, (response) => {
       const chunks: Buffer[] = [];
       let size = 0;
-      response.on('error', fail);
+      response.on('error', reject);
       response.on('data', (chunk: Buffer) => {
         chunks.push(chunk);
         size += chunk.length;
@@ -49,15 +59,18 @@ export function requestJson({
           response.destroy(new Error(`the response exceeds ${maxAnswerBytes} bytes`));
         }
       });
-      response.on('end', () => {
-        try {
-          resolve(answerOf(response.statusCode ?? 0, Buffer.concat(chunks).toString('utf8'), url));
-        } catch (error) {
-          reject(error);
-        }
-      });
+      response.on('end', () =>
+        resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') }),
+      );
     });
-    request.on('error', fail);
+    request.on('error', (error: NodeJS.ErrnoException) => {
+      // A node or proxy may have closed the connection while it was idle.
+      if (request.reusedSocket && closedCodes.has(error.code) && !signal.aborted) {
+        resolve(exchange(given, signal));
+      } else {
+        reject(error);
+      }
+    });
     request.end(body === undefined ? undefined : JSON.stringify(body));
   });
 }

@@ -43,7 +43,7 @@ export async function migrateDatabases(
 
 /** Asks one node after the other, until one answers. */
 async function listDatabases(
-  { credentials, limits: { timeoutMs } }: ClientBasis,
+  { shared: { credentials }, limits: { timeoutMs } }: ClientBasis,
   { nodes, ca }: ServerOptions,
 ): Promise<readonly DatabaseStatusJson[]> {
   let failure: unknown = new QuorateError('INVALID_ARGUMENT', 'nodes needs the address of at least one node');

@@ -1,12 +1,14 @@
 import { setMaxListeners } from 'node:events';
 import { stoppedBySignal, type UndecodedRows } from '../api/interface.ts';
-import { asQuorateError, isQuorateError, QuorateError } from '../errors/interface.ts';
+import { isQuorateError, QuorateError } from '../errors/interface.ts';
 import { createBackoff, inTime, type Runtime } from '../runtime/interface.ts';
 import { ChangeConnection } from './change-connection.ts';
-import type { Credentials } from './credentials.ts';
-import { HranaConnection, type TextRead } from './hrana-connection.ts';
+import type { Stream } from './connection-streams.ts';
+import type { TextRead } from './hrana-connection.ts';
 import type { PrimaryProbe } from './primary-probe.ts';
+import type { NodeHold, SharedNodes } from './shared-nodes.ts';
 import { StreamPool } from './stream-pool.ts';
+import { type NodeView, nodeViewOf } from './topology.ts';
 import type { ClientLimits, NodeUse } from './types.ts';
 import { unreachable } from './unreachable.ts';
 import { AnswerLost } from './wire-error.ts';
@@ -15,7 +17,7 @@ export interface NodeLinkOptions {
   /** HTTP address. */
   readonly url: string;
   readonly database: string;
-  readonly credentials: Credentials;
+  readonly shared: SharedNodes;
   readonly limits: ClientLimits;
   readonly ca: string | undefined;
   readonly runtime: Runtime;
@@ -24,12 +26,6 @@ export interface NodeLinkOptions {
 
 /** Weight of the latest answer in the moving average of latencies. */
 const latencyWeight = 0.2;
-
-interface Open {
-  readonly connection: HranaConnection;
-  readonly streams: StreamPool;
-  readonly token: string;
-}
 
 function newAbandonment(): AbortController {
   const controller = new AbortController();
@@ -56,7 +52,7 @@ export interface LinkedStream {
   end(isClean: boolean): void;
 }
 
-/** One node: its connection, its latency, and whether it failed recently. */
+/** One node as one client sees it: its streams there, its latency, and whether it failed recently. */
 export class NodeLink {
   readonly url: string;
   /** Set once the node has reported its view. */
@@ -67,10 +63,12 @@ export class NodeLink {
   standsForPrimary = false;
   readonly #options: NodeLinkOptions;
   readonly #exclusion;
-  /** Ends all connections to the node, also those that are being opened. Replaced after each use. */
+  readonly #hold: NodeHold;
+  readonly #streams: StreamPool;
+  /** Ends all change streams from the node, also those that are being opened. Replaced after each use. */
   #abandonment = newAbandonment();
-  #opening: Promise<Open> | undefined;
-  #open: Open | undefined;
+  /** The token of the connection that was used last. */
+  #token: string | undefined;
   #latencyMs: number | undefined;
   #excludedUntilMs = -Infinity;
   #closed = false;
@@ -79,6 +77,8 @@ export class NodeLink {
     const { limits, runtime } = options;
     this.url = options.url;
     this.#options = options;
+    this.#hold = options.shared.hold(options.url);
+    this.#streams = new StreamPool(this.#hold.connections, options.database, limits);
     this.#exclusion = createBackoff(runtime.random, limits.exclusionInitialMs, limits.exclusionMaxMs);
   }
 
@@ -93,21 +93,49 @@ export class NodeLink {
 
   /** Whether the node refuses the token or the login of this client. */
   get refusesClient(): boolean {
-    return this.#options.credentials.areRefusedBy(this.url);
+    return this.#options.shared.credentials.areRefusedBy(this.url);
   }
 
   use(): NodeUse {
     const { url, nodeId, latencyMs, isExcluded } = this;
-    const streams = this.#open?.streams;
     return {
       url,
       nodeId,
       latencyMs,
       isExcluded,
-      isConnected: this.#open?.connection.isOpen === true,
-      streams: streams?.inUse ?? 0,
-      waiting: streams?.waiting ?? 0,
+      isConnected: this.#hold.connections.isConnected(this.#streams),
+      streams: this.#streams.inUse,
+      waiting: this.#streams.waiting,
     };
+  }
+
+  /** Asks the node for its view of the database. @throws QuorateError UNAVAILABLE, PROTOCOL_ERROR; otherwise the node's error */
+  async poll(): Promise<NodeView> {
+    const { credentials } = this.#options.shared;
+    const token = await credentials.tokenFor(this.url);
+    try {
+      return await this.#pollWith(token);
+    } catch (error) {
+      // The token may come from the login of another client, long ago.
+      if (credentials.canLogIn && isQuorateError(error) && error.code === 'UNAUTHENTICATED') {
+        return await this.#pollWith(await credentials.tokenFor(this.url));
+      }
+      throw error;
+    }
+  }
+
+  async #pollWith(token: string): Promise<NodeView> {
+    const { database, runtime } = this.#options;
+    this.#requireOpen();
+    const startMs = runtime.clock.monotonicMs();
+    try {
+      const view = nodeViewOf(await this.#hold.connections.poll(database, token));
+      this.succeeded(runtime.clock.monotonicMs() - startMs);
+      return view;
+    } catch (error) {
+      this.noteRefusal(error, token);
+      throw error;
+    }
   }
 
   /** Records an answer. */
@@ -116,7 +144,7 @@ export class NodeLink {
     this.#latencyMs += latencyWeight * (latencyMs - this.#latencyMs);
     this.#excludedUntilMs = -Infinity;
     this.#exclusion.reset();
-    this.#options.credentials.accepted(this.url);
+    this.#options.shared.credentials.accepted(this.url);
   }
 
   /** Records that the node is unreachable or did not answer. */
@@ -130,33 +158,40 @@ export class NodeLink {
    * @throws QuorateError UNAVAILABLE, UNAUTHENTICATED; OVERLOADED if no stream is free in time. Nothing has been started then.
    */
   async stream(timeoutMs: number, wait: WriteWait = {}): Promise<LinkedStream> {
-    const open = await this.#connect();
-    const stream = open.streams.takeFree() ?? (await this.#awaited(this.#take(open.streams, timeoutMs)));
+    this.#requireOpen();
+    const stream = this.#streams.takeFree() ?? (await this.#awaited(this.#take(timeoutMs)));
+    const { connection, token } = stream.home;
+    this.#token = token;
+    if (stream.opening !== undefined) {
+      await this.#awaited(this.#awaitOpening(stream, stream.opening, timeoutMs));
+    }
     let hasEnded = false;
     return {
-      request: (request, limitMs) => this.#request(open.connection, { ...request, stream_id: stream }, limitMs, wait),
+      request: (request, limitMs) => this.#request(stream, request, limitMs, wait),
       read: (read, limitMs) => {
-        const answer = open.connection.read({ ...read, streamId: stream });
-        return answer && this.#answer(answer, limitMs);
+        const answer = stream.failure === undefined ? connection.read({ ...read, streamId: stream.id }) : undefined;
+        return answer && this.#answer(stream, answer, limitMs);
       },
       end: (isClean) => {
         if (!hasEnded) {
           hasEnded = true;
-          if (isClean) {
-            open.streams.give(stream);
-          } else {
-            open.streams.discard(stream);
-          }
+          this.#streams.give(stream, { isClean });
         }
       },
     };
   }
 
+  #requireOpen(): void {
+    if (this.#closed) {
+      throw new QuorateError('CANCELLED', 'the client was closed');
+    }
+  }
+
   /** Opens a change stream on a connection of its own. @throws QuorateError as `ChangeConnection.open` does */
   async changes(query: URLSearchParams, timeoutMs: number): Promise<ChangeConnection> {
-    const { url, database, credentials, limits, ca, runtime } = this.#options;
+    const { url, database, shared, limits, ca, runtime } = this.#options;
     const { signal } = this.#abandonment;
-    const token = await credentials.tokenFor(url);
+    const token = await shared.credentials.tokenFor(url);
     const { pingIntervalMs, connectTimeoutMs } = limits;
     const onSilence = () => this.failed();
     const times = { timeoutMs, connectTimeoutMs, pingIntervalMs };
@@ -178,34 +213,53 @@ export class NodeLink {
     }
   }
 
-  async #take(streams: StreamPool, timeoutMs: number): Promise<number> {
-    const taking = streams.take();
+  #take(timeoutMs: number): Promise<Stream> {
+    const taking = this.#streams.take();
     const late = () => {
       // A stream that becomes free too late goes to the next operation.
-      taking.then((stream) => streams.give(stream)).catch(() => {});
-      return new QuorateError('OVERLOADED', `no stream to ${this.url} became free within ${Math.round(timeoutMs)} ms`);
+      taking.then((stream) => this.#streams.give(stream, { isClean: true })).catch(() => {});
+      return this.#hold.connections.isConnecting(this.#streams)
+        ? this.#silence(timeoutMs)
+        : new QuorateError('OVERLOADED', `no stream to ${this.url} became free within ${Math.round(timeoutMs)} ms`);
     };
-    try {
-      return await inTime(this.#options.runtime.timers, timeoutMs, taking, late);
-    } catch (thrown) {
-      throw thrown instanceof AnswerLost ? thrown.reason : thrown;
+    return inTime(this.#options.runtime.timers, timeoutMs, taking, late);
+  }
+
+  /** Gives the stream back if it does not open. */
+  async #awaitOpening(stream: Stream, opening: Promise<void>, timeoutMs: number): Promise<void> {
+    await inTime(this.#options.runtime.timers, timeoutMs, opening, () => this.#silence(timeoutMs)).catch(
+      (error: QuorateError) => {
+        stream.failure ??= error;
+      },
+    );
+    if (stream.failure !== undefined) {
+      this.#streams.give(stream, { isClean: false });
+      throw stream.failure;
     }
   }
 
+  #silence(timeoutMs: number): QuorateError {
+    return unreachable(this.url, new Error(`no answer within ${Math.round(timeoutMs)} ms`));
+  }
+
   #request<Response>(
-    connection: HranaConnection,
-    request: { readonly stream_id: number },
+    stream: Stream,
+    request: object,
     timeoutMs: number,
     { outlastsLongWork = false, signal }: WriteWait,
   ): Promise<Response> {
+    if (stream.failure !== undefined) {
+      return Promise.reject(stream.failure);
+    }
     const {
       limits,
       runtime: { timers },
     } = this.#options;
-    const { stream_id } = request;
-    const answer = connection.request<Response>(request);
+    const { connection } = stream.home;
+    const { id: stream_id } = stream;
+    const answer = connection.request<Response>({ ...request, stream_id });
     if (!connection.knowsLongWrites) {
-      return this.#answer(answer, timeoutMs);
+      return this.#answer(stream, answer, timeoutMs);
     }
     const isWorking = async () => {
       const progress = connection.request<{ readonly is_working: boolean }>({ type: 'quorate_progress', stream_id });
@@ -214,12 +268,13 @@ export class NodeLink {
       ).is_working;
     };
     const stop = () => void connection.request({ type: 'quorate_stop', stream_id }).catch(() => {});
-    const limited = this.#answer(answer, timeoutMs, outlastsLongWork ? isWorking : undefined);
+    const limited = this.#answer(stream, answer, timeoutMs, outlastsLongWork ? isWorking : undefined);
     return signal === undefined ? limited : stoppedBySignal(limited, { signal, timers, stop });
   }
 
   /** @param isWorking asked at the time limit whether to wait as long again */
   async #answer<Response>(
+    stream: Stream,
     answer: Promise<Response>,
     timeoutMs: number,
     isWorking?: () => Promise<boolean>,
@@ -230,6 +285,9 @@ export class NodeLink {
       const response = await this.#inTime(answer, timeoutMs, isWorking);
       this.succeeded(runtime.clock.monotonicMs() - wait.sinceMs);
       return response;
+    } catch (error) {
+      // The request was sent before the node refused to open its stream.
+      throw isQuorateError(error) && error.code === 'STREAM_NOT_OPEN' ? (stream.failure ?? error) : error;
     } finally {
       probe.end(wait);
     }
@@ -262,59 +320,23 @@ export class NodeLink {
     }
   }
 
-  async #connect(): Promise<Open> {
-    if (this.#open?.connection.isOpen) {
-      return this.#open;
-    }
-    this.#opening ??= this.#awaited(this.#dial()).finally(() => {
-      this.#opening = undefined;
-    });
-    return await this.#opening;
+  /** Drops a rejected token together with the connections that use it. */
+  noteRefusal(error: unknown, token = this.#token): void {
+    this.#hold.connections.noteRefusal(error, token);
   }
 
-  async #dial(): Promise<Open> {
-    if (this.#closed) {
-      throw new QuorateError('CANCELLED', 'the client was closed');
-    }
-    const { url, database, credentials, limits, ca, runtime } = this.#options;
-    const { connectTimeoutMs, pingIntervalMs, maxStreams, maxOperations } = limits;
-    const { signal } = this.#abandonment;
-    const token = await credentials.tokenFor(url);
-    let open: Open | undefined;
-    const onClose = (reason: QuorateError) => {
-      open?.streams.close(reason);
-      this.#open = this.#open === open ? undefined : this.#open;
-    };
-    const options = { url, database, token, ca, runtime, connectTimeoutMs, pingIntervalMs, signal, onClose };
-    const connection = await HranaConnection.open(options).catch((error: unknown) => {
-      this.noteRefusal(error, token);
-      throw error;
-    });
-    open = { connection, token, streams: new StreamPool(connection, maxStreams, maxOperations) };
-    this.#open = open;
-    if (this.#closed) {
-      connection.close();
-    }
-    return open;
-  }
-
-  /** Drops a rejected token together with the connection that uses it. */
-  noteRefusal(error: unknown, token = this.#open?.token): void {
-    if (isQuorateError(error) && error.code === 'UNAUTHENTICATED' && token !== undefined) {
-      this.#options.credentials.refused(this.url, token);
-      this.#open?.connection.abandon(asQuorateError(error).message);
-    }
-  }
-
-  /** Closes all connections; pending requests fail, and change streams continue on another node. */
+  /** Stops waiting for the node: pending requests of this client fail, and its change streams continue on another node. */
   abandon(reason: string): void {
+    const error = unreachable(this.url, new Error(reason));
     const ending = this.#abandonment;
     this.#abandonment = newAbandonment();
-    ending.abort(unreachable(this.url, new Error(reason)));
+    this.#streams.abandon(error);
+    ending.abort(error);
   }
 
   close(): void {
     this.#closed = true;
-    this.#open?.connection.close();
+    this.#streams.abandon(new QuorateError('CANCELLED', 'the client was closed'));
+    this.#hold[Symbol.dispose]();
   }
 }

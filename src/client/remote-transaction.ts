@@ -6,8 +6,9 @@ import {
   type SqlParameters,
   type StatementOutcome,
 } from '../api/interface.ts';
-import { QuorateError, withCaller } from '../errors/interface.ts';
+import { isQuorateError, QuorateError, withCaller } from '../errors/interface.ts';
 import type { Position } from '../position/interface.ts';
+import { BoundedQueue } from '../runtime/interface.ts';
 import type { LinkedStream, NodeLink, WriteWait } from './node-link.ts';
 import { sendInside } from './requests.ts';
 import type { ClientLimits } from './types.ts';
@@ -22,6 +23,35 @@ interface BeginOptions extends Pick<WriteWait, 'outlastsLongWork'> {
   readonly readBigInts: boolean | undefined;
 }
 
+/** Maximum number of unanswered statements of a transaction. By default, a node stops reading a connection at 1,024, for all its clients. */
+const maxSentStatements = 128;
+
+/** Maximum number of further statements that wait in the client. */
+const maxWaitingStatements = 1_000_000;
+
+/** Returns a stream that holds requests back, in their order, while `maxSentStatements` are unanswered. */
+function withBackpressure(stream: LinkedStream): LinkedStream {
+  const waiting = new BoundedQueue<() => void>("the transaction's queue of statements", maxWaitingStatements);
+  let sentCount = 0;
+  const onAnswer = () => {
+    sentCount -= 1;
+    waiting.shift()?.();
+  };
+  const send = <Response>(request: object, timeoutMs: number) => {
+    sentCount += 1;
+    const answer = stream.request<Response>(request, timeoutMs);
+    answer.then(onAnswer, onAnswer);
+    return answer;
+  };
+  return {
+    ...stream,
+    request: <Response>(request: object, timeoutMs: number) =>
+      sentCount < maxSentStatements
+        ? send<Response>(request, timeoutMs)
+        : new Promise<Response>((resolve) => waiting.push(() => resolve(send<Response>(request, timeoutMs)))),
+  };
+}
+
 /** An interactive transaction on its own stream. */
 export class RemoteTransaction extends OpenTransaction {
   readonly #stream: LinkedStream;
@@ -32,7 +62,7 @@ export class RemoteTransaction extends OpenTransaction {
 
   private constructor(stream: LinkedStream, options: BeginOptions, databaseId: string | undefined) {
     super(undefined);
-    this.#stream = stream;
+    this.#stream = withBackpressure(stream);
     this.#options = options;
     this.databaseId = databaseId;
   }
@@ -62,6 +92,10 @@ export class RemoteTransaction extends OpenTransaction {
       const { result } = await withCaller(sendInside(this.#stream, { sql, args }, limits.attemptTimeoutMs, {}));
       return decodeResult<R>(result, options);
     } catch (error) {
+      // The transaction can end while a statement is held back.
+      if (isQuorateError(error) && error.code === 'STREAM_NOT_OPEN') {
+        this.#requireOpen();
+      }
       throw error instanceof AnswerLost ? this.#lose(error) : error;
     }
   }

@@ -14,7 +14,8 @@ function operationsOn(links: readonly Partial<NodeLink>[]): Operations {
   const waiting = [...links];
   const primary = () => ({ failed: () => {}, ...(waiting.length > 1 ? waiting.shift() : waiting[0]) });
   const probe = { begin: () => {}, end: () => {} };
-  const discovery = { primary, topology: noTopology, probe, refresh: async () => {}, subscribe: () => () => {} };
+  const polling = { use: () => false, refresh: async () => {}, subscribe: () => () => {} };
+  const discovery = { primary, topology: noTopology, probe, ...polling };
   return new Operations({
     discovery: discovery as unknown as Discovery,
     limits: limitValues(followingOptions, {}),

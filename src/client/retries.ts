@@ -11,7 +11,7 @@ import type { Discovery } from './discovery.ts';
 import type { NodeLink } from './node-link.ts';
 import { readOrder } from './node-order.ts';
 import type { ClientLimits, ReadPreference } from './types.ts';
-import { AnswerLost } from './wire-error.ts';
+import { AnswerLost, reasonOf } from './wire-error.ts';
 
 export interface OperationsOptions {
   readonly discovery: Discovery;
@@ -82,23 +82,28 @@ export class Operations {
    * @throws QuorateError COMMIT_IN_DOUBT if it may have taken effect; OVERLOADED, CANCELLED, UNAVAILABLE …
    */
   onPrimary<T>(operation: PrimaryOperation<T>): Promise<T> {
-    return this.#counted(async () => {
-      const progress = this.#begin(operation.timeoutMs);
-      const { discovery, limits, runtime } = this.#options;
-      for (let link = discovery.primary(); ; ) {
-        if (link === undefined) {
-          progress.last = this.#noPrimary();
-        } else {
-          const attemptEndMs = runtime.clock.monotonicMs() + limits.attemptTimeoutMs;
-          const done = await this.#tryOnPrimary(link, operation, progress);
-          if (done !== undefined) {
-            return done.value;
-          }
-          progress.untilMs += operation.outlastsLongWork ? Math.max(0, runtime.clock.monotonicMs() - attemptEndMs) : 0;
+    return this.#counted(() => this.#runOnPrimary(operation));
+  }
+
+  async #runOnPrimary<T>(operation: PrimaryOperation<T>): Promise<T> {
+    const progress = this.#begin(operation.timeoutMs);
+    const { discovery, limits, runtime } = this.#options;
+    if (discovery.use()) {
+      await this.#awaitViews(progress);
+    }
+    for (let link = discovery.primary(); ; ) {
+      if (link === undefined) {
+        progress.last = this.#noPrimary();
+      } else {
+        const attemptEndMs = runtime.clock.monotonicMs() + limits.attemptTimeoutMs;
+        const done = await this.#tryOnPrimary(link, operation, progress);
+        if (done !== undefined) {
+          return done.value;
         }
-        link = await this.#nextPrimary(link, progress);
+        progress.untilMs += operation.outlastsLongWork ? Math.max(0, runtime.clock.monotonicMs() - attemptEndMs) : 0;
       }
-    });
+      link = await this.#nextPrimary(link, progress);
+    }
   }
 
   /**
@@ -114,6 +119,9 @@ export class Operations {
   ): Promise<T> {
     return this.#counted(async () => {
       const progress = this.#begin(timeoutMs);
+      if (this.#options.discovery.use()) {
+        await this.#awaitViews(progress);
+      }
       for (;;) {
         for (const link of this.#readLinks(preference, databaseId)) {
           try {
@@ -126,6 +134,12 @@ export class Operations {
         await this.#pause(progress);
       }
     });
+  }
+
+  /** Waits for the first poll after an idle time. A silent node must leave time for the operation itself. */
+  async #awaitViews({ timeoutMs }: Progress): Promise<void> {
+    const { discovery, limits } = this.#options;
+    await discovery.awaitViews(Math.min(limits.probeIntervalMs, timeoutMs / 2));
   }
 
   /** The node for the next attempt. A new primary is tried at once, and delays begin again for it. */
@@ -324,10 +338,6 @@ export function isUnclear(thrown: unknown): boolean {
 function mayBeAccepted({ code }: QuorateError, { standsForPrimary }: NodeLink): boolean {
   const { retry } = errorCodes[code];
   return retry !== undefined && retry !== 'later' && !(standsForPrimary && retry === 'on the primary');
-}
-
-export function reasonOf(thrown: unknown): QuorateError {
-  return thrown instanceof AnswerLost ? thrown.reason : asQuorateError(thrown);
 }
 
 function inDoubt({ doubt, refusal, timeoutMs }: Progress): QuorateError {

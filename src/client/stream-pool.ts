@@ -1,25 +1,27 @@
-import { asQuorateError, type QuorateError } from '../errors/interface.ts';
+import type { QuorateError } from '../errors/interface.ts';
 import { BoundedQueue } from '../runtime/interface.ts';
-import type { HranaConnection } from './hrana-connection.ts';
+import type { Borrower, Stream } from './connection-streams.ts';
+import type { NodeConnections } from './node-connections.ts';
+import type { ClientLimits } from './types.ts';
 
 interface Waiter {
-  readonly resolve: (stream: number) => void;
+  readonly resolve: (stream: Stream) => void;
   readonly reject: (error: QuorateError) => void;
 }
 
-/** Pool of the Hrana streams of one connection. A stream runs its requests in order, so each operation borrows one. */
-export class StreamPool {
-  readonly #connection: HranaConnection;
+/** The streams that one client borrows on one node, and its operations that wait for one. */
+export class StreamPool implements Borrower {
+  readonly database: string;
+  readonly #node: NodeConnections;
   readonly #maxStreams: number;
-  readonly #free: number[] = [];
   readonly #waiting: BoundedQueue<Waiter>;
-  #opened = 0;
   #inUse = 0;
 
-  constructor(connection: HranaConnection, maxStreams: number, maxWaiting: number) {
-    this.#connection = connection;
+  constructor(node: NodeConnections, database: string, { maxStreams, maxOperations }: ClientLimits) {
+    this.database = database;
+    this.#node = node;
     this.#maxStreams = maxStreams;
-    this.#waiting = new BoundedQueue("the client's queue for a free stream", maxWaiting);
+    this.#waiting = new BoundedQueue("the client's queue for a free stream", maxOperations);
   }
 
   get inUse(): number {
@@ -30,60 +32,69 @@ export class StreamPool {
     return this.#waiting.size;
   }
 
-  /** Takes an open stream, if one is free. */
-  takeFree(): number | undefined {
-    const free = this.#free.pop();
-    this.#inUse += free === undefined ? 0 : 1;
-    return free;
+  /** One client never needs more than one connection's worth of streams. */
+  get #isAtLimit(): boolean {
+    return this.#inUse >= Math.min(this.#maxStreams, this.#node.streamsPerConnection);
   }
 
-  /** @throws QuorateError OVERLOADED; errors of opening a stream */
-  async take(): Promise<number> {
-    const free = this.takeFree();
-    if (free !== undefined) {
-      return free;
-    }
-    if (this.#inUse >= this.#maxStreams) {
-      return await new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
-    }
-    return await this.#open();
+  /** Takes a stream, if that needs no waiting. */
+  takeFree(): Stream | undefined {
+    return this.#waiting.size > 0 || this.#isAtLimit ? undefined : this.#borrow();
   }
 
-  async #open(): Promise<number> {
-    this.#opened += 1;
-    this.#inUse += 1;
-    const stream = this.#opened;
-    try {
-      await this.#connection.request({ type: 'open_stream', stream_id: stream });
-      return stream;
-    } catch (error) {
+  /** @throws QuorateError OVERLOADED; errors of opening a connection */
+  take(): Promise<Stream> {
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ resolve, reject });
+      this.#serve();
+    });
+  }
+
+  /** @param outcome a stream is not clean if it may be busy or hold a transaction */
+  give(stream: Stream, outcome: { readonly isClean: boolean }): void {
+    if (stream.home.give(stream, outcome)) {
       this.#inUse -= 1;
-      throw error;
+      this.#serve();
     }
   }
 
-  give(stream: number): void {
-    const next = this.#waiting.shift();
-    if (next === undefined) {
-      this.#inUse -= 1;
-      this.#free.push(stream);
-    } else {
-      next.resolve(stream);
+  #borrow(): Stream | undefined {
+    const stream = this.#node.take(this);
+    this.#inUse += stream === undefined ? 0 : 1;
+    return stream;
+  }
+
+  #serve(): void {
+    while (this.#waiting.size > 0 && !this.#isAtLimit) {
+      const stream = this.#borrow();
+      if (stream === undefined) {
+        this.#node.connect(this);
+        return;
+      }
+      this.#waiting.shift()?.resolve(stream);
     }
   }
 
-  /** Closes a stream that may be busy or hold a transaction; the server rolls back its uncommitted work. */
-  discard(stream: number): void {
+  onConnected(): void {
+    this.#serve();
+  }
+
+  onConnectFailed(reason: QuorateError): void {
+    this.#rejectWaiting(reason);
+  }
+
+  onLost(reason: QuorateError): void {
     this.#inUse -= 1;
-    this.#connection.request({ type: 'close_stream', stream_id: stream }).catch(() => {});
-    const next = this.#waiting.shift();
-    if (next !== undefined) {
-      this.#open().then(next.resolve, (error: unknown) => next.reject(asQuorateError(error, 'UNAVAILABLE')));
-    }
+    this.#rejectWaiting(reason);
   }
 
-  /** Rejects all operations that wait for a stream. */
-  close(reason: QuorateError): void {
+  /** Fails all operations that have a stream or wait for one. */
+  abandon(reason: QuorateError): void {
+    this.#rejectWaiting(reason);
+    this.#node.leave(this, reason);
+  }
+
+  #rejectWaiting(reason: QuorateError): void {
     for (const { reject } of this.#waiting.drain()) {
       reject(reason);
     }

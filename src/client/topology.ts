@@ -10,6 +10,8 @@ export interface NodeView extends Topology {
   readonly standsForPrimary?: boolean;
   /** False if the node only passes requests on to the members. Default true. */
   readonly hasCopy?: boolean;
+  /** Whether the primary is elected, so that a former one refuses writes. Earlier servers do not report it. */
+  readonly hasElections?: boolean;
 }
 
 export const noTopology: Topology = { term: 0, primary: null, members: [] };

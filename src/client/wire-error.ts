@@ -1,4 +1,4 @@
-import { type ErrorCode, isErrorCode, QuorateError } from '../errors/interface.ts';
+import { asQuorateError, type ErrorCode, isErrorCode, QuorateError } from '../errors/interface.ts';
 
 /** A Hrana error. */
 export interface WireError {
@@ -36,4 +36,9 @@ export class AnswerLost extends Error {
     super(reason.message, { cause: reason });
     this.reason = reason;
   }
+}
+
+/** The error to report for a failed attempt. */
+export function reasonOf(thrown: unknown): QuorateError {
+  return thrown instanceof AnswerLost ? thrown.reason : asQuorateError(thrown);
 }

@@ -18,7 +18,7 @@ export const followingOptions = defineOptions('Limits of the following client', 
   ),
   topologyIntervalMs: option.duration(
     { default: 5 * second, min: 10 },
-    'How often all nodes are asked which one is primary, as long as nothing fails.',
+    'How often all nodes are asked which one is primary, as long as the client is in use and nothing fails.',
   ),
   probeIntervalMs: option.duration(
     { default: 300, min: 10 },
@@ -26,7 +26,11 @@ export const followingOptions = defineOptions('Limits of the following client', 
   ),
   pingIntervalMs: option.duration(
     { default: 2 * second, min: 10 },
-    'How often each connection is pinged; it is closed when the previous ping was not answered.',
+    'How often each connection is pinged; it is closed when nothing has arrived since the previous ping.',
+  ),
+  idleTimeoutMs: option.duration(
+    { default: 60 * second, min: 10 },
+    'A connection that no client has used for this time is closed, at the latest after twice this time.',
   ),
   backoffInitialMs: option.duration(
     { default: 50, min: 1 },

@@ -8,6 +8,8 @@ export type FastPath =
   | 'node-lookups'
   /** `quorate/client` sends repeated reads as binary messages instead of JSON. */
   | 'binary-reads'
+  /** The clients of `quorate/client` that have the same credentials share their logins and connections. */
+  | 'shared-connections'
   /** The writer moves to the thread of a program that uses `quorate/better-sqlite3`. */
   | 'program-writer'
   /** The first transaction of a commit batch runs without a savepoint. */

@@ -154,3 +154,18 @@ test('reads go to the own zone, and elsewhere when nobody is left there', async 
   assert.deepEqual(await db.all('SELECT 1 AS one'), [{ one: 1 }]);
   assert.ok(connected().includes(one.httpUrl));
 });
+
+test('clients that were idle during a switchover follow it, and those of other databases keep their transactions', async (t) => {
+  const [one, two] = await new GroupFixture(t).group(['one', 'two', 'three']);
+  const limits = { topologyIntervalMs: 10 };
+  const idle = await follow(t, one, { limits, idempotent: false });
+  await idle.run("INSERT INTO items (name) VALUES ('before')");
+  const other = await follow(t, one, { limits, database: 'defaultdb' });
+  await other.transaction(async (tx) => {
+    await tx.run('CREATE TABLE untouched (value)');
+    await (await one.client()).groups.switchover({ database, to: 'two', dryRun: false });
+    await idle.run("INSERT INTO items (name) VALUES ('after')");
+  });
+  assert.equal(idle.topology.primary, two.ready.nodeId);
+  assert.deepEqual(await idle.all('SELECT name FROM items ORDER BY id'), [{ name: 'before' }, { name: 'after' }]);
+});

@@ -42,8 +42,14 @@ async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): P
   return statements.filter((sql) => pattern.test(sql)).length;
 }
 
-/** The others need a backup or a cluster: see `acknowledging-backup.test.ts`, `forwarded-user.test.ts` and the simulation of groups. */
-type SqlFastPath = Exclude<FastPath, 'companion' | 'request-stream' | 'store-clock' | 'upload-cache'>;
+/**
+ * The others need a backup, a cluster or several clients: see `acknowledging-backup.test.ts`, `forwarded-user.test.ts`, the simulation of
+ * groups and `client/tenants.test.ts`.
+ */
+type SqlFastPath = Exclude<
+  FastPath,
+  'companion' | 'request-stream' | 'shared-connections' | 'store-clock' | 'upload-cache'
+>;
 
 /** Each runs the program, and counts the uses of its fast path. */
 const measures: Readonly<Record<SqlFastPath, (t: TestContext, sites: Sites) => Promise<number>>> = {
