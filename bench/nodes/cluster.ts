@@ -38,12 +38,26 @@ export interface NodeUsage {
   readonly etcd: number;
 }
 
+interface HttpAccess {
+  readonly url: string;
+  readonly token: string;
+  /** The certificate of the cluster's authority, as PEM. */
+  readonly ca: string;
+}
+
+interface RunningNode {
+  readonly child: ChildProcess;
+  readonly client: NodeClient;
+  readonly nodeId: string;
+  readonly httpAccess: HttpAccess;
+}
+
 /** A node of a cluster with managed etcd. Its log is the file `NAME.log` beside its folder. */
 export class ClusterNode {
   readonly name: string;
   readonly #options: ClusterOptions;
   readonly #ports: Ports;
-  #running: { readonly child: ChildProcess; readonly client: NodeClient; readonly nodeId: string } | undefined;
+  #running: RunningNode | undefined;
   #http: HttpSqlClient | undefined;
 
   constructor(name: string, ports: Ports, options: ClusterOptions) {
@@ -68,6 +82,15 @@ export class ClusterNode {
 
   get nodeId(): string {
     return this.#require().nodeId;
+  }
+
+  get processId(): number {
+    return this.#require().child.pid ?? 0;
+  }
+
+  /** What a client of its HTTP port needs. */
+  get httpAccess(): HttpAccess {
+    return this.#require().httpAccess;
   }
 
   #require() {
@@ -112,11 +135,12 @@ export class ClusterNode {
     const nodeId = await this.#untilReady(child);
     const security = { kind: 'tls', caPath: this.#file(this.name, 'cluster', 'ca.crt') } as const;
     const client = new NodeClient({ host, port: this.#ports.port, security });
-    this.#running = { child, client, nodeId };
     const password = readFileSync(this.#file(names[0], 'cluster', 'admin-password'), 'utf8').trim();
     const { token } = await client.login('admin', password);
     const url = `https://${host}:${this.#ports['http-port']}`;
-    this.#http = new HttpSqlClient({ url, token, ca: readFileSync(security.caPath), timeoutMs: httpTimeoutMs });
+    const ca = readFileSync(security.caPath);
+    this.#running = { child, client, nodeId, httpAccess: { url, token, ca: ca.toString() } };
+    this.#http = new HttpSqlClient({ url, token, ca, timeoutMs: httpTimeoutMs });
   }
 
   /** Resolves with the id of the node. */
@@ -246,6 +270,12 @@ export class BenchCluster implements AsyncDisposable {
 
   get running(): readonly ClusterNode[] {
     return this.nodes.filter(({ isRunning }) => isRunning);
+  }
+
+  /** The options of `quorate/client`, except for the database. */
+  get clientOptions(): { readonly nodes: string[]; readonly token: string; readonly ca: string } {
+    const { token, ca } = this.node(0).httpAccess;
+    return { nodes: this.running.map(({ httpAccess }) => httpAccess.url), token, ca };
   }
 
   /** The running nodes in turn. */

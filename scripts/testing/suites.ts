@@ -98,7 +98,12 @@ const invariantTests = {
   I8: ['test/hrana/transactions.test.ts'],
   I9: ['test/client/keys.test.ts', 'test/faults/lost-answers.test.ts'],
   I10: ['test/crash.test.ts', 'test/exhaustion/full-disk.test.ts'],
-  I11: ['test/exhaustion/before-login.test.ts', 'test/exhaustion/logins.test.ts', 'test/grpc-limits.test.ts'],
+  I11: [
+    'test/background/hundred-tenants.test.ts',
+    'test/exhaustion/before-login.test.ts',
+    'test/exhaustion/logins.test.ts',
+    'test/grpc-limits.test.ts',
+  ],
 } as const;
 
 /** Real processes, for each public interface. */
