@@ -111,6 +111,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Replication/ReplicateSnapshot': onGhost(owners, { message: { $case: 'start', value: { database } } }),
   '/quorate.v1.Replication/ExportSnapshot': onGhost(['owner', 'replica', 'root']),
   '/quorate.v1.Verification/Prepare': onGhost(owners, { marker }),
+  '/quorate.v1.Verification/PrepareScrub': onGhost(owners, { marker }),
   '/quorate.v1.Verification/WriteMarker': onGhost(owners, { marker }),
   '/quorate.v1.Verification/Pin': onGhost(owners, { marker }),
   '/quorate.v1.Verification/Overview': onGhost(owners, { marker }),
