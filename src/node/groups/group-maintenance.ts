@@ -16,6 +16,7 @@ import { CatchUpCheck } from '../membership/catch-up.ts';
 import type { GroupReconcilerOptions } from '../membership/group-reconciler.ts';
 import type { LocalMember } from '../membership/local-member.ts';
 import { MoveRunner, type MoveRunnerOptions } from '../placement/move-steps.ts';
+import { MemberWaker } from './member-waker.ts';
 
 export interface GroupMaintenanceOptions
   extends Pick<GroupReconcilerOptions, 'databases' | 'identity' | 'peers' | 'runtime'> {
@@ -43,10 +44,11 @@ const fullDiskGraceMs = 10_000;
  * Periodic work of a primary for its groups: it promotes learners that have caught up, carries out moves, wakes disconnected members, and hands its role to
  * another member when its disk stays full.
  */
-export class GroupMaintenance {
+export class GroupMaintenance implements Disposable {
   readonly #options: GroupMaintenanceOptions;
   readonly #catchUp: CatchUpCheck;
   readonly #moves: MoveRunner;
+  readonly #waker: MemberWaker;
   readonly #groupsPromotingLearners = new Set<string>();
   /** Since when some learners of a database have been ready, in milliseconds of the monotonic clock. */
   readonly #learnersReadySinceMs = new Map<string, number>();
@@ -60,6 +62,11 @@ export class GroupMaintenance {
     this.#options = options;
     this.#catchUp = new CatchUpCheck(options);
     this.#moves = new MoveRunner({ ...options, nodeId: options.identity.nodeId, catchUp: this.#catchUp });
+    this.#waker = new MemberWaker({
+      timers: options.runtime.timers,
+      isMissing: (member, name) => this.#isMissing(member, name),
+      wake: (member, name) => options.peers.requestView(member, name),
+    });
   }
 
   /** Call this regularly while this node is primary. */
@@ -85,6 +92,11 @@ export class GroupMaintenance {
     this.#checkedAtMs.delete(name);
     this.#learnersReadySinceMs.delete(name);
     this.#diskFull.delete(name);
+    this.#waker.forget(name);
+  }
+
+  [Symbol.dispose](): void {
+    this.#waker[Symbol.dispose]();
   }
 
   /** Turns learners that have caught up into full members. Those that a move has added get their votes by its steps. */
@@ -131,14 +143,17 @@ export class GroupMaintenance {
    * have thousands of other databases to catch up with. A request makes them open it at once.
    */
   #wakeDisconnected(name: string, { members }: GroupConfig): void {
-    const { identity, peers, local, isAlive } = this.#options;
-    // A witness has no data, so it never connects. The position of a member that is not connected is 0.
-    const others = members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness);
-    for (const member of others.filter(
-      ({ nodeId }) => local(name).replicaDurableTxId(nodeId) === 0 && isAlive(nodeId) !== false,
-    )) {
-      peers.requestView(member, name).catch(() => {});
+    const { identity } = this.#options;
+    // A witness has no data, so it never connects.
+    for (const member of members.filter(({ nodeId, witness }) => nodeId !== identity.nodeId && !witness)) {
+      this.#waker.request(member, name);
     }
+  }
+
+  #isMissing({ nodeId }: GroupMember, name: string): boolean {
+    const { databases, local, isAlive } = this.#options;
+    // The position of a member that is not connected is 0.
+    return databases.has(name) && local(name).replicaDurableTxId(nodeId) === 0 && isAlive(nodeId) !== false;
   }
 
   #handOverIfDiskFull(name: string, config: GroupConfig): void {

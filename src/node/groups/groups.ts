@@ -769,6 +769,7 @@ export class Groups implements AsyncDisposable {
     this.#isDisposed = true;
     this.placement?.[Symbol.dispose]();
     this.#reconciler[Symbol.dispose]();
+    this.#maintenance[Symbol.dispose]();
     await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));
     await this.#coordination[Symbol.asyncDispose]();
