@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
+import { once, setMaxListeners } from 'node:events';
 import http2 from 'node:http2';
 import net from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
+import { asQuorateError } from '../src/errors/interface.ts';
 import { NodeClient, RemoteTransaction } from '../src/grpc-client/interface.ts';
 import { AdminService, QueryService } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
@@ -23,6 +24,13 @@ async function untilMetric(server: ServerProcess, name: string, wanted: number):
 }
 
 const begin = (client: NodeClient, database = 'defaultdb') => RemoteTransaction.begin({ client }, database);
+
+function codeOf(call: Promise<unknown>): Promise<string> {
+  return call.then(
+    () => 'ok',
+    (error: unknown) => asQuorateError(error).code,
+  );
+}
 
 describe('limits of gRPC', () => {
   const fixture = new ServerFixture({ after });
@@ -81,6 +89,30 @@ describe('limits of gRPC', () => {
       await (await next).rollback();
     }
     await untilMetric(patient, 'quorate_grpc_calls', 0);
+  });
+
+  test('calls that follow cancelled ones at the limit are served or refused, and none is in doubt', async () => {
+    const own = await patient.client();
+    const patience = new AbortController();
+    const unreached = { waitFor: { txId: 1_000_000, term: 0 }, signal: patience.signal };
+    const select = [{ sql: 'SELECT 1' }];
+    const cancelled = Array.from({ length: maxCalls }, () => codeOf(own.execute('defaultdb', select, unreached)));
+    await untilMetric(patient, 'quorate_grpc_calls', maxCalls);
+    const insert = [{ sql: 'INSERT INTO t VALUES (1)' }];
+    const writes = Array.from({ length: 3 }, () => codeOf(own.execute('defaultdb', insert)));
+    const reads = Array.from({ length: 2 }, () => codeOf(own.execute('defaultdb', select)));
+    // The server must get the cancellations and the next calls at once, as one that is overloaded does.
+    await patient.suspend();
+    patience.abort();
+    await Promise.all(cancelled);
+    patient.resume();
+    const codes = await Promise.all([...writes, ...reads]);
+    assert.deepEqual(
+      codes.filter((code) => code !== 'ok' && code !== 'OVERLOADED'),
+      [],
+    );
+    const { results } = await own.execute('defaultdb', [{ sql: 'DELETE FROM t' }]);
+    assert.equal(Number(results[0]?.changes), (await Promise.all(writes)).filter((code) => code === 'ok').length);
   });
 
   test('messages, statements, results and transactions over their limits are refused with a code', async () => {
@@ -227,4 +259,31 @@ test('a message that claims to be larger than a user may send is refused, and th
   const [headers] = await once(stream, 'response');
   assert.match(decodeURI(headers['grpc-message']), /^OVERLOADED/);
   assert.deepEqual(await server.query('defaultdb', 'SELECT 1'), [[1n]]);
+});
+
+test('thousands of cancelled calls do not end the other calls of their connection', async (t) => {
+  const flags = [
+    '--grpc-max-connection-calls=300',
+    '--transaction-idle-timeout=10m',
+    '--transaction-total-timeout=10m',
+  ];
+  const server = await new ServerFixture(t).start('server', ...flags);
+  const client = await server.client();
+  const transaction = await begin(client);
+  for (let round = 0; round < 4; round += 1) {
+    const patience = new AbortController();
+    setMaxListeners(0, patience.signal);
+    const unreached = { waitFor: { txId: 1_000_000, term: 0 }, signal: patience.signal };
+    const select = [{ sql: 'SELECT 1' }];
+    const cancelled = Array.from({ length: 299 }, () => codeOf(client.execute('defaultdb', select, unreached)));
+    await untilMetric(server, 'quorate_grpc_calls', 300);
+    const next = Array.from({ length: 200 }, () => codeOf(client.execute('defaultdb', select)));
+    await server.suspend();
+    patience.abort();
+    await Promise.all(cancelled);
+    server.resume();
+    await Promise.all(next);
+    await transaction.run({ sql: 'SELECT 1' });
+  }
+  await transaction.commit();
 });

@@ -58,6 +58,7 @@ export {
   positionReplaced,
   positionTimeout,
   toDatabaseFailure,
+  writeAbandonedError,
 } from './primary/write-errors.ts';
 export type { ReadOptions, StopRead } from './readers/read-queue.ts';
 export type { ReadAnswer } from './readers/reader-messages.ts';

@@ -156,6 +156,11 @@ export interface TransactOptions {
    * QUERY_STOPPED, unless it is already committing.
    */
   readonly onQueued?: ((stop: () => void) => void) | undefined;
+  /**
+   * Aborts when the client has given up. A write that has not begun then never does, and fails with QUERY_STOPPED. One that has begun
+   * continues. If another node has the write, the call to it is cancelled, so the outcome is in doubt on this one.
+   */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface TransactResult {
@@ -166,7 +171,7 @@ export interface TransactResult {
   readonly position: Position;
 }
 
-export interface BeginOptions extends TransactionPragmas, Pick<TransactOptions, 'user' | 'lockTimeoutMs'> {
+export interface BeginOptions extends TransactionPragmas, Pick<TransactOptions, 'user' | 'lockTimeoutMs' | 'signal'> {
   /**
    * Whether it stays open when its commit fails on a deferred foreign key. A primary of an earlier version ignores this, so only the error
    * tells whether it has: see `leavesTransactionOpen`. Default false.

@@ -8,6 +8,8 @@ type UnaryStart<Response> = (callback: (error: ServiceError | null, response: Re
 export interface UnaryOptions {
   /** Cancels the call when aborted. */
   readonly signal?: AbortSignal | undefined;
+  /** Cancels it, too. `AbortSignal.any` would leave a reference for each call in this signal, which lives long. */
+  readonly gone?: AbortSignal | undefined;
   /** Converts an error. Default: `errorFromGrpc`. */
   readonly toError?: (error: ServiceError) => QuorateError;
 }
@@ -15,22 +17,24 @@ export interface UnaryOptions {
 /** A unary call as a promise. @throws QuorateError */
 export function unary<Response>(
   start: UnaryStart<Response>,
-  { signal, toError = errorFromGrpc }: UnaryOptions = {},
+  { signal, gone, toError = errorFromGrpc }: UnaryOptions = {},
 ): Promise<Response> {
   return new Promise((resolve, reject) => {
     const cancel = () => call.cancel();
     const call = start((error, response) => {
       signal?.removeEventListener('abort', cancel);
+      gone?.removeEventListener('abort', cancel);
       if (error === null) {
         resolve(response);
       } else {
         reject(toError(error));
       }
     });
-    if (signal?.aborted) {
+    if (signal?.aborted || gone?.aborted) {
       cancel();
     } else {
       signal?.addEventListener('abort', cancel, { once: true });
+      gone?.addEventListener('abort', cancel, { once: true });
     }
   });
 }

@@ -7,6 +7,7 @@ import {
   Metadata,
   type ServiceError,
 } from '@grpc/grpc-js';
+import { writeAbandonedError } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import type { Position } from '../position/interface.ts';
 import {
@@ -39,7 +40,7 @@ import {
   UsersClient,
   VerificationClient,
 } from '../proto/interface.ts';
-import { type ConnectionPool, errorFromGrpc, type PooledConnection } from '../replication/interface.ts';
+import { type ConnectionPool, errorFromGrpc, isConnected, type PooledConnection } from '../replication/interface.ts';
 import { type Clock, createNodeRuntime } from '../runtime/interface.ts';
 import type { Statement, TransactionPragmas } from '../sqlite/interface.ts';
 import { type ConnectionSecurity, channelSecurity } from '../tls/interface.ts';
@@ -57,7 +58,7 @@ import { RemoteUsers } from './remote-users.ts';
 import { RemoteVerification } from './remote-verification.ts';
 import { type ExecuteCallback, sendOnStream } from './request-stream.ts';
 import { fromWireResult, type QueryResult, toWirePragmas, toWireStatement } from './value-codec.ts';
-import { executeError, writeError } from './write-errors.ts';
+import { executeError, mayWrite, writeError } from './write-errors.ts';
 
 /** Metadata with the name of the user whose write a node forwards. */
 export const forwardedUserHeader = 'quorate-user';
@@ -111,11 +112,20 @@ export interface ExecuteOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface ForwardOptions
-  extends Pick<ExecuteOptions, 'acks' | 'key' | 'pragmas' | 'signal'>,
-    Pick<ExecuteRequest, 'lockTimeoutMs' | 'integersAsReals' | 'stopToken'> {
-  /** The user whose write this is. Default: the user of this connection. */
+/** For whom a request is sent, and what cancels it. */
+interface CallOptions {
+  /** Default: the user of this connection. */
   readonly user?: string | undefined;
+  /** Aborts when the client has given up. */
+  readonly signal?: AbortSignal | undefined;
+  /** Aborts when the node can no longer answer. */
+  readonly gone?: AbortSignal | undefined;
+}
+
+interface ForwardOptions
+  extends CallOptions,
+    Pick<ExecuteOptions, 'acks' | 'key' | 'pragmas'>,
+    Pick<ExecuteRequest, 'lockTimeoutMs' | 'integersAsReals' | 'stopToken'> {
   /** Whether a repeated write gets the same results again, if they are small. Default false. */
   readonly keepsResults?: boolean | undefined;
 }
@@ -340,7 +350,7 @@ export class NodeClient implements Disposable {
       keepResults: false,
       ...toWirePragmas(options.pragmas),
     };
-    const response = await this.#execute(request, options.signal);
+    const response = await this.#execute(request, { signal: options.signal });
     const { results, txId, term, acks } = response;
     return { results: results.map(fromWireResult), txId: Number(txId), term: Number(term), acks };
   }
@@ -355,6 +365,7 @@ export class NodeClient implements Disposable {
       keepsResults = false,
       pragmas,
       signal,
+      gone,
       user,
       lockTimeoutMs,
       integersAsReals,
@@ -364,32 +375,16 @@ export class NodeClient implements Disposable {
     const wire = statements.map(toWireStatement);
     const request = { database, statements: wire, waitForTxId: 0n, timeoutMs: 0, acks, keepResults: keepsResults };
     const keyed = { ...request, idempotencyKey: key ?? '', lockTimeoutMs, integersAsReals, stopToken };
-    return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, signal, user);
+    return await this.#execute({ ...keyed, ...toWirePragmas(pragmas) }, { user, signal, gone });
   }
 
-  /** Passes on the read of a user. Each of the signals cancels it. */
+  /** Passes on the read of a user. */
   async read(
     request: Omit<ExecuteRequest, 'acks' | 'idempotencyKey' | 'keepResults' | keyof ReturnType<typeof toWirePragmas>>,
-    { user, signals }: { readonly user: string; readonly signals: readonly (AbortSignal | undefined)[] },
+    options: CallOptions,
   ): Promise<ExecuteResponse> {
     const withoutWrite = { acks: undefined, idempotencyKey: '', keepResults: false, ...toWirePragmas(undefined) };
-    // `AbortSignal.any` would leave a reference for each call in a signal that lives long.
-    const cancellation = new AbortController();
-    const cancel = () => cancellation.abort();
-    for (const signal of signals) {
-      if (signal?.aborted) {
-        cancel();
-      } else {
-        signal?.addEventListener('abort', cancel);
-      }
-    }
-    try {
-      return await this.#execute({ ...request, ...withoutWrite }, cancellation.signal, user);
-    } finally {
-      for (const signal of signals) {
-        signal?.removeEventListener('abort', cancel);
-      }
-    }
+    return await this.#execute({ ...request, ...withoutWrite }, options);
   }
 
   /** Metadata for the request of this user. */
@@ -397,7 +392,10 @@ export class NodeClient implements Disposable {
     return user ? withHeaders(this.#metadata, { [forwardedUserHeader]: user }) : this.#metadata;
   }
 
-  #execute(request: ExecuteRequest, signal?: AbortSignal, user = ''): Promise<ExecuteResponse> {
+  #execute(request: ExecuteRequest, { user = '', signal, gone }: CallOptions): Promise<ExecuteResponse> {
+    if (signal?.aborted && mayWrite(request)) {
+      return Promise.reject(writeAbandonedError());
+    }
     return inSpan(
       () => callSpan(QueryService.execute.path, request.database),
       (span) => {
@@ -411,14 +409,13 @@ export class NodeClient implements Disposable {
             );
           };
           // A trace continues only through the headers of a call.
-          return this.#sharesStream && span === undefined && !signal?.aborted
+          return this.#sharesStream && span === undefined && !signal?.aborted && !gone?.aborted
             ? sendOnStream(this.#query, this.#metadata, { request, user, callback, sendAlone })
             : sendAlone();
         };
-        return unary<ExecuteResponse>(start, {
-          signal,
-          toError: (error) => (request.read === undefined ? executeError(error, request) : errorFromGrpc(error)),
-        });
+        const toError = (error: ServiceError) =>
+          executeError(error, request, { isConnected: isConnected(this.#query) });
+        return unary<ExecuteResponse>(start, { signal, gone, toError });
       },
     );
   }

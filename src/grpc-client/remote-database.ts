@@ -40,7 +40,7 @@ export class RemoteDatabase extends RemoteWriter {
     };
     return this.authenticated(undefined, async ({ client: connected, database }) => {
       using client = connected;
-      const answer = await client.read({ ...request, database }, { user, signals: [signal, this.gone] });
+      const answer = await client.read({ ...request, database }, { user, signal, gone: this.gone });
       const position = { txId: Number(answer.txId), term: Number(answer.term) };
       return { results: answer.results.map(fromWireStatementResult), position };
     });

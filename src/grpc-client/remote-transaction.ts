@@ -1,5 +1,11 @@
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
-import type { BeginOptions, InteractiveTransaction, Position, TransactOptions } from '../database/interface.ts';
+import {
+  type BeginOptions,
+  type InteractiveTransaction,
+  type Position,
+  type TransactOptions,
+  writeAbandonedError,
+} from '../database/interface.ts';
 import { QuorateError, type SerializedError } from '../errors/interface.ts';
 import type { ProxiedRead, TransactionRequest, TransactionResponse } from '../proto/interface.ts';
 import { errorFromGrpc } from '../replication/interface.ts';
@@ -64,19 +70,34 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
   static async begin(
     connection: TransactionConnection,
     database: string,
-    { deferred = false, user, lockTimeoutMs, staysOpen, snapshot, stopToken, ...pragmas }: RemoteBeginOptions = {},
+    {
+      deferred = false,
+      user,
+      lockTimeoutMs,
+      staysOpen,
+      snapshot,
+      stopToken,
+      signal,
+      ...pragmas
+    }: RemoteBeginOptions = {},
   ): Promise<RemoteTransaction> {
     const transaction = new RemoteTransaction(connection, user);
     const begin = { database, deferred, lockTimeoutMs, staysOpen, snapshot, stopToken, ...toWirePragmas(pragmas) };
+    const cancel = () => transaction.#call.cancel();
+    signal?.addEventListener('abort', cancel);
     try {
+      signal?.throwIfAborted();
       transaction.position = positionOf(await transaction.#ask({ request: { $case: 'begin', value: begin } }));
       if (begin.legacyAlterTable) {
         await transaction.#requireLegacyAlterTable();
       }
       return transaction;
     } catch (error) {
-      transaction.#call.cancel();
-      throw error;
+      cancel();
+      // A transaction that has not begun is never in doubt.
+      throw signal?.aborted ? writeAbandonedError() : error;
+    } finally {
+      signal?.removeEventListener('abort', cancel);
     }
   }
 

@@ -67,7 +67,7 @@ export class RemoteWriter implements Writer {
 
   transact(
     statements: readonly Statement[],
-    { bigint = false, acks, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued }: TransactOptions = {},
+    { bigint = false, acks, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued, signal }: TransactOptions = {},
   ): Promise<TransactResult> {
     return this.authenticated(lockTimeoutMs, async ({ client: connected, database }) => {
       using client = connected;
@@ -77,6 +77,7 @@ export class RemoteWriter implements Writer {
           legacyAlterTable: true,
           user,
           lockTimeoutMs,
+          signal,
         });
         await probe.rollback();
       }
@@ -92,7 +93,8 @@ export class RemoteWriter implements Writer {
         lockTimeoutMs,
         integersAsReals: !bigint,
         stopToken,
-        signal: this.#options.gone,
+        signal,
+        gone: this.#options.gone,
       });
       const position = { txId: Number(answer.txId), term: Number(answer.term) };
       const results = answer.results.slice(0, statements.length).map(fromWireStatementResult);

@@ -172,6 +172,11 @@ function connectionError(error: ServiceError): QuorateError | undefined {
 /** gRPC's texts for a connection that broke during a call; it has no separate status for that. */
 const brokenCallPattern = /RST_STREAM|Call ended without gRPC status|No status information received/;
 
+/** Whether a call or its connection was ended with HTTP/2's ENHANCE_YOUR_CALM. gRPC gives that the status of a message that is too large. */
+export function isExcessiveLoad({ code, details }: ServiceError): boolean {
+  return code === status.RESOURCE_EXHAUSTED && details.startsWith('Bandwidth exhausted');
+}
+
 const corruptionCodes: ReadonlySet<ErrorCode> = new Set(['DATABASE_CORRUPT', 'LOG_CORRUPT']);
 
 /**
@@ -197,6 +202,16 @@ export function errorFromGrpc(error: ServiceError): QuorateError {
       details: trailerError.details,
       cause: error,
     });
+  }
+  if (isExcessiveLoad(error)) {
+    return new QuorateError(
+      'UNAVAILABLE',
+      'the peer has ended the call, because it gets too many calls or cancellations',
+      {
+        hint: 'Send fewer requests at once.',
+        cause: error,
+      },
+    );
   }
   const connectionFailure = error.code === status.UNAVAILABLE ? connectionError(error) : undefined;
   if (connectionFailure !== undefined) {

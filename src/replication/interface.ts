@@ -5,7 +5,14 @@ export { type ForkPoint, findForkPoint, type HashedHistory } from './common-posi
 export { ConnectionPool, type PooledConnection } from './connection-pool.ts';
 export { DirectConnectionBudget } from './direct/direct-budget.ts';
 export { Exporter, type ExporterOptions } from './exporter.ts';
-export { connectionReason, errorFromGrpc, errorToGrpc, isConnected, provesNotExecuted } from './grpc-connection.ts';
+export {
+  connectionReason,
+  errorFromGrpc,
+  errorToGrpc,
+  isConnected,
+  isExcessiveLoad,
+  provesNotExecuted,
+} from './grpc-connection.ts';
 export { GrpcReplicationTransport } from './grpc-transport.ts';
 export { pathIncludingSelf } from './handshake.ts';
 export { LagMeter, newLagMeter } from './lag-meter.ts';

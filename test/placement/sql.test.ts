@@ -155,7 +155,7 @@ test('neither a user nor a token that may only read can write through a node wit
       transaction.close();
     }
     const asNode = { database, statements: [], waitForTxId: 0n, timeoutMs: 0, read: {} };
-    await assert.rejects(grpc.read(asNode, { user: 'admin', signals: [] }), { code: 'PERMISSION_DENIED' });
+    await assert.rejects(grpc.read(asNode, { user: 'admin' }), { code: 'PERMISSION_DENIED' });
     assert.equal(await count(client, 'denied'), 0);
   }
 });

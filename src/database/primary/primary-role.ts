@@ -205,10 +205,10 @@ export class PrimaryRole implements WriterRole {
         });
       }
       case 'begin': {
-        const [, , options, user] = request;
+        const [, id, options, user = ''] = request;
         return this.#withLockTimeout(call, options?.lockTimeoutMs, (timedCall, lockDeadlineMs) => {
           const sinceMs = this.#services.runtime.clock.monotonicMs();
-          this.#enqueue({ kind: 'begin', call: timedCall, options, user: user ?? '', sinceMs, lockDeadlineMs });
+          this.#enqueue({ kind: 'begin', request: id, call: timedCall, options, user, sinceMs, lockDeadlineMs });
         });
       }
       case 'run': {

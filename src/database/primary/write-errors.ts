@@ -99,6 +99,13 @@ export function lockTimedOut(limitMs: number, cause?: unknown): QuorateError {
   });
 }
 
+/** A write was not started, because nobody waits for its answer any more. */
+export function writeAbandonedError(): QuorateError {
+  return new QuorateError('QUERY_STOPPED', 'nothing was written: the client gave up before the write began', {
+    hint: 'Run it again if it is still needed.',
+  });
+}
+
 /** A write was not started, because the database is closing. */
 export function databaseClosingError(): QuorateError {
   return new QuorateError('CANCELLED', 'the database is closing', {

@@ -5,7 +5,7 @@ import { exceedsShare } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
 import { inSpan, type Span } from '../../tracing/interface.ts';
 import type { AnswerLease } from '../leadership/answer-lease.ts';
-import { leaseEnded } from '../primary/write-errors.ts';
+import { leaseEnded, writeAbandonedError } from '../primary/write-errors.ts';
 import type {
   BeginOptions,
   InteractiveTransaction,
@@ -42,6 +42,8 @@ interface UnansweredRequest {
   readonly request: WriterRequest;
   isSent: boolean;
   isWithdrawn?: boolean;
+  /** Stops listening to the signal of the request. */
+  unwatch: (() => void) | undefined;
 }
 
 type Answer<K extends WriterCall> = Awaited<ReturnType<WriterCalls[K]>>;
@@ -52,6 +54,7 @@ interface RequestOptions {
   /** Name of the user, if any. */
   readonly user?: string | undefined;
   readonly onQueued?: TransactOptions['onQueued'];
+  readonly signal?: TransactOptions['signal'];
 }
 
 /** The writer names the running request by its id alone, so each client has a range of its own. Together, they are safe integers. */
@@ -76,6 +79,11 @@ function statementBytes(statement: Statement): number {
  */
 function opensFeed(request: WriterRequest): boolean {
   return request[0] === 'call' && request[2] === 'openFeed';
+}
+
+/** Whether a request shortens the queue, so that it is never refused for overload. Queued requests wait for a commit or a rollback. */
+function relievesQueue(request: WriterRequest): boolean {
+  return request[0] === 'commit' || request[0] === 'rollback' || (request[0] === 'call' && request[2] === 'withdraw');
 }
 
 /** Whether a request may commit something even if no answer arrives. */
@@ -189,7 +197,7 @@ export class WriterClient implements Writer {
 
   async #transact(
     statements: readonly Statement[],
-    { bigint = false, acks: level, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued }: TransactOptions,
+    { bigint = false, acks: level, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued, signal }: TransactOptions,
     span: Span | undefined,
   ): Promise<TransactResult> {
     let size = 0;
@@ -205,7 +213,7 @@ export class WriterClient implements Writer {
         extras === undefined && user === undefined
           ? ['transact', id, statements, bigint]
           : ['transact', id, statements, bigint, extras, user],
-      { sizeBytes: size, user, onQueued },
+      { sizeBytes: size, user, onQueued, signal },
     );
     if (span !== undefined) {
       describeWrite(span, { term, txId, acks, parts });
@@ -213,9 +221,9 @@ export class WriterClient implements Writer {
     return { results: results.map(expandResult), position: { term, txId }, acks };
   }
 
-  async begin({ user, ...options }: BeginOptions = {}): Promise<InteractiveTransaction> {
+  async begin({ user, signal, ...options }: BeginOptions = {}): Promise<InteractiveTransaction> {
     const begin = (id: number) => ['begin', id, options, user] as const;
-    const [transaction, position] = await this.#request<BeginReplyValue>(begin, { user });
+    const [transaction, position] = await this.#request<BeginReplyValue>(begin, { user, signal });
     return {
       position,
       run: (statement, runOptions = {}) => this.#run(transaction, statement, { ...runOptions, user }),
@@ -279,14 +287,15 @@ export class WriterClient implements Writer {
 
   #request<T>(
     buildRequest: (id: number) => WriterRequest,
-    { sizeBytes = 0, user = '', onQueued }: RequestOptions = {},
+    { sizeBytes = 0, user = '', onQueued, signal }: RequestOptions = {},
   ): Promise<T> {
+    if (signal?.aborted) {
+      return Promise.reject(writeAbandonedError());
+    }
     const id = this.#nextId;
     this.#nextId += 1;
     const request = buildRequest(id);
-    // A commit or rollback is never refused for overload, because the queued requests wait for it.
-    const endsTransaction = request[0] === 'commit' || request[0] === 'rollback';
-    const refusal = this.#failure ?? (endsTransaction ? undefined : this.#overloadError(user, sizeBytes));
+    const refusal = this.#failure ?? (relievesQueue(request) ? undefined : this.#overloadError(user, sizeBytes));
     if (refusal !== undefined) {
       return Promise.reject(refusal);
     }
@@ -301,6 +310,7 @@ export class WriterClient implements Writer {
         isLarge,
         request,
         isSent: !isLarge,
+        unwatch: signal && this.#withdrawOnAbort(id, signal),
       };
       this.#unanswered.set(id, waiting);
       onQueued?.(() => this.#stop(id));
@@ -311,6 +321,9 @@ export class WriterClient implements Writer {
       const send = () => {
         waiting.isSent = true;
         this.#enqueue(request);
+        if (waiting.isWithdrawn === true) {
+          this.#sendWithdrawal(id);
+        }
       };
       this.#largeRequests.add(user, { sizeBytes, send });
     });
@@ -318,16 +331,34 @@ export class WriterClient implements Writer {
 
   /** A writer that runs a statement reads no messages, but looks at the shared memory. */
   #stop(id: number): void {
+    if (this.#unanswered.has(id)) {
+      this.#positions?.stopRequest(id);
+      this.#withdraw(id);
+    }
+  }
+
+  /** Returns a function that stops listening. */
+  #withdrawOnAbort(id: number, signal: AbortSignal): () => void {
+    const withdraw = () => this.#withdraw(id);
+    signal.addEventListener('abort', withdraw);
+    return () => signal.removeEventListener('abort', withdraw);
+  }
+
+  /** Asks the writer to fail a request unless it has begun. A large request that is held back is withdrawn in the message that carries it. */
+  #withdraw(id: number): void {
     const waiting = this.#unanswered.get(id);
-    if (waiting === undefined) {
+    if (waiting === undefined || waiting.isWithdrawn === true) {
       return;
     }
-    this.#positions?.stopRequest(id);
-    if (waiting.isSent && waiting.isWithdrawn !== true) {
-      waiting.isWithdrawn = true;
-      // A writer in a process of an earlier version does not know this call.
-      this.call('withdraw', id).catch(() => {});
+    waiting.isWithdrawn = true;
+    if (waiting.isSent) {
+      this.#sendWithdrawal(id);
     }
+  }
+
+  #sendWithdrawal(id: number): void {
+    // A writer in a process of an earlier version does not know this call.
+    this.call('withdraw', id).catch(() => {});
   }
 
   #overloadError(user: string, sizeBytes: number): QuorateError | undefined {
@@ -365,6 +396,7 @@ export class WriterClient implements Writer {
       const waiting = this.#unanswered.get(id);
       assertInvariant(waiting !== undefined, `the writer answered unknown request ${id}`);
       this.#unanswered.delete(id);
+      waiting.unwatch?.();
       this.#userShares.remove(waiting.user, waiting.sizeBytes);
       if (waiting.isLarge) {
         this.#largeRequests.releaseBytes(waiting.sizeBytes);
@@ -390,6 +422,7 @@ export class WriterClient implements Writer {
     }
     this.#failure = error;
     for (const waiting of this.#unanswered.values()) {
+      waiting.unwatch?.();
       waiting.reject(mayCommit(waiting.request) ? inDoubt(error) : error);
     }
     this.#unanswered.clear();

@@ -72,7 +72,7 @@ export type ClientRequest =
       extras?: TransactionExtras | undefined,
       user?: string | undefined,
     ]
-  | readonly [kind: 'begin', id: number, options?: Omit<BeginOptions, 'user'>, user?: string | undefined]
+  | readonly [kind: 'begin', id: number, options?: Omit<BeginOptions, 'user' | 'signal'>, user?: string | undefined]
   | readonly [kind: 'run', id: number, transaction: number, statement: Statement, bigint: boolean]
   | readonly [kind: 'describe', id: number, transaction: number, sql: string]
   | readonly [kind: 'commit', id: number, transaction: number, extras?: Pick<TransactionExtras, 'key' | 'trace'>]

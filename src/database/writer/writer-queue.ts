@@ -16,6 +16,8 @@ export type QueuedRequest = {
   | { readonly kind: 'compact'; readonly pending: PendingTransaction }
   | {
       readonly kind: 'begin';
+      /** Number of the client's request. */
+      readonly request: number;
       readonly call: PendingCall;
       readonly options: BeginOptions | undefined;
       readonly user: string;
@@ -133,9 +135,14 @@ export class WriterQueue {
     this.#failWhere(() => error);
   }
 
-  /** Fails the transaction of a client's request. */
+  /** Fails the transaction of a client's request. Thousands of clients may give up together, so this does not copy the queue. */
   failRequest(request: number, error: QuorateError): void {
-    this.#failWhere((entry) => ('pending' in entry && entry.pending.request === request ? error : undefined));
+    const isWanted = (entry: QueuedRequest) => requestOf(entry) === request;
+    const parkedIndex = this.#parked.findIndex(isWanted);
+    const entry = parkedIndex < 0 ? this.#lanes.remove(isWanted) : this.#parked.splice(parkedIndex, 1)[0];
+    if (entry !== undefined) {
+      fail(entry, error);
+    }
   }
 
   /** Fails requests that arrived at `sinceMs` or earlier. */
@@ -154,12 +161,23 @@ export class WriterQueue {
       if (error === undefined) {
         return entry;
       }
-      ('pending' in entry ? entry.pending : entry.call).fail(error);
+      fail(entry, error);
       return undefined;
     };
     this.#lanes.updateEntries(keep);
     this.#parked = this.#parked.map(keep).filter((entry) => entry !== undefined);
   }
+}
+
+function fail(entry: QueuedRequest, error: QuorateError): void {
+  ('pending' in entry ? entry.pending : entry.call).fail(error);
+}
+
+function requestOf(entry: QueuedRequest): number | undefined {
+  if ('pending' in entry) {
+    return entry.pending.request;
+  }
+  return entry.kind === 'begin' ? entry.request : undefined;
 }
 
 function userOf(entry: QueuedRequest): string {
@@ -210,6 +228,15 @@ class Lane<Entry> {
   putBack(entry: Entry): void {
     this.#compact();
     this.#entries.unshift(entry);
+  }
+
+  remove(isWanted: (entry: Entry) => boolean): Entry | undefined {
+    for (let index = this.#head; index < this.#entries.length; index += 1) {
+      if (isWanted(this.#entries[index] as Entry)) {
+        return this.#entries.splice(index, 1)[0];
+      }
+    }
+    return undefined;
   }
 
   updateEntries(update: (entry: Entry) => Entry | undefined): void {
@@ -285,6 +312,22 @@ export class UserLanes<Entry> {
       }
       this.#rotate();
     }
+  }
+
+  /** Removes the first entry that is found, and returns it. */
+  remove(isWanted: (entry: Entry) => boolean): Entry | undefined {
+    for (const [user, lane] of this.#lanes) {
+      const entry = lane.remove(isWanted);
+      if (entry === undefined) {
+        continue;
+      }
+      if (lane.isEmpty) {
+        this.#lanes.delete(user);
+        [this.#nextLane] = this.#lanes.values();
+      }
+      return entry;
+    }
+    return undefined;
   }
 
   /** Replaces each entry, or removes it if `update` returns undefined. */

@@ -14,6 +14,7 @@ import {
   type ReadSnapshot,
   type StopRead,
   type Writer,
+  writeAbandonedError,
 } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { isInContactWithUpstream } from '../../replication/interface.ts';
@@ -81,7 +82,7 @@ interface SqlReadOptions {
   readonly bigint?: boolean | undefined;
 }
 
-export interface SqlWriteOptions extends Pick<BeginOptions, 'lockTimeoutMs'> {
+export interface SqlWriteOptions extends Pick<BeginOptions, 'lockTimeoutMs' | 'signal'> {
   /** Return integers as bigint. Default true. */
   readonly bigint?: boolean | undefined;
   /** Idempotency key. */
@@ -306,13 +307,17 @@ export class DatabaseAccess {
     }
   }
 
-  /** Runs statements as one transaction. @throws QuorateError READ_ONLY_REPLICA … */
+  /** Runs statements as one transaction. @throws QuorateError READ_ONLY_REPLICA; QUERY_STOPPED if the signal aborts before they begin … */
   async transact(statements: readonly Statement[], options: SqlWriteOptions = {}): Promise<SqlResults> {
+    if (options.signal?.aborted) {
+      throw writeAbandonedError();
+    }
     const transactOn = (writer: Writer, lockTimeoutMs: number | undefined) =>
       this.#transact(writer, statements, { ...options, lockTimeoutMs });
     return await this.#route('write', {
       idempotency: options.key === undefined ? 'none' : 'caller-key',
       lockTimeoutMs: options.lockTimeoutMs,
+      signal: options.signal,
       local: (lockTimeoutMs) => this.#withLocalWriter((writer) => transactOn(writer, lockTimeoutMs)),
       remote: async ({ nodeId, database }, lockTimeoutMs) => {
         const answer = await transactOn(database, lockTimeoutMs);
@@ -338,7 +343,7 @@ export class DatabaseAccess {
   async #transact(
     writer: Writer,
     statements: readonly Statement[],
-    { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs }: SqlWriteOptions,
+    { bigint = true, key: clientKey, keepsResults, acks: level, pragmas, lockTimeoutMs, signal }: SqlWriteOptions,
   ): Promise<SqlResults> {
     const { node } = this.#endpoint;
     const { user, idempotencyKeyOwner } = this.identity;
@@ -348,7 +353,7 @@ export class DatabaseAccess {
     const onQueued = (stop: () => void) => {
       running.stop = stop;
     };
-    const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs, onQueued };
+    const options = { bigint, key, keepsResults, acks: level, pragmas, user, lockTimeoutMs, onQueued, signal };
     try {
       const { results, position, acks } = await writer.transact(statements, options);
       node.activity.recordAnswer(running, results);
@@ -383,7 +388,8 @@ export class DatabaseAccess {
     const { node } = this.#endpoint;
     const beginOn = (writer: Writer, lockTimeoutMs: number | undefined) => {
       tracked.requireOpen();
-      return this.#limitLockWait(writer.begin({ ...options, user, lockTimeoutMs }), signal, tracked);
+      const begin = (givenUp: AbortSignal) => writer.begin({ ...options, user, lockTimeoutMs, signal: givenUp });
+      return this.#limitLockWait(begin, signal, tracked);
     };
     const { locked, release, remoteNodeId } = await tracked.acquireWriteLock(() =>
       this.#route<WriteLock>('write', {
@@ -565,28 +571,32 @@ export class DatabaseAccess {
   }
 
   /**
-   * Waits for the write lock until the timeout or a cancellation. A transaction that begins after that is rolled back, so that it does not
-   * keep the lock.
+   * Waits for the write lock until the timeout or a cancellation. The request is then withdrawn. A transaction that begins all the same is
+   * rolled back, so that it does not keep the lock.
    */
   #limitLockWait(
-    pendingTransaction: Promise<InteractiveTransaction>,
+    begin: (givenUp: AbortSignal) => Promise<InteractiveTransaction>,
     signal: AbortSignal | undefined,
     tracked: TrackedTransaction,
   ): Promise<InteractiveTransaction> {
+    if (signal?.aborted) {
+      throw streamClosedError();
+    }
     const { node, writeWaitMs: limitMs } = this.#endpoint;
     const { promise, resolve, reject } = Promise.withResolvers<InteractiveTransaction>();
-    let abandoned = false;
+    const waiting = new AbortController();
+    const pendingTransaction = begin(waiting.signal);
     const abandon = (error: QuorateError) => {
-      abandoned = true;
       reject(error);
+      waiting.abort(error);
     };
     const timer =
       limitMs === undefined ? undefined : node.runtime.timers.after(limitMs, () => abandon(lockTimeoutError(limitMs)));
-    const cancel = () => abandon(new QuorateError('CANCELLED', 'the stream was closed'));
+    const cancel = () => abandon(streamClosedError());
     tracked.abandonLockWait = abandon;
     signal?.addEventListener('abort', cancel, { once: true });
     pendingTransaction
-      .then((transaction) => (abandoned ? transaction.rollback() : resolve(transaction)))
+      .then((transaction) => (waiting.signal.aborted ? transaction.rollback() : resolve(transaction)))
       .catch(reject)
       .finally(() => {
         timer?.cancel();
@@ -647,6 +657,10 @@ export class DatabaseAccess {
       user: this.identity.user,
     };
   }
+}
+
+function streamClosedError(): QuorateError {
+  return new QuorateError('CANCELLED', 'the stream was closed');
 }
 
 /** Clients recognize this SQLite error code and retry. */

@@ -19,9 +19,9 @@ function pacedThread() {
   const started: number[] = [];
   const refused: string[] = [];
   let sent = 0;
-  const send = (count: number) => {
+  const send = (count: number, signal?: AbortSignal) => {
     for (const number of Array.from({ length: count }, () => sent++)) {
-      pacer.run(async () => started.push(number)).catch(({ code }) => refused.push(code));
+      pacer.run(async () => started.push(number), signal).catch(({ code }) => refused.push(code));
     }
   };
   const tickAfter = async (durationMs: number) => {
@@ -84,4 +84,18 @@ test('under lasting overload, a write that would wait long is refused on arrival
   assert.ok(refused.length >= before.refused + 90);
   await tickAfter(100);
   assert.equal(started.length, before.started + 4);
+});
+
+test('a waiting write whose client has given up never starts, and takes the place of no other', async () => {
+  const { started, refused, send, tickAfter } = pacedThread();
+  send(8);
+  await tickAfter(500);
+  send(4);
+  const patience = new AbortController();
+  send(10, patience.signal);
+  send(2);
+  patience.abort();
+  await tickAfter(50);
+  assert.deepEqual(started.slice(12), [22, 23]);
+  assert.deepEqual(refused, Array(10).fill('QUERY_STOPPED'));
 });

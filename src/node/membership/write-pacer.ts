@@ -10,6 +10,7 @@
  * not been empty for a while refuses the writes that would wait long, on arrival where it can tell.
  * Source: Maurer, "Fail at Scale", 2015, on controlled delay.
  */
+import { writeAbandonedError } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 
@@ -29,6 +30,8 @@ const loadShedding = { afterMs: 20_000, maxWaitMs: 1_000 } as const;
 interface WaitingWrite {
   /** By the monotonic clock. */
   readonly sinceMs: number;
+  /** Aborts when its client has given up. */
+  readonly signal: AbortSignal | undefined;
   readonly start: () => void;
   readonly refuse: (error: QuorateError) => void;
 }
@@ -37,7 +40,7 @@ interface WaitingWrite {
 export class WritePacer {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
   readonly #schedule: Schedule;
-  readonly #waitingWrites: WaitingWrite[] = [];
+  #waitingWrites: WaitingWrite[] = [];
   /** When the queue was last empty, by the monotonic clock. */
   #queueEmptyAtMs = 0;
   #writesPerTickLimit: number = writesPerTick.max;
@@ -50,16 +53,19 @@ export class WritePacer {
     this.#schedule = new Schedule(runtime.timers);
   }
 
-  /** Starts a write at once, or queues it if the limit of this tick is reached. @throws QuorateError OVERLOADED */
-  run<T>(start: () => Promise<T>): Promise<T> {
+  /**
+   * Starts a write at once, or queues it if the limit of this tick is reached.
+   * @throws QuorateError OVERLOADED; QUERY_STOPPED if the signal aborts while the write waits
+   */
+  run<T>(start: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     if (this.#startedThisTick >= this.#writesPerTickLimit) {
-      return this.#enqueue().then(start);
+      return this.#enqueue(signal).then(start);
     }
     this.#countStart();
     return start();
   }
 
-  #enqueue(): Promise<void> {
+  #enqueue(signal: AbortSignal | undefined): Promise<void> {
     const sinceMs = this.#runtime.clock.monotonicMs();
     if (this.#waitingWrites.length === 0) {
       this.#queueEmptyAtMs = sinceMs;
@@ -68,7 +74,7 @@ export class WritePacer {
     if (this.#isShedding(sinceMs) && expectedWaitMs > loadShedding.maxWaitMs) {
       return Promise.reject(overloadedError());
     }
-    return new Promise((start, refuse) => this.#waitingWrites.push({ sinceMs, start, refuse }));
+    return new Promise((start, refuse) => this.#waitingWrites.push({ sinceMs, signal, start, refuse }));
   }
 
   #countStart(): void {
@@ -87,6 +93,7 @@ export class WritePacer {
     }
     this.#startedThisTick = 0;
     this.#lastTickMs = tickMs + delayMs;
+    this.#refuseWhere(({ signal }) => signal?.aborted === true, writeAbandonedError);
     this.#shedLoad();
     for (const { start } of this.#waitingWrites.splice(0, this.#writesPerTickLimit)) {
       this.#countStart();
@@ -100,13 +107,16 @@ export class WritePacer {
 
   #shedLoad(): void {
     const nowMs = this.#runtime.clock.monotonicMs();
-    if (!this.#isShedding(nowMs)) {
-      return;
+    if (this.#isShedding(nowMs)) {
+      this.#refuseWhere(({ sinceMs }) => nowMs - sinceMs > loadShedding.maxWaitMs, overloadedError);
     }
-    const firstKept = this.#waitingWrites.findIndex(({ sinceMs }) => nowMs - sinceMs <= loadShedding.maxWaitMs);
-    const refused = this.#waitingWrites.splice(0, firstKept < 0 ? this.#waitingWrites.length : firstKept);
+  }
+
+  #refuseWhere(isRefused: (write: WaitingWrite) => boolean, newError: () => QuorateError): void {
+    const refused = this.#waitingWrites.filter(isRefused);
     if (refused.length > 0) {
-      const error = overloadedError();
+      this.#waitingWrites = this.#waitingWrites.filter((write) => !isRefused(write));
+      const error = newError();
       for (const { refuse } of refused) {
         refuse(error);
       }

@@ -176,3 +176,33 @@ test('the time behind a long transaction does not count as time without a primar
   });
   assert.deepEqual(await group.transact([{ sql: 'SELECT 1' }]), result);
 });
+
+test('a write is not repeated when its client has given up, and keeps the doubt of an earlier attempt', async () => {
+  const upstream = { host: 'primary', port: 3322 };
+  const database = { waitFor: async () => {}, settings: { replication: { upstream } } } as unknown as Database;
+  const membership = () =>
+    ({ ...waiting, primary: { isSelf: false, term: 2, member: upstream } }) as unknown as Membership;
+  const expected = [
+    ['STEPPED_DOWN', 'QUERY_STOPPED'],
+    ['COMMIT_IN_DOUBT', 'COMMIT_IN_DOUBT'],
+  ] as const;
+  for (const [firstCode, code] of expected) {
+    const patience = new AbortController();
+    const transact = async () => {
+      if (patience.signal.aborted) {
+        return result;
+      }
+      patience.abort();
+      throw new QuorateError(firstCode, 'the primary has changed');
+    };
+    const group = new GroupWriter({
+      database,
+      membership,
+      upstreams: { writer: () => ({ transact, begin: () => Promise.reject(new Error('not asked for')) }) },
+      runtime: createNodeRuntime(),
+      waitMs: 60_000,
+      visibilityWaitMs: 1_000,
+    });
+    await assert.rejects(group.transact([{ sql: 'SELECT 1' }], { key: 'once', signal: patience.signal }), { code });
+  }
+});

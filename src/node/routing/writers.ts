@@ -14,6 +14,7 @@ import {
   type TransactOptions,
   type TransactResult,
   type Writer,
+  writeAbandonedError,
 } from '../../database/interface.ts';
 import { asQuorateError, endsWithFailover, type Idempotency, QuorateError } from '../../errors/interface.ts';
 import type { Clock, Runtime } from '../../runtime/interface.ts';
@@ -104,8 +105,8 @@ function routedWriter(node: WritingNode, database: Database, origin: 'client' | 
 /** Throttles writes that other members have forwarded. `GroupWriter` does that for the writes of this node's own clients. */
 function throttledWriter(writer: Writer, pacer: WritePacer): Writer {
   return {
-    transact: (statements, options) => pacer.run(() => writer.transact(statements, options)),
-    begin: (options) => pacer.run(() => writer.begin(options)),
+    transact: (statements, options) => pacer.run(() => writer.transact(statements, options), options?.signal),
+    begin: (options) => pacer.run(() => writer.begin(options), options?.signal),
   };
 }
 
@@ -272,12 +273,12 @@ export class GroupWriter implements Writer {
     return withRetries(runtime.clock, {
       idempotency,
       waitMs,
-      refusal,
+      refusal: () => (options.signal?.aborted ? writeAbandonedError() : refusal?.()),
       lockTimeoutMs: options.lockTimeoutMs,
       attempt: (deadline) => {
         // Choose the writer only when the write starts: the primary may change while the pacer delays it.
         const start = () => action(this.#currentWriter(), deadline.withRemainingTimeout(options));
-        return pacer?.run(start) ?? start();
+        return pacer?.run(start, options.signal) ?? start();
       },
       isTransient: (error) => isNotPrimary(error) || endsWithFailover(error),
       explain: (error) => (isNotPrimary(error) ? this.#noPrimaryError(error) : error),

@@ -199,3 +199,36 @@ test('a server that stops answers its running requests', async (t) => {
     await Promise.all([server.close(patienceMs), blocking.rollback(), writing]);
   }
 });
+
+test('a forwarded write is withdrawn when its client gives up, also on the shared stream', async (t) => {
+  const { node, db } = await remote(t, { sharesStream: true });
+  const calls = t.mock.method(QueryClient.prototype, 'execute').mock;
+  const blocking = await node.databases.require(database).writer.begin();
+  await until('a write on the stream is withdrawn', async () => {
+    calls.resetCalls();
+    const patience = new AbortController();
+    const writing = db.transact([{ sql: 'INSERT INTO t DEFAULT VALUES' }], { signal: patience.signal });
+    await until('the write waits', () => node.activity.statements.length === 1);
+    patience.abort();
+    await assert.rejects(writing);
+    await until('the write has ended', () => node.activity.statements.length === 0);
+    return calls.callCount() === 0;
+  });
+  await blocking.rollback();
+  assert.equal((await db.transact([{ sql: 'DELETE FROM t' }])).results[0]?.changes, 0);
+});
+
+test('a signal withdraws writes that wait, also large ones that are held back, but ends none that has begun', async (t) => {
+  const { node } = await remote(t, { sharesStream: false });
+  const { writer } = node.databases.require(database);
+  const patience = new AbortController();
+  const { signal } = patience;
+  const begun = await writer.begin({ signal });
+  const large = { sql: 'INSERT INTO t (v) VALUES (?)', parameters: [new Uint8Array(12 * 1024 * 1024)] };
+  const waiting = [writer.begin({ signal }), ...[1, 2, 3].map(() => writer.transact([large], { signal }))];
+  patience.abort();
+  await Promise.all(waiting.map((write) => assert.rejects(write, { code: 'QUERY_STOPPED' })));
+  await begun.run({ sql: 'INSERT INTO t DEFAULT VALUES' });
+  await begun.commit();
+  assert.equal((await writer.transact([{ sql: 'DELETE FROM t' }])).results[0]?.changes, 1);
+});

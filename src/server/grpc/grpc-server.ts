@@ -1,4 +1,4 @@
-import type { Http2Server } from 'node:http2';
+import type { Http2Server, ServerOptions } from 'node:http2';
 import { type AddressInfo, createServer, type Socket, type Server as TcpServer } from 'node:net';
 import { type ChannelOptions, experimental, Server, ServerCredentials } from '@grpc/grpc-js';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
@@ -35,6 +35,23 @@ function channelOptions({ maxMessageBytes, grpcMaxConnectionCalls }: NodeLimits)
     'grpc.max_concurrent_streams': grpcMaxConnectionCalls,
     'grpc-node.flow_control_window': 4 * 1024 * 1024,
   };
+}
+
+/**
+ * Limits beyond which Node.js closes a connection with all its calls, so that their writes are in doubt. Its defaults are 1,000 cancelled
+ * calls and 33 more a second, and 100 calls in a row above the limit of the connection. One client whose deadlines pass exceeds them.
+ */
+const connectionTolerance: ServerOptions = {
+  streamResetBurst: 20_000,
+  streamResetRate: 5_000,
+  maxSessionRejectedStreams: 20_000,
+};
+
+/** gRPC has no option for these limits, and keeps those of its HTTP/2 servers in a private field. */
+function tolerateCancellations(grpc: Server): void {
+  const { commonServerOptions } = grpc as unknown as { commonServerOptions: ServerOptions | undefined };
+  assertInvariant(commonServerOptions !== undefined, 'gRPC has options for its HTTP/2 servers');
+  Object.assign(commonServerOptions, connectionTolerance);
 }
 
 /** The HTTP/2 server that handles injected connections, which gRPC keeps in a private field. */
@@ -75,6 +92,7 @@ export class GrpcServer {
     checkListening(address.host, options.tls);
     const calls = new ServedCalls(context);
     const server = new Server({ ...channelOptions(options.limits), interceptors: [calls.interceptor] });
+    tolerateCancellations(server);
     const services = nodeServices({ ...context, host: address.host });
     for (const [name, definition] of Object.entries(serviceDefinitions)) {
       server.addService(tolerant(definition), calls.handlers(services[name as keyof NodeServices]));

@@ -68,6 +68,10 @@ class TransactionStream {
   #transaction: ClientTransaction | undefined;
   #tail: Promise<void> = Promise.resolve();
   #waiting = 0;
+  /** Whether a commit has arrived. */
+  #hasCommit = false;
+  /** Ends the wait for the write lock. */
+  readonly #abandoned = new AbortController();
 
   /** @param span of the whole transaction */
   constructor(context: RpcContext, channel: Channel, span: Span | undefined) {
@@ -91,6 +95,7 @@ class TransactionStream {
     }
     const endReceived = this.#context.received.reserve(this.#channel.identity.user, sizeBytes);
     this.#waiting += 1;
+    this.#hasCommit ||= request.$case === 'commit' || request.$case === 'keyedCommit';
     const answer = () => this.#answer(request, { bigint: !integersAsReals }).finally(endReceived);
     this.#tail = this.#tail.then(() => this.#span?.run(answer) ?? answer());
   }
@@ -158,16 +163,19 @@ class TransactionStream {
     access.stopToken = stopToken;
     const options = { ...fromWirePragmas(wire), lockTimeoutMs, staysOpen };
     if (deferred) {
-      this.#transaction = access.beginDeferred(options);
+      this.#transaction = access.beginDeferred(options, this.#abandoned.signal);
       return undefined;
     }
-    const transaction = await access.begin(options);
+    const transaction = await access.begin(options, this.#abandoned.signal);
     this.#transaction = transaction;
     return transaction.position;
   }
 
-  /** Rolls back an open transaction after the running request. */
-  close(): void {
+  /** Rolls back an open transaction after the running request. A client may end its stream right after a commit, which must then run. */
+  close({ isCancelled }: { readonly isCancelled: boolean }): void {
+    if (this.#waiting > 0 && (isCancelled || !this.#hasCommit)) {
+      this.#abandoned.abort();
+    }
     this.#tail = this.#tail
       .then(() => this.#transaction?.rollback())
       // The transaction has already ended.
@@ -188,7 +196,7 @@ function transactionRpc(context: RpcContext): QueryServer['transaction'] {
     serveStream<TransactionRequest, TransactionResponse>(call, channel, {
       onMessage: (message) => stream.accept(message, receivedBytes(message)),
       onDrain: () => {},
-      onEnd: () => stream.close(),
+      onEnd: () => stream.close({ isCancelled: call.cancelled }),
     });
   };
 }

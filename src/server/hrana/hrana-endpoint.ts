@@ -169,14 +169,14 @@ export class HranaEndpoint {
         );
       case 'v1-execute': {
         const statement = this.#context.decoder.statement(objectOf(body, 'the body').stmt);
-        return await this.#once(access, response, (stream) => stream.execute(statement, stream.newBudget()));
+        return await this.#once(access, response, (stream) => asResult(stream.execute(statement, stream.newBudget())));
       }
       case 'v1-batch': {
         const batch = this.#context.decoder.batch(objectOf(body, 'the body').batch);
-        return await this.#once(access, response, (stream) => stream.batch(batch, stream.newBudget()));
+        return await this.#once(access, response, (stream) => asResult(stream.batch(batch, stream.newBudget())));
       }
       default:
-        return sendJson(response, 200, await runStatements(this.#context, access, body));
+        return await this.#once(access, response, (stream) => runStatements(this.#context, stream.session, body));
     }
   }
 
@@ -189,7 +189,7 @@ export class HranaEndpoint {
     const stream = this.#streams.open(access, true);
     closeWithClient(stream, response);
     try {
-      sendJson(response, 200, `{"result":${await run(stream)}}`);
+      sendJson(response, 200, await run(stream));
     } finally {
       await stream.close();
     }
@@ -319,4 +319,9 @@ async function answerCursor(
 /** Returns the largest value; `Math.max(...values)` would fail for very long arrays. */
 function most(values: readonly number[]): number {
   return values.reduce((largest, value) => Math.max(largest, value), 0);
+}
+
+/** The body of a response of Hrana 1 over HTTP. */
+async function asResult(json: Promise<string>): Promise<string> {
+  return `{"result":${await json}}`;
 }

@@ -158,7 +158,7 @@ export class SqlSession {
     );
     const answer = await (isReadOnly
       ? this.#access.read(list, { signal: this.signal, consistency: extension?.consistency })
-      : this.#access.transactScript(list, extension));
+      : this.#access.transactScript(list, { ...extension, signal: this.signal }));
     return counters === undefined
       ? answer
       : { ...answer, results: answer.results.map((result, i) => this.#count(list[i] as Statement, result)) };
@@ -169,7 +169,12 @@ export class SqlSession {
     if (!this.isAutocommit) {
       throw new QuorateError('INVALID_ARGUMENT', 'a sequence with the field "quorate" cannot run inside a transaction');
     }
-    return await this.#access.transactScript(statements, { key, acks, pragmas: this.#takePragmas() });
+    return await this.#access.transactScript(statements, {
+      key,
+      acks,
+      pragmas: this.#takePragmas(),
+      signal: this.signal,
+    });
   }
 
   /** Clients that send the field `quorate` use each stream for unrelated statements, so its pragmas must keep their defaults. */
@@ -373,7 +378,10 @@ export class SqlSession {
         // The statement writes after all.
       }
     }
-    return only(await this.#access.transact([statement], { key, acks, pragmas: this.#takePragmas() }), extension);
+    return only(
+      await this.#access.transact([statement], { key, acks, pragmas: this.#takePragmas(), signal: this.signal }),
+      extension,
+    );
   }
 
   async #runInside(statement: Statement): Promise<Execution> {

@@ -1,10 +1,9 @@
 import { QuorateError } from '../../errors/interface.ts';
-import type { DatabaseAccess } from '../../node/interface.ts';
 import type { SqlValue, StatementResult } from '../../sqlite/interface.ts';
 import { checkCount, listOf, objectOf, textOf } from '../http/http-messages.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { NamedValue, WireStatement } from './request-decoder.ts';
-import type { ReadyStatement } from './sql-session.ts';
+import type { ReadyStatement, SqlSession } from './sql-session.ts';
 import { bound } from './sql-texts.ts';
 import { decodeBlob, ResponseBudget } from './values.ts';
 
@@ -14,7 +13,11 @@ import { decodeBlob, ResponseBudget } from './values.ts';
  * @returns the body of the response
  * @throws QuorateError if nothing was executed
  */
-export async function runStatements(context: HranaContext, access: DatabaseAccess, body: unknown): Promise<string> {
+export async function runStatements(
+  context: HranaContext,
+  { access, signal }: SqlSession,
+  body: unknown,
+): Promise<string> {
   const list = listOf(objectOf(body, 'the body').statements, 'statements');
   const { hranaMaxBatchSteps, hranaMaxResponseBytes } = context.limits;
   checkCount(list, hranaMaxBatchSteps, 'statements in a list', 'hrana-max-batch-steps');
@@ -34,7 +37,7 @@ export async function runStatements(context: HranaContext, access: DatabaseAcces
   }
   const onlyReads = ready.every(({ text }) => text.kind === 'read');
   const statements = ready.map(({ statement }) => statement);
-  const { results } = await (onlyReads ? access.read(statements) : access.transact(statements));
+  const { results } = await (onlyReads ? access.read(statements, { signal }) : access.transact(statements, { signal }));
   const budget = new ResponseBudget(hranaMaxResponseBytes);
   return `[${results.map((result) => encodePlain(result, budget)).join(',')}]`;
 }
