@@ -770,6 +770,7 @@ export class Groups implements AsyncDisposable {
     this.placement?.[Symbol.dispose]();
     this.#reconciler[Symbol.dispose]();
     this.#maintenance[Symbol.dispose]();
+    this.pacer[Symbol.dispose]();
     await this.#coordination.release();
     await Promise.all([...this.#memberships.values()].map((membership) => membership[Symbol.asyncDispose]()));
     await this.#coordination[Symbol.asyncDispose]();

@@ -21,7 +21,7 @@ function pacedThread() {
   let sent = 0;
   const send = (count: number, signal?: AbortSignal) => {
     for (const number of Array.from({ length: count }, () => sent++)) {
-      pacer.run(async () => started.push(number), signal).catch(({ code }) => refused.push(code));
+      pacer.run(async () => started.push(number), { database: 'shop', signal }).catch(({ code }) => refused.push(code));
     }
   };
   const tickAfter = async (durationMs: number) => {
@@ -29,7 +29,7 @@ function pacedThread() {
     timer();
     await nextTurn();
   };
-  return { started, refused, send, tickAfter };
+  return { pacer, started, refused, send, tickAfter };
 }
 
 test('no write waits while the thread keeps up', async () => {
@@ -98,4 +98,47 @@ test('a waiting write whose client has given up never starts, and takes the plac
   await tickAfter(50);
   assert.deepEqual(started.slice(12), [22, 23]);
   assert.deepEqual(refused, Array(10).fill('QUERY_STOPPED'));
+});
+
+/** A pacer that has refused all the writes of its queue, after a long overload. */
+async function sheddingThread() {
+  const thread = pacedThread();
+  thread.send(8);
+  await thread.tickAfter(500);
+  thread.send(100);
+  await thread.tickAfter(20_000);
+  assert.equal(thread.refused.splice(0).length, 96);
+  return thread;
+}
+
+test('an overload does not end because refusals have emptied the queue, or the thread has not run', async () => {
+  const { refused, send, tickAfter } = await sheddingThread();
+  await tickAfter(10_000);
+  send(100);
+  await nextTurn();
+  assert.equal(refused.length, 92);
+});
+
+test('under lasting overload, only a database with an old unanswered write refuses more, until the overload ends', async () => {
+  const { pacer, tickAfter } = await sheddingThread();
+  const write = (database: string) => pacer.run(async () => {}, { database });
+  const keepUp = async (durationMs: number) => {
+    for (let tick = 0; tick < durationMs / 20; tick += 1) {
+      await tickAfter(20);
+    }
+  };
+  const answer = Promise.withResolvers<void>();
+  void pacer.run(() => answer.promise, { database: 'slow' });
+  void pacer.run(() => new Promise(() => {}), { database: 'locked' });
+  await keepUp(1_000);
+  await write('slow');
+  await keepUp(20);
+  await assert.rejects(write('slow'), { code: 'OVERLOADED' });
+  await write('other');
+  answer.resolve();
+  await keepUp(20);
+  await write('slow');
+  await assert.rejects(write('locked'), { code: 'OVERLOADED' });
+  await keepUp(2_000);
+  await write('locked');
 });

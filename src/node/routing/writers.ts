@@ -93,7 +93,7 @@ function routedWriter(node: WritingNode, database: Database, origin: 'client' | 
   }
   if (database.settings.role === 'primary') {
     const writer = localWriter(node, database);
-    return groups !== undefined && isGroupMember ? throttledWriter(writer, groups.pacer) : writer;
+    return groups !== undefined && isGroupMember ? throttledWriter(writer, database.name, groups.pacer) : writer;
   }
   if (!acceptsWrites || isForwarded) {
     throw readOnlyReplicaError(node, database);
@@ -103,10 +103,11 @@ function routedWriter(node: WritingNode, database: Database, origin: 'client' | 
 }
 
 /** Throttles writes that other members have forwarded. `GroupWriter` does that for the writes of this node's own clients. */
-function throttledWriter(writer: Writer, pacer: WritePacer): Writer {
+function throttledWriter(writer: Writer, database: string, pacer: WritePacer): Writer {
   return {
-    transact: (statements, options) => pacer.run(() => writer.transact(statements, options), options?.signal),
-    begin: (options) => pacer.run(() => writer.begin(options), options?.signal),
+    transact: (statements, options) =>
+      pacer.run(() => writer.transact(statements, options), { database, signal: options?.signal }),
+    begin: (options) => pacer.run(() => writer.begin(options), { database, signal: options?.signal }),
   };
 }
 
@@ -269,7 +270,7 @@ export class GroupWriter implements Writer {
     options: Options,
     action: (writer: Writer, options: Options) => Promise<Result>,
   ): Promise<Result> {
-    const { runtime, waitMs, refusal, pacer } = this.#options;
+    const { database, runtime, waitMs, refusal, pacer } = this.#options;
     return withRetries(runtime.clock, {
       idempotency,
       waitMs,
@@ -278,7 +279,7 @@ export class GroupWriter implements Writer {
       attempt: (deadline) => {
         // Choose the writer only when the write starts: the primary may change while the pacer delays it.
         const start = () => action(this.#currentWriter(), deadline.withRemainingTimeout(options));
-        return pacer?.run(start, options.signal) ?? start();
+        return pacer?.run(start, { database: database.name, signal: options.signal }) ?? start();
       },
       isTransient: (error) => isNotPrimary(error) || endsWithFailover(error),
       explain: (error) => (isNotPrimary(error) ? this.#noPrimaryError(error) : error),
