@@ -2,6 +2,7 @@ import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { mapConcurrently } from '../src/runtime/interface.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
+import { closedLoopRate } from './measuring/closed-loop.ts';
 import { takeProcessor } from './measuring/competing-load.ts';
 import { median, percentile } from './measuring/median.ts';
 import { describeError, OpenLoop, type Outcome } from './measuring/open-loop.ts';
@@ -10,9 +11,15 @@ import { BenchCluster, type ClusterNode, type NodeUsage } from './nodes/cluster.
 import { insertItem, itemTableStatements, itemValues } from './nodes/item-table.ts';
 
 const builtInDatabases = 2;
-const writesPerSecond = 200;
 const requestedDatabases = 10;
 const competingShare = 0.9;
+
+/** The loads, as shares of the capacity. */
+const loads = { usual: 0.7, overload: 2 };
+
+/** The numbers of clients with which the capacity is sought. More clients make larger batches, which are cheaper but slower. */
+const clientCounts = [64, 128, 256, 512, 1_024] as const;
+const warmUpClients = 256;
 
 /** A write without an answer after this time has failed. */
 const writeLimitMs = 30_000;
@@ -38,6 +45,10 @@ interface Context extends BenchmarkOptions {
   readonly used: readonly string[];
   /** Requests per second to etcd while only the built-in databases existed; undefined without the phase `rest`. */
   readonly baseRequests: number | undefined;
+  /** Writes per second that the cluster can take; NaN until they are measured, and after a failover. */
+  capacity: number;
+  /** The number of writes under load so far. Each inserts a row with its own number. */
+  sentWrites: number;
 }
 
 type Phase = (context: Context) => Promise<void>;
@@ -45,11 +56,14 @@ type Phase = (context: Context) => Promise<void>;
 const phases: Readonly<Record<string, Phase>> = {
   rest: measureRest,
   writes: measureWrites,
+  overload: measureOverload,
   'failover-all': (context) => measureFailover(context, 'failover_all_s', context.used),
   'failover-requested': (context) =>
     measureFailover(context, 'failover_requested_s', evenlySpread(context.used, requestedDatabases)),
   recovery: measureRecovery,
 };
+
+const phasesUnderLoad: readonly string[] = ['writes', 'overload', 'recovery'];
 
 async function run(options: BenchmarkOptions): Promise<void> {
   const { databases, directory, isProfiled, report } = options;
@@ -68,7 +82,7 @@ async function run(options: BenchmarkOptions): Promise<void> {
   ];
   await using cluster = await BenchCluster.start({ directory, flags, isProfiled });
   const baseRequests = chosen.includes('rest') ? (await observeRest(cluster, options)).requests : undefined;
-  const context = { ...options, cluster, used, baseRequests };
+  const context = { ...options, cluster, used, baseRequests, capacity: Number.NaN, sentWrites: 0 };
   await accounted(context, 'create', () => createAll(context, names));
   const statements = itemTableStatements.map((sql) => ({ sql }));
   await mapConcurrently(used, preparers, (database) => cluster.node(0).client.execute(database, statements));
@@ -76,6 +90,9 @@ async function run(options: BenchmarkOptions): Promise<void> {
     await accounted(context, `before ${name}`, () => prepare(context));
     if (name.startsWith('failover')) {
       await accounted(context, `moving primaries for ${name}`, () => gather(context));
+    }
+    if (phasesUnderLoad.includes(name) && Number.isNaN(context.capacity)) {
+      await accounted(context, 'capacity', () => measureCapacity(context));
     }
     await accounted(context, name, () => phase(context));
   }
@@ -220,16 +237,100 @@ async function measureRest(context: Context): Promise<void> {
   report.figure('cluster.rss_mb', largest(memory));
 }
 
-/** Writes to the used databases in turn, through all nodes in turn. */
-function startWrites({ cluster, used }: Context): OpenLoop {
-  return new OpenLoop(writesPerSecond, (row) => write(cluster.node(row), used[row % used.length] as string, row));
+/** Writes to the used databases in turn. The node changes with each write, and for each database with each of its writes. */
+function writeNext(context: Context): Promise<unknown> {
+  const { cluster, used } = context;
+  context.sentWrites += 1;
+  const row = context.sentWrites;
+  const index = row % used.length;
+  return write(cluster.node(index + Math.floor(row / used.length)), used[index] as string, row);
+}
+
+/** The capacity is the highest rate at which 99 % of the writes succeed promptly, and at least that of the fewest clients. */
+async function measureCapacity(context: Context): Promise<void> {
+  const { seconds, report } = context;
+  // The nodes are several times slower until their code is compiled.
+  await closedLoopRate(warmUpClients, seconds / 2, () => writeNext(context).catch(() => {}));
+  const rates: number[] = [];
+  for (const clients of clientCounts) {
+    const timesMs: number[] = [];
+    const rate = await closedLoopRate(clients, seconds / 6, async () => {
+      const startMs = performance.now();
+      await writeNext(context).then(
+        () => timesMs.push(performance.now() - startMs),
+        () => timesMs.push(Number.POSITIVE_INFINITY),
+      );
+    });
+    const slowMs = percentile(timesMs, 0.99);
+    report.print(`${clients} clients: ${formatNumber(rate)} writes a second, p99 ${formatNumber(slowMs)} ms`);
+    if (slowMs > recovery.promptMs && rates.length > 0) {
+      break;
+    }
+    rates.push(rate);
+  }
+  context.capacity = Math.max(...rates);
+  report.print(`capacity: ${formatNumber(context.capacity)} writes a second`);
+}
+
+/** @param share of the capacity */
+function startWrites(context: Context, share: number): OpenLoop {
+  return new OpenLoop(share * context.capacity, () => writeNext(context));
 }
 
 async function measureWrites(context: Context): Promise<void> {
-  const writes = startWrites(context);
+  const writes = startWrites(context, loads.usual);
   await sleep(context.seconds * 1000);
   await writes.stop();
   context.report.figure('cluster.failed_writes', printOutcomes(context, writes.outcomes));
+}
+
+async function measureOverload(context: Context): Promise<void> {
+  const { seconds, capacity, report } = context;
+  const firstRow = context.sentWrites + 1;
+  const writes = startWrites(context, loads.overload);
+  await sleep(seconds * 1000);
+  const endMs = performance.now();
+  const sentShare = (context.sentWrites + 1 - firstRow) / seconds / capacity;
+  await writes.stop();
+  const successes = writes.outcomes.filter((outcome) => outcome.error === undefined && outcome.endMs <= endMs);
+  report.print(`the clients sent ${formatNumber(sentShare)} times the capacity`);
+  printOutcomes(context, writes.outcomes);
+  report.figure('cluster.capacity_per_s', capacity);
+  report.figure('cluster.overload_goodput', successes.length / seconds / capacity);
+  report.figure('cluster.overload_needless_doubts', await checkAnswers(context, writes.outcomes, firstRow));
+}
+
+/**
+ * Compares the answers with the rows, and returns the number of writes that were reported as in doubt but have no row.
+ * @param firstRow the number of the write with the index 0
+ * @throws Error if a write that has succeeded has no row, or one that was refused has
+ */
+async function checkAnswers(context: Context, outcomes: readonly Outcome[], firstRow: number): Promise<number> {
+  const rows = await storedRows(context, firstRow);
+  const hasRow = ({ index }: Outcome) => rows.has(firstRow + index);
+  const isInDoubt = ({ error }: Outcome) => error?.startsWith('COMMIT_IN_DOUBT') === true;
+  const wrong = outcomes.find((outcome) => !isInDoubt(outcome) && hasRow(outcome) !== (outcome.error === undefined));
+  if (wrong !== undefined) {
+    throw new Error(`the rows contradict the answer to write ${firstRow + wrong.index}: ${wrong.error ?? 'success'}`);
+  }
+  return outcomes.filter((outcome) => isInDoubt(outcome) && !hasRow(outcome)).length;
+}
+
+/** The numbers of the rows in the used databases, from `firstRow` on. */
+async function storedRows({ cluster, used }: Context, firstRow: number): Promise<ReadonlySet<number>> {
+  const rows = new Set<number>();
+  // The write makes the primary answer, after the writes that it has queued.
+  const statements = [
+    { sql: 'DELETE FROM item WHERE id < 0' },
+    { sql: 'SELECT n FROM item WHERE n >= ?', parameters: [firstRow] },
+  ];
+  await mapConcurrently(used, preparers, async (database) => {
+    const { results } = await cluster.node(0).client.execute(database, statements);
+    for (const [row] of results[1]?.rows ?? []) {
+      rows.add(Number(row));
+    }
+  });
+  return rows;
 }
 
 /** Returns the number of failures. */
@@ -282,6 +383,7 @@ async function measureFailover(context: Context, figure: string, requested: read
   const errors: string[] = [];
   const startMs = performance.now();
   await node.stop('SIGKILL');
+  context.capacity = Number.NaN;
   const firstWrite = async (database: string, turn: number) => {
     while (performance.now() < startMs + patienceMs) {
       try {
@@ -301,9 +403,35 @@ async function measureFailover(context: Context, figure: string, requested: read
   report.figure(`cluster.${figure}`, Math.max(...times));
 }
 
+/** The figure is the slowest of all rounds. */
 async function measureRecovery(context: Context): Promise<void> {
-  const { seconds, report } = context;
-  const writes = startWrites(context);
+  const { rounds, report } = context;
+  const results: Recovery[] = [];
+  for (let round = 1; round <= rounds; round += 1) {
+    const { seconds, share } = await starveAndRecover(context);
+    results.push({ seconds, share });
+    const taken = `other programs took ${(share * 100).toFixed(1)} % of the processor`;
+    report.print(`round ${round}: ${taken}; recovered after ${formatNumber(seconds)} s`);
+  }
+  report.detail('recoveries', results);
+  if (results.some(({ share }) => share < competingShare - 0.03)) {
+    report.missing('cluster.recovery_s, because the competing programs did not get nine tenths of the processor');
+  } else {
+    report.figure('cluster.recovery_s', Math.max(...results.map(({ seconds }) => seconds)));
+  }
+}
+
+interface Recovery {
+  /** From the end of the competing programs to the last write that failed or was slow. */
+  readonly seconds: number;
+  /** The share of the processor that these programs took. */
+  readonly share: number;
+}
+
+async function starveAndRecover(context: Context): Promise<Recovery> {
+  const { seconds } = context;
+  const firstRow = context.sentWrites + 1;
+  const writes = startWrites(context, loads.usual);
   const share = await takeProcessor(competingShare, seconds);
   const relievedMs = performance.now();
   const isBad = ({ dueMs, endMs, error }: Outcome) => error !== undefined || endMs - dueMs > recovery.promptMs;
@@ -314,14 +442,10 @@ async function measureRecovery(context: Context): Promise<void> {
   }
   const recoveredMs = hasRecovered() ? lastBadMs() : Number.POSITIVE_INFINITY;
   await writes.stop();
-  report.print(`other programs took ${(share * 100).toFixed(1)} % of the processor`);
-  report.detail('competingShare', share);
   printOutcomes(context, writes.outcomes);
-  if (share < competingShare - 0.03) {
-    report.missing('cluster.recovery_s, because the competing programs did not get nine tenths of the processor');
-  } else {
-    report.figure('cluster.recovery_s', (recoveredMs - relievedMs) / 1000);
-  }
+  const needlessDoubts = await checkAnswers(context, writes.outcomes, firstRow);
+  context.report.print(`${needlessDoubts} writes were reported as in doubt, and have no row`);
+  return { seconds: (recoveredMs - relievedMs) / 1000, share };
 }
 
 export const benchmark: Benchmark = {

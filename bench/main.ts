@@ -35,12 +35,12 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
 
 const usage = `Usage: npm run bench -- NAME [--rounds N] [--seconds N] [--megabytes N] [--databases N] [--keys ORDER] …
 NAME is one of: ${Object.keys(benchmarks).join(', ')}
-  --rounds N   how often each contestant runs
+  --rounds N   how often each contestant runs, or the phase recovery of \`cluster\`
   --seconds N  how long it runs each time
   --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000), and of large (2000)
   --databases N of \`tenants\` (default: 10000), \`cluster\` and \`migrate\` (default: 5000), \`bucket\` (1000) and \`placement\` (60)
   --open N     databases that \`cluster\` keeps open (default: a tenth)
-  --phases A,B of \`cluster\`: create (always runs), rest, writes, failover-all, failover-requested, recovery; steps of \`large\`
+  --phases A,B of \`cluster\`: create (always runs), rest, writes, overload, failover-all, failover-requested, recovery; steps of \`large\`
   --keep DIR   use this new folder for the data and logs, and keep it
   --profile    with --keep: the nodes of \`cluster\` and \`placement\` write CPU profiles to DIR/profiles
   --keys ORDER of the index that \`write\` fills: sequential (default) or random

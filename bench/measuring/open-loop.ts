@@ -3,12 +3,17 @@ import { asQuorateError } from '../../src/errors/interface.ts';
 
 /** A request that has ended. Times are those of `performance.now()`. */
 export interface Outcome {
+  /** Requests are numbered from 0, in the order in which they were sent. */
+  readonly index: number;
   /** When it had to be sent: a generator that falls behind does not hide the delay. */
   readonly dueMs: number;
   readonly endMs: number;
   /** Code and message, if it failed. */
   readonly error: string | undefined;
 }
+
+/** Maximum number of overdue requests that are sent in one tick. With one, the answers would slow the requests down. */
+const maxBurst = 32;
 
 /** Sends requests at an even rate, whether or not earlier ones are answered. None is repeated. */
 export class OpenLoop {
@@ -34,12 +39,16 @@ export class OpenLoop {
     for (let index = 0; !this.#isStopped; index += 1) {
       const dueMs = startMs + (index * 1000) / perSecond;
       const leftMs = dueMs - performance.now();
-      // A generator that is behind must still let answers and timers run.
-      await (leftMs > 0 ? sleep(leftMs) : setImmediate());
+      if (leftMs > 0) {
+        await sleep(leftMs);
+      } else if (index % maxBurst === 0) {
+        // A generator that is behind must still let answers and timers run.
+        await setImmediate();
+      }
       this.#pending.set(index, dueMs);
       const end = (error: string | undefined) => {
         this.#pending.delete(index);
-        this.outcomes.push({ dueMs, endMs: performance.now(), error });
+        this.outcomes.push({ index, dueMs, endMs: performance.now(), error });
       };
       requests.push(
         ask(index).then(

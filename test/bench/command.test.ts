@@ -62,11 +62,18 @@ test('the benchmark of multi-primary replication checks that both servers conver
 test('the benchmark of clusters measures nodes at rest, under load and after a kill', { skip: etcdMissing }, (t) => {
   const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
   t.after(() => rmSync(temporary, { recursive: true }));
-  const sizes = ['--databases=2', '--open=2', '--seconds=1.5', '--phases=rest,writes,failover-all'];
+  const sizes = ['--databases=2', '--open=2', '--seconds=1.5', '--phases=rest,writes,overload,failover-all'];
   const { stdout, stderr, status } = runBench(['cluster', ...sizes], temporary);
   assert.equal(status, 0, stderr);
   rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
-  for (const name of ['create_per_s', 'etcd_requests_per_s', 'rss_mb', 'failed_writes', 'failover_all_s']) {
+  for (const name of [
+    'create_per_s',
+    'etcd_requests_per_s',
+    'rss_mb',
+    'failed_writes',
+    'overload_goodput',
+    'failover_all_s',
+  ]) {
     assert.match(stdout, new RegExp(`^figure cluster\\.${name} \\d`, 'm'));
   }
   assert.match(stdout, /^failover-all: [\d.]+ s, [1-9]\d* elections/m);
