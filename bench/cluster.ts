@@ -246,23 +246,15 @@ function writeNext(context: Context): Promise<unknown> {
   return write(cluster.node(index + Math.floor(row / used.length)), used[index] as string, row);
 }
 
-/** The capacity is the highest rate at which 99 % of the writes succeed promptly, and at least that of the fewest clients. */
+/** The capacity is the highest rate at which nine tenths of the writes succeed promptly, and at least that of the fewest clients. */
 async function measureCapacity(context: Context): Promise<void> {
   const { seconds, report } = context;
   // The nodes are several times slower until their code is compiled.
-  await closedLoopRate(warmUpClients, seconds / 2, () => writeNext(context).catch(() => {}));
+  await writeInTurns(context, warmUpClients, seconds / 2);
   const rates: number[] = [];
   for (const clients of clientCounts) {
-    const timesMs: number[] = [];
-    const rate = await closedLoopRate(clients, seconds / 6, async () => {
-      const startMs = performance.now();
-      await writeNext(context).then(
-        () => timesMs.push(performance.now() - startMs),
-        () => timesMs.push(Number.POSITIVE_INFINITY),
-      );
-    });
-    const slowMs = percentile(timesMs, 0.99);
-    report.print(`${clients} clients: ${formatNumber(rate)} writes a second, p99 ${formatNumber(slowMs)} ms`);
+    const { rate, slowMs } = await writeInTurns(context, clients, seconds / 6);
+    report.print(`${clients} clients: ${formatNumber(rate)} writes a second, p90 ${formatNumber(slowMs)} ms`);
     if (slowMs > recovery.promptMs && rates.length > 0) {
       break;
     }
@@ -270,6 +262,24 @@ async function measureCapacity(context: Context): Promise<void> {
   }
   context.capacity = Math.max(...rates);
   report.print(`capacity: ${formatNumber(context.capacity)} writes a second`);
+}
+
+/** Each client sends a write when its last one is answered. Returns the successes per second, and the 90th percentile of the times. */
+async function writeInTurns(context: Context, clients: number, seconds: number) {
+  const timesMs: number[] = [];
+  const answersPerSecond = await closedLoopRate(clients, seconds, async () => {
+    const startMs = performance.now();
+    try {
+      await writeNext(context);
+      timesMs.push(performance.now() - startMs);
+    } catch {
+      timesMs.push(Number.POSITIVE_INFINITY);
+      // Without a pause, the quick refusals of one slow moment would outnumber the other writes.
+      await sleep(recovery.promptMs);
+    }
+  });
+  const successShare = timesMs.filter(Number.isFinite).length / timesMs.length;
+  return { rate: answersPerSecond * successShare, slowMs: percentile(timesMs, 0.9) };
 }
 
 /** @param share of the capacity */
