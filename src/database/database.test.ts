@@ -4,7 +4,7 @@ import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { catchUp, hasCode, primarySettings, replicaSettings, scalar, TestFolder } from '../../test/test-database.ts';
-import type { Clock } from '../runtime/interface.ts';
+import { backgroundWork, type Clock } from '../runtime/interface.ts';
 import { Database } from './database.ts';
 import { ManualTimers } from './testing/manual-timers.ts';
 import { openOnThisThread } from './testing/on-this-thread.ts';
@@ -319,6 +319,23 @@ test('an export is a plain SQLite file, and importing it gives the same content'
   await using copy = await Database.create(folder.context('copy'), primarySettings);
   await copy.importFrom(file);
   assert.deepEqual((await copy.digest()).digest, (await database.digest()).digest);
+});
+
+test('an export that has waited for a slot does not read a new database with the name of its own', async () => {
+  using folder = new TestFolder();
+  using busySlots = new DisposableStack();
+  while (backgroundWork.slots.size < backgroundWork.slots.limit) {
+    busySlots.use(await backgroundWork.acquire('file'));
+  }
+  const deleted = await withTable(folder);
+  const exported = deleted.exportTo(path.join(folder.path, 'export.sqlite'));
+  await deleted[Symbol.asyncDispose]();
+  rmSync(folder.context('shop').directory, { recursive: true });
+  await using _successor = await withTable(folder);
+  busySlots.dispose();
+  await assert.rejects(exported, hasCode('DATABASE_UNLOADED'));
+  assert.deepEqual(globSync('export.sqlite*', { cwd: folder.path }), []);
+  assert.equal(backgroundWork.slots.size, 0);
 });
 
 test('a statement that returns too much fails and leaves no trace, also with RETURNING in an open transaction', async () => {

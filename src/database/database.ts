@@ -11,7 +11,7 @@ import { DatabaseFiles, databaseExists, makeDatabase, readSettings, settingsAtOp
 import { type DatabaseComponents, DatabaseGauges } from './database-gauges.ts';
 import { ReplicaHolds } from './export/replica-holds.ts';
 import { DatabaseSource } from './export/replication-source.ts';
-import { runMaintenance, workOnFile } from './file-work.ts';
+import { runMaintenanceOn } from './file-work.ts';
 import { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 import { Lease } from './leadership/terms.ts';
 import { DatabaseMerging } from './merge/merging.ts';
@@ -674,18 +674,18 @@ export class Database implements AsyncDisposable {
 
   /** Exports the content at one position to a plain SQLite file. */
   async exportTo(targetPath: string): Promise<Position> {
-    const txId = await workOnFile(this, (file) => runMaintenance<number>({ task: 'export', file, target: targetPath }));
+    const txId = await runMaintenanceOn<number>(this, (file) => ({ task: 'export', file, target: targetPath }));
     return this.visiblePosition(txId);
   }
 
   /** SHA-256 of the logical content, and its position. */
   digest(): Promise<{ txId: number; digest: Uint8Array }> {
-    return workOnFile(this, (file) => runMaintenance({ task: 'digest', file }));
+    return runMaintenanceOn(this, (file) => ({ task: 'digest', file }));
   }
 
   /** Runs SQLite's integrity check on the file. @throws QuorateError DATABASE_CORRUPT */
   checkIntegrity(): Promise<void> {
-    return workOnFile(this, (file) => runMaintenance({ task: 'integrity', file }));
+    return runMaintenanceOn(this, (file) => ({ task: 'integrity', file }));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

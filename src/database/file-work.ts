@@ -167,7 +167,22 @@ const maintenanceThreadUrl = siblingModule('maintenance-thread', import.meta.url
 
 /** Runs a task on its own thread, when the node's budget has a slot for it. Tasks get their slots in order. */
 export async function runMaintenance<T>(task: ThreadTask): Promise<T> {
-  const job = await backgroundWork.acquire('file');
+  return await runInSlot(task, await backgroundWork.acquire('file'));
+}
+
+/**
+ * Like `runMaintenance`, on the file that a database has when the slot is free. During the wait, the database may be deleted, and another
+ * one may get its name and thereby its path.
+ * @throws as `workOnFile` does
+ */
+export async function runMaintenanceOn<T>(owner: FileOwner, taskFor: (file: string) => ThreadTask): Promise<T> {
+  using job = new DisposableStack();
+  job.use(await backgroundWork.acquire('file'));
+  owner.requireOpen();
+  return await workOnFile(owner, (file) => runInSlot<T>(taskFor(file), job.move()));
+}
+
+async function runInSlot<T>(task: ThreadTask, job: Disposable): Promise<T> {
   const worker = startMaintenanceThread(task, job);
   const answer = Promise.withResolvers<MaintenanceAnswer>();
   worker.once('message', answer.resolve);
