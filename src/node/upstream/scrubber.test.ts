@@ -9,6 +9,17 @@ const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 const otherContent = Buffer.alloc(32, 1);
 
+/** An upstream that cannot compare a database without opening it. */
+const earlierVersion: ComparedNode = {
+  ...emptyCopy(),
+  prepare: async (_marker, options) => {
+    if (options?.routine?.staysClosed) {
+      throw new QuorateError('NOT_IMPLEMENTED', 'unknown method');
+    }
+    return Buffer.alloc(16);
+  },
+};
+
 function replicaWith(fields: Partial<FakeReplica>): FakeReplica {
   return Object.assign(new FakeReplica(), fields);
 }
@@ -85,23 +96,24 @@ test('an idle replica stays closed if it equals its upstream, and only an open o
 
 test('with an upstream of an earlier version, only open replicas are compared, so that it opens no idle database', async () => {
   using node = new ScrubbedNode();
-  const upstream: ComparedNode = {
-    ...emptyCopy(),
-    prepare: async (_marker, options) => {
-      if (options?.routine?.staysClosed) {
-        throw new QuorateError('NOT_IMPLEMENTED', 'unknown method');
-      }
-      return Buffer.alloc(16);
-    },
-  };
-  const idle = replicaWith({ upstream, isOpen: false });
-  const scrubbers = [node.add(replicaWith({ upstream })), node.add(idle)];
+  const idle = replicaWith({ upstream: earlierVersion, isOpen: false });
+  const scrubbers = [node.add(replicaWith({ upstream: earlierVersion })), node.add(idle)];
   await node.time.pass(25_000);
   assert.deepEqual(
     scrubbers.map((scrubber) => scrubber.status().rounds),
     [1, 0],
   );
   assert.equal(idle.isOpen, false);
+});
+
+test('a replica that could not be compared while it was idle is compared soon after it has changed', async () => {
+  using node = new ScrubbedNode();
+  const replicas = Array.from({ length: 100 }, () => replicaWith({ upstream: earlierVersion, isOpen: false }));
+  const scrubbers = replicas.map((replica) => node.add(replica));
+  await node.time.pass(2 * minuteMs);
+  Object.assign(replicas[50]!, { isOpen: true, appliedTxId: 2 });
+  await node.time.pass(minuteMs);
+  assert.ok(scrubbers[50]!.status().rounds > 0);
 });
 
 test('an upstream that does not answer delays the other replicas, but does not stop their scrubs', async () => {

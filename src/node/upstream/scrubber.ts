@@ -122,6 +122,8 @@ export class Scrubber {
   #txIdBeforeStep: number | undefined;
   #isRestartDue = false;
   #lastOutcome: 'none' | 'compared' | 'temporary-failure' | 'lasting-failure';
+  /** The transaction of the replica when a step last failed. */
+  #failedAtTxId = 0;
   #differences = 0;
   #previousDifferences = 0;
   #completedScrubs = 0;
@@ -165,7 +167,7 @@ export class Scrubber {
       case 'temporary-failure':
         return 'changed';
       case 'lasting-failure':
-        return 'unchanged';
+        return appliedTxId === this.#failedAtTxId ? 'unchanged' : 'changed';
     }
     if (this.#running !== undefined) {
       return 'next-step';
@@ -255,6 +257,7 @@ export class Scrubber {
     );
     this.#lastError = message;
     this.#lastOutcome = isTemporary ? 'temporary-failure' : 'lasting-failure';
+    this.#failedAtTxId = replica.appliedTxId;
     if (this.#running?.cursor === undefined) {
       this.#running = undefined;
     }
