@@ -79,11 +79,14 @@ export class ConnectionStreams {
     return stream;
   }
 
+  /** Whether the node would soon stop reading the connection, if more requests were sent. */
+  get isCrowded(): boolean {
+    return this.connection.unansweredCount >= this.#crowdedRequests;
+  }
+
   /** A client that is alone on a connection gets no other one, so that the node can still slow it down. */
   #isCrowdedFor(borrower: Borrower): boolean {
-    return (
-      this.connection.unansweredCount >= this.#crowdedRequests && (this.#borrowers.size > 1 || !this.isUsedBy(borrower))
-    );
+    return this.isCrowded && (this.#borrowers.size > 1 || !this.isUsedBy(borrower));
   }
 
   /**

@@ -48,6 +48,8 @@ export interface LinkedStream {
   request<Response>(request: object, timeoutMs: number): Promise<Response>;
   /** Sends a read as a binary message; undefined if it must be sent as a request. @throws as `request` does */
   read(read: Omit<TextRead, 'streamId'>, timeoutMs: number): Promise<UndecodedRows> | undefined;
+  /** Whether its connection has so many unanswered requests that further ones should wait. */
+  isCrowded(): boolean;
   /** Returns the stream to the pool, or closes it if it may be broken or hold an open transaction. Only the first call counts. */
   end(isClean: boolean): void;
 }
@@ -172,6 +174,7 @@ export class NodeLink {
         const answer = stream.failure === undefined ? connection.read({ ...read, streamId: stream.id }) : undefined;
         return answer && this.#answer(stream, answer, limitMs);
       },
+      isCrowded: () => stream.home.isCrowded,
       end: (isClean) => {
         if (!hasEnded) {
           hasEnded = true;

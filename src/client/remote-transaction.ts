@@ -29,13 +29,19 @@ const maxSentStatements = 128;
 /** Maximum number of further statements that wait in the client. */
 const maxWaitingStatements = 1_000_000;
 
-/** Returns a stream that holds requests back, in their order, while `maxSentStatements` are unanswered. */
+/**
+ * Returns a stream that holds requests back, in their order, while `maxSentStatements` are unanswered. On a crowded connection it sends one at
+ * a time: otherwise the statements of a few transactions that wait for a lock would keep the node from reading the commit that frees it.
+ */
 function withBackpressure(stream: LinkedStream): LinkedStream {
   const waiting = new BoundedQueue<() => void>("the transaction's queue of statements", maxWaitingStatements);
   let sentCount = 0;
+  const maySend = () => sentCount === 0 || (sentCount < maxSentStatements && !stream.isCrowded());
   const onAnswer = () => {
     sentCount -= 1;
-    waiting.shift()?.();
+    while (waiting.size > 0 && maySend()) {
+      waiting.shift()?.();
+    }
   };
   const send = <Response>(request: object, timeoutMs: number) => {
     sentCount += 1;
@@ -46,7 +52,7 @@ function withBackpressure(stream: LinkedStream): LinkedStream {
   return {
     ...stream,
     request: <Response>(request: object, timeoutMs: number) =>
-      sentCount < maxSentStatements
+      waiting.size === 0 && maySend()
         ? send<Response>(request, timeoutMs)
         : new Promise<Response>((resolve) => waiting.push(() => resolve(send<Response>(request, timeoutMs)))),
   };

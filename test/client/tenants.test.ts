@@ -14,6 +14,7 @@ const streamsPerConnection = 8;
 const server = await new ServerFixture({ after }).start(
   'server',
   `--hrana-max-connection-streams=${streamsPerConnection}`,
+  '--hrana-max-connection-requests=256',
   '--hrana-max-request-bytes=1MiB',
 );
 const admin = await server.client();
@@ -151,6 +152,31 @@ test('thousands of waiting statements of one transaction do not hold up the tran
     rows.map(({ entry }) => entry),
     entries,
   );
+});
+
+test('the waiting statements of several transactions together do not make the node stop reading their connection', async (t) => {
+  const holder = await open(t, first);
+  const others = await Promise.all([1, 2, 3].map(() => open(t, first)));
+  const commit = await begin(holder, 'before the crowd');
+  const haveBegun = Promise.withResolvers<void>();
+  let begunCount = 0;
+  const transactions = others.map((db) =>
+    db.transaction(
+      async (tx) => {
+        begunCount += 1;
+        if (begunCount === others.length) {
+          haveBegun.resolve();
+        }
+        await haveBegun.promise;
+        await Promise.all(Array.from({ length: 200 }, () => tx.run('DELETE FROM log WHERE id < 0')));
+      },
+      { deferred: true },
+    ),
+  );
+  await haveBegun.promise;
+  await holder.all('SELECT 1');
+  await Promise.all([commit(), ...transactions]);
+  assert.ok([holder, ...others].every((db) => db.status().failedAttempts === 0));
 });
 
 test('permissions are checked for each database, and other credentials get other connections', async (t) => {
