@@ -116,6 +116,29 @@ test('a replica that could not be compared while it was idle is compared soon af
   assert.ok(scrubbers[50]!.status().rounds > 0);
 });
 
+test('a scrub begins again if it cannot continue, because its table has got another key', async () => {
+  using node = new ScrubbedNode();
+  const noBytes = Buffer.alloc(0);
+  const tables = [{ name: 't', definitionDigest: noBytes }];
+  let hasNewKey = false;
+  const ask = async (marker: string, call: string, { after = noBytes }: { after?: Buffer }) => {
+    if (call === 'overview') {
+      return { ...(await emptyCopy().ask(marker, call, {})), tables };
+    }
+    if (after.length > 0) {
+      hasNewKey = true;
+      throw new QuorateError('INVALID_ARGUMENT', 'the key has too few values');
+    }
+    const through = hasNewKey ? noBytes : Buffer.of(1);
+    return [{ after, through, rows: 1, sizeBytes: 64 * 1024 * 1024, digest: noBytes, generatedDigest: noBytes }];
+  };
+  const copy = { ...emptyCopy(), ask } as ComparedNode;
+  const scrubber = node.add(replicaWith({ localNode: copy, upstream: copy }));
+  await node.time.pass(2 * minuteMs);
+  assert.ok(hasNewKey);
+  assert.ok(scrubber.status().rounds > 0);
+});
+
 test('an upstream that does not answer delays the other replicas, but does not stop their scrubs', async () => {
   using node = new ScrubbedNode();
   node.add(replicaWith({ upstream: { ...emptyCopy(), prepare: () => new Promise(() => {}) } }));

@@ -258,8 +258,11 @@ export class Scrubber {
     this.#lastError = message;
     this.#lastOutcome = isTemporary ? 'temporary-failure' : 'lasting-failure';
     this.#failedAtTxId = replica.appliedTxId;
-    if (this.#running?.cursor === undefined) {
+    // The cursor may be the cause of a lasting failure: its table can have another key by now.
+    if (this.#running?.cursor === undefined || !isTemporary) {
       this.#running = undefined;
+      this.#previousDifferences = Math.max(this.#differences, this.#previousDifferences);
+      this.#differences = 0;
     }
   }
 
