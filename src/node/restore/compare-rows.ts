@@ -53,6 +53,8 @@ export async function compareRows(
 ): Promise<void> {
   const database = databases.get(request.database);
   const restored = databases.get(request.copy);
+  // The files are chosen after the wait, in which a database may be deleted, and another one may get its name and thereby its path.
+  using _slot = await processSlots.acquire(signal);
   await database.use((live) =>
     restored.use((copy) => {
       // Refuses a replica that has not received its content yet.
@@ -63,14 +65,13 @@ export async function compareRows(
   );
 }
 
-/** Compares the rows of two SQLite files in a child process, and passes on its messages. */
+/** Compares the rows of two SQLite files in a child process, and passes on its messages. The caller limits the number of these processes. */
 export async function compareFiles(
   { timers }: Runtime,
   files: ComparedFiles,
   receive: Receiver<CompareRowsResponse>,
   signal: AbortSignal,
 ): Promise<void> {
-  using _slot = await processSlots.acquire(signal);
   const timeout = new AbortController();
   const timer = timers.after(timeoutMs, () => timeout.abort());
   try {
