@@ -204,7 +204,7 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   scrubIntervalMs: option.duration(
     { default: 20 * second },
-    'Pause between two background comparisons of a replica with its upstream, longer on servers with more than 20 changed or 2 unchanged replicas; 0 turns them off.',
+    'Pause between two background comparisons of a replica with its upstream, longer on servers with more than 8 changed or 2 unchanged replicas; 0 turns them off.',
   ),
   scrubRateBytes: option.bytes(
     { flag: 'scrub-bytes-per-second', default: 4 * mebibyte, min: 64 * kibibyte },

@@ -27,6 +27,9 @@ function socketCount(processId: number): number {
   return targets.filter((target) => target.startsWith('socket:')).length;
 }
 
+/** A node begins a comparison every two seconds, so all would take minutes. `thousand-databases.test.ts` waits for a whole round. */
+const comparedCount = 15;
+
 test('a hundred tenants need few threads and connections, and no lease expires while they are compared', {
   skip: process.platform !== 'linux' || etcdMissing,
 }, async (t) => {
@@ -46,9 +49,9 @@ test('a hundred tenants need few threads and connections, and no lease expires w
     assert.deepEqual(await db.all('SELECT body FROM event'), []);
   });
   for (const node of cluster.nodes) {
-    await until(`${node.name} has compared its replicas`, async () => {
+    await until(`${node.name} has compared ${comparedCount} of its replicas`, async () => {
       const { databases } = await node.client.status();
-      return databases.every(({ role, scrub }) => role === 'primary' || (scrub?.rounds ?? 0) > 0);
+      return databases.filter(({ scrub }) => (scrub?.rounds ?? 0) > 0).length >= comparedCount;
     });
   }
 

@@ -3,11 +3,17 @@ import { type BackgroundWork, type Runtime, Schedule } from '../../runtime/inter
 import type { Scrubber, ScrubStatus } from './scrubber.ts';
 
 /** How many replicas of each kind a node compares per `scrub-interval`. If it has more, each is compared less often. */
-const scrubsPerInterval = { changed: 20, unchanged: 2 } as const;
+const scrubsPerInterval = { changed: 8, unchanged: 2 } as const;
+
+/** The least time from the start of one step to that of the next. It spreads a backlog, as after many databases were created. */
+const stepSpacing = {
+  shareOfInterval: 1 / (scrubsPerInterval.changed + scrubsPerInterval.unchanged),
+  maxMs: 2_000,
+} as const;
 
 /**
- * The pause before each step, as a share of the interval and at most in milliseconds. It spreads a backlog. A step needs no marker if nothing
- * is written during it; if a whole interval had to be quiet, the markers of two replicas would make each other necessary forever.
+ * The pause before each step, as a share of the interval and at most in milliseconds. A step needs no marker if nothing is written during
+ * this pause; if a whole interval had to be quiet, the markers of two replicas would make each other necessary forever.
  */
 const pauseBeforeStep = { shareOfInterval: 1 / 40, maxMs: 500 } as const;
 
@@ -35,6 +41,8 @@ export class ScrubScheduler implements Disposable {
   #census = { count: 0, changedCount: 0, sizeBytes: 0 };
   /** When the rate limit allows the next step, by the monotonic clock. */
   #throttledUntilMs = 0;
+  /** The same for `stepSpacing`, which does not hold up a restart. */
+  #spacedUntilMs = 0;
   #isStepRunning = false;
 
   constructor(options: ScrubSchedulerOptions) {
@@ -102,7 +110,8 @@ export class ScrubScheduler implements Disposable {
   #chooseNext(): void {
     const { runtime, intervalMs } = this.#options;
     const next = this.#takeCensus();
-    const dueAtMs = Math.max(next?.dueAtMs ?? Number.POSITIVE_INFINITY, this.#throttledUntilMs);
+    const spacedUntilMs = next?.scrubber.need === 'restart' ? 0 : this.#spacedUntilMs;
+    const dueAtMs = Math.max(next?.dueAtMs ?? Number.POSITIVE_INFINITY, this.#throttledUntilMs, spacedUntilMs);
     const waitMs = dueAtMs - runtime.clock.monotonicMs();
     if (next === undefined || waitMs > 0) {
       // Replicas that appear or change meanwhile may be due earlier.
@@ -110,8 +119,12 @@ export class ScrubScheduler implements Disposable {
       return;
     }
     next.scrubber.notePosition();
-    const pauseMs = Math.min(intervalMs * pauseBeforeStep.shareOfInterval, pauseBeforeStep.maxMs);
-    this.#schedule.after(pauseMs, () => void this.#runStep(next.scrubber));
+    this.#spacedUntilMs = runtime.clock.monotonicMs() + this.#durationMs(stepSpacing);
+    this.#schedule.after(this.#durationMs(pauseBeforeStep), () => void this.#runStep(next.scrubber));
+  }
+
+  #durationMs({ shareOfInterval, maxMs }: { readonly shareOfInterval: number; readonly maxMs: number }): number {
+    return Math.min(this.#options.intervalMs * shareOfInterval, maxMs);
   }
 
   /** Counts the replicas, and returns the one that is due first. */

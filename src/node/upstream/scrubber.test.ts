@@ -110,7 +110,7 @@ test('a replica that could not be compared while it was idle is compared soon af
   using node = new ScrubbedNode();
   const replicas = Array.from({ length: 100 }, () => replicaWith({ upstream: earlierVersion, isOpen: false }));
   const scrubbers = replicas.map((replica) => node.add(replica));
-  await node.time.pass(2 * minuteMs);
+  await node.time.pass(4 * minuteMs);
   Object.assign(replicas[50]!, { isOpen: true, appliedTxId: 2 });
   await node.time.pass(minuteMs);
   assert.ok(scrubbers[50]!.status().rounds > 0);
@@ -163,7 +163,7 @@ test('each of 1,000 replicas is compared within the round that the status gives,
   const replicas = Array.from({ length: 1_000 }, () => replicaWith({ isOpen: false }));
   const scrubbers = replicas.map((replica) => node.add(replica));
   const rounds = () => new Set(scrubbers.map((scrubber) => scrubber.status().rounds));
-  await node.time.pass(10 * minuteMs);
+  await node.time.pass(35 * minuteMs);
   assert.deepEqual(rounds(), new Set([1]));
   const roundMs = node.scheduler.roundMs ?? 0;
   assert.ok(roundMs > 2 * hourMs);
@@ -172,9 +172,9 @@ test('each of 1,000 replicas is compared within the round that the status gives,
   await node.time.pass(minuteMs, () => scrubbers[500]!.status().rounds === 2);
   assert.deepEqual(rounds(), new Set([1, 2]));
   replicas[500]!.appliedTxId -= 1;
-  await node.time.pass(roundMs - 15 * minuteMs);
+  await node.time.pass(roundMs - 40 * minuteMs);
   assert.equal(scrubbers.filter((scrubber) => scrubber.status().rounds > 1).length, 1);
-  await node.time.pass(15 * minuteMs);
+  await node.time.pass(40 * minuteMs);
   assert.ok(!rounds().has(1));
 });
 
