@@ -5,7 +5,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { root } from '../../scripts/testing/suites.ts';
 import { statusText } from '../../src/cli/status/status-text.ts';
-import { compareNodes } from '../../src/grpc-client/interface.ts';
+import { compareNodes, NodeClient } from '../../src/grpc-client/interface.ts';
 import { edit } from '../replica-commands.ts';
 import { follow, ServerFixture, type ServerProcess, shows, sqliteFile } from '../server-process.ts';
 import { eventually } from '../until.ts';
@@ -76,6 +76,17 @@ test('two nodes that compare large databases with each other and check them, man
   await replica.until('defaultdb', shows(txId));
   const one = (await primary.client()).verification;
   const other = (await replica.client()).verification;
+  const indexes = [0, 1, 2, 3, 4, 5, 6, 7];
+  // The checks of one user would take turns.
+  const checkers: NodeClient[] = [];
+  for (const index of indexes) {
+    const login = { user: `checker-${index}`, password: 'a long password' };
+    await (await primary.client()).users.create({ ...login, sysadmin: true, permissions: [] });
+    const client = new NodeClient({ host: '127.0.0.1', port: primary.port });
+    t.after(() => client[Symbol.dispose]());
+    await client.login(login.user, login.password);
+    checkers.push(client);
+  }
   using watch = new ThreadWatch([primary.processId, replica.processId]);
   const compare = async (index: number) => {
     const [here, reference] = (index % 2 === 0 ? [one, other] : [other, one]).map((node) => node.database('defaultdb'));
@@ -83,8 +94,8 @@ test('two nodes that compare large databases with each other and check them, man
     const { differences, rows } = await compareNodes({ ...options, here: here!, reference: reference!, writer: here! });
     assert.deepEqual({ differences, rows }, { differences: [], rows: 50 });
   };
-  const indexes = [0, 1, 2, 3, 4, 5, 6, 7];
-  await Promise.all([...indexes.map(compare), ...indexes.map(() => one.checkIntegrity('defaultdb'))]);
+  const checks = checkers.map(({ verification }) => verification.checkIntegrity('defaultdb'));
+  await Promise.all([...indexes.map(compare), ...checks]);
   watch.assertWithinBounds();
   assert.match(await primary.metrics(), /quorate_background_jobs_total\{kind="comparison"\} 8\n/);
 });

@@ -13,8 +13,9 @@ import type {
 } from '../../proto/interface.ts';
 import type * as stored from '../../sqlite/interface.ts';
 import { markerIdBytes } from '../../sqlite/interface.ts';
+import { UserTurns } from './import-export.ts';
 import { replicaUser } from './replication-service.ts';
-import { type Methods, onDatabase, type RpcContext } from './rpc.ts';
+import { callerGone, type Methods, onDatabase, type RpcContext } from './rpc.ts';
 
 /** Maximum size of a response with range digests, in bytes of the rows that they cover. */
 const maxAnswerBytes = 64 * 1024 * 1024;
@@ -146,6 +147,8 @@ type CopyMethods = Pick<Methods<VerificationServer>, 'report' | 'checkIntegrity'
 function copyMethods(context: RpcContext): CopyMethods {
   const { databases } = context.node;
   const may = onDatabase('admin');
+  /** Each check takes one of the node's few slots for background work, so a user gets one at a time. */
+  const checks = new UserTurns();
   return {
     report: {
       may: (identity, { database, replicaId }) =>
@@ -157,8 +160,13 @@ function copyMethods(context: RpcContext): CopyMethods {
     },
     checkIntegrity: {
       may,
-      async run({ database }) {
-        await databases.get(database).use((opened) => opened.checkIntegrity());
+      async run({ database }, { identity, signal }) {
+        await checks.run(identity.user, async () => {
+          if (signal.aborted) {
+            throw callerGone();
+          }
+          await databases.get(database).use((opened) => opened.checkIntegrity());
+        });
         return {};
       },
     },
