@@ -22,6 +22,8 @@ export interface Stream {
   opening: Promise<void> | undefined;
   /** Why the stream takes no requests: the node has refused to open it, or it was lost. */
   failure: QuorateError | undefined;
+  /** Whether the client has stopped waiting for an answer. The node should then drop the request, unless it has begun. */
+  isAbandoned?: true;
 }
 
 export interface ConnectionStreamsOptions {
@@ -142,7 +144,7 @@ export class ConnectionStreams {
     this.#wasUsed = true;
     const free = this.#free.get(stream.borrower);
     if (!isClean || stream.failure !== undefined) {
-      this.#close(stream);
+      this.#close(stream, stream.isAbandoned && { at_once: true });
     } else if (free === undefined) {
       this.#free.set(stream.borrower, [stream]);
     } else {

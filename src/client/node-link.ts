@@ -289,6 +289,9 @@ export class NodeLink {
       this.succeeded(runtime.clock.monotonicMs() - wait.sinceMs);
       return response;
     } catch (error) {
+      if (error instanceof AnswerLost) {
+        stream.isAbandoned = true;
+      }
       // The request was sent before the node refused to open its stream.
       throw isQuorateError(error) && error.code === 'STREAM_NOT_OPEN' ? (stream.failure ?? error) : error;
     } finally {

@@ -130,6 +130,17 @@ test('errors and the closing of a client end only its own requests and transacti
   assert.equal(requests.webSockets().length, 1);
 });
 
+test('a write that waits beyond its time limit does not run afterwards', async (t) => {
+  const db = await open(t, first);
+  const commit = await begin(db, 'holds the lock');
+  const late = db.run("INSERT INTO log (entry) VALUES ('too late')", [], { timeoutMs: 200 });
+  await assert.rejects(late, { code: 'COMMIT_IN_DOUBT' });
+  // The node has seen the end of that write when it answers a later request on the same connection.
+  await db.get('SELECT 1');
+  await commit();
+  assert.equal((await db.run("DELETE FROM log WHERE entry = 'too late'")).changes, 0);
+});
+
 test('thousands of waiting statements of one transaction do not hold up the transaction of another client', async (t) => {
   const [holder, eager] = await Promise.all([open(t, first), open(t, first)]);
   const commit = await begin(holder, 'first');
