@@ -9,6 +9,7 @@ import { type Benchmark, runAndReport } from './measuring/benchmark.ts';
 import { Report } from './measuring/report.ts';
 
 const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Benchmark }>>> = {
+  apps: () => import('./apps.ts'),
   write: () => import('./write.ts'),
   quorum: () => import('./quorum.ts'),
   apply: () => import('./apply.ts'),
@@ -38,11 +39,13 @@ NAME is one of: ${Object.keys(benchmarks).join(', ')}
   --rounds N   how often each contestant runs, or the phase recovery of \`cluster\`
   --seconds N  how long it runs each time
   --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000), and of large (2000)
-  --databases N of \`tenants\` (default: 10000), \`cluster\` and \`migrate\` (default: 5000), \`bucket\` (1000) and \`placement\` (60)
+  --databases N of \`apps\` (default: 100), \`tenants\` (10000), \`cluster\` and \`migrate\` (5000), \`bucket\` (1000) and \`placement\` (60)
   --open N     databases that \`cluster\` keeps open (default: a tenth)
-  --phases A,B of \`cluster\`: create (always runs), rest, writes, overload, failover-all, failover-requested, recovery; steps of \`large\`
+  --phases A,B of \`cluster\`: create (always runs), rest, writes, overload, failover-all, failover-requested, recovery;
+               steps of \`large\`; workloads of \`apps\`
+  --fsync-ms N, --network-ms N  latency that \`apps\` adds to each fsync, and to each round trip of a client
   --keep DIR   use this new folder for the data and logs, and keep it
-  --profile    with --keep: the nodes of \`cluster\` and \`placement\` write CPU profiles to DIR/profiles
+  --profile    with --keep: the nodes of \`apps\`, \`cluster\` and \`placement\` write CPU profiles to DIR/profiles
   --keys ORDER of the index that \`write\` fills: sequential (default) or random
 `;
 
@@ -52,6 +55,10 @@ function positiveNumber(text: string | undefined, otherwise: number): number {
     throw new Error(`${text} is not a number above 0`);
   }
   return value;
+}
+
+function optionalNumber(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : positiveNumber(text, 0);
 }
 
 /** A folder for everything that is measured; gone when this process ends, however it ends. */
@@ -83,6 +90,8 @@ async function main(): Promise<void> {
       keep: { type: 'string' },
       profile: { type: 'boolean', default: false },
       keys: { type: 'string' },
+      'fsync-ms': { type: 'string' },
+      'network-ms': { type: 'string' },
       help: { type: 'boolean', short: 'h' },
     },
   });
@@ -103,6 +112,8 @@ async function main(): Promise<void> {
   const open = values.open === undefined ? undefined : Math.ceil(positiveNumber(values.open, 0));
   const phases = values.phases?.split(',');
   const keys = values.keys === 'random' ? 'random' : 'sequential';
+  const fsyncMs = optionalNumber(values['fsync-ms']);
+  const networkMs = optionalNumber(values['network-ms']);
   const directory = values.keep === undefined ? makeDirectory() : makeKeptDirectory(values.keep);
   const report = new Report(name, directory);
   report.print(benchmark.question);
@@ -111,6 +122,7 @@ async function main(): Promise<void> {
   report.detail('megabytes', megabytes);
   report.detail('databases', databases);
   report.detail('keys', keys);
+  report.detail('addedLatencyMs', { fsyncMs, networkMs });
   const isProfiled = values.profile;
   await runAndReport(benchmark, {
     rounds,
@@ -120,6 +132,8 @@ async function main(): Promise<void> {
     open,
     phases,
     keys,
+    fsyncMs,
+    networkMs,
     directory,
     isProfiled,
     report,

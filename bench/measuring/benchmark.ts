@@ -12,11 +12,14 @@ export interface BenchmarkOptions {
   readonly databases: number;
   /** How many of them `cluster` keeps open. */
   readonly open: number | undefined;
-  /** The phases of `cluster` or the steps of `large` that run; all if undefined. */
+  /** The phases of `cluster`, the steps of `large` or the workloads of `apps` that run; all if undefined. */
   readonly phases: readonly string[] | undefined;
   /** Whether the nodes of `cluster` and `placement` write CPU profiles. */
   readonly isProfiled: boolean;
   readonly keys: KeyOrder;
+  /** Milliseconds that `apps` adds to each fsync, and to each round trip of a client. */
+  readonly fsyncMs?: number | undefined;
+  readonly networkMs?: number | undefined;
   /** An empty folder for everything that the benchmark writes; removed afterwards, unless `--keep` names it. */
   readonly directory: string;
   readonly report: Report;
