@@ -13,7 +13,7 @@ import {
 } from '../api/interface.ts';
 import { isQuorateError, QuorateError, withCaller } from '../errors/interface.ts';
 import { decodePosition, encodePosition, type Position } from '../position/interface.ts';
-import type { Runtime } from '../runtime/interface.ts';
+import { newOrderedId, type Runtime } from '../runtime/interface.ts';
 import type { LinkedStream, NodeLink, WriteWait } from './node-link.ts';
 import { RemoteTransaction } from './remote-transaction.ts';
 import { type Receipt, sendBatch, sendRead, sendScript, sendWrite, type WriteRequest } from './requests.ts';
@@ -33,8 +33,6 @@ export interface ExecutorOptions {
   /** Whether the program has left the time limits of the client at their defaults. Writes then wait for long transactions. */
   readonly hasDefaultTimeouts: boolean;
 }
-
-const keyBytes = 16;
 
 /** Runs the reads, writes and transactions of all sessions of a client. */
 export class Executor {
@@ -136,7 +134,7 @@ export class Executor {
 
   #newKey(): string | undefined {
     const { idempotent, runtime } = this.#options;
-    return idempotent ? Buffer.from(runtime.random.bytes(keyBytes)).toString('base64url') : undefined;
+    return idempotent ? newOrderedId(runtime) : undefined;
   }
 
   async transaction<T>(

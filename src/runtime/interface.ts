@@ -37,6 +37,7 @@ export {
   ScratchFolder,
 } from './node-file-system.ts';
 export { createNodeRuntime, siblingModule } from './node-runtime.ts';
+export { newOrderedId } from './ordered-ids.ts';
 export {
   acceptProcesses,
   connectProcess,

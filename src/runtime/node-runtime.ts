@@ -38,7 +38,25 @@ const timers: Timers = {
   },
 };
 
-const random: Random = { next: () => Math.random(), bytes: (size) => randomBytes(size) };
+/** Short random values come from a pool, as in `crypto.randomUUID`: each call into OpenSSL takes a tenth of a client's time for a write. */
+const randomPool = { sizeBytes: 2048, maxValueBytes: 16 } as const;
+let unusedRandomBytes: Buffer = Buffer.alloc(0);
+
+function pooledRandomBytes(size: number): Buffer {
+  if (size > randomPool.maxValueBytes) {
+    return randomBytes(size);
+  }
+  if (unusedRandomBytes.length < size) {
+    unusedRandomBytes = randomBytes(randomPool.sizeBytes);
+  }
+  // A copy with memory of its own, because a message to another thread would carry the whole pool.
+  const value = Buffer.allocUnsafeSlow(size);
+  unusedRandomBytes.copy(value, 0, 0, size);
+  unusedRandomBytes = unusedRandomBytes.subarray(size);
+  return value;
+}
+
+const random: Random = { next: () => Math.random(), bytes: pooledRandomBytes };
 
 /** The real clock, timers, random numbers and files of this process. */
 export function createNodeRuntime(logger: Logger = nullLogger): Runtime {

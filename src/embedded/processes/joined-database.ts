@@ -22,7 +22,7 @@ interface Attached extends DatabaseEnd {
   readonly isCalm: Promise<void>;
 }
 
-type Time = Pick<Runtime, 'clock' | 'timers'>;
+type WriterRuntime = Pick<Runtime, 'clock' | 'random' | 'timers'>;
 
 /** Head start of the transaction that was open when a process has ended, in milliseconds. Nobody else must write before it. */
 const headStartMs = 100;
@@ -31,7 +31,7 @@ const headStartMs = 100;
 export class JoinedDatabase {
   readonly #name: string;
   readonly #session: () => Promise<OwnerSession>;
-  readonly #runtime: Time;
+  readonly #runtime: WriterRuntime;
   readonly #positions = new SharedPositions();
   readonly #channel = new MessageChannel();
   #attached: Promise<Attached> | undefined;
@@ -40,7 +40,7 @@ export class JoinedDatabase {
   #isClosed = false;
 
   /** @param session waits for a process that runs the node */
-  private constructor(name: string, session: () => Promise<OwnerSession>, runtime: Time) {
+  private constructor(name: string, session: () => Promise<OwnerSession>, runtime: WriterRuntime) {
     this.#name = name;
     this.#session = session;
     this.#runtime = runtime;
@@ -49,7 +49,7 @@ export class JoinedDatabase {
   static async attach(
     { name, signals }: HostCalls['attach']['request'],
     session: () => Promise<OwnerSession>,
-    runtime: Time,
+    runtime: WriterRuntime,
   ): Promise<Attachment> {
     const database = new JoinedDatabase(name, session, runtime);
     const { directory, limits } = await database.#present();

@@ -33,7 +33,7 @@ export interface JoinOptions {
   readonly open: () => Promise<OwnNode>;
   /** Called when the role of the node in a group has changed. */
   readonly onRole: (event: RoleEvent) => void;
-  readonly runtime: Pick<Runtime, 'clock' | 'timers'>;
+  readonly runtime: Pick<Runtime, 'clock' | 'random' | 'timers'>;
 }
 
 /** Requests that change nothing when they are repeated. The others fail if the process ends before it answers. */

@@ -1,4 +1,4 @@
-import { createHash, randomUUID } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import { serialize } from 'node:v8';
 import {
   type BeginOptions,
@@ -11,7 +11,7 @@ import {
   type Writer,
 } from '../../database/interface.ts';
 import { asQuorateError, decideRetry, type Idempotency, isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { inTime, type Runtime } from '../../runtime/interface.ts';
+import { inTime, newOrderedId, type Runtime } from '../../runtime/interface.ts';
 import { keyWithOwner, type Statement, type StatementResult } from '../../sqlite/interface.ts';
 
 /** The writer of a database in the process, or on the server, that is its primary now. */
@@ -54,10 +54,10 @@ interface Request<Options, Result> {
  */
 export class SurvivingWriter implements Writer {
   readonly #search: () => FindWriter;
-  readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
+  readonly #runtime: Pick<Runtime, 'clock' | 'random' | 'timers'>;
 
   /** @param search called for each request */
-  constructor(search: () => FindWriter, runtime: Pick<Runtime, 'clock' | 'timers'>) {
+  constructor(search: () => FindWriter, runtime: Pick<Runtime, 'clock' | 'random' | 'timers'>) {
     this.#search = search;
     this.#runtime = runtime;
   }
@@ -66,7 +66,11 @@ export class SurvivingWriter implements Writer {
     const hasOwnKey = options.key === undefined;
     const result = await this.#retried({
       idempotency: hasOwnKey ? 'own-key' : 'caller-key',
-      options: { ...options, key: options.key ?? newKey(), keepsResults: hasOwnKey || options.keepsResults },
+      options: {
+        ...options,
+        key: options.key ?? newKey(this.#runtime),
+        keepsResults: hasOwnKey || options.keepsResults,
+      },
       continues: false,
       attempt: ({ writer }, keyed) => writer.transact(statements, keyed),
     });
@@ -84,7 +88,7 @@ export class SurvivingWriter implements Writer {
         continues,
         attempt: async (present, limited) => ({ present, transaction: await present.writer.begin(limited) }),
       });
-    const transaction = new SurvivingTransaction(begin, (key) => this.#find(key));
+    const transaction = new SurvivingTransaction(begin, (key) => this.#find(key), this.#runtime);
     return await transaction.begin();
   }
 
@@ -185,6 +189,7 @@ interface Step {
 class SurvivingTransaction {
   readonly #begin: (continues: boolean) => Promise<PresentTransaction>;
   readonly #find: (key: string) => Promise<Position | undefined>;
+  readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
   readonly #steps: Step[] = [];
   #stepsBytes = 0;
   #current: PresentTransaction | undefined;
@@ -193,9 +198,11 @@ class SurvivingTransaction {
   constructor(
     begin: (continues: boolean) => Promise<PresentTransaction>,
     find: (key: string) => Promise<Position | undefined>,
+    runtime: Pick<Runtime, 'clock' | 'random'>,
   ) {
     this.#begin = begin;
     this.#find = find;
+    this.#runtime = runtime;
   }
 
   async begin(): Promise<InteractiveTransaction> {
@@ -204,7 +211,7 @@ class SurvivingTransaction {
       position: this.#current.transaction.position,
       run: (statement, options) => this.#run(statement, options),
       describe: (sql) => this.#within((transaction) => transaction.describe(sql)),
-      commit: (key = newKey()) => this.#commit(key),
+      commit: (key = newKey(this.#runtime)) => this.#commit(key),
       rollback: () => this.#rollback(),
     };
   }
@@ -296,8 +303,8 @@ class SurvivingTransaction {
   }
 }
 
-function newKey(): string {
-  return keyWithOwner(randomUUID(), application) as string;
+function newKey(runtime: Pick<Runtime, 'clock' | 'random'>): string {
+  return keyWithOwner(newOrderedId(runtime), application) as string;
 }
 
 /** The time that a statement took is no part of its result. */

@@ -19,6 +19,9 @@ export const maxKeyLength = 200;
 /** Number of new keys after which expired ones are deleted. */
 const keysPerPrune = 1000;
 
+/** Maximum number of keys that are deleted then. A day after a burst of writes, millions can expire together. */
+const maxPrunedKeys = 4 * keysPerPrune;
+
 const payloadLimitBytes = 16 * 1024;
 
 /** Maximum size of results that are logged with a key, in bytes. */
@@ -53,7 +56,8 @@ export class IdempotencyKeys {
   readonly #insert: StatementSync;
   readonly #prune: StatementSync;
   readonly #remove: StatementSync;
-  #insertsUntilPrune = keysPerPrune;
+  /** The first key prunes, too: a database may get few writes each time that it is open. */
+  #insertsUntilPrune = 1;
 
   constructor(db: DatabaseSync) {
     const select = `SELECT tx_id, term, at_ms FROM main.${idempotencyKeyTable} WHERE at_ms >= ?1 AND key`;
@@ -62,7 +66,8 @@ export class IdempotencyKeys {
       `INSERT OR REPLACE INTO main.${idempotencyKeyTable} (key, tx_id, term, at_ms) VALUES (?, ?, ?, ?)`,
     );
     this.#remove = db.prepare(`DELETE FROM main.${idempotencyKeyTable} WHERE key = ?`);
-    this.#prune = db.prepare(`DELETE FROM main.${idempotencyKeyTable} WHERE at_ms < ?`);
+    const expired = `SELECT key FROM main.${idempotencyKeyTable} WHERE at_ms < ? LIMIT ${maxPrunedKeys}`;
+    this.#prune = db.prepare(`DELETE FROM main.${idempotencyKeyTable} WHERE key IN (${expired})`);
   }
 
   /** The transaction that used the key within the window before `nowMs`. */
