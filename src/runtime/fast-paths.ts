@@ -6,6 +6,8 @@ export type FastPath =
   | 'shared-snapshots'
   /** Lookups by unique key run on the node's thread instead of a reader process. */
   | 'node-lookups'
+  /** So do other quick queries, under a time limit. */
+  | 'node-queries'
   /** `quorate/client` sends repeated reads as binary messages instead of JSON. */
   | 'binary-reads'
   /** The clients of `quorate/client` that have the same credentials share their logins and connections. */

@@ -35,6 +35,7 @@ export {
 } from './changes/streamed-tables.ts';
 export { MemoryConnection, type MemoryOptions } from './connections/memory-connection.ts';
 export { PrimaryConnection } from './connections/primary-connection.ts';
+export type { QueryCost } from './connections/query-cost.ts';
 export { type QueryOptions, ReadConnection, type ReadOptions } from './connections/read-connection.ts';
 export {
   isContentError,
@@ -55,6 +56,7 @@ export {
   type ProgramFunction,
   scalarFunction,
 } from './driver/program-functions.ts';
+export { hasProgressHandler } from './driver/progress-handler.ts';
 export {
   leavesTransactionOpen,
   newerSqliteHint,

@@ -5,6 +5,7 @@ import { DatabaseSync, StatementSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { HranaConnection } from '../../src/client/hrana-connection.ts';
 import type { FastPath } from '../../src/runtime/fast-paths.ts';
+import { hasProgressHandler } from '../../src/sqlite/interface.ts';
 import { compare } from './comparison.ts';
 import type { PathName } from './paths.ts';
 import { isSql } from './program.ts';
@@ -30,10 +31,18 @@ function watchStatements(t: TestContext): readonly string[] {
 /** Functions need the writer on their thread, and transactions take snapshots, with either setting. */
 const program = randomProgram(1).filter((step) => isSql(step) && !step.sql.startsWith('SAVEPOINT'));
 
+const withoutLookups = program.filter((step) => isSql(step) && (step.kind === 'write' || / LIMIT /.test(step.sql)));
+
 const sharedSnapshotRuns = 10;
 
-async function run(sites: Sites, path: PathName): Promise<void> {
-  assert.equal(await compare(await sites.site(path), program), undefined);
+async function run(sites: Sites, path: PathName, steps = program): Promise<void> {
+  assert.equal(await compare(await sites.site(path), steps), undefined);
+}
+
+async function countShortReads(sites: Sites, steps: typeof program): Promise<number> {
+  await run(sites, 'hrana-ws', steps);
+  const [one] = await sites.servers();
+  return Number(/^quorate_short_reads_total (\d+)/m.exec(await one.metrics())?.[1]);
 }
 
 async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): Promise<number> {
@@ -90,15 +99,13 @@ const measures: Readonly<Record<SqlFastPath, (t: TestContext, sites: Sites) => P
     await run(sites, 'client');
     return read.mock.calls.filter(({ result }) => result !== undefined).length;
   },
-  'node-lookups': async (_t, sites) => {
-    await run(sites, 'hrana-ws');
-    const [one] = await sites.servers();
-    return Number(/^quorate_short_reads_total (\d+)/m.exec(await one.metrics())?.[1]);
-  },
+  'node-lookups': (_t, sites) => countShortReads(sites, program),
+  'node-queries': (_t, sites) => countShortReads(sites, withoutLookups),
 };
 
 for (const [name, measure] of Object.entries(measures)) {
-  test(`a random program uses the fast path ${name}`, async (t) => {
+  const skip = name === 'node-queries' && !hasProgressHandler() && 'the extension was not built';
+  test(`a random program uses the fast path ${name}`, { skip }, async (t) => {
     await using sites = new Sites('');
     assert.ok((await measure(t, sites)) > 0);
   });

@@ -9,6 +9,9 @@ const movesPerHalf = 30;
 /** More than the reads after which a snapshot is shared, also when two nodes take turns. */
 const burstReads = 24;
 
+/** A page leaves the reader processes when one of them has run it quickly, which the first runs are not. */
+const burstPages = 8;
+
 export function randomProgram(seed: number): Step[] {
   return new ProgramWriter(seed).write();
 }
@@ -156,12 +159,13 @@ class ProgramWriter {
     this.#add(1, note);
   }
 
-  /** Repeats a lookup until it takes the fast paths, and again after the other connection has changed its result. */
+  /** Repeats a lookup and a page until they take the fast paths, and again after the other connection has changed their results. */
   #burst(on: Side): void {
     const lookup = this.#statements.lookup();
-    this.#add(on, ...new Array<Statement>(burstReads).fill(lookup));
+    const page = this.#statements.page(lookup);
+    this.#add(on, ...new Array<Statement>(burstPages).fill(page), ...new Array<Statement>(burstReads).fill(lookup));
     this.#add(other(on), this.#random.chance(0.8) ? this.#statements.sweep(lookup) : this.#statements.schemaChange());
-    this.#add(on, lookup, lookup);
+    this.#add(on, lookup, lookup, page);
   }
 
   #reopen(on: Side): void {

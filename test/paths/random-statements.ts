@@ -205,6 +205,13 @@ export class RandomStatements {
     return { ...statement, bigints: this.#random.chance(0.3) };
   }
 
+  /** A quick query with a loop over the table of a lookup. */
+  page({ sql }: Statement): Statement {
+    return sql.includes('owner')
+      ? all('SELECT name, score FROM owner WHERE id > ? ORDER BY score, id LIMIT 3', 0n)
+      : all('SELECT i.id, value, name FROM item i JOIN owner o ON o.id = owner_id ORDER BY i.id DESC LIMIT ?', 3n);
+  }
+
   /** A write that changes every row of the table of a lookup. */
   sweep({ sql }: Statement): Statement {
     return sql.includes('owner')

@@ -95,7 +95,7 @@ export class ReaderPool implements AsyncDisposable {
   readonly #queue: ReadQueue;
   readonly #snapshots: SnapshotReaders;
   readonly #quickQueries = new QuickQueries();
-  /** Answers lookups by unique key on this thread, without a process. */
+  /** Answers short reads on this thread, without a process. */
   readonly #shortReads: ShortReads;
   /** Files whose queries must wait. */
   readonly #pausedFiles = new Set<string>();

@@ -6,8 +6,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { Worker } from 'node:worker_threads';
 import { until } from '../../../test/until.ts';
-import { createNodeRuntime } from '../../runtime/interface.ts';
-import { PrimaryConnection, ReadConnection, type Statement } from '../../sqlite/interface.ts';
+import { createNodeRuntime, fastPathsVariable } from '../../runtime/interface.ts';
+import { hasProgressHandler, PrimaryConnection, ReadConnection, type Statement } from '../../sqlite/interface.ts';
 import type { CommittingWriter } from '../testing/committing-writer.ts';
 import { SharedPositions } from '../writer/shared-positions.ts';
 import { ReadRequest } from './read-queue.ts';
@@ -103,7 +103,7 @@ function withoutTimes(answer: ReadAnswer | undefined): object {
   return { ...answer, results: answer?.results.map((result) => ({ ...result, elapsedMs: undefined })) };
 }
 
-test('both ways give the same answers, and only lookups by unique keys run on this thread', async (t) => {
+test('both ways give the same answers, and only lookups by unique keys need no time limit', async (t) => {
   const { ask, askHere, file } = setUp(t);
   using connection = ReadConnection.open(file);
   for (const statement of lookups) {
@@ -112,8 +112,60 @@ test('both ways give the same answers, and only lookups by unique keys run on th
     assert.deepEqual(withoutTimes(second), withoutTimes(first), statement.sql);
   }
   for (const sql of others) {
-    assert.equal(connection.isKeyLookup(sql), false, sql);
+    assert.notEqual(connection.costOf(sql), 'lookup', sql);
   }
+});
+
+const withoutExtension = !hasProgressHandler() && 'the extension was not built';
+
+const quickQueries: readonly Statement[] = [
+  { sql: 'SELECT id, size FROM item WHERE name = ? ORDER BY id DESC LIMIT ?', parameters: ['a', 20n] },
+  { sql: 'SELECT i.id, city FROM item i JOIN shop ON code = name ORDER BY city, i.id LIMIT 2 OFFSET 1' },
+  { sql: 'SELECT * FROM located WHERE id IN (?, ?)', parameters: [1n, 2n] },
+  { sql: 'SELECT name, count(*), max(shop), sum(size) FROM item GROUP BY name HAVING count(*) > 0' },
+  {
+    sql: 'SELECT upper(code), (SELECT count(*) FROM item WHERE name = code) FROM shop WHERE city > ?',
+    parameters: [''],
+  },
+  { sql: 'SELECT note FROM part WHERE EXISTS (SELECT 1 FROM item WHERE id = part.item) UNION SELECT city FROM shop' },
+];
+
+test('quick queries with loops run on this thread, with the same answers', { skip: withoutExtension }, async (t) => {
+  const { ask, askHere } = setUp(t);
+  for (const statement of quickQueries) {
+    const first = await ask(statement);
+    assert.deepEqual(withoutTimes(await askHere(statement)), withoutTimes(first), statement.sql);
+  }
+});
+
+test('a query in which one step can take long never runs on this thread', (t) => {
+  const { file } = setUp(t);
+  using connection = ReadConnection.open(file);
+  for (const sql of [
+    'SELECT count(*) FROM item',
+    'SELECT id FROM item WHERE name LIKE ?',
+    'SELECT replace(name, ?, ?) FROM item',
+    'SELECT * FROM json_each(?)',
+    'SELECT * FROM pragma_integrity_check',
+    'SELECT random() FROM item',
+  ]) {
+    assert.equal(connection.costOf(sql), 'unbounded', sql);
+  }
+});
+
+test('a quick query that gets other parameters is interrupted, and a reader process answers it', {
+  skip: withoutExtension,
+}, async (t) => {
+  const { ask, askHere, pool, file } = setUp(t);
+  const sql = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?) SELECT max(i) FROM n';
+  await askHere({ sql, parameters: [3n] });
+  const { answered } = pool.status().short;
+  assert.deepEqual((await ask({ sql, parameters: [500_000n] })).results[0]?.rows, [[500_000n]]);
+  assert.equal(pool.status().short.answered, answered);
+  await askHere({ sql, parameters: [3n] });
+  const endless = pool.query(file, [{ sql, parameters: [2n ** 62n] }], { ...options, timeoutMs: 50 });
+  await assert.rejects(endless, { code: 'QUERY_TIMEOUT' });
+  await assert.rejects(ask({ sql: 'SELECT quorate_time_limit(0)' }), /no such function/);
 });
 
 test('a large value and an error come from a reader process', async (t) => {
@@ -132,7 +184,9 @@ test('a large value and an error come from a reader process', async (t) => {
   assert.equal(pool.status().short.answered, answered + 2);
 });
 
-test('a lookup that becomes a scan runs in a reader process again', async (t) => {
+test('without time limits, a lookup that becomes a scan runs in a reader process again', async (t) => {
+  process.env[fastPathsVariable] = 'node-queries';
+  t.after(() => delete process.env[fastPathsVariable]);
   const { ask, askHere, pool, write } = setUp(t);
   const byPlace = { sql: 'SELECT code FROM shop WHERE city = ? AND street = ?', parameters: ['Rome', 'x'] };
   await askHere(byPlace);

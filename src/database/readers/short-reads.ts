@@ -1,6 +1,12 @@
 import type { Position } from '../../position/interface.ts';
 import { BoundedCache, isFastPathOn, type Runtime, type Timer, type Timers } from '../../runtime/interface.ts';
-import { ReadConnection, rowBytes, type Statement, type StatementResult } from '../../sqlite/interface.ts';
+import {
+  type QueryCost,
+  ReadConnection,
+  rowBytes,
+  type Statement,
+  type StatementResult,
+} from '../../sqlite/interface.ts';
 import type { ReadOptions, ReadRequest, WriterSeqlock } from './read-queue.ts';
 import type { QueryOutcome, ReadAnswer } from './reader-messages.ts';
 
@@ -15,8 +21,9 @@ const maxTickMs = 5;
 
 /**
  * Runs short reads on the node's thread, which costs a fraction of sending them to a reader process (a child process that runs queries).
- * Nothing can interrupt a statement here, so it must look up rows by unique keys only, and must have run quickly in a reader process. Such
- * a read can still be slow, on a slow disk or if it skips a large value in the row; the average time for each file is therefore limited.
+ * A statement must have run quickly in a reader process. It must also look up rows by unique keys only, or be one that a time limit can
+ * interrupt; a reader process then runs it again. A read can still be slow, on a slow disk or if it skips a large value in the row; the
+ * average time for each file is therefore limited.
  */
 export class ShortReads implements Disposable {
   readonly #runtime: Pick<Runtime, 'clock' | 'timers'>;
@@ -147,6 +154,12 @@ const connectionOptions = { maxValueBytes, maxCachedStatements: maxVerdicts, bus
 const budgetPerReadMs = 0.5;
 const maxExcessMs = 30;
 
+/**
+ * A query that is no key lookup runs here only if it took a reader process less than `qualifyingMs`, about what passing it on costs. It is
+ * interrupted after `limitMs`.
+ */
+const queryTimes = { qualifyingMs: 0.25, limitMs: 2 } as const;
+
 /** When reads exceed their budget, short reads of the file are suspended for this many times the excess. */
 const pauseFactor = 50;
 
@@ -159,11 +172,20 @@ const readsBeforeSharing = 8;
 /** How long they share it, in milliseconds: SQLite cannot shorten its WAL meanwhile. */
 const maxSharedMs = 10;
 
+/** A statement that a reader process has run quickly. */
+interface Candidate extends Position {
+  readonly elapsedMs: number;
+}
+
 /**
- * For a candidate, the position at which a reader process ran it quickly; after its bytecode was examined, whether it is a key lookup.
- * Preparing a statement can be slow, too, so only candidates are examined.
+ * A candidate, or the cost of a statement whose bytecode was examined. Preparing a statement can be slow, too, so only candidates are
+ * examined. A `slow` one is interruptible, but has not been quick enough yet.
  */
-type StatementVerdict = Position | boolean;
+type StatementVerdict = Candidate | QueryCost | 'slow';
+
+function isQualified(verdict: StatementVerdict | undefined): boolean {
+  return verdict === 'lookup' || verdict === 'interruptible';
+}
 
 /** The position of the content, which stays valid while the writer's seqlock has this version. */
 interface CachedPosition {
@@ -172,13 +194,16 @@ interface CachedPosition {
   readonly position: Position;
 }
 
-/** The answer for results of at most one row each; undefined if they are too large. */
+/** Undefined if the results are too large. */
 function answerOf(
   results: readonly StatementResult[],
   { txId, term }: Position,
   maxBytes: number,
 ): ReadAnswer | undefined {
-  const bytes = results.reduce((sum, { rows: [row = []] }) => sum + rowBytes(row), 0);
+  let bytes = 0;
+  for (const { rows } of results) {
+    bytes = rows.reduce((sum, row) => sum + rowBytes(row), bytes);
+  }
   return bytes > maxBytes ? undefined : { results, appliedTxId: txId, appliedTerm: term };
 }
 
@@ -194,6 +219,7 @@ class ShortReadFile {
   /** Number of reads that have used the cached position. */
   #readsAtCachedPosition = 0;
   readonly #timers: Timers;
+  readonly #wantsTimeLimits = isFastPathOn('node-queries');
   readonly #mayShareSnapshot = isFastPathOn('shared-snapshots');
   /** Set while reads share a snapshot; it ends that snapshot. */
   #sharedSnapshotTimer: Timer | undefined;
@@ -206,15 +232,20 @@ class ShortReadFile {
   }
 
   /** Records that a reader process has run a statement quickly. */
-  record(sql: string, { appliedTxId: txId, appliedTerm: term }: ReadAnswer): void {
-    if (typeof this.#verdicts.get(sql) === 'boolean') {
-      return;
+  record(sql: string, { appliedTxId: txId, appliedTerm: term, results }: ReadAnswer): void {
+    const verdict = this.#verdicts.get(sql);
+    const elapsedMs = results[0]?.elapsedMs ?? 0;
+    if (typeof verdict !== 'string' || (verdict === 'slow' && elapsedMs <= queryTimes.qualifyingMs)) {
+      this.#verdicts.set(sql, { txId, term, elapsedMs });
     }
-    this.#verdicts.set(sql, { txId, term });
   }
 
   mayAnswer(statements: readonly Statement[], nowMs: number): boolean {
-    return nowMs >= this.#pausedUntilMs && statements.every(({ sql }) => this.#verdicts.get(sql) ?? false);
+    const isPossible = ({ sql }: Statement) => {
+      const verdict = this.#verdicts.get(sql);
+      return typeof verdict === 'object' || isQualified(verdict);
+    };
+    return nowMs >= this.#pausedUntilMs && statements.every(isPossible);
   }
 
   /** Runs statements in one snapshot; undefined if a reader process must run them, also to report an error. */
@@ -227,7 +258,7 @@ class ShortReadFile {
           this.#readInSnapshot(connection, statements, options))
       );
     } catch {
-      // One of the statements may have found a large value, so all must qualify in a reader process again.
+      // One of the statements may have found a large value or taken too long, so all must qualify in a reader process again.
       for (const { sql } of statements) {
         this.#verdicts.delete(sql);
       }
@@ -241,6 +272,10 @@ class ShortReadFile {
     if (this.#excessMs > maxExcessMs) {
       this.#pausedUntilMs = nowMs + this.#excessMs * pauseFactor;
       this.#excessMs = 0;
+      // The cause may also be a query whose tables have grown, so those with loops must qualify again.
+      for (const sql of [...this.#verdicts.keys()].filter((sql) => this.#verdicts.get(sql) === 'interruptible')) {
+        this.#verdicts.set(sql, 'slow');
+      }
     }
   }
 
@@ -254,7 +289,8 @@ class ShortReadFile {
   #open(nowMs: number): ReadConnection | undefined {
     if (this.#connection === undefined) {
       this.#pausedUntilMs = nowMs + unreadablePauseMs;
-      const connection = ReadConnection.open(this.#filePath, connectionOptions);
+      const options = { ...connectionOptions, wantsTimeLimits: this.#wantsTimeLimits };
+      const connection = ReadConnection.open(this.#filePath, options);
       if (connection.isSingleUse) {
         connection.close();
         return undefined;
@@ -280,12 +316,20 @@ class ShortReadFile {
     if (cached === undefined || cached.writer !== writer || cached.version !== writer.seqlockVersion) {
       return undefined;
     }
-    if (statement === undefined || statements.length > 1 || this.#verdicts.get(statement.sql) !== true) {
+    if (statement === undefined || statements.length > 1 || !isQualified(this.#verdicts.get(statement.sql))) {
       return undefined;
     }
     this.#shareSnapshotIfQuiet(connection);
-    const results = [connection.query(statement, { bigint })];
+    const results = [this.#query(connection, statement, bigint)];
     return cached.version === writer.seqlockVersion ? answerOf(results, cached.position, maxBytes) : undefined;
+  }
+
+  /** Runs a statement whose cost is known to be bounded. */
+  #query(connection: ReadConnection, statement: Statement, bigint: boolean | undefined): StatementResult {
+    const run = () => connection.query(statement, { bigint });
+    return connection.withTimeLimit === undefined || this.#verdicts.get(statement.sql) === 'lookup'
+      ? run()
+      : connection.withTimeLimit(queryTimes.limitMs, run);
   }
 
   /** While the writer does nothing, reads share a snapshot: SQLite then needs no locks, which take half of the time of a lookup. */
@@ -323,10 +367,10 @@ class ShortReadFile {
       this.#checkSchema(connection, position);
       const isUnchanged = writer !== undefined && version % 2 === 0 && writer.seqlockVersion === version;
       this.#cachedPosition = isUnchanged ? { writer, version, position } : undefined;
-      if (!statements.every(({ sql }) => this.#isKeyLookup(connection, sql))) {
+      if (!statements.every(({ sql }) => this.#qualifies(connection, sql))) {
         return undefined;
       }
-      const results = statements.map((statement) => connection.query(statement, { bigint }));
+      const results = statements.map((statement) => this.#query(connection, statement, bigint));
       return answerOf(results, position, maxBytes);
     });
   }
@@ -341,18 +385,28 @@ class ShortReadFile {
     }
   }
 
-  #isKeyLookup(connection: ReadConnection, sql: string): boolean {
-    const verdict = this.#verdicts.get(sql);
-    if (typeof verdict !== 'object') {
-      return verdict === true;
+  #qualifies(connection: ReadConnection, sql: string): boolean {
+    const candidate = this.#verdicts.get(sql);
+    if (typeof candidate === 'object') {
+      const { txId, term } = this.#schemaSince ?? candidate;
+      const ranUnderCurrentSchema = candidate.term === term && candidate.txId >= txId;
+      if (ranUnderCurrentSchema) {
+        this.#verdicts.set(sql, verdictOf(connection, sql, candidate));
+      } else {
+        this.#verdicts.delete(sql);
+      }
     }
-    const { txId, term } = this.#schemaSince ?? verdict;
-    const ranUnderCurrentSchema = verdict.term === term && verdict.txId >= txId;
-    if (ranUnderCurrentSchema) {
-      this.#verdicts.set(sql, connection.isKeyLookup(sql));
-    } else {
-      this.#verdicts.delete(sql);
-    }
-    return this.#verdicts.get(sql) === true;
+    return isQualified(this.#verdicts.get(sql));
   }
+}
+
+function verdictOf(connection: ReadConnection, sql: string, { elapsedMs }: Candidate): StatementVerdict {
+  const cost = connection.costOf(sql);
+  if (cost !== 'interruptible') {
+    return cost;
+  }
+  if (connection.withTimeLimit === undefined) {
+    return 'unbounded';
+  }
+  return elapsedMs <= queryTimes.qualifyingMs ? cost : 'slow';
 }

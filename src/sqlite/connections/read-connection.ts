@@ -10,6 +10,7 @@ import type { Position, TermStart } from '../../position/interface.ts';
 import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from '../driver/program-functions.ts';
+import { hasProgressHandler, installTimeLimiter, type TimeLimiter } from '../driver/progress-handler.ts';
 import { mapSqliteError } from '../driver/sqlite-errors.ts';
 import {
   closeStatement,
@@ -56,6 +57,7 @@ import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from '../st
 import { readRefusal, reservedNameRefusal, revealsPath } from '../statements/statement-authorizer.ts';
 import { StateTable, suspendedTriggersTable } from '../tables/internal-schema.ts';
 import { withVectorSyntax } from '../vectors/vector-syntax.ts';
+import { type QueryCost, queryCost } from './query-cost.ts';
 
 /** Type of integers, and limits on the result of one query. */
 export interface QueryOptions extends ResultLimits {
@@ -72,6 +74,8 @@ export interface ReadOptions {
   readonly maxValueBytes?: number | undefined;
   /** Pragmas that the client of this connection has set for its writes. Absent if several clients share it. */
   readonly settings?: ConnectionSettings | undefined;
+  /** Whether the connection should get `withTimeLimit`. Default false. */
+  readonly wantsTimeLimits?: boolean | undefined;
 }
 
 /** The functions that a statement calls and the tables that it changes. */
@@ -85,6 +89,8 @@ const foreignKeyErrors = /^(foreign key mismatch|no such (table: main\.|column|f
 
 /** Reads a database on its own read-only connection; each query sees one consistent snapshot. */
 export class ReadConnection implements Disposable {
+  /** Undefined unless it was asked for, and the optional extension is available. */
+  readonly withTimeLimit: TimeLimiter | undefined;
   readonly #db: DatabaseSync;
   readonly #statements: StatementCache<PreparedStatement>;
   readonly #begin: StatementSync;
@@ -109,6 +115,7 @@ export class ReadConnection implements Disposable {
   private constructor(db: DatabaseSync, options: ReadOptions, fallbackAccess: FallbackAccess | undefined) {
     this.#db = db;
     this.#options = options;
+    this.withTimeLimit = loadsExtension(options) ? installTimeLimiter(db) : undefined;
     this.#fallbackAccess = fallbackAccess;
     this.#statements = new StatementCache(options.maxCachedStatements ?? defaultMaxCachedStatements);
     this.#stateTable = new StateTable(db);
@@ -127,7 +134,7 @@ export class ReadConnection implements Disposable {
 
   /** Opens an existing database. @throws QuorateError IO_ERROR if it does not exist */
   static open(path: string, options: ReadOptions = {}): ReadConnection {
-    const settings = sqliteOptionsOf(options);
+    const settings = { ...sqliteOptionsOf(options), allowExtension: loadsExtension(options) };
     const open = (location: string, fallbackAccess?: FallbackAccess) =>
       initializeOrClose(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
     return withMappedErrors(() => openReadable(path, open));
@@ -225,17 +232,17 @@ export class ReadConnection implements Disposable {
   }
 
   /**
-   * Whether a statement is known to be short, because it only looks up rows by unique keys. That holds until
-   * `schemaVersion` changes.
+   * How long a statement can block this thread. That holds until `schemaVersion` changes.
    * @throws QuorateError as `query` does
    */
-  isKeyLookup(text: string): boolean {
+  costOf(text: string): QueryCost {
     return withMappedErrors(() => {
       const sql = singleStatement(text);
-      return (
-        classifyStatement(sql) === 'read' &&
-        isKeyLookup(this.#db, withInternalTablesHidden(withVectorSyntax(this.#db, sql), { suspendedTriggers: true }))
-      );
+      if (classifyStatement(sql) !== 'read') {
+        return 'unbounded';
+      }
+      const rewritten = withInternalTablesHidden(withVectorSyntax(this.#db, sql), { suspendedTriggers: true });
+      return queryCost(this.#db, rewritten);
     });
   }
 
@@ -469,6 +476,10 @@ export class ReadConnection implements Disposable {
   }
 }
 
+function loadsExtension({ wantsTimeLimits }: ReadOptions): boolean {
+  return wantsTimeLimits === true && hasProgressHandler();
+}
+
 function sqliteOptionsOf({ busyTimeoutMs: timeout = defaultBusyTimeoutMs, maxValueBytes }: ReadOptions) {
   return { readOnly: true, defensive: true, timeout, ...valueSizeLimitOption(maxValueBytes) };
 }
@@ -490,44 +501,4 @@ function toRequestedRowFormat(
   options: RowOptions | undefined,
 ): Row {
   return options?.returnArrays === true ? (values as unknown as Row) : rowObject(description.columns, values);
-}
-
-/** Instructions that read a row, a parameter or a constant, or that compute a value from others. */
-const straightLineOpcodes = new Set(
-  `Add Affinity And BitAnd BitNot BitOr Close CollSeq Column Copy DeferredSeek Divide FinishSeek Halt IdxRowid Int64 Integer IsTrue
-  Move Multiply Noop Not Null NullRow OpenRead Real RealAffinity Remainder ResultRow Rowid SCopy String String8 Subtract Transaction
-  Variable ZeroOrNull`.split(/\s+/),
-);
-
-/** Instructions that may jump to the address in their second operand. */
-const jumpOpcodes = new Set(
-  `DecrJumpZero Eq Found Ge Goto Gt IdxGE IdxGT IdxLE IdxLT If IfNot IfNullRow IfPos Init IsNull Le Lt MustBeInt Ne NotExists NotFound
-  NotNull SeekGE SeekRowid`.split(/\s+/),
-);
-
-/** Maximum length of a program; a table with 200 columns needs about as many. */
-const maxInstructions = 500;
-
-type Instruction = readonly [address: number, name: string, first: number, second: number];
-
-/**
- * Whether a query only looks up single rows by unique keys and returns their values, so that its time does not depend on the number
- * of rows. SQLite translates a query into a program, which contains a jump back if it may read another row
- * (https://sqlite.org/opcode.html). Unknown instructions, such as calls of functions, count as long.
- */
-function isKeyLookup(db: DatabaseSync, sql: string): boolean {
-  const explainStatement = db.prepare(`EXPLAIN ${sql}`);
-  explainStatement.setReturnArrays(true);
-  const program = explainStatement.all() as unknown as readonly Instruction[];
-  return program.length <= maxInstructions && program.every((instruction) => runsOnce(instruction, program.length - 1));
-}
-
-/**
- * Whether an instruction cannot be part of a loop. One backward jump is allowed: a program begins by jumping to its setup code at the end,
- * whose last instruction jumps back to address 1.
- */
-function runsOnce([address, name, , target]: Instruction, lastAddress: number): boolean {
-  const isReturn = address === lastAddress && name === 'Goto' && target === 1;
-  const isForward = target > address || (name === 'MustBeInt' && target === 0);
-  return straightLineOpcodes.has(name) || (jumpOpcodes.has(name) && (isForward || isReturn));
 }

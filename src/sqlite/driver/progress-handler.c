@@ -20,10 +20,14 @@ static int abort_query(void *context, int count, char **values, char **names) {
   return 1;
 }
 
-static int must_stop(void *connection) {
+static long long now_us(void) {
   struct timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
-  long long now_ms = now.tv_sec * 1000LL + now.tv_nsec / 1000000;
+  return now.tv_sec * 1000000LL + now.tv_nsec / 1000;
+}
+
+static int must_stop(void *connection) {
+  long long now_ms = now_us() / 1000;
   if (now_ms < next_call_ms || callback_connection == NULL) {
     return 0;
   }
@@ -48,4 +52,28 @@ int sqlite3_extension_init(sqlite3 *connection, char **error, const sqlite3_api_
     callback_connection = connection;
   }
   return SQLITE_OK_LOAD_PERMANENTLY;
+}
+
+/* A time limit is checked after this many steps of a statement. */
+enum { steps_per_deadline_check = 32 };
+
+/* When statements of connections with a time limit are interrupted; 0 for never. */
+static _Thread_local long long deadline_us;
+
+static int is_past_deadline(void *unused) {
+  return deadline_us != 0 && now_us() > deadline_us;
+}
+
+static void set_time_limit(sqlite3_context *context, int count, sqlite3_value **values) {
+  long long limit_us = sqlite3_value_int64(values[0]);
+  deadline_us = limit_us == 0 ? 0 : now_us() + limit_us;
+}
+
+/* A second entry point, for time limits that are too short for a call into JavaScript. It adds quorate_time_limit(MICROSECONDS). */
+int sqlite3_time_limit_init(sqlite3 *connection, char **error, const sqlite3_api_routines *api) {
+  SQLITE_EXTENSION_INIT2(api);
+  sqlite3_progress_handler(connection, steps_per_deadline_check, is_past_deadline, NULL);
+  int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
+  int result = sqlite3_create_function(connection, "quorate_time_limit", 1, flags, NULL, set_time_limit, NULL, NULL);
+  return result == SQLITE_OK ? SQLITE_OK_LOAD_PERMANENTLY : result;
 }

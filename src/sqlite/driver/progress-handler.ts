@@ -123,3 +123,30 @@ export function runInterruptibly<Result>(statement: RunningStatement, action: ()
     running = outer;
   }
 }
+
+/** Runs an action whose statements fail with SQLITE_INTERRUPT once it has taken `limitMs`. */
+export type TimeLimiter = <Result>(limitMs: number, action: () => Result) => Result;
+
+/**
+ * Gives time limits to a connection that was opened with `allowExtension`, which can then load no further extension. Returns undefined if
+ * that is impossible.
+ */
+export function installTimeLimiter(db: DatabaseSync): TimeLimiter | undefined {
+  try {
+    Reflect.apply(db.loadExtension, db, [extensionPath(), 'sqlite3_time_limit_init']);
+    // Node.js does not document the entry point. If it were ignored, this function would be missing.
+    const setLimit = db.prepare('SELECT quorate_time_limit(?)');
+    return (limitMs, action) => {
+      setLimit.run(limitMs * 1_000);
+      try {
+        return action();
+      } finally {
+        setLimit.run(0);
+      }
+    };
+  } catch {
+    return undefined;
+  } finally {
+    db.enableLoadExtension(false);
+  }
+}
