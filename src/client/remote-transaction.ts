@@ -64,7 +64,9 @@ export class RemoteTransaction extends OpenTransaction {
   readonly #options: BeginOptions;
   /** Id of its database, if known. */
   readonly databaseId: string | undefined;
-  #ended: QuorateError | undefined;
+  #hasEnded = false;
+  /** Why it has ended, unless the program has ended it. */
+  #loss: QuorateError | undefined;
 
   private constructor(stream: LinkedStream, options: BeginOptions, databaseId: string | undefined) {
     super(undefined);
@@ -109,7 +111,7 @@ export class RemoteTransaction extends OpenTransaction {
   /** @throws AnswerLost if it may or may not have committed; otherwise QuorateError */
   async commit(key: string | undefined): Promise<Position | undefined> {
     this.#requireOpen();
-    this.#ended = new QuorateError('TRANSACTION_CLOSED', 'the transaction has ended');
+    this.#hasEnded = true;
     let isClean = false;
     try {
       const { attemptTimeoutMs } = this.#options.limits;
@@ -124,24 +126,32 @@ export class RemoteTransaction extends OpenTransaction {
 
   /** Closes the stream, which rolls back. If the server had done that by itself before, it would refuse all later requests on it. */
   async rollback(): Promise<void> {
-    if (this.#ended === undefined) {
-      this.#ended = new QuorateError('TRANSACTION_CLOSED', 'the transaction has ended');
+    if (!this.#hasEnded) {
+      this.#hasEnded = true;
       this.#stream.end(false);
     }
   }
 
   #lose({ reason }: AnswerLost): QuorateError {
-    this.#ended ??= new QuorateError('UNAVAILABLE', `the transaction was rolled back: ${reason.message}`, {
-      cause: reason,
-      hint: 'Retry the transaction.',
-    });
+    if (!this.#hasEnded) {
+      this.#hasEnded = true;
+      this.#loss = new QuorateError('UNAVAILABLE', `the transaction was rolled back: ${reason.message}`, {
+        cause: reason,
+        hint: 'Retry the transaction.',
+      });
+    }
     this.#stream.end(false);
-    return this.#ended;
+    return this.#endError();
   }
 
   #requireOpen(): void {
-    if (this.#ended !== undefined) {
-      throw this.#ended;
+    if (this.#hasEnded) {
+      throw this.#endError();
     }
+  }
+
+  /** Creates the error only when it is needed, because its stack trace takes as long as half a request. */
+  #endError(): QuorateError {
+    return this.#loss ?? new QuorateError('TRANSACTION_CLOSED', 'the transaction has ended');
   }
 }

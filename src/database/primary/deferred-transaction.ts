@@ -62,7 +62,8 @@ export class DeferredTransaction implements ClientTransaction {
   /** Set when a repeated read had another result. All later writes fail with it. */
   #conflict: QuorateError | undefined;
   #acquireError: QuorateError | undefined;
-  #endReason: QuorateError | undefined;
+  /** `by-client` stands for an error that few need, and that is slow to create. */
+  #endReason: QuorateError | 'by-client' | undefined;
   #lastRequest: Promise<unknown> = Promise.resolve();
 
   constructor(options: DeferredOptions) {
@@ -122,12 +123,15 @@ export class DeferredTransaction implements ClientTransaction {
   }
 
   #requireOpen(): void {
+    if (this.#endReason === 'by-client') {
+      throw new QuorateError('TRANSACTION_CLOSED', 'the transaction has already ended');
+    }
     if (this.#endReason !== undefined) {
       throw this.#endReason;
     }
   }
 
-  #end(reason = new QuorateError('TRANSACTION_CLOSED', 'the transaction has already ended')): void {
+  #end(reason: QuorateError | 'by-client' = 'by-client'): void {
     this.#endReason ??= reason;
     this.#totalTimeoutTimer.cancel();
     this.#releaseSnapshot();
@@ -218,7 +222,8 @@ export class DeferredTransaction implements ClientTransaction {
       return next;
     }
     next.release();
-    throw this.#endReason ?? reason;
+    this.#requireOpen();
+    throw reason;
   }
 
   async #acquireWriter(): Promise<InteractiveTransaction> {

@@ -301,6 +301,12 @@ export class PrimaryRole implements WriterRole {
     return this.#pipeline.isBlocked || this.#services.markers.isWriterPaused;
   }
 
+  /** Whether `work` would only begin an interactive transaction, which takes no time worth mentioning. */
+  get beginsTransactionNext(): boolean {
+    const isFree = this.#session === undefined && this.#runningImport === undefined && !this.#isBlocked;
+    return isFree && this.#queue.first?.kind === 'begin';
+  }
+
   work(): boolean {
     if (this.#hasWaiters) {
       this.#startTimeoutChecks();

@@ -533,9 +533,21 @@ export class WriterCore {
   #afterRequests(): void {
     if (this.#isUrgent || this.#nodePort.isOfProgram === true) {
       this.#work();
-    } else {
+    } else if (!this.#beginNextTransaction()) {
       this.#outbox.flushOrDefer();
     }
+  }
+
+  /**
+   * Begins an interactive transaction whose turn it is. Its client then gets the answer in the same message as the client of the commit
+   * before it, which saves a wake-up of each thread on the way. Returns whether there was one.
+   */
+  #beginNextTransaction(): boolean {
+    const isDue = !this.#isWorking && this.#role instanceof PrimaryRole && this.#role.beginsTransactionNext;
+    if (isDue) {
+      this.#work();
+    }
+    return isDue;
   }
 
   #acceptClientRequest(request: ClientRequest, call: PendingCall): void {
@@ -693,7 +705,9 @@ export class WriterCore {
         this.#isWorking = true;
         role.commitAcknowledged();
         this.#isWorking = false;
-        this.#flushOrDefer();
+        if (!this.#beginNextTransaction()) {
+          this.#flushOrDefer();
+        }
       });
     }
   }

@@ -159,6 +159,9 @@ const closeGraceMs = 1_000;
 /** Number of maximum-size responses that may be queued for a client that does not read. */
 const maxUnreadAnswers = 4;
 
+/** Unsent bytes of a connection that do not count as unread. With TLS, no write ends at once, and tracking it takes a second one. */
+const maxUntrackedBytes = 16 * 1024;
+
 /** Bytes that a shared connection receives between two signs of life, while its pings wait behind a large request. */
 const signOfLifeBytes = 64 * 1024;
 
@@ -467,7 +470,7 @@ export class SocketConnection {
     const content = frames.encode(messages);
     // Not through `client`, which takes two buffers for each message: writing them costs more than everything else of a short read.
     this.#socket.write(content);
-    if (this.#client.bufferedAmount > 0) {
+    if (this.#client.bufferedAmount > maxUntrackedBytes) {
       const { unread } = this.#context;
       this.#peer ??= unread.peerOf(this.#identity?.user ?? '', this.#socket);
       // Writes end in their order.
