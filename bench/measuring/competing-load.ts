@@ -7,6 +7,9 @@ import { exitOf, startChild } from './children.ts';
 const adjustIntervalMs = 1_000;
 const loopsPerCore = { least: 2, most: 48 };
 
+/** The first guess of the sessions that compete with the loops: three nodes and their clients. */
+const expectedSessions = 4;
+
 /** A busy process that is suspended. It has its own session, because the scheduler shares the processor between sessions first. */
 function startLoop(): ChildProcess {
   const loop = startChild('sh', ['-c', 'while kill -0 $PPID; do :; done'], { stdio: 'ignore', detached: true });
@@ -33,7 +36,7 @@ export async function takeProcessor(share: number, seconds: number): Promise<num
   const shareOf = (from: typeof first, to: typeof first) =>
     ((to.usedSeconds - from.usedSeconds) * 1000) / (to.atMs - from.atMs) / cores;
   const endMs = first.atMs + seconds * 1000;
-  let running = odds(share) * cores;
+  let running = odds(share) * expectedSessions;
   let last = first;
   while (last.atMs < endMs) {
     for (const [index, loop] of loops.entries()) {
