@@ -7,7 +7,8 @@ import { follow, ServerFixture, type ServerProcess } from '../server-process.ts'
 import { until } from '../until.ts';
 import { ThreadWatch } from './thread-bounds.ts';
 
-const names = Array.from({ length: 1_000 }, (_, index) => `tenant-${index}`);
+/** With the two built-in databases, these are as many as a server allows by default. */
+const names = Array.from({ length: 998 }, (_, index) => `tenant-${index}`);
 const slowMs = 300_000;
 
 async function tenantsOf(server: ServerProcess) {
