@@ -69,10 +69,17 @@ static void set_time_limit(sqlite3_context *context, int count, sqlite3_value **
   deadline_us = limit_us == 0 ? 0 : now_us() + limit_us;
 }
 
-/* A second entry point, for time limits that are too short for a call into JavaScript. It adds quorate_time_limit(MICROSECONDS). */
+/*
+ * A second entry point, for time limits that are too short for a call into JavaScript. A connection to a file gets the progress handler. One
+ * to a database in memory gets quorate_time_limit(MICROSECONDS), because the handler would also interrupt the call that lifts a limit.
+ */
 int sqlite3_time_limit_init(sqlite3 *connection, char **error, const sqlite3_api_routines *api) {
   SQLITE_EXTENSION_INIT2(api);
-  sqlite3_progress_handler(connection, steps_per_deadline_check, is_past_deadline, NULL);
+  const char *file = sqlite3_db_filename(connection, "main");
+  if (file != NULL && file[0] != '\0') {
+    sqlite3_progress_handler(connection, steps_per_deadline_check, is_past_deadline, NULL);
+    return SQLITE_OK_LOAD_PERMANENTLY;
+  }
   int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
   int result = sqlite3_create_function(connection, "quorate_time_limit", 1, flags, NULL, set_time_limit, NULL, NULL);
   return result == SQLITE_OK ? SQLITE_OK_LOAD_PERMANENTLY : result;

@@ -2,9 +2,10 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { openForWriting } from '../files/writing-connection.ts';
-import { hasProgressHandler, runInterruptibly } from './progress-handler.ts';
+import { hasProgressHandler, installTimeLimiter, runInterruptibly } from './progress-handler.ts';
 
 const skip = !hasProgressHandler() && 'the extension is not built';
 
@@ -47,4 +48,18 @@ test('the statement after a failed function can be interrupted', { skip }, (t) =
   assert.throws(() => db.exec('SELECT failing()'), /from the function/);
   const long = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1e8) SELECT count(*) FROM n';
   assert.throws(() => runInterruptibly({ db, onProgress: failSlowly }, () => db.exec(long)), /interrupted/);
+});
+
+test('a time limit that has passed does not interrupt later statements', { skip }, (t) => {
+  using db = new DatabaseSync(open(t).location() as string, { allowExtension: true });
+  const withTimeLimit = installTimeLimiter(db);
+  assert.ok(withTimeLimit);
+  const count = db.prepare(
+    'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?) SELECT max(i) AS i FROM n',
+  );
+  // SQLite counts the steps of a statement across its runs, so the handler is due at another step each time.
+  for (let run = 0; run < 64; run += 1) {
+    assert.throws(() => withTimeLimit(0.1, () => count.get(1e9)), /interrupted/);
+    assert.equal(count.get(100)?.i, 100);
+  }
 });

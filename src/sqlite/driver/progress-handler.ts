@@ -4,7 +4,7 @@
  * platform on which it was built. Elsewhere, such statements run to their end.
  */
 import process from 'node:process';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { fileURLToPath } from 'node:url';
 import { siblingModule } from '../../runtime/interface.ts';
 
@@ -127,15 +127,29 @@ export function runInterruptibly<Result>(statement: RunningStatement, action: ()
 /** Runs an action whose statements fail with SQLITE_INTERRUPT once it has taken `limitMs`. */
 export type TimeLimiter = <Result>(limitMs: number, action: () => Result) => Result;
 
+/** Sets the time limit of this thread, in microseconds. It has a connection of its own, which no limit interrupts. */
+let limitStatement: StatementSync | undefined;
+
+function loadTimeLimits(db: DatabaseSync): void {
+  Reflect.apply(db.loadExtension, db, [extensionPath(), 'sqlite3_time_limit_init']);
+}
+
+function prepareLimitStatement(): StatementSync {
+  const db = new DatabaseSync(':memory:', { allowExtension: true });
+  loadTimeLimits(db);
+  // Node.js does not document the entry point. If it were ignored, this function would be missing.
+  return db.prepare('SELECT quorate_time_limit(?)');
+}
+
 /**
  * Gives time limits to a connection that was opened with `allowExtension`, which can then load no further extension. Returns undefined if
  * that is impossible.
  */
 export function installTimeLimiter(db: DatabaseSync): TimeLimiter | undefined {
   try {
-    Reflect.apply(db.loadExtension, db, [extensionPath(), 'sqlite3_time_limit_init']);
-    // Node.js does not document the entry point. If it were ignored, this function would be missing.
-    const setLimit = db.prepare('SELECT quorate_time_limit(?)');
+    limitStatement ??= prepareLimitStatement();
+    const setLimit = limitStatement;
+    loadTimeLimits(db);
     return (limitMs, action) => {
       setLimit.run(limitMs * 1_000);
       try {
