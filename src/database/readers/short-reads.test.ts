@@ -122,6 +122,7 @@ const quickQueries: readonly Statement[] = [
   { sql: 'SELECT id, size FROM item WHERE name = ? ORDER BY id DESC LIMIT ?', parameters: ['a', 20n] },
   { sql: 'SELECT i.id, city FROM item i JOIN shop ON code = name ORDER BY city, i.id LIMIT 2 OFFSET 1' },
   { sql: 'SELECT * FROM located WHERE id IN (?, ?)', parameters: [1n, 2n] },
+  { sql: 'SELECT substr(city, 2, 2) FROM shop' },
   { sql: 'SELECT name, count(*), max(shop), sum(size) FROM item GROUP BY name HAVING count(*) > 0' },
   {
     sql: 'SELECT upper(code), (SELECT count(*) FROM item WHERE name = code) FROM shop WHERE city > ?',
@@ -166,6 +167,15 @@ test('a quick query that gets other parameters is interrupted, and a reader proc
   const endless = pool.query(file, [{ sql, parameters: [2n ** 62n] }], { ...options, timeoutMs: 50 });
   await assert.rejects(endless, { code: 'QUERY_TIMEOUT' });
   await assert.rejects(ask({ sql: 'SELECT quorate_time_limit(0)' }), /no such function/);
+});
+
+test('the size limit of this thread does not shorten the result of substr()', async (t) => {
+  const { ask, askHere } = setUp(t);
+  const sql = 'SELECT substr(name, ?) FROM item WHERE id = 1';
+  await askHere(byId);
+  for (let run = 0; run < 50; run += 1) {
+    assert.deepEqual((await ask({ sql, parameters: [-100_000n] })).results[0]?.rows, [['a']]);
+  }
 });
 
 test('a large value and an error come from a reader process', async (t) => {

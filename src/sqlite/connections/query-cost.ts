@@ -37,10 +37,11 @@ const functionOpcodes = new Set(['AggFinal', 'AggStep', 'Function', 'PureFunc'])
 
 /** Functions whose time is at most proportional to the size of their arguments. */
 const linearFunctions = new Set(
-  'abs avg count date datetime length lower max min nullif round substr substring sum total typeof unixepoch upper'.split(
-    ' ',
-  ),
+  'abs avg count date datetime length lower max min nullif round sum total typeof unixepoch upper'.split(' '),
 );
+
+/** Linear, too. Without a length, they use the connection's size limit for values instead, so their results would depend on it. */
+const substringCalls = new Set(['substr(3)', 'substring(3)']);
 
 /** Maximum length of a program; a table with 200 columns needs about as many. */
 const maxInstructions = 500;
@@ -66,7 +67,8 @@ export function queryCost(db: DatabaseSync, sql: string): QueryCost {
 
 function isShort([, name, , , , operand]: Instruction): boolean {
   if (functionOpcodes.has(name)) {
-    return linearFunctions.has(String(operand).replace(/\(.*/, ''));
+    const call = String(operand);
+    return linearFunctions.has(call.replace(/\(.*/, '')) || substringCalls.has(call);
   }
   return straightLineOpcodes.has(name) || jumpOpcodes.has(name) || loopOpcodes.has(name);
 }
