@@ -25,6 +25,12 @@ const maxAnswersBytes = 1024 * 1024;
 const maxQuickQueryMs = 1;
 const maxQuickQueryBytes = 8 * 1024;
 
+/**
+ * A query that takes longer is prepared again for its next run. Otherwise one that takes seconds to prepare would be quick from its second
+ * run on, and the node would prepare it on its own thread (`short-reads.ts`).
+ */
+const maxCachedQueryMs = 10;
+
 const { clock } = createNodeRuntime();
 
 /** A connection with a pinned snapshot. */
@@ -152,13 +158,21 @@ function resultsOf(
   let { maxBytes } = query;
   let sinceMs = clock.monotonicMs();
   for (const statement of statements) {
-    const result: StatementResult = describe
-      ? { ...connection.describe(statement.sql), rows: [], changes: 0, lastInsertRowid: 0n }
-      : connection.query(statement, { bigint, maxBytes });
+    let result: StatementResult;
+    let elapsedMs: number;
+    try {
+      result = describe
+        ? { ...connection.describe(statement.sql), rows: [], changes: 0, lastInsertRowid: 0n }
+        : connection.query(statement, { bigint, maxBytes });
+    } finally {
+      elapsedMs = clock.monotonicMs() - sinceMs;
+      if (elapsedMs > maxCachedQueryMs) {
+        connection.forget(statement.sql);
+      }
+    }
     maxBytes -= statements.length > 1 ? resultBytes(result) : 0;
-    const nowMs = clock.monotonicMs();
-    result.elapsedMs = nowMs - sinceMs;
-    sinceMs = nowMs;
+    result.elapsedMs = elapsedMs;
+    sinceMs += elapsedMs;
     results.push(result);
   }
   return results;

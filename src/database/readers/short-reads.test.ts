@@ -178,6 +178,20 @@ test('the size limit of this thread does not shorten the result of substr()', as
   }
 });
 
+test('a statement that is slow to prepare is never prepared on this thread', async (t) => {
+  const { ask, askHere } = setUp(t);
+  await askHere(byId);
+  // SQLite flattens the subqueries, and each one doubles the expression.
+  const doubled = `${'(SELECT x + x AS x FROM '.repeat(17)}(SELECT id AS x FROM item)${')'.repeat(17)}`;
+  const statement = { sql: `SELECT CASE WHEN ? THEN x END FROM ${doubled} LIMIT 1`, parameters: [0n] };
+  const costOf = t.mock.method(ReadConnection.prototype, 'costOf');
+  await assert.rejects(ask({ ...statement, parameters: [] }), { code: 'INVALID_ARGUMENT' });
+  for (let run = 0; run < 4; run += 1) {
+    assert.deepEqual((await ask(statement)).results[0]?.rows, [[null]]);
+  }
+  assert.equal(costOf.mock.callCount(), 0);
+});
+
 test('a large value and an error come from a reader process', async (t) => {
   const { ask, askHere, pool } = setUp(t);
   await askHere(byId);

@@ -164,6 +164,14 @@ export class ReadConnection implements Disposable {
     });
   }
 
+  /** Closes the cached statement of a query, so that its next run prepares it again. */
+  forget(sql: string): void {
+    const prepared = this.#statements.checkOut(sql);
+    if (prepared !== undefined) {
+      closeStatement(prepared.statement);
+    }
+  }
+
   /**
    * Describes the result of any statement without running it, even if it would write.
    * @throws QuorateError READ_ONLY_QUERY for pragmas that change a setting, SQL_ERROR
