@@ -147,6 +147,9 @@ function requirePinned(snapshot: number): PinnedSnapshot {
   if (found === undefined) {
     throw snapshotLost("its database was closed, or it prevented SQLite's WAL from being reset");
   }
+  if (!found.connection.isPinned) {
+    throw snapshotLost('an earlier query ran out of memory or temporary disk space');
+  }
   return found;
 }
 

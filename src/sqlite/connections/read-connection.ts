@@ -323,8 +323,13 @@ export class ReadConnection implements Disposable {
     try {
       return read();
     } finally {
-      this.#rollback.run();
+      this.unpin();
     }
+  }
+
+  /** Whether a snapshot is open. SQLite ends one by itself when a query runs out of memory or cannot write a temporary file. */
+  get isPinned(): boolean {
+    return this.#db.isTransaction;
   }
 
   /** Pins a snapshot for all further reads, until `unpin` or the end of the connection. */
@@ -335,7 +340,9 @@ export class ReadConnection implements Disposable {
 
   /** Releases the snapshot of `pin`. */
   unpin(): void {
-    withMappedErrors(() => this.#rollback.run());
+    if (this.isPinned) {
+      withMappedErrors(() => this.#rollback.run());
+    }
   }
 
   /** The position in the log that the content corresponds to. */
