@@ -220,7 +220,9 @@ test('a query that turns slow among others of its kind keeps nobody waiting', as
 test('a user who has all processes keeps no other waiting, also when there is one', async (t) => {
   for (const maxProcesses of [1, 2]) {
     const { pool, file } = setUp(t, { maxProcesses });
-    const ask = (user: string, sql = 'SELECT v FROM t') => pool.query(file, [{ sql }], { ...defaults, user });
+    // LIKE keeps the query in a reader process.
+    const ask = (user: string, sql = "SELECT v FROM t WHERE v LIKE 'h%'") =>
+      pool.query(file, [{ sql }], { ...defaults, user });
     const flood = Promise.allSettled(Array.from({ length: 40 }, () => ask('greedy', withoutRows.sql)));
     await until('all processes run queries', () => pool.status().running === maxProcesses);
     for (let i = 0; i < 5; i += 1) {
