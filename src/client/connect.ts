@@ -150,7 +150,8 @@ export async function connectWith(
 ): Promise<FollowingClient> {
   const { nodes, database, ca, zone } = options;
   const { readPreference = 'nearest', consistency = 'session', idempotent = true } = options;
-  const discovery = new Discovery({ nodes, database, shared, limits, ca, runtime, zone });
+  const readsFromPrimary = readPreference === 'primary';
+  const discovery = new Discovery({ nodes, database, shared, limits, ca, runtime, zone, readsFromPrimary });
   await firstAnswer(discovery, runtime, limits.timeoutMs);
   discovery.start();
   const { canLogIn } = shared.credentials;

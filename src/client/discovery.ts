@@ -19,6 +19,8 @@ export interface DiscoveryOptions {
   readonly runtime: Runtime;
   /** Zone of this process. */
   readonly zone: string | undefined;
+  /** Whether reads go to the primary. Replicas do not refuse them, so the client must know the primary first. */
+  readonly readsFromPrimary: boolean;
 }
 
 /** Milliseconds for which a node that has lost its copy is kept, so that the requests and transactions on it can end. */
@@ -53,7 +55,7 @@ export class Discovery {
   #wasUsed = false;
   /** Whether the regular polls have stopped, so that the views can be of any age. */
   #isIdle = false;
-  /** The first poll after an idle time, while it runs and operations must wait for it. */
+  /** The first poll after the start or an idle time, while it runs and operations must wait for it. */
   #waking: Promise<void> | undefined;
 
   /** @throws QuorateError INVALID_ARGUMENT for an invalid address */
@@ -145,7 +147,8 @@ export class Discovery {
 
   /** Starts polling all nodes periodically, until a whole interval passes without a use or a listener. */
   start(): void {
-    void this.#pollRegularly();
+    const polled = this.#pollRegularly();
+    this.#waking = this.#options.readsFromPrimary ? polled : undefined;
   }
 
   async #pollRegularly(): Promise<void> {
@@ -155,7 +158,7 @@ export class Discovery {
     this.#schedule.after(this.#options.limits.topologyIntervalMs, () => {
       this.#isIdle = !this.#wasUsed && this.#listeners.size === 0;
       if (!this.#isIdle) {
-        this.start();
+        void this.#pollRegularly();
       }
     });
   }
@@ -166,7 +169,7 @@ export class Discovery {
     if (this.#isIdle) {
       this.#isIdle = false;
       const polled = this.#pollRegularly();
-      this.#waking = this.#mayBeMisled() ? polled : undefined;
+      this.#waking = this.#options.readsFromPrimary || this.#mayBeMisled() ? polled : undefined;
     }
     return this.#waking !== undefined;
   }
@@ -178,7 +181,7 @@ export class Discovery {
     return this.#links.size > 1 && isOneGroup !== true;
   }
 
-  /** Waits for the first poll after an idle time. Once that has taken too long for one operation, later ones do not wait. */
+  /** Waits for the first poll after the start or an idle time. Once that has taken too long for one operation, later ones do not wait. */
   async awaitViews(limitMs: number): Promise<void> {
     const polled = this.#waking ?? Promise.resolve();
     await answerInTime(this.#options.runtime.timers, limitMs, 'a poll', polled).catch(() => {

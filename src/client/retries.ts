@@ -136,7 +136,7 @@ export class Operations {
     });
   }
 
-  /** Waits for the first poll after an idle time. A silent node must leave time for the operation itself. */
+  /** Waits for the first poll after the start or an idle time. A silent node must leave time for the operation itself. */
   async #awaitViews({ timeoutMs }: Progress): Promise<void> {
     const { discovery, limits } = this.#options;
     await discovery.awaitViews(Math.min(limits.probeIntervalMs, timeoutMs / 2));

@@ -237,3 +237,16 @@ test('a client that was idle does not write to a primary that was replaced by ha
   await db.run("INSERT INTO log (entry) VALUES ('new')");
   assert.deepEqual(await replica.query('defaultdb', 'SELECT entry FROM log'), [['new']]);
 });
+
+test('the first read of a client that prefers the primary goes there, although a replica has answered first', async (t) => {
+  const group = await HandmadeGroup.start(t, []);
+  const [replica] = group.replicas;
+  assert.ok(replica !== undefined);
+  const db = await group.connect({ limits: { probeIntervalMs: 60_000 }, readPreference: 'primary' }, [replica]);
+  await db.get('SELECT 1');
+  const connected = db.status().nodes.filter(({ isConnected }) => isConnected);
+  assert.deepEqual(
+    connected.map(({ nodeId }) => nodeId),
+    [db.topology.primary],
+  );
+});
