@@ -130,6 +130,13 @@ export class ReaderPool implements AsyncDisposable {
     return answer;
   }
 
+  /** Starts a process unless there is one. Call this when a query is about to come. */
+  warmUp(): void {
+    if (this.#readers.size === 0 && !this.#isClosed) {
+      this.#startReader();
+    }
+  }
+
   async #submit(request: ReadRequest): Promise<ReadAnswer> {
     if (this.#isClosed) {
       throw nodeStoppingError();
@@ -428,12 +435,23 @@ export class ReaderPool implements AsyncDisposable {
     reader.state = 'idle';
     reader.requests = [];
     reader.timer?.cancel();
-    reader.timer = this.#options.runtime.timers.after(this.#options.idleTimeoutMs, () => {
-      this.#hasExtraProcess = false;
-      this.#kill(reader);
-    });
+    this.#endWhenUnused(reader);
     this.#idleReaders.push(reader);
     this.#dispatch();
+  }
+
+  /** The last process stays while this thread answers reads: one of them that is interrupted must not have to wait for its start. */
+  #endWhenUnused(reader: Reader): void {
+    const { answered } = this.#shortReads.status;
+    reader.timer = this.#options.runtime.timers.after(this.#options.idleTimeoutMs, () => {
+      this.#hasExtraProcess = false;
+      const isLast = this.#idleReaders.length === 1;
+      if (isLast && this.#shortReads.status.answered > answered) {
+        this.#endWhenUnused(reader);
+      } else {
+        this.#kill(reader);
+      }
+    });
   }
 
   #preempt(reader: Reader): void {

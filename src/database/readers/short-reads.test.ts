@@ -31,7 +31,7 @@ const schema = [
   "INSERT INTO part VALUES (1, 1, 'one'), (1, 2, 'two')",
 ];
 
-function setUp(t: TestContext) {
+function setUp(t: TestContext, timers = runtime.timers) {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-short-reads-'));
   const file = path.join(directory, 'data.sqlite');
   const primary = PrimaryConnection.open(file);
@@ -49,7 +49,7 @@ function setUp(t: TestContext) {
   };
   write(...schema);
   const pool = new ReaderPool({
-    runtime: { ...runtime, clock: { ...runtime.clock, monotonicMs: () => 0 } },
+    runtime: { ...runtime, timers, clock: { ...runtime.clock, monotonicMs: () => 0 } },
     maxProcesses: 1,
     idleTimeoutMs: 60_000,
     queueLimit: 1_000,
@@ -190,6 +190,26 @@ test('a statement that is slow to prepare is never prepared on this thread', asy
     assert.deepEqual((await ask(statement)).results[0]?.rows, [[null]]);
   }
   assert.equal(costOf.mock.callCount(), 0);
+});
+
+test('a process starts ahead of a query, and stays as long as reads run on this thread', async (t) => {
+  let endIdleTime: (() => void) | undefined;
+  const { askHere, pool } = setUp(t, {
+    ...runtime.timers,
+    after(delayMs, action) {
+      endIdleTime = delayMs === 60_000 ? action : endIdleTime;
+      return runtime.timers.after(delayMs, action);
+    },
+  });
+  pool.warmUp();
+  assert.equal(pool.status().processes, 1);
+  await askHere(byId);
+  const first = endIdleTime;
+  first?.();
+  assert.notEqual(endIdleTime, first);
+  assert.equal(pool.status().processes, 1);
+  endIdleTime?.();
+  await until('the process ends', () => pool.status().processes === 0);
 });
 
 test('a large value and an error come from a reader process', async (t) => {
