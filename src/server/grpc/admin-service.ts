@@ -17,7 +17,6 @@ import { exportDatabase, importDatabase, UserTurns } from './import-export.ts';
 import { replicaUser } from './replication-service.ts';
 import {
   anyUser,
-  callerGone,
   failure,
   type Methods,
   onDatabase,
@@ -72,10 +71,7 @@ export function adminService(context: RpcContext): AdminMethods {
     digest: {
       may: onDatabase('read'),
       async run({ database }, { identity, signal }) {
-        const { txId, digest } = await digests.run(identity.user, async () => {
-          if (signal.aborted) {
-            throw callerGone();
-          }
+        const { txId, digest } = await digests.runUnlessGone(identity.user, signal, async () => {
           return await databases.get(database).use((one) => one.digest());
         });
         return { txId, digest: Buffer.from(digest) };

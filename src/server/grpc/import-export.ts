@@ -166,10 +166,7 @@ export function exportDatabase({ node }: RpcContext): Methods<AdminServer, 'logi
       const workPath = node.newWorkPath();
       try {
         // Each user makes one file at a time, so that the next one starts only if there is still room for it.
-        await turns.run(identity.user, async () => {
-          if (signal.aborted) {
-            throw callerGone();
-          }
+        await turns.runUnlessGone(identity.user, signal, async () => {
           await node.databases.checkDiskForCopy(database);
           await node.databases.get(database).use((one) => one.exportTo(workPath));
         });
@@ -235,5 +232,10 @@ export class UserTurns {
     const turns = this.#turnsOf.get(user) ?? new SerialQueue();
     this.#turnsOf.set(user, turns);
     return turns.run(action);
+  }
+
+  /** The same, unless the caller has left while it waited. @throws QuorateError CANCELLED */
+  runUnlessGone<T>(user: string, signal: AbortSignal, action: () => Promise<T>): Promise<T> {
+    return this.run(user, () => (signal.aborted ? Promise.reject(callerGone()) : action()));
   }
 }

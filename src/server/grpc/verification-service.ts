@@ -15,7 +15,7 @@ import type * as stored from '../../sqlite/interface.ts';
 import { markerIdBytes } from '../../sqlite/interface.ts';
 import { UserTurns } from './import-export.ts';
 import { replicaUser } from './replication-service.ts';
-import { callerGone, type Methods, onDatabase, type RpcContext } from './rpc.ts';
+import { type Methods, onDatabase, type RpcContext } from './rpc.ts';
 
 /** Maximum size of a response with range digests, in bytes of the rows that they cover. */
 const maxAnswerBytes = 64 * 1024 * 1024;
@@ -161,10 +161,7 @@ function copyMethods(context: RpcContext): CopyMethods {
     checkIntegrity: {
       may,
       async run({ database }, { identity, signal }) {
-        await checks.run(identity.user, async () => {
-          if (signal.aborted) {
-            throw callerGone();
-          }
+        await checks.runUnlessGone(identity.user, signal, async () => {
           await databases.get(database).use((opened) => opened.checkIntegrity());
         });
         return {};
