@@ -453,9 +453,21 @@ async function starveAndRecover(context: Context): Promise<Recovery> {
   const recoveredMs = hasRecovered() ? lastBadMs() : Number.POSITIVE_INFINITY;
   await writes.stop();
   printOutcomes(context, writes.outcomes);
+  printBacklog(context, writes.outcomes, relievedMs);
   const needlessDoubts = await checkAnswers(context, writes.outcomes, firstRow);
   context.report.print(`${needlessDoubts} writes were reported as in doubt, and have no row`);
   return { seconds: (recoveredMs - relievedMs) / 1000, share };
+}
+
+/** The backlog is the writes that were due, but unanswered, when the starvation ended. Recovery cannot precede its last answer. */
+function printBacklog({ report }: Context, outcomes: readonly Outcome[], relievedMs: number): void {
+  const backlog = outcomes.filter(({ dueMs, endMs }) => dueMs < relievedMs && endMs > relievedMs);
+  const unsent = backlog.filter(({ sentMs }) => sentMs > relievedMs).length;
+  const drainedMs = backlog.reduce((last, { endMs }) => Math.max(last, endMs), relievedMs);
+  const answers = outcomes.filter(({ endMs }) => endMs > relievedMs && endMs <= drainedMs).length;
+  const seconds = (drainedMs - relievedMs) / 1000;
+  report.print(`a backlog of ${backlog.length} writes, of which the starved clients had not yet sent ${unsent}`);
+  report.print(`  it ended after ${formatNumber(seconds)} s, at ${formatNumber(answers / seconds)} answers a second`);
 }
 
 export const benchmark: Benchmark = {

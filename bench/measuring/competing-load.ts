@@ -44,8 +44,9 @@ export async function takeProcessor(share: number, seconds: number): Promise<num
     }
     await sleep(Math.min(adjustIntervalMs, endMs - last.atMs));
     const next = sample();
-    // The square root damps the noise of a short measurement.
-    const wanted = running * Math.sqrt(odds(share) / odds(shareOf(last, next)));
+    // The next interval makes up for what the earlier ones have missed. The square root damps the noise of a short measurement.
+    const target = share + (share - shareOf(first, next));
+    const wanted = running * Math.sqrt(odds(target) / odds(shareOf(last, next)));
     running = Math.min(Math.max(wanted, loopsPerCore.least * cores), loops.length);
     last = next;
   }

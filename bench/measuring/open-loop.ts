@@ -7,6 +7,8 @@ export interface Outcome {
   readonly index: number;
   /** When it had to be sent: a generator that falls behind does not hide the delay. */
   readonly dueMs: number;
+  /** Later than `dueMs` if the generator had no processor time. */
+  readonly sentMs: number;
   readonly endMs: number;
   /** Code and message, if it failed. */
   readonly error: string | undefined;
@@ -46,9 +48,10 @@ export class OpenLoop {
         await setImmediate();
       }
       this.#pending.set(index, dueMs);
+      const sentMs = performance.now();
       const end = (error: string | undefined) => {
         this.#pending.delete(index);
-        this.outcomes.push({ index, dueMs, endMs: performance.now(), error });
+        this.outcomes.push({ index, dueMs, sentMs, endMs: performance.now(), error });
       };
       requests.push(
         ask(index).then(
