@@ -2,6 +2,7 @@
  * Entry of a reader process, a child process in which the node runs queries so that it can stop them by killing it. It starts a watchdog
  * thread that enforces the memory limit, and then serves the node's requests.
  */
+import { flushCompileCache } from 'node:module';
 import process from 'node:process';
 import { Worker } from 'node:worker_threads';
 import { siblingModule } from '../../runtime/interface.ts';
@@ -31,3 +32,6 @@ watchdog.unref();
 
 const { serveReads } = await import('./reader-host.ts');
 serveReads();
+
+// Node.js writes its cache of compiled code when a process exits, but reader processes are killed. Each would compile everything again.
+flushCompileCache();
