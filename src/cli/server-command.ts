@@ -83,6 +83,10 @@ async function runServer(
     return;
   }
   try {
+    if (server.node.groups !== undefined) {
+      // The clients of another node can arrive at any moment, and would all wait for the start of a process.
+      server.node.readers.keepOneReady();
+    }
     announce(context, server, parsed.values);
     await onReady?.(server);
     if (!stop.signal.aborted) {

@@ -164,7 +164,7 @@ export const nodeLimitOptions = defineOptions('Limits of a node', {
   ),
   readerIdleTimeoutMs: option.duration(
     { default: minute, min: second },
-    'Idle time after which a reader process ends. The last one stays while the server answers reads.',
+    'Idle time after which a reader process ends. The last one stays while the server answers reads, and always on a server with a coordinator.',
   ),
   readerQueueLimit: option.integer(
     { default: 10_000, min: 1, max: 10_000_000 },

@@ -102,6 +102,7 @@ export class ReaderPool implements AsyncDisposable {
   #starvationTimer: Timer | undefined;
   /** A user occupied all processes while others waited: one extra process may run until a process has been idle for long. */
   #hasExtraProcess = false;
+  #keepsOneReady = false;
   #isClosed = false;
   readonly #counts = { answered: 0, timeouts: 0, tooLarge: 0, preemptions: 0, walResets: 0, crashes: 0 };
   readonly #timings = new Histogram(durationBounds);
@@ -130,8 +131,9 @@ export class ReaderPool implements AsyncDisposable {
     return answer;
   }
 
-  /** Starts a process unless there is one. Call this when a query is about to come. */
-  warmUp(): void {
+  /** Starts a process unless there is one. From now on, the last one stays when it is idle. */
+  keepOneReady(): void {
+    this.#keepsOneReady = true;
     if (this.#readers.size === 0 && !this.#isClosed) {
       this.#startReader();
     }
@@ -446,7 +448,7 @@ export class ReaderPool implements AsyncDisposable {
     reader.timer = this.#options.runtime.timers.after(this.#options.idleTimeoutMs, () => {
       this.#hasExtraProcess = false;
       const isLast = this.#idleReaders.length === 1;
-      if (isLast && this.#shortReads.status.answered > answered) {
+      if (isLast && (this.#keepsOneReady || this.#shortReads.status.answered > answered)) {
         this.#endWhenUnused(reader);
       } else {
         this.#kill(reader);

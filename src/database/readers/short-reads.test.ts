@@ -192,24 +192,37 @@ test('a statement that is slow to prepare is never prepared on this thread', asy
   assert.equal(costOf.mock.callCount(), 0);
 });
 
-test('a process starts ahead of a query, and stays as long as reads run on this thread', async (t) => {
-  let endIdleTime: (() => void) | undefined;
-  const { askHere, pool } = setUp(t, {
+/** `endIdleTime` returns whether the process stays for another idle time. */
+function setUpWithIdleTime(t: TestContext) {
+  let pending: (() => void) | undefined;
+  const parts = setUp(t, {
     ...runtime.timers,
     after(delayMs, action) {
-      endIdleTime = delayMs === 60_000 ? action : endIdleTime;
+      pending = delayMs === 60_000 ? action : pending;
       return runtime.timers.after(delayMs, action);
     },
   });
-  pool.warmUp();
+  const endIdleTime = () => {
+    const ended = pending;
+    ended?.();
+    return pending !== ended;
+  };
+  return { ...parts, endIdleTime };
+}
+
+test('the last process stays as long as reads run on this thread', async (t) => {
+  const { askHere, pool, endIdleTime } = setUpWithIdleTime(t);
+  await askHere(byId);
+  assert.deepEqual([endIdleTime(), endIdleTime()], [true, false]);
+  await until('the process ends', () => pool.status().processes === 0);
+});
+
+test('a process that is kept ready starts before the first query, and stays without reads', async (t) => {
+  const { askHere, pool, endIdleTime } = setUpWithIdleTime(t);
+  pool.keepOneReady();
   assert.equal(pool.status().processes, 1);
   await askHere(byId);
-  const first = endIdleTime;
-  first?.();
-  assert.notEqual(endIdleTime, first);
-  assert.equal(pool.status().processes, 1);
-  endIdleTime?.();
-  await until('the process ends', () => pool.status().processes === 0);
+  assert.deepEqual([endIdleTime(), endIdleTime()], [true, true]);
 });
 
 test('a large value and an error come from a reader process', async (t) => {

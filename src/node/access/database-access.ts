@@ -170,15 +170,6 @@ export class DatabaseAccess {
     return requestedDatabase(this.#endpoint.node, this.name);
   }
 
-  /** The same for a read. If the copy must be opened first, a reader process starts meanwhile. */
-  get #copyToRead(): ManagedDatabase {
-    const managed = this.#localCopy;
-    if (managed.openDatabase === undefined) {
-      this.#endpoint.node.readers.warmUp();
-    }
-    return managed;
-  }
-
   /** Whether the cluster spreads its databases, so that this one may be elsewhere. */
   get #isPlaced(): boolean {
     return this.#endpoint.node.groups?.placement?.isEnabled === true;
@@ -214,7 +205,7 @@ export class DatabaseAccess {
       }
     };
     const local = () =>
-      this.#copyToRead.use(async () => {
+      this.#localCopy.use(async () => {
         await catchUp(undefined);
         return await request.local(undefined);
       });
@@ -286,7 +277,7 @@ export class DatabaseAccess {
   ): Promise<SqlResults> {
     const { node, admit } = this.#endpoint;
     const limits = this.#readLimits;
-    const managed = this.#copyToRead;
+    const managed = this.#localCopy;
     let running: RunningSql | undefined;
     const onQueued = (stop: StopRead) => {
       running = node.activity.beginStatement(this, statements, { stop });
@@ -652,7 +643,7 @@ export class DatabaseAccess {
     if (target !== undefined) {
       await target.database.read([], { user: this.identity.user, waitFor: position, timeoutMs, signal });
     } else if (!this.#localCopy.openDatabase?.isVisible(position)) {
-      await this.#copyToRead.use((database) => database.waitFor(position, timeoutMs, signal));
+      await this.#localCopy.use((database) => database.waitFor(position, timeoutMs, signal));
     }
   }
 

@@ -173,7 +173,6 @@ export class MemberProcess implements HostedProcess {
       readers: partial<ReaderPool>({
         query: async (filePath, statements) => this.#world.readers.query(filePath, statements),
         replace: () => {},
-        warmUp: () => {},
         withoutReaders: (_filePath, action) => action(),
       }),
       threads: partial<DataThreads>(this.writers),
