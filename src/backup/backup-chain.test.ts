@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { snapshotNeed, withoutInterim } from './backup-chain.ts';
+import { retained } from './backup-content.ts';
 import type { LogRun, StoredLog, StoredSnapshot } from './objects.ts';
 
 const mebibyte = 1024 * 1024;
@@ -56,4 +57,13 @@ test('snapshots beside a gap are kept, because nothing else leads to the transac
     kept.map(({ seq }) => seq),
     [1, 2, 3, 6],
   );
+});
+
+test('the state before a gap is kept for the retention after the gap, however old it is', () => {
+  const adoptedMs = Date.now();
+  const oldMs = adoptedMs - 1000 * hourMs;
+  const logs = [log(2, { lastMs: oldMs }), log(4, { followsGap: true, lastMs: adoptedMs })];
+  const snapshots = [snapshot(1, { atMs: oldMs }), snapshot(3, { atMs: adoptedMs })];
+  assert.deepEqual(retained({ logs, snapshots }, adoptedMs - 1), { logs, snapshots });
+  assert.deepEqual(retained({ logs, snapshots }, adoptedMs), { logs: logs.slice(1), snapshots: snapshots.slice(1) });
 });

@@ -1,4 +1,4 @@
-import { type DatabaseFailure, toDatabaseFailure } from '../database/interface.ts';
+import { type BackupRelation, type DatabaseFailure, toDatabaseFailure } from '../database/interface.ts';
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import type { TxId } from '../log/interface.ts';
 import { type Backoff, createBackoff, inTime, Schedule } from '../runtime/interface.ts';
@@ -25,7 +25,7 @@ const repeatedErrorMs = 10 * 60 * 1000;
 interface Flush {
   readonly txId: TxId;
   readonly done: () => void;
-  readonly cancel: () => void;
+  readonly fail: (error: QuorateError) => void;
 }
 
 /**
@@ -59,6 +59,8 @@ export class BackupUploader implements AsyncDisposable {
   #isInConflict = false;
   #wake: (() => void) | undefined;
   #isIdle = false;
+  #notedState: BackupRelation | undefined;
+  readonly #firstAttempt = Promise.withResolvers<void>();
 
   constructor(given: BackupUploaderOptions) {
     const options = given.acks === undefined ? given : { ...given, source: wholeLogOf(given.source) };
@@ -79,6 +81,7 @@ export class BackupUploader implements AsyncDisposable {
     this.#log = new LogUploader({ ...options, signal: this.#schedule.signal });
     this.#keepLog(source.firstTxId());
     this.#unsubscribe = source.subscribe(() => this.#onLogChanged(), { readsAtOnce: false });
+    this.#noteInLineage('unknown');
     this.#running = this.#run();
   }
 
@@ -98,6 +101,11 @@ export class BackupUploader implements AsyncDisposable {
     return (this.#options.acks?.awaitedTxId() ?? 0) > this.savedTxId;
   }
 
+  /** Resolves when the status shows whether the backup can be continued, or there is nothing to upload. */
+  get firstAttempt(): Promise<void> {
+    return this.#firstAttempt.promise;
+  }
+
   /** Whether the backup has records that this log lacks. */
   get hasOtherHistory(): boolean {
     return this.#log.obstacle === 'conflict';
@@ -105,14 +113,13 @@ export class BackupUploader implements AsyncDisposable {
 
   /**
    * Uploads everything committed so far at once.
-   * @throws QuorateError BACKUP_UNAVAILABLE when it takes longer than `limitMs`; CANCELLED when this object ends
+   * @throws QuorateError BACKUP_UNAVAILABLE when it takes longer than `limitMs`; BACKUP_CONFLICT; CANCELLED when this object ends
    */
   async flush(limitMs: number): Promise<void> {
     const { source, runtime, store } = this.#options;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const cancel = () => reject(new QuorateError('CANCELLED', 'the backup has ended'));
     // Not `committedTxId`: clients may have answers for transactions whose records have yet to arrive from the writer.
-    const flush = { txId: source.positions().commit, done: resolve, cancel };
+    const flush = { txId: source.positions().commit, done: resolve, fail: reject };
     this.#flushes.add(flush);
     this.#endFlushes();
     this.#wake?.();
@@ -173,6 +180,7 @@ export class BackupUploader implements AsyncDisposable {
     while (!this.#schedule.hasEnded) {
       const restMs = this.#restMs();
       if (restMs > 0) {
+        this.#firstAttempt.resolve();
         await this.#rest(restMs);
       } else {
         await this.#step();
@@ -243,6 +251,9 @@ export class BackupUploader implements AsyncDisposable {
       this.#options.acks?.confirm(this.savedTxId);
       this.#keepLog(uploaded.end.txId + 1);
       this.#upkeep.check(uploaded);
+      if (uploaded.snapshot !== undefined || this.#log.uploadedAtMs > 0) {
+        this.#noteInLineage('reached');
+      }
     } else if (this.#log.obstacle === 'behind') {
       this.#keepLog(committedTxId(this.#options.source) + 1);
     }
@@ -259,8 +270,20 @@ export class BackupUploader implements AsyncDisposable {
     }
   }
 
+  #noteInLineage(state: BackupRelation): void {
+    if (state !== this.#notedState && !this.#schedule.hasEnded) {
+      this.#notedState = state;
+      this.#options.lineage?.noteBackup(this.#options.store.name, state);
+    }
+  }
+
   #checkConflict(): void {
-    if (this.#log.obstacle === 'conflict') {
+    const { lineage, source } = this.#options;
+    // An application file without a group has no election to wait for, and its program may end in a moment.
+    const isCertain = lineage !== undefined && committedTxId(source) >= source.positions().durable;
+    if (this.#log.obstacle === 'conflict' && isCertain) {
+      this.#reportConflict();
+    } else if (this.#log.obstacle === 'conflict') {
       this.#schedule.within(conflictPatienceMs, () => this.#reportConflict(), 'conflict');
     } else {
       this.#schedule.cancel('conflict');
@@ -272,7 +295,12 @@ export class BackupUploader implements AsyncDisposable {
     const { store, database } = this.#options;
     this.#isInConflict = true;
     this.#keepLog(undefined);
-    this.#note(new QuorateError('BACKUP_CONFLICT', `${store.name} has a backup of ${database} with another history`));
+    this.#noteInLineage('conflict');
+    const error = new QuorateError('BACKUP_CONFLICT', `${store.name} has a backup of ${database} with another history`);
+    this.#note(error);
+    for (const { fail } of this.#flushes) {
+      fail(error);
+    }
   }
 
   #note(error: QuorateError): void {
@@ -297,8 +325,8 @@ export class BackupUploader implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#schedule[Symbol.dispose]();
     this.#unsubscribe();
-    for (const { cancel } of this.#flushes) {
-      cancel();
+    for (const { fail } of this.#flushes) {
+      fail(new QuorateError('CANCELLED', 'the backup has ended'));
     }
     this.#wake?.();
     await this.#running;

@@ -62,13 +62,25 @@ export type LogSection = Omit<RecordedRun, 'seq' | 'followsGap'>;
  * Reads committed records after a position, at most about `maxBytes`; undefined if there are none.
  * @throws QuorateError SNAPSHOT_REQUIRED when they were deleted, DIVERGED when the log was replaced
  */
-export async function readCommitted(
+export function readCommitted(
   source: BackupSource,
   after: LogPosition,
   maxBytes: number,
   timers: Timers,
 ): Promise<LogSection | undefined> {
-  const throughTxId = committedTxId(source);
+  return readSection(source, { after, throughTxId: committedTxId(source), maxBytes }, timers);
+}
+
+/** Like `readCommitted`, for any log, up to a transaction. */
+export async function readSection(
+  source: Pick<BackupSource, 'read'>,
+  {
+    after,
+    throughTxId,
+    maxBytes,
+  }: { readonly after: LogPosition; readonly throughTxId: TxId; readonly maxBytes: number },
+  timers: Timers,
+): Promise<LogSection | undefined> {
   const pieces: Uint8Array[] = [];
   let end = after;
   let sizeBytes = 0;
@@ -90,7 +102,7 @@ export async function readCommitted(
 }
 
 /** Where this node's log continues a backup. */
-type Continuation =
+export type Continuation =
   | { readonly kind: 'continues'; readonly after: LogPosition; readonly followsGap: boolean }
   /** The log no longer has the next record: a new snapshot is needed. */
   | { readonly kind: 'gap' }
@@ -111,16 +123,14 @@ export async function continuationOf(
   { mayReplace = true } = {},
 ): Promise<Continuation> {
   const logEnd = endOf(logs)?.end;
-  const snapshotEnd = snapshots.at(-1)?.position;
-  if (logEnd !== undefined && (await contains(source, logEnd))) {
-    return { kind: 'continues', after: logEnd, followsGap: false };
-  }
-  // After a gap, a snapshot is ahead of the log.
-  const end = snapshotEnd !== undefined && isLater(snapshotEnd, logEnd) ? snapshotEnd : logEnd;
+  const end = newestPosition({ logs, snapshots });
   if (end === undefined) {
     return { kind: 'gap' };
   }
-  if (end === snapshotEnd && (await contains(source, end))) {
+  if (logEnd !== undefined && (await contains(source, logEnd))) {
+    return await afterLogEnd(source, logEnd, end);
+  }
+  if (end !== logEnd && (await contains(source, end))) {
     return { kind: 'continues', after: end, followsGap: true };
   }
   if (await isOutdated(source, end, endOf(logs)?.lastMs)) {
@@ -131,6 +141,20 @@ export async function continuationOf(
   }
   const after = await forkPoint(source, folder, currentHistory(logs));
   return after === undefined ? { kind: 'gap' } : { kind: 'continues', after, followsGap: false };
+}
+
+/** Continues the uploaded log, unless a primary lacks a later snapshot of its own term: another copy has made that after a takeover. */
+async function afterLogEnd(source: BackupSource, logEnd: LogPosition, end: LogPosition): Promise<Continuation> {
+  const mustHaveEnd = end !== logEnd && source.role === 'primary' && source.positions().term === end.term;
+  const isOvertaken = mustHaveEnd && !(await contains(source, end));
+  return isOvertaken ? { kind: 'conflict' } : { kind: 'continues', after: logEnd, followsGap: false };
+}
+
+/** Where a backup ends; undefined if it is empty. After a gap, a snapshot is ahead of the log. */
+export function newestPosition({ logs, snapshots }: BackupContent): LogPosition | undefined {
+  const logEnd = endOf(logs)?.end;
+  const snapshotEnd = snapshots.at(-1)?.position;
+  return snapshotEnd !== undefined && isLater(snapshotEnd, logEnd) ? snapshotEnd : logEnd;
 }
 
 function isLater(one: LogPosition, other: LogPosition | undefined): boolean {

@@ -4,7 +4,8 @@ import { isFastPathOn } from '../runtime/interface.ts';
 import { BackupChain } from './backup-chain.ts';
 import { newestUsable } from './backup-content.ts';
 import { BackupFolder } from './backup-folder.ts';
-import { committedTxId, contains, continuationOf, readCommitted } from './committed-log.ts';
+import { judgeGap } from './backup-ownership.ts';
+import { type Continuation, committedTxId, contains, continuationOf, readCommitted } from './committed-log.ts';
 import type { NewestContent, StoredSnapshot } from './objects.ts';
 import { RequestTimeouts } from './request-timeouts.ts';
 import { limitsOf } from './store-limits.ts';
@@ -26,7 +27,7 @@ const awaitedUploadTimeoutMs = 2_000;
 export interface LogUploaderOptions
   extends Pick<
     BackupUploaderOptions,
-    'source' | 'store' | 'database' | 'seal' | 'sealer' | 'runtime' | 'acks' | 'knownContent'
+    'source' | 'store' | 'database' | 'seal' | 'sealer' | 'runtime' | 'acks' | 'knownContent' | 'lineage'
   > {
   readonly signal: AbortSignal;
 }
@@ -169,9 +170,7 @@ export class LogUploader {
     }
     const truncationCount = source.truncationCount();
     const logState = this.#logState();
-    // An end that cannot be restored has acknowledged nothing.
-    const mayReplace = this.#options.acks === undefined || newestUsable(chain) === undefined;
-    const found = await continuationOf(source, this.#folder as BackupFolder, chain, { mayReplace });
+    const found = await this.#continuation(chain);
     if (found.kind === 'behind' || found.kind === 'conflict') {
       this.#obstacle = { kind: found.kind, logState };
       return undefined;
@@ -184,6 +183,25 @@ export class LogUploader {
       this.#located = after && { after, followsGap: true, chain, truncationCount };
     }
     return this.#located;
+  }
+
+  /** Before a gap, this uploads the rest of a log that a takeover has ended, so that the state before the takeover can be restored. */
+  async #continuation(chain: BackupChain): Promise<Continuation> {
+    const { source, acks, lineage, store, signal } = this.#options;
+    // An end that cannot be restored has acknowledged nothing.
+    const mayReplace = acks === undefined || newestUsable(chain) === undefined;
+    for (;;) {
+      const found = await continuationOf(source, this.#folder as BackupFolder, chain, { mayReplace });
+      if (found.kind !== 'gap' || lineage === undefined) {
+        return found;
+      }
+      using _share = await limitsOf(store).log.acquire(maxUploadBytes, signal);
+      const verdict = await judgeGap(chain, { ...this.#options, lineage, maxBytes: maxUploadBytes });
+      if (verdict.kind !== 'incomplete') {
+        return verdict;
+      }
+      await chain.append(verdict.section, verdict.followsGap);
+    }
   }
 
   /**

@@ -1,4 +1,4 @@
-import type { DatabaseFailure, ReplicationSource, SnapshotSource, UploadAcks } from '../database/interface.ts';
+import type { DatabaseFailure, Lineage, ReplicationSource, SnapshotSource, UploadAcks } from '../database/interface.ts';
 import type { LogPosition, TxId } from '../log/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import type { RecordSummary } from '../sqlite/interface.ts';
@@ -99,6 +99,8 @@ export interface BackupUploaderOptions {
   readonly runtime: Runtime;
   /** Set for the backup that writes wait for, and that every new primary continues. Its history is never replaced. */
   readonly acks?: UploadAcks | undefined;
+  /** Set for an application file outside of a group, whose log a takeover can end. */
+  readonly lineage?: Lineage | undefined;
   /** What the backup was found to consist of a moment ago. Default: it is read. */
   readonly knownContent?: NewestContent | undefined;
   /** Stores what the backup must have before any transaction. If it fails, so does the upload. */

@@ -9,6 +9,7 @@ import { isUntouched } from './checkpoint-record.ts';
 import { inspectFile } from './file-inspection.ts';
 import { linkedFile, writeLink } from './file-link.ts';
 import { type FileContext, ifContentOf, placeFile, prepareContent } from './file-placement.ts';
+import { Lineage } from './lineage.ts';
 
 /**
  * Makes sure that the content of a database is at the path of its application. If another program has changed a file whose content comes
@@ -23,6 +24,8 @@ export function prepareFile(context: FileContext): boolean {
   const { runtime, directory, name } = context;
   const { content } = readSettings(runtime.files, directory);
   const contentDirectory = contentPath(directory, content);
+  // A crash may have interrupted the last step of a takeover.
+  Lineage.saveEndedLog(context, logPath(contentPath(directory, content - 1)));
   if (linkedFile(contentDirectory) !== undefined) {
     return false;
   }

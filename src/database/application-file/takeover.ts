@@ -18,17 +18,13 @@ import {
   writeSettings,
 } from '../database-files.ts';
 import { runMaintenance, smallFileBytes } from '../file-work.ts';
-import { ensureSavedFolder } from '../replica/repair.ts';
 import type { DatabaseSettings } from '../types.ts';
 import { writeRecord } from './checkpoint-record.ts';
 import { changedFileError, type FileChange, inspectFile } from './file-inspection.ts';
 import { innerFilePath, linkedFile, writeLink } from './file-link.ts';
 import { isLonePrimary, openLogOf } from './file-opening.ts';
 import type { FileContext } from './file-placement.ts';
-
-/** Begins the names of the logs in `saved` that takeovers have ended. */
-const endedLogPrefix = 'before-takeover-';
-const maxEndedLogs = 3;
+import { Lineage } from './lineage.ts';
 
 /** Creates a closed primary from its application file. @throws QuorateError as `adoptInPlace` does */
 export async function createInPlace(context: FileContext, settings: DatabaseSettings): Promise<void> {
@@ -72,12 +68,13 @@ export async function takeOverFile(context: FileContext): Promise<FileChange | u
   writeRecord(contentDirectory, { txId: tipTxId, isClosed: true });
   const position = { txId: tipTxId + 1, term: stored.settings.term, hash: random.bytes(32) };
   const content = stored.content + 1;
+  new Lineage(context, databaseId).markEnded(logPath(contentDirectory), tipTxId);
   await buildFromFile(context, content, { databaseId, position });
   // A deletion may be a mistake. Replicas keep their former content if they take the snapshot for a repair.
   const generation = Math.max(Math.floor(clock.nowMs()), (stored.repair?.generation ?? 0) + 1);
   const repair = change.kind === 'deleted' ? { generation, txId: position.txId } : stored.repair;
   writeSettings(files, directory, { ...stored, content, repair });
-  saveEndedLog(context, contentDirectory);
+  Lineage.saveEndedLog(context, logPath(contentDirectory));
   return change;
 }
 
@@ -138,14 +135,5 @@ async function buildFromRows(
     buildContent(context, content, { ...start, filePath });
   } finally {
     files.removeSync(directory);
-  }
-}
-
-function saveEndedLog({ runtime: { files, clock }, directory }: FileContext, contentDirectory: string): void {
-  const saved = ensureSavedFolder(files, directory);
-  files.renameSync(logPath(contentDirectory), path.join(saved, `${endedLogPrefix}${Math.floor(clock.nowMs())}`));
-  const names = files.listSync(saved).filter((name) => name.startsWith(endedLogPrefix));
-  for (const name of names.slice(0, -maxEndedLogs)) {
-    files.removeSync(path.join(saved, name));
   }
 }

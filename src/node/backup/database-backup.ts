@@ -271,11 +271,19 @@ export class DatabaseBackup {
   /** Uploads what the backups of this node lack, for at most `limitMs`. Returns a warning for each one that is still behind. */
   async flush(limitMs: number): Promise<readonly string[]> {
     const errors = await Promise.all([...this.#backupsByTarget.values()].map((backup) => backup.flush(limitMs)));
-    return errors.flatMap((error) =>
-      error === undefined
-        ? []
-        : [`the backup of ${this.name} lacks its last writes until the next start: ${error.message}`],
-    );
+    return errors
+      .filter((error) => error !== undefined)
+      .map(({ code, message, hint }) =>
+        code === 'BACKUP_CONFLICT'
+          ? `the writes to ${this.name} are not backed up: ${message}. ${hint}`
+          : `the backup of ${this.name} lacks its last writes until the next start: ${message}`,
+      );
+  }
+
+  /** Resolves when the status of each backup shows whether it works. The caller must limit the wait. */
+  async awaitFirstAttempts(): Promise<void> {
+    await this.awaitUploadersStarted();
+    await Promise.all(this.uploadersByTarget.values().map(({ firstAttempt }) => firstAttempt));
   }
 
   /** The backups that this node uploads, by target. */

@@ -5,8 +5,8 @@ import {
   type NewestContent,
   StandbyBackup,
 } from '../../backup/interface.ts';
-import { type Database, type DatabaseFailure, toDatabaseFailure } from '../../database/interface.ts';
-import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { type Database, type DatabaseFailure, Lineage, toDatabaseFailure } from '../../database/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
 
 interface TargetBackupOptions extends Pick<BackupUploaderOptions, 'beforeUpload'> {
@@ -63,13 +63,21 @@ export class TargetBackup {
       const options = { ...node.uploaderOptions(database, await node.targetStores.open(target)), isLogAudited };
       const acks = acknowledges ? database.uploadAcks : undefined;
       this.#backup = uploads
-        ? new BackupUploader({ ...options, acks, knownContent, beforeUpload })
+        ? new BackupUploader({ ...options, acks, knownContent, beforeUpload, lineage: this.#lineage() })
         : new StandbyBackup(options);
     } catch (thrown) {
       const error = asQuorateError(thrown);
       node.runtime.logger.error({ database: database.name, code: error.code }, `cannot back up: ${error.message}`);
       this.#failure = toDatabaseFailure(error, node.runtime.clock.nowMs());
     }
+  }
+
+  #lineage(): Lineage | undefined {
+    const { node, database } = this.#options;
+    const { applicationFile, settings, directory, databaseId } = database;
+    return applicationFile !== undefined && settings.group === undefined && databaseId !== undefined
+      ? new Lineage({ runtime: node.runtime, directory }, databaseId)
+      : undefined;
   }
 
   status(): BackupStatus {
@@ -105,9 +113,10 @@ export class TargetBackup {
   /** Uploads what is missing, if this node uploads. Returns the error if that has not succeeded in time. */
   async flush(limitMs: number): Promise<QuorateError | undefined> {
     await this.opening;
-    const { uploader } = this;
-    return uploader?.status().state === 'conflict'
-      ? undefined
-      : await uploader?.flush(limitMs).then(() => undefined, asQuorateError);
+    const { state, lastError } = this.status();
+    const cannotUpload = state === 'conflict' || (this.isUploading && this.uploader === undefined);
+    return cannotUpload && lastError !== undefined
+      ? new QuorateError(lastError.code, lastError.message, { hint: lastError.hint })
+      : await this.uploader?.flush(limitMs).then(() => undefined, asQuorateError);
   }
 }
