@@ -26,7 +26,7 @@ const wokenDatabases = 200;
 const minOpen = 10;
 
 /** How long the servers may finish what follows the closing of databases, such as freeing memory. */
-const settleSeconds = 30;
+const settleSeconds = 45;
 
 /** The status of thousands of databases takes a while. */
 const pollMs = 2_000;

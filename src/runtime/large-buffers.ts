@@ -59,7 +59,7 @@ function collectAfter(delayMs: number): void {
 function collectIfCheap(): void {
   if (getHeapStatistics().used_heap_size <= maxHeapBytes) {
     const startMs = performance.now();
-    freeUnusedMemory('regular');
+    freeUnusedMemory();
     restsUntilMs = startMs + restFactor * (performance.now() - startMs);
   }
 }

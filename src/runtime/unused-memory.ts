@@ -1,10 +1,10 @@
 /** Returns unused memory, such as that of closed databases, to the operating system. */
 import process from 'node:process';
 import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { measureMemory, runInNewContext } from 'node:vm';
 import { backgroundWork } from './background-work.ts';
 
-/** Freeing memory stops this thread, so it waits until so many databases were closed. */
+/** A collection takes much processor time, so it waits until so many databases were closed. */
 const minClosed = 100;
 
 /** How long no database may have been closed before that, in milliseconds: more may follow. */
@@ -13,18 +13,13 @@ const quietMs = 10_000;
 /** After so many, it does not wait any longer. */
 const maxClosed = 2_000;
 
-/**
- * The share of a core above which the process is busy. A thorough collection then waits: with hundreds of open databases and little spare
- * processor time it takes seconds, and the node would lose its lease.
- */
-const busyShare = 0.1;
+/** How long V8's other threads get to free the buffers that a collection has found, in milliseconds. */
+const sweepMs = 2_000;
 
 /** It is defined from the start if the program runs with `--expose-gc`, whose value must then stay. */
 let collectGarbage = globalThis.gc;
 
 let closed = 0;
-/** The processor time of the process when the timer was last set. */
-let usageAtStart = process.cpuUsage();
 let timer: NodeJS.Timeout | undefined;
 
 /**
@@ -34,44 +29,32 @@ let timer: NodeJS.Timeout | undefined;
 export function noteClosedDatabase(): void {
   closed += 1;
   if (timer === undefined || closed < maxClosed) {
-    restartTimer();
+    timer = timer?.refresh() ?? setTimeout(() => void freeAfterClosing(), quietMs).unref();
   }
 }
 
-function restartTimer(): void {
-  usageAtStart = process.cpuUsage();
-  timer = timer?.refresh() ?? setTimeout(freeAfterClosing, quietMs).unref();
-}
-
-function freeAfterClosing(): void {
+async function freeAfterClosing(): Promise<void> {
   timer = undefined;
-  const { user, system } = process.cpuUsage(usageAtStart);
-  const isBusy = (user + system) / 1_000 > busyShare * quietMs;
-  if (closed < minClosed) {
-    return;
-  }
-  if (!isBusy) {
+  if (closed >= minClosed) {
     closed = 0;
-    void freeInTurn('last-resort');
-    return;
+    using _job = await backgroundWork.awaitTurn('garbage-collection');
+    await collectIncrementally();
+    setTimeout(trimAllocator, sweepMs).unref();
   }
-  if (closed >= maxClosed) {
-    // The thorough collection is still due when the load ends.
-    closed = minClosed;
-    void freeInTurn('regular');
-  }
-  restartTimer();
 }
 
-async function freeInTurn(flavor: 'regular' | 'last-resort'): Promise<void> {
-  using _job = await backgroundWork.awaitTurn('garbage-collection');
-  freeUnusedMemory(flavor);
+/**
+ * A forced collection would stop this thread for seconds on a busy machine, and a node would lose its lease. A measurement of the heap
+ * makes V8 begin an incremental collection within 20 s, and resolves at its end.
+ */
+async function collectIncrementally(): Promise<void> {
+  await withoutWarnings(() => measureMemory());
 }
 
-/** @param flavor `last-resort` collects several times, and compacts the heap */
-export function freeUnusedMemory(flavor: 'regular' | 'last-resort' = 'last-resort'): void {
+/** Stops this thread for a whole collection. */
+export function freeUnusedMemory(): void {
   collectGarbage ??= exposeCollector();
-  collectGarbage?.({ type: 'major', execution: 'sync', flavor });
+  collectGarbage?.({ type: 'major', execution: 'sync' });
   trimAllocator();
 }
 
@@ -97,14 +80,22 @@ interface ForeignFunctions {
  * process. See https://man7.org/linux/man-pages/man3/malloc_trim.3.html
  */
 function trimAllocator(): void {
-  const { emitWarning } = process;
-  // Node warns that this module is experimental.
-  process.emitWarning = () => {};
   try {
-    const { dlopen } = process.getBuiltinModule('node:ffi') as unknown as ForeignFunctions;
-    dlopen('libc.so.6', { malloc_trim: { arguments: ['u64'], return: 'i32' } }).functions.malloc_trim(0n);
+    withoutWarnings(() => {
+      const { dlopen } = process.getBuiltinModule('node:ffi') as unknown as ForeignFunctions;
+      dlopen('libc.so.6', { malloc_trim: { arguments: ['u64'], return: 'i32' } }).functions.malloc_trim(0n);
+    });
   } catch {
     // An earlier version of Node, or another C library. The memory is used again when databases are opened.
+  }
+}
+
+/** Uses an experimental function without the warning that Node.js would print. */
+function withoutWarnings<Result>(action: () => Result): Result {
+  const { emitWarning } = process;
+  process.emitWarning = () => {};
+  try {
+    return action();
   } finally {
     process.emitWarning = emitWarning;
   }
