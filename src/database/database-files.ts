@@ -12,6 +12,7 @@ import { innerFilePath, linkedFile, moveWithWal } from './application-file/file-
 import { hasApplicationFile, placeFile, prepareContent } from './application-file/file-placement.ts';
 import type { DatabaseContext } from './database-context.ts';
 import { ensureSavedFolder } from './replica/repair.ts';
+import { expireSavedContents, keepFileName, takeoverMark } from './saved-contents.ts';
 import type { DatabaseSettings, RepairPoint, Upstream } from './types.ts';
 import type { RoleSettings } from './writer/writer-messages.ts';
 
@@ -153,6 +154,8 @@ export class DatabaseFiles {
   #promotedFrom: StoredSettings['promotedFrom'];
   #repair: RepairPoint | undefined;
   #awaitedRepair: number | undefined;
+  /** Whether the awaited repair is a takeover. A restart forgets this, so the replaced content is then kept without a limit. */
+  #awaitsTakeover = false;
   /**
    * Whether this copy last ran as a primary that waited for no replicas, and nothing was saved since: everything durable in its log is
    * committed.
@@ -290,7 +293,8 @@ export class DatabaseFiles {
   /** Durably switches to the content in this folder, which is a snapshot at `txId`. */
   switchToContent(content: number, txId: number): void {
     const generation = this.#awaitedRepair;
-    const repair = generation === undefined ? this.#repair : { generation, txId };
+    const repair =
+      generation === undefined ? this.#repair : { generation, txId, ...(this.#awaitsTakeover && { isTakeover: true }) };
     const context = this.#context;
     const { contentDirectory: previous } = this;
     const next = contentPath(context.directory, content);
@@ -306,8 +310,9 @@ export class DatabaseFiles {
   }
 
   /** Durably marks the current content, so that it is moved to `saved` instead of being deleted when a snapshot has replaced it. */
-  markContentToKeep(): void {
-    this.#context.runtime.files.writeFileAtomicSync(path.join(this.contentDirectory, keepFileName), new Uint8Array(0));
+  markContentToKeep({ mayExpire }: { readonly mayExpire: boolean }): void {
+    const text = mayExpire && this.#awaitsTakeover ? takeoverMark : '';
+    this.#context.runtime.files.writeFileAtomicSync(path.join(this.contentDirectory, keepFileName), Buffer.from(text));
   }
 
   /** Durably declares the content to be the result of a repair. */
@@ -317,9 +322,11 @@ export class DatabaseFiles {
 
   /**
    * Durably restricts the replica to taking a snapshot, which may lack transactions up to this one.
-   * @param awaitedRepair the generation of the repair that the snapshot will bring
+   * @param repair the repair that the snapshot will bring
    */
-  requireSnapshot(replaceThrough: number, awaitedRepair?: number): void {
+  requireSnapshot(replaceThrough: number, repair?: Omit<RepairPoint, 'txId'>): void {
+    const awaitedRepair = repair?.generation;
+    this.#awaitsTakeover = repair?.isTakeover === true;
     const promise = this.#promise;
     this.#write({ settings: this.#settings, content: this.#contentNumber, replaceThrough, awaitedRepair, promise });
   }
@@ -353,6 +360,9 @@ export class DatabaseFiles {
 
   #removeOldContent(): void {
     removeOtherContents(this.#context, this.#contentNumber);
+    if (this.#repair !== undefined) {
+      expireSavedContents(this.#context);
+    }
   }
 
   #formerUpstream({ role }: DatabaseSettings): StoredSettings['promotedFrom'] {
@@ -429,9 +439,6 @@ export function sqlitePath(contentDirectory: string): string {
 export function logPath(contentDirectory: string): string {
   return path.join(contentDirectory, 'log');
 }
-
-/** An empty file in a content folder that may have the only copy of some rows. */
-const keepFileName = 'keep';
 
 /** Removes unused content folders: unfinished ones, and those that a snapshot has replaced. Those to keep are moved to `saved`. */
 function removeOtherContents(location: DatabaseLocation, content: number): void {
@@ -513,7 +520,13 @@ const settingsSchema = v.object({
   promisedTerm: v.optional(term),
   promisedTo: v.optional(v.string()),
   promotedFrom: v.optional(v.pick(upstreamSchema, ['host', 'port'])),
-  repair: v.optional(v.object({ generation: positiveInteger, txId: v.pipe(v.number(), v.integer(), v.minValue(0)) })),
+  repair: v.optional(
+    v.object({
+      generation: positiveInteger,
+      txId: v.pipe(v.number(), v.integer(), v.minValue(0)),
+      isTakeover: v.optional(v.boolean()),
+    }),
+  ),
   awaitedRepair: v.optional(positiveInteger),
   backupTo: v.optional(v.array(v.string())),
   zoneRule: v.optional(zoneRuleSchema),

@@ -413,7 +413,7 @@ export class Database implements AsyncDisposable {
     const oldPath = this.filePath;
     const mayHaveUniqueRows = !this.differences.isEmpty || this.#files.awaitedRepair !== undefined;
     if (mayHaveUniqueRows && this.#positions.get('applied') > 0) {
-      this.#files.markContentToKeep();
+      this.#files.markContentToKeep({ mayExpire: this.differences.isEmpty });
     }
     // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
     this.#positions.set('partial', 1);
@@ -649,8 +649,8 @@ export class Database implements AsyncDisposable {
   }
 
   /** Makes this replica accept only a snapshot, which brings a repair. Its content is saved then. @throws QuorateError IO_ERROR … */
-  requireRepairSnapshot(generation: number): void {
-    this.#files.requireSnapshot(this.#positions.get('tip'), generation);
+  requireRepairSnapshot(repair: Omit<RepairPoint, 'txId'>): void {
+    this.#files.requireSnapshot(this.#positions.get('tip'), repair);
   }
 
   /** The generation of the repair that this replica has, or will get with the snapshot that it waits for; 0 for none. */

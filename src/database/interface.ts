@@ -5,7 +5,7 @@
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 export { type BackupRelation, type EndedLog, Lineage } from './application-file/lineage.ts';
-export { createInPlace, takeOverFile } from './application-file/takeover.ts';
+export { createInPlace, type FoundFile, takeOverFile } from './application-file/takeover.ts';
 export type { SnapshotCall, SnapshotCalls } from './background-sessions.ts';
 export {
   adoptContent,

@@ -482,6 +482,8 @@ export interface RepairPoint {
   readonly generation: number;
   /** The last transaction of this copy when it got the repaired content. */
   readonly txId: number;
+  /** Whether the content is an application file that another program has changed. Replicas then keep theirs only for a while. */
+  readonly isTakeover?: boolean | undefined;
 }
 
 /** The zones to which the copies of a database are restricted. */

@@ -27,3 +27,4 @@ export type { ImportJob } from './table-file.ts';
 export { type TableFormat, TableWriter } from './table-writer.ts';
 export { type ColumnType, describeTarget, type RunStatements, type SqlResult } from './target-table.ts';
 export { decodeText, textOf } from './text-decoder.ts';
+export { shellWord } from './shell-word.ts';

@@ -103,13 +103,12 @@ export function checkHasLastRepair(
 ): void {
   // In a repair, an administrator declares the content of one copy right. Its generation numbers the repairs of a database.
   const durableTxId = durable?.txId ?? 0;
-  if (
-    repair === undefined ||
-    (repairGeneration === undefined ? durableTxId >= repair.txId : repairGeneration >= repair.generation)
-  ) {
+  // No log leads across a takeover, so such a replica takes a snapshot in any case.
+  const mayUseLog = repair?.isTakeover === true || durableTxId >= (repair?.txId ?? 0);
+  if (repair === undefined || (repairGeneration === undefined ? mayUseLog : repairGeneration >= repair.generation)) {
     return;
   }
-  const message = `the database was repaired at transaction ${repair.txId}`;
+  const message = `the database was ${repair.isTakeover ? 'changed by another program' : 'repaired'} at transaction ${repair.txId}`;
   if (repairGeneration === undefined && versions === undefined && durableTxId > 0) {
     throw new QuorateError('PROTOCOL_VERSION', `${message}, and this replica must be upgraded to take part`, {
       hint: 'Upgrade Quorate on the replica. It then saves its content, and copies a snapshot.',
@@ -117,7 +116,7 @@ export function checkHasLastRepair(
   }
   throw new QuorateError('SNAPSHOT_REQUIRED', message, {
     hint: 'A replica that runs its own replicator now copies a snapshot automatically.',
-    details: { repairGeneration: repair.generation },
+    details: { repairGeneration: repair.generation, ...(repair.isTakeover && { isTakeover: true }) },
   });
 }
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ReplicationLimits } from '../config/interface.ts';
-import type { Feeds, ReplicationSink, SnapshotInbox, Upstream } from '../database/interface.ts';
+import type { Feeds, RepairPoint, ReplicationSink, SnapshotInbox, Upstream } from '../database/interface.ts';
 import { asQuorateError, type ErrorCode, errorCodes, QuorateError } from '../errors/interface.ts';
 import type { IndirectReplica, NodeVersions } from '../proto/interface.ts';
 import { type Backoff, createBackoff, type Runtime, Schedule, type Slots } from '../runtime/interface.ts';
@@ -85,7 +85,7 @@ interface RepairOptions {
   /** The generation of the last repair that the replica has or waits for; 0 for none. */
   readonly generation: () => number;
   /** Called when the upstream has a later repair. From then on, the replica must accept only a snapshot. */
-  readonly onRequired: (generation: number) => void;
+  readonly onRequired: (repair: Omit<RepairPoint, 'txId'>) => void;
   /** Called when a snapshot was installed. */
   readonly onInstalled: () => void;
 }
@@ -256,7 +256,7 @@ export class Replicator implements AsyncDisposable {
     try {
       const repairGeneration = error.details?.['repairGeneration'];
       if (typeof repairGeneration === 'number') {
-        repairs?.onRequired(repairGeneration);
+        repairs?.onRequired({ generation: repairGeneration, isTakeover: error.details?.['isTakeover'] === true });
       }
       await this.#copySnapshot(snapshots);
       repairs?.onInstalled();

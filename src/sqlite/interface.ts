@@ -122,6 +122,7 @@ export type { WritingConnection } from './files/writing-connection.ts';
 export {
   adoptInPlace,
   type InPlaceAdoption,
+  positionInFile,
   positionWithoutWal,
   prepareApplicationFile,
   removeWal,

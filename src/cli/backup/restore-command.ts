@@ -1,3 +1,4 @@
+import { shellWord } from '../../formats/interface.ts';
 import type { Command } from 'commander';
 import { withRestoreCommand } from '../../backup/interface.ts';
 import {
@@ -206,10 +207,6 @@ async function restore(
 function placeFlags({ from, backupKeyFile, dataDir, as }: Values): string[] {
   const flags = { '--from': from, '--backup-key-file': backupKeyFile, '--data-dir': dataDir, '--as': as };
   return Object.entries(flags).flatMap(([flag, value]) => (value === undefined ? [] : [flag, shellWord(value)]));
-}
-
-function shellWord(text: string): string {
-  return /^[\w/:.,=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 function planText(

@@ -23,6 +23,8 @@ const recordSchema = v.object({
   ),
   /** Present while the writer uses the file. A power failure, which changes `bootId`, can undo later versions of the record. */
   use: v.optional(v.object({ walInode: v.optional(v.number()), bootId: v.string(), isCheckpointing: v.boolean() })),
+  /** Present once a takeover has begun to apply the end of the log to a changed file. */
+  isReplaying: v.optional(v.boolean()),
   /** Identifies the content after a copy or a change of its owner. Absent for a large file. */
   sha256: v.optional(v.string()),
 });
@@ -61,7 +63,7 @@ export function writeRecord(contentDirectory: string, record: CheckpointRecord):
   const content = encode(record);
   using handle = files.openSync(target, files.existsSync(target) ? 'readwrite' : 'create');
   handle.writeSync(content, 0);
-  if (!record.isClosed) {
+  if (!record.isClosed && !record.isReplaying) {
     return;
   }
   handle.syncSync();

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
 import type { TransactionLog } from '../../log/interface.ts';
 import { type FileState, fileState, nodeFileSystem as files, machine } from '../../runtime/interface.ts';
-import { type AppliedPosition, positionWithoutWal, WalObserver } from '../../sqlite/interface.ts';
+import { type AppliedPosition, positionInFile, positionWithoutWal, WalObserver } from '../../sqlite/interface.ts';
 import { type CheckpointRecord, hashOf, hasRecordedState, isUntouched, readRecord } from './checkpoint-record.ts';
 
 /** What another program has done to a file. While the writer has it open, it can be `moved` (deleted, renamed or replaced), or lose its WAL. */
@@ -11,6 +11,8 @@ export interface FileChange {
   readonly kind: 'changed' | 'deleted' | 'moved' | 'lost WAL';
   /** Whether the file had all transactions of the log before the change, so that a takeover loses none. */
   readonly wasComplete: boolean;
+  /** Present if the file belongs to the log and lacks only its end, as after a kill between the two commits of a transaction. */
+  readonly isBehind?: boolean;
 }
 
 export interface InspectedFile {
@@ -38,6 +40,10 @@ export function inspectFile(inspected: InspectedFile): FileChange | undefined {
     return { kind: 'changed', wasComplete: true };
   }
   const evidence = { ...inspected, record, state, isClean };
+  if (record.isReplaying) {
+    const position = positionInFile(file);
+    return changeAt(typeof position === 'string' ? undefined : position, evidence);
+  }
   return files.fileSizeSync(`${file}-wal`) === 0 ? inspectWithoutWal(evidence) : inspectWithWal(evidence);
 }
 
@@ -79,24 +85,46 @@ function inspectWithoutWal(evidence: Evidence): FileChange | undefined {
   // A power failure can take a new WAL away and set the timestamps back, and some platforms change the owner at each start.
   const isAsRecorded =
     hasSameSize && position.txId === record.txId && state.modifiedMs <= (record.state?.modifiedMs ?? 0);
-  return isAsRecorded && !wasComplete && !comparesHash ? undefined : { kind: 'changed', wasComplete };
+  return isAsRecorded && !wasComplete && !comparesHash ? undefined : changeAt(position, evidence);
+}
+
+/** The change of a file that was not closed, judging by the position in it. */
+function changeAt(position: AppliedPosition | undefined, { log, record, state }: Evidence): FileChange {
+  if (position === undefined || !isInLog(position, log)) {
+    return { kind: 'changed', wasComplete: false };
+  }
+  const wasComplete = position.txId === (log?.tip.txId ?? 0);
+  const isSameFile = state.inode === record.state?.inode && position.txId >= record.txId;
+  return { kind: 'changed', wasComplete, isBehind: !wasComplete && isSameFile };
 }
 
 /** SQLite would apply the WAL to any file at this path, and corrupt it. So the file is opened only if it is known to belong to the WAL. */
 function inspectWithWal(evidence: Evidence): FileChange | undefined {
-  const { file, log, isClean } = evidence;
+  const { file, isClean } = evidence;
   const isOpen = evidence.observer !== undefined;
   if (!hasSameMetadata(evidence) && !isExplainedByCheckpoint(evidence)) {
     return { kind: 'changed', wasComplete: isClean || (isOpen && checkpointedTxId(evidence) !== undefined) };
   }
   using opened = isOpen ? undefined : WalObserver.open(file);
   const observer = (evidence.observer ?? opened) as WalObserver;
-  if (observer.lastWriter() !== 'other') {
+  if (isWalOurs(observer, evidence)) {
     return undefined;
   }
-  const position = observer.position();
-  const isAtLogEnd = position !== undefined && position.txId === log?.tip.txId && isInLog(position, log);
-  return { kind: 'changed', wasComplete: isClean || isAtLogEnd || isOpen };
+  return isClean || isOpen ? { kind: 'changed', wasComplete: true } : changeAt(observer.position(), evidence);
+}
+
+function isWalOurs(observer: WalObserver, evidence: Evidence): boolean {
+  switch (observer.lastWriter()) {
+    case 'other':
+      return false;
+    case 'nobody':
+      // If another program has checkpointed the open file and begun the WAL again, nothing shows what it has written before.
+      return evidence.observer === undefined || hasSameMetadata(evidence);
+    case 'quorate': {
+      const position = observer.position();
+      return position !== undefined && isInLog(position, evidence.log);
+    }
+  }
 }
 
 /** Whether the file differs from its record because of a checkpoint that is not recorded, or because it was copied with its WAL. */
@@ -121,9 +149,10 @@ function checkpointedTxId({ file, log, record }: Evidence): number | undefined {
   return position.txId >= record.txId && isInLog(position, log) ? position.txId : undefined;
 }
 
-function isInLog({ txId, hash }: AppliedPosition, log: TransactionLog | undefined): boolean {
+/** Whether a file at this position belongs to the history of the log. A tool that empties all tables leaves no hash. */
+export function isInLog({ txId, hash }: AppliedPosition, log: TransactionLog | undefined): boolean {
   const logged = log?.positionOf(txId);
-  return txId === 0 || (logged !== undefined && Buffer.compare(logged.hash, hash) === 0);
+  return txId === 0 || (logged !== undefined && hash !== undefined && Buffer.compare(logged.hash, hash) === 0);
 }
 
 /** The error with which a changed file is refused. Its details are the fields of the change. */
@@ -149,7 +178,7 @@ export function changedFileError(
     'FILE_CHANGED',
     `${what} before it was closed, so its log may have transactions that it lacks`,
     {
-      hint: `Stop the program. To keep those transactions, put the original file back or restore a backup. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
+      hint: `Stop all programs that have the file open, and try again. Otherwise, to keep those transactions, put the original file back or restore a backup. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
       details,
     },
   );

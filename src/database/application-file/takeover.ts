@@ -3,10 +3,16 @@
  * file and is in no log, so replicas and backups need a snapshot to continue.
  */
 import path from 'node:path';
-import { QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { TransactionLog } from '../../log/interface.ts';
-import { fileState } from '../../runtime/interface.ts';
-import { adoptInPlace, prepareApplicationFile, readMultiPartOfFile } from '../../sqlite/interface.ts';
+import { fileState, refusesWrites } from '../../runtime/interface.ts';
+import {
+  adoptInPlace,
+  positionInFile,
+  prepareApplicationFile,
+  ReplicaConnection,
+  readMultiPartOfFile,
+} from '../../sqlite/interface.ts';
 import { createFromFile } from '../content-filling.ts';
 import {
   buildContent,
@@ -19,12 +25,22 @@ import {
 } from '../database-files.ts';
 import { runMaintenance, smallFileBytes } from '../file-work.ts';
 import type { DatabaseSettings } from '../types.ts';
-import { writeRecord } from './checkpoint-record.ts';
-import { changedFileError, type FileChange, inspectFile } from './file-inspection.ts';
+import { applyRecords, transactionsOf } from '../writer/recovery.ts';
+import { readRecord, writeRecord } from './checkpoint-record.ts';
+import { changedFileError, inspectFile, isInLog } from './file-inspection.ts';
 import { innerFilePath, linkedFile, writeLink } from './file-link.ts';
 import { isLonePrimary, openLogOf } from './file-opening.ts';
 import type { FileContext } from './file-placement.ts';
 import { Lineage } from './lineage.ts';
+
+/** What a takeover has found at the path. Only a `continued` file is known to descend from the newest state. */
+export type FoundFile = 'continued' | 'deleted' | 'empty' | 'older' | 'unrelated';
+
+export interface Takeover {
+  readonly found: FoundFile;
+  /** The last transaction of the state before the takeover. */
+  readonly formerTxId: number;
+}
 
 /** Creates a closed primary from its application file. @throws QuorateError as `adoptInPlace` does */
 export async function createInPlace(context: FileContext, settings: DatabaseSettings): Promise<void> {
@@ -35,11 +51,11 @@ export async function createInPlace(context: FileContext, settings: DatabaseSett
 }
 
 /**
- * Continues a closed database with its changed application file, or with an empty one if that was deleted. Returns the change; undefined if
- * there is none, or the database is no lone primary.
+ * Continues a closed database with its changed application file, or with an empty one if that was deleted. Returns undefined if
+ * the file is unchanged, or the database is no lone primary.
  * @throws QuorateError FILE_CHANGED if transactions could be lost; as `adoptInPlace` does
  */
-export async function takeOverFile(context: FileContext): Promise<FileChange | undefined> {
+export async function takeOverFile(context: FileContext): Promise<Takeover | undefined> {
   const { runtime, directory, name, applicationFile } = context;
   const { files, random, clock } = runtime;
   const { path: file } = applicationFile;
@@ -48,12 +64,9 @@ export async function takeOverFile(context: FileContext): Promise<FileChange | u
   if (!isLonePrimary(stored.settings) || linkedFile(contentDirectory) === undefined) {
     return undefined;
   }
-  const { change, tipTxId, databaseId } = inspect(context, contentDirectory);
-  if (change === undefined) {
+  const { found, tipTxId, databaseId } = inspect(context, contentDirectory);
+  if (found === undefined) {
     return undefined;
-  }
-  if (!change.wasComplete) {
-    throw changedFileError({ file, contentDirectory }, change);
   }
   if (files.fileSizeSync(file) > 0 && readMultiPartOfFile(file, { name, databaseId }) !== undefined) {
     throw new QuorateError(
@@ -70,24 +83,64 @@ export async function takeOverFile(context: FileContext): Promise<FileChange | u
   const content = stored.content + 1;
   new Lineage(context, databaseId).markEnded(logPath(contentDirectory), tipTxId);
   await buildFromFile(context, content, { databaseId, position });
-  // A deletion may be a mistake. Replicas keep their former content if they take the snapshot for a repair.
+  // The change may be a mistake. Replicas keep their former content if they take the snapshot for a repair.
   const generation = Math.max(Math.floor(clock.nowMs()), (stored.repair?.generation ?? 0) + 1);
-  const repair = change.kind === 'deleted' ? { generation, txId: position.txId } : stored.repair;
+  const isLost = found === 'deleted' || found === 'empty';
+  const repair = isLost ? { generation, txId: position.txId } : { generation, txId: tipTxId, isTakeover: true };
   writeSettings(files, directory, { ...stored, content, repair });
   Lineage.saveEndedLog(context, logPath(contentDirectory));
-  return change;
+  return { found, formerTxId: tipTxId };
 }
 
+/** @throws QuorateError FILE_CHANGED if the file may lack transactions of the log */
 function inspect(
   context: FileContext,
   contentDirectory: string,
-): { readonly change: FileChange | undefined; readonly tipTxId: number; readonly databaseId: Uint8Array } {
+): { readonly found: FoundFile | undefined; readonly tipTxId: number; readonly databaseId: Uint8Array } {
+  const { path: file } = context.applicationFile;
   using log = openLogOf(context, contentDirectory);
-  return {
-    change: inspectFile({ file: context.applicationFile.path, contentDirectory, log }),
-    tipTxId: log?.tip.txId ?? 0,
-    databaseId: log?.databaseId ?? context.runtime.random.bytes(16),
-  };
+  const ofLog = { tipTxId: log?.tip.txId ?? 0, databaseId: log?.databaseId ?? context.runtime.random.bytes(16) };
+  const change = inspectFile({ file, contentDirectory, log });
+  if (change === undefined || change.wasComplete) {
+    return { ...ofLog, found: change && classify(file, log) };
+  }
+  if (change.isBehind && log !== undefined) {
+    // The commits of the replay hide those of the other program in the WAL, so the record must show the change.
+    writeRecord(contentDirectory, { ...readRecord(contentDirectory), isReplaying: true });
+    if (replayEnd(file, log)) {
+      return { ...ofLog, found: 'continued' };
+    }
+  }
+  throw changedFileError({ file, contentDirectory }, change);
+}
+
+function classify(file: string, log: TransactionLog | undefined): FoundFile {
+  const state = fileState(file);
+  if (state === undefined || state.sizeBytes === 0) {
+    return state === undefined ? 'deleted' : 'empty';
+  }
+  // A file with a rollback journal is not in WAL mode, and only a writing connection could read it.
+  const position = fileState(`${file}-journal`) === undefined ? positionInFile(file) : 'none';
+  if (typeof position === 'string' || !isInLog(position, log)) {
+    return 'unrelated';
+  }
+  return position.txId === (log?.tip.txId ?? 0) ? 'continued' : 'older';
+}
+
+/** Applies the transactions that a file lacks, all or none. Returns false if another program has changed the same rows, or the schema. */
+function replayEnd(file: string, log: TransactionLog): boolean {
+  using connection = ReplicaConnection.open(file);
+  try {
+    applyRecords(connection, transactionsOf(log, connection.readPosition().txId, log.tip.txId));
+    return true;
+  } catch (error) {
+    if (refusesWrites(error) || asQuorateError(error).code === 'DATABASE_LOCKED') {
+      throw error;
+    }
+    return false;
+  } finally {
+    connection.restoreTriggersBeforeClose();
+  }
 }
 
 /** Durably creates a content folder for the application file. It is unused until the settings refer to it. */

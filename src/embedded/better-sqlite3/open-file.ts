@@ -127,7 +127,14 @@ export class OpenFile {
   /** After another program has written to the open file, lets the next write succeed if that is safe. */
   #takeOver(): void {
     const { node, request } = this.#options;
-    node.request('openFile', { ...request, isKnownChanged: true, hasClosedReaders: this.closeReaders() });
+    const { warnings } = node.request('openFile', {
+      ...request,
+      isKnownChanged: true,
+      hasClosedReaders: this.closeReaders(),
+    });
+    for (const warning of warnings) {
+      process.emitWarning(warning);
+    }
   }
 
   /** Closes the SQLite connections that no transaction or iteration needs. The next read opens them again. Returns whether all are closed. */

@@ -1,13 +1,15 @@
 import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
-import { type ApplicationFile, createInPlace, takeOverFile } from '../../database/interface.ts';
-import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { type ApplicationFile, createInPlace } from '../../database/interface.ts';
+import { QuorateError } from '../../errors/interface.ts';
 import {
+  findFileChange,
   type ManagedDatabase,
   type Node,
   newDatabaseSettings,
   placeDatabase,
   SerialQueue,
   standalonePrimary,
+  takeOver,
   unrestoredDatabaseWarnings,
 } from '../../node/interface.ts';
 import { answerInTime, Schedule } from '../../runtime/interface.ts';
@@ -155,7 +157,7 @@ export class ApplicationFiles implements Disposable {
         applicationFiles.has(name) || new AdoptedFile(request.file, options.directory, runtime.clock).isNoted;
       return isReady ? [] : this.#noteCopy(request);
     }
-    const change = await this.#findChange(managed, request);
+    const change = await findFileChange(managed, request);
     if (change === undefined) {
       return [];
     }
@@ -169,45 +171,9 @@ export class ApplicationFiles implements Disposable {
     if (request.mustExist && isLonePrimary && !runtime.files.existsSync(request.file)) {
       throw missingFileError(request.file);
     }
-    return await this.#takeOver(managed);
-  }
-
-  /** Opens the database, and returns the error with which it refuses a changed file. */
-  async #findChange(managed: ManagedDatabase, { isKnownChanged }: FileRequest): Promise<QuorateError | undefined> {
-    try {
-      if (managed.openDatabase === undefined && managed.state !== 'idle') {
-        await managed.open();
-      }
-      const { applicationFile } = await managed.wake();
-      if (isKnownChanged) {
-        await applicationFile?.check();
-      } else {
-        await applicationFile?.checkIfTouched();
-      }
-      return undefined;
-    } catch (thrown) {
-      const error = asQuorateError(thrown);
-      if (error.code !== 'FILE_CHANGED') {
-        throw error;
-      }
-      return error;
-    }
-  }
-
-  /** Only a lone primary takes the file over. Any other database sets it aside, or refuses it, when it opens again. */
-  async #takeOver(managed: ManagedDatabase): Promise<readonly string[]> {
-    const { name, backup } = managed;
-    const applicationFile = this.#node.applicationFiles.find(name) as ApplicationFile;
-    let wasDeleted = false;
-    await managed.replaceContent(async (_closed, context) => {
-      wasDeleted = (await takeOverFile({ ...context, applicationFile }))?.kind === 'deleted';
-    });
-    managed.require();
+    const warning = await takeOver(managed, options.directory);
     this.#needingSnapshot.add(name);
-    const remedy = `To get its data back, restore ${name} to a time before now; see docs/better-sqlite3.md.`;
-    return wasDeleted && backup.targets.length > 0
-      ? [`${applicationFile.path} was deleted, so it starts empty. ${remedy}`]
-      : [];
+    return warning === undefined ? [] : [warning];
   }
 
   /** Returns whether the file has all commits now. */

@@ -19,6 +19,7 @@ import type { Security } from '../auth/security.ts';
 import type { NodeBackups } from '../backup/node-backups.ts';
 import type { NodeIdentity } from '../data-directory/node-directory.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import { findFileChange, takeOver } from '../databases/file-takeover.ts';
 import { hexDatabaseId } from '../group-config/group-changes.ts';
 import { forEachGroup } from '../groups/each-group.ts';
 import type { Groups } from '../groups/groups.ts';
@@ -249,6 +250,7 @@ export async function enterBucket(
   const create = async (database: string) => {
     const { config } = await groups.storeOf(database).read();
     if ((config === undefined || config.deleted) && databases.find(database)?.specification.mayCreateGroup) {
+      await takeOverChangedFile(node, database);
       await groups.creator.create(bucket.requestFor(database)).then(() => created.add(database), ignoreLostRace);
     }
   };
@@ -261,6 +263,15 @@ export async function enterBucket(
   await forEachGroup({ runtime, signal, activity: 'uploading the databases to the bucket' }, names, create);
   await awaitUsers(node, bucket, signal);
   return created.has(systemDatabaseName);
+}
+
+/** Until a database has a group, its application file is its only content, also if another program has changed it. */
+async function takeOverChangedFile({ databases, options, runtime }: StartingNode, name: string): Promise<void> {
+  const managed = databases.get(name);
+  const warning = managed.applicationFile && (await findFileChange(managed)) && (await takeOver(managed, options.directory));
+  if (warning !== undefined) {
+    runtime.logger.warn({ ...alertFields, database: name }, warning);
+  }
 }
 
 async function hasNoTables({ databases }: StartingNode): Promise<boolean> {

@@ -237,7 +237,7 @@ export class DatabaseFollower {
     let installedRepair = database.lastRepair;
     return {
       generation: () => database.repairGeneration,
-      onRequired: (generation) => database.requireRepairSnapshot(generation),
+      onRequired: (repair) => database.requireRepairSnapshot(repair),
       onInstalled: () => {
         if (database.lastRepair !== installedRepair) {
           installedRepair = database.lastRepair;

@@ -161,6 +161,11 @@ export class ManagedDatabase {
     return (this.openDatabase ?? this.#idleSummary)?.databaseId;
   }
 
+  /** Present if its SQLite file is at a path that a program has chosen. */
+  get applicationFile(): DatabaseContext['applicationFile'] {
+    return this.#services.directory.applicationFiles.find(this.name);
+  }
+
   /** Size of its SQLite file; 0 while it is neither open nor idle. */
   get sizeBytes(): number {
     return this.#idleSummary?.databaseBytes ?? this.openDatabase?.source.databaseBytes() ?? 0;
@@ -758,7 +763,7 @@ export class ManagedDatabase {
 
   /** Only this context names the application file, because others are also used to build content in temporary folders. */
   #openDatabase(context: DatabaseContext): Promise<Database> {
-    return Database.open({ ...context, applicationFile: this.#services.directory.applicationFiles.find(this.name) });
+    return Database.open({ ...context, applicationFile: this.applicationFile });
   }
 
   #activate(database: Database): void {

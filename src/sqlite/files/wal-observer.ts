@@ -1,7 +1,8 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { nodeFileSystem } from '../../runtime/interface.ts';
 import type { AppliedPosition } from '../driver/types.ts';
-import { hasTable, StateTable, stateTable } from '../tables/internal-schema.ts';
+import { hasHiddenTables } from '../tables/hidden-tables.ts';
+import { hasTable, internalPrefix, StateTable, stateTable } from '../tables/internal-schema.ts';
 import {
   frameHeaderBytes,
   initializeOrClose,
@@ -17,7 +18,7 @@ export type LastWriter = 'quorate' | 'other' | 'nobody';
 
 /**
  * A read-only connection that tells whether another program has written to a file. Every commit of Quorate writes the page of the state
- * table, and no other commit does.
+ * table. The statements of other programs do not, but SQLite's backup API does: it writes every page of the file.
  *
  * SQLite deletes the WAL, and this evidence with it, when the last connection closes, unless that is read-only. So close the observer last.
  */
@@ -46,13 +47,24 @@ export class WalObserver implements Disposable {
 
   lastWriter(): LastWriter {
     return withMappedErrors(() => {
-      const state = this.#db.prepare('SELECT rootpage FROM sqlite_schema WHERE name = ?').get(stateTable);
+      const roots = this.#internalRootPages();
       const { walPages } = runCheckpoint(this.#db, 'noop');
       if (walPages <= 0) {
         return 'nobody';
       }
-      return this.#pagesOfLastCommit(walPages).some((page) => page === state?.['rootpage']) ? 'quorate' : 'other';
+      const internal = new Set(roots.values());
+      const written = new Set(this.#pagesOfLastCommit(walPages).filter((page) => internal.has(page)));
+      // Of our own commits, only VACUUM writes all internal tables, which are visible while it runs.
+      const isPageCopy = written.size === internal.size && hasHiddenTables(this.#db);
+      return written.has(roots.get(stateTable) ?? 0) && !isPageCopy ? 'quorate' : 'other';
     });
+  }
+
+  #internalRootPages(): ReadonlyMap<string, number> {
+    const tables = this.#db.prepare(
+      `SELECT name, rootpage FROM sqlite_schema WHERE name GLOB '${internalPrefix}*' AND rootpage > 0`,
+    );
+    return new Map(tables.all().map(({ name, rootpage }) => [String(name), Number(rootpage)]));
   }
 
   /** A frame begins with its page number, and with a size that only the last frame of a commit has. */

@@ -66,9 +66,14 @@ function makePlain(file: string, maxValueBytes: number | undefined): boolean {
  * checkpoint. @throws QuorateError IO_ERROR
  */
 export function positionWithoutWal(file: string): AppliedPosition | 'none' | 'unreadable' {
+  return positionInFile(`${pathToFileURL(file).href}?immutable=1`);
+}
+
+/** Like `positionWithoutWal`, but includes the WAL. */
+export function positionInFile(file: string): AppliedPosition | 'none' | 'unreadable' {
   return withMappedErrors(() => {
     try {
-      using db = openDatabaseFile(`${pathToFileURL(file).href}?immutable=1`, { readOnly: true });
+      using db = openDatabaseFile(file, { readOnly: true, timeout: defaultBusyTimeoutMs });
       return hasTable(db, stateTable) ? new StateTable(db).read() : 'none';
     } catch (error) {
       switch (resultCodeOf(error)) {
