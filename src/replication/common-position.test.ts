@@ -140,3 +140,9 @@ test('a common transaction that one of the logs has dropped is not certain', asy
     firstDifferentTxId: 110,
   });
 });
+
+test('a replica whose snapshot has records that its primary has not yet offered has not diverged', async () => {
+  const end = at('abcd', 4);
+  const found = await findCommonPosition(upstream('abcd', 'primary', 2), { durable: end, committed: end, between: [] });
+  assert.deepEqual(found, end);
+});

@@ -92,7 +92,9 @@ export async function hasPosition(source: ReplicationSource, position: LogPositi
   if (position.txId === 0) {
     return true;
   }
-  if (position.txId > source.exportableTxId()) {
+  // A snapshot of a primary can contain records that its writer has not yet handed over for sending.
+  const endTxId = source.role === 'primary' ? source.positions().tip : source.exportableTxId();
+  if (position.txId > endTxId) {
     return false;
   }
   const logged = await source.positionOf(position.txId);
