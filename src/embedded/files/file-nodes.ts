@@ -185,7 +185,10 @@ export class FileNodes {
     const prepare = async ({ hosted, options, unused }: FileNode) => {
       const warnings = unused?.mark.state === 'gone' ? [] : await hosted.prepareExit(exit);
       // After a handover, the files are open as replicas, without their triggers.
-      if (leaseUrlOf(options) !== undefined && !exit.mayWriteLater) {
+      const hasLease = leaseUrlOf(options) !== undefined;
+      // Node.js aborts the process if a gRPC call arrives while it terminates this thread.
+      const isListening = options.listen !== undefined;
+      if ((hasLease || isListening) && !exit.mayWriteLater) {
         await this.#stop(options.directory);
       }
       return warnings;
