@@ -18,7 +18,8 @@ const retention = { maxAgeMs: 7 * dayMs, newestCount: 3 } as const;
 export function expireSavedContents({ runtime, directory }: Pick<DatabaseContext, 'runtime' | 'directory'>): void {
   const { files, clock } = runtime;
   const saved = path.join(directory, 'saved');
-  const oldestFirst = files.listSync(saved)
+  const oldestFirst = files
+    .listSync(saved)
     .map((name) => ({ folder: path.join(saved, name), savedAtMs: Number(/^content-\d+-(\d+)$/.exec(name)?.[1]) }))
     .filter(({ folder, savedAtMs }) => savedAtMs >= 0 && files.fileSizeSync(path.join(folder, keepFileName)) > 0)
     .sort((one, other) => one.savedAtMs - other.savedAtMs);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import path from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
+import { backup, DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { findFreePorts } from '../../demo/free-port.ts';
 import { adminPassword } from '../server-process.ts';
@@ -218,6 +218,8 @@ test('a replica follows a takeover, and never keeps what was written to its own 
   replica.close();
   assert.equal(usePlain(copy, insert('x')), 'a,b,c,x,y');
   assert.equal(use(copy), 'a,b,c');
+  const saved = fs.globSync(`${copy}-quorate/databases/app/saved/*/data.sqlite`).map((one) => usePlain(one));
+  assert.deepEqual(saved.sort(), ['a', 'a,b,c,x,y']);
   primary.close();
 });
 
@@ -282,4 +284,34 @@ test('every kind of schema change works beside the hidden tables, in the program
     using plain = new DatabaseSync(copyOf(file));
     assert.equal(plain.prepare('PRAGMA integrity_check').get()?.['integrity_check'], 'ok');
   }
+});
+
+test("a restore through SQLite's backup API is no commit of ours, and an older or empty file causes one warning", async (t) => {
+  const printed = t.mock.method(process, 'emitWarning', () => {});
+  const file = new Workplace(t).file();
+  const db = new Database(file).exec(insert('a'));
+  const copy = copyOf(file);
+  usePlain(copy, insert('x'));
+  // The copy is first at the position of the file, and then behind it.
+  for (const text of ['b', 'c']) {
+    using source = new DatabaseSync(copy);
+    await backup(source, file);
+    assert.throws(() => db.exec(insert('refused')), { code: 'DIVERGED' });
+    assert.equal(db.exec(insert(text)).prepare(selectNotes).pluck().get(), `a,x,${text}`);
+  }
+  db.close();
+  fs.truncateSync(file);
+  use(file, createTable);
+  const warnings = printed.mock.calls.map(({ arguments: [message] }) => message).join('\n');
+  assert.match(warnings, /^.*was replaced.*No copy of the former data.*\n.*has 0 bytes.*No copy of the former data.*$/);
+});
+
+test('a file that was read after a kill between the commits to the log and to SQLite gets its last transaction', async (t) => {
+  const place = new Workplace(t);
+  const trigger =
+    "CREATE TRIGGER echo AFTER INSERT ON note WHEN new.text = 'b' BEGIN INSERT INTO note VALUES ('y'); END";
+  await place.run(`const db = new Database('app.db').exec("PRAGMA journal_mode = WAL; ${insert('a')}; ${trigger}");
+    db.function('last', () => { fs.fdatasyncSync = () => ${kill}; return 'b' }).exec('INSERT INTO note VALUES (last())')`);
+  assert.equal(usePlain(place.file()), 'a');
+  assert.equal(use(place.file(), insert('b')), 'a,b,y,b,y');
 });

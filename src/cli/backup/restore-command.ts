@@ -1,4 +1,3 @@
-import { shellWord } from '../../formats/interface.ts';
 import type { Command } from 'commander';
 import { withRestoreCommand } from '../../backup/interface.ts';
 import {
@@ -14,6 +13,7 @@ import {
   tlsOptions,
 } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
+import { shellWord } from '../../formats/interface.ts';
 import type { BackupRestorer } from '../../grpc-client/interface.ts';
 import {
   bytesText,

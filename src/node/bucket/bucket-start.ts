@@ -268,7 +268,8 @@ export async function enterBucket(
 /** Until a database has a group, its application file is its only content, also if another program has changed it. */
 async function takeOverChangedFile({ databases, options, runtime }: StartingNode, name: string): Promise<void> {
   const managed = databases.get(name);
-  const warning = managed.applicationFile && (await findFileChange(managed)) && (await takeOver(managed, options.directory));
+  const warning =
+    managed.applicationFile && (await findFileChange(managed)) && (await takeOver(managed, options.directory));
   if (warning !== undefined) {
     runtime.logger.warn({ ...alertFields, database: name }, warning);
   }

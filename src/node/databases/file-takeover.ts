@@ -1,8 +1,9 @@
 /** Continues a database with what another program has left in its application file, and says how to undo that. */
-import { shellWord } from '../../formats/interface.ts';
+
 import path from 'node:path';
 import { type FoundFile, takeOverFile } from '../../database/interface.ts';
 import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
+import { shellWord } from '../../formats/interface.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
 const findings: Readonly<Record<Exclude<FoundFile, 'continued'>, string>> = {
