@@ -9,6 +9,7 @@ export { alertFields, isAlert } from './alerts.ts';
 export { BackgroundWork, backgroundWork, maxWaitingJobs } from './background-work.ts';
 export { BoundedCache } from './bounded-cache.ts';
 export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts';
+export { inheritOwner, inheritOwnerRecursively, withInheritedOwner } from './file-owners.ts';
 export { FoldingLogger } from './folding-logger.ts';
 export { durationBounds, Histogram, type HistogramCounts } from './histogram.ts';
 export { allocateBuffer } from './large-buffers.ts';

@@ -60,9 +60,10 @@ test('a sync reaches the operating system, and its failure reaches the caller', 
 test('a file that is replaced atomically is flushed before it gets its name', (t) => {
   using folder = ScratchFolder.create();
   const file = folder.file('file');
-  const write = t.mock.method(fs, 'writeFileSync');
+  const sync = t.mock.method(fs, 'fsyncSync', (descriptor: number) => {
+    const { ino, size } = fs.fstatSync(descriptor);
+    return { ino, size, hasName: fs.existsSync(file) };
+  });
   nodeFileSystem.writeFileAtomicSync(file, content);
-  const [target, , options] = write.mock.calls[0]?.arguments ?? assert.fail('nothing was written');
-  assert.notEqual(target, file);
-  assert.equal((options as { flush?: boolean }).flush, true);
+  assert.deepEqual(sync.mock.calls[0]?.result, { ino: fs.statSync(file).ino, size: content.length, hasName: false });
 });

@@ -3,6 +3,7 @@ import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { isQuorateError, QuorateError } from '../errors/interface.ts';
+import { inheritOwner, makeOwnedFolder } from './file-owners.ts';
 import type { FileHandle, FileSystem } from './types.ts';
 
 /** Error code for a file system that is, or has become, read-only. */
@@ -187,7 +188,17 @@ function syncDirectory(directory: string): void {
 function replaceFile(filePath: string, content: Uint8Array, mode: number, isSynced: boolean): void {
   attempt('write', filePath, () => {
     const temporary = `${filePath}.tmp`;
-    fs.writeFileSync(temporary, content, { mode, flush: isSynced });
+    const descriptor = fs.openSync(temporary, 'w', mode);
+    try {
+      // The owner changes first: a kill during the fsync would leave a temporary file that only root can overwrite.
+      inheritOwner(temporary);
+      fs.writeFileSync(descriptor, content);
+      if (isSynced) {
+        fs.fsyncSync(descriptor);
+      }
+    } finally {
+      fs.closeSync(descriptor);
+    }
     fs.renameSync(temporary, filePath);
   });
 }
@@ -195,7 +206,11 @@ function replaceFile(filePath: string, content: Uint8Array, mode: number, isSync
 /** The file system of the operating system. */
 export const nodeFileSystem: FileSystem = {
   openSync(filePath, mode) {
-    return attempt('open', filePath, () => new NodeFileHandle(fs.openSync(filePath, openFlags[mode], 0o600), filePath));
+    const descriptor = attempt('open', filePath, () => fs.openSync(filePath, openFlags[mode], 0o600));
+    if (mode === 'create') {
+      inheritOwner(filePath);
+    }
+    return new NodeFileHandle(descriptor, filePath);
   },
   existsSync: (filePath) => fs.existsSync(filePath),
   fileSizeSync: (filePath) =>
@@ -204,7 +219,7 @@ export const nodeFileSystem: FileSystem = {
     return attempt('list', directory, () => (fs.existsSync(directory) ? fs.readdirSync(directory).sort() : []));
   },
   makeDirectorySync(directory) {
-    attempt('create', directory, () => fs.mkdirSync(directory, { recursive: true, mode: 0o700 }));
+    attempt('create', directory, () => makeOwnedFolder(directory, 0o700));
   },
   renameSync(from, to) {
     attempt('rename', from, () => fs.renameSync(from, to));
@@ -300,16 +315,17 @@ export function isWritable(filePath: string): boolean {
   }
 }
 
-/** Gives a file the permissions of another one, if that exists. @throws QuorateError IO_ERROR */
+/** Gives a file the permissions of another one, if that exists. Root also copies the owner. @throws QuorateError IO_ERROR */
 export function copyPermissions(from: string, to: string): void {
   if (fs.existsSync(from)) {
     attempt('write', to, () => fs.chmodSync(to, fs.statSync(from).mode | fs.constants.S_IWUSR));
+    inheritOwner(to, from);
   }
 }
 
 /** Creates a folder of the application, with the usual permissions. @throws QuorateError IO_ERROR, DISK_FULL */
 export function makeSharedDirectory(directory: string): void {
-  attempt('create', directory, () => fs.mkdirSync(directory, { recursive: true }));
+  attempt('create', directory, () => makeOwnedFolder(directory, 0o777));
 }
 
 /** Resolves the symbolic links in an absolute path, whose last parts need not exist. @throws QuorateError IO_ERROR */

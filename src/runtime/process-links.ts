@@ -5,6 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { deserialize, serialize } from 'node:v8';
+import { inheritOwner, makeOwnedFolder } from './file-owners.ts';
 
 /** One end of a connection between two processes of the same user on this machine. Messages are cloned and stay in order. */
 export interface ProcessLink {
@@ -157,14 +158,14 @@ export interface ListeningProcess {
 }
 
 /**
- * Accepts connections from processes of the same user that know this folder, which is created if missing. Only one process at a time may
+ * Accepts connections from processes of root and of the owner of this folder, which is created if missing. Only one process at a time may
  * do this.
  */
 export async function acceptProcesses(folder: string, onLink: (link: ProcessLink) => void): Promise<ListeningProcess> {
   const inside = path.join(folder, socketName);
   const elsewhere = path.join(folder, addressName);
   fs.rmSync(folder, { recursive: true, force: true });
-  fs.mkdirSync(folder, { recursive: true, mode: 0o700 });
+  makeOwnedFolder(folder, 0o700);
   const links = new Set<ProcessLink>();
   const server = createServer((socket) => {
     const link = new SocketLink(socket);
@@ -178,7 +179,12 @@ export async function acceptProcesses(folder: string, onLink: (link: ProcessLink
   if (!isInside) {
     const address = own === undefined ? `\\\\.\\pipe\\quorate-${randomUUID()}` : path.join(own, socketName);
     await listens(server, address);
+    if (own !== undefined) {
+      inheritOwner(address, folder);
+      inheritOwner(own, folder);
+    }
     fs.writeFileSync(`${elsewhere}.new`, address);
+    inheritOwner(`${elsewhere}.new`);
     fs.renameSync(`${elsewhere}.new`, elsewhere);
   }
   return {
@@ -208,6 +214,7 @@ async function listens(server: Server, address: string): Promise<true> {
   server.off('error', reject);
   if (process.platform !== 'win32') {
     fs.chmodSync(address, 0o600);
+    inheritOwner(address);
   }
   return true;
 }

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
+import { createdFolders, inheritOwnerAsync } from './file-owners.ts';
 import { canSyncFolders } from './node-file-system.ts';
 import type { Runtime } from './types.ts';
 
@@ -134,7 +135,8 @@ export interface FileArchiveEntry {
 
 /**
  * A folder of files that are created completely or not at all, and never changed. It can be on a slow or unreachable file system,
- * such as NFS: no method blocks the thread. Paths are relative to the folder. All methods throw the errors of `node:fs`.
+ * such as NFS: no method blocks the thread, except while root changes an owner.
+ * Paths are relative to the folder. All methods throw the errors of `node:fs`.
  */
 export class FileArchive {
   readonly #root: string;
@@ -153,6 +155,7 @@ export class FileArchive {
     const partial = path.join(folder, `${partialPrefix}${randomUUID()}`);
     try {
       await fs.writeFile(partial, content, { flag: 'wx', mode: 0o600, flush: true });
+      await inheritOwnerAsync(partial);
       const isNew = await link(partial, target);
       // Also if the file exists: the process that created it may have been killed before this.
       await syncFolder(folder);
@@ -194,6 +197,9 @@ export class FileArchive {
       return;
     }
     const firstCreated = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
+    for (const created of createdFolders(firstCreated, folder)) {
+      await inheritOwnerAsync(created);
+    }
     const isNewRoot = firstCreated !== undefined && this.#root.startsWith(firstCreated);
     const existing = isNewRoot ? path.dirname(firstCreated) : this.#root;
     for (let created = folder; created !== existing; created = path.dirname(created)) {

@@ -1,6 +1,6 @@
 /** An etcd that nodes manage: founded by one, joined by others, and there again after each of them was killed. */
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { chownSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import path from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
@@ -35,6 +35,18 @@ describe('managed etcd', { skip: etcdMissing }, () => {
       (found) => found.length > 0,
     );
     assert.deepEqual(keys, ['before', 'one', 'three', 'two']);
+  });
+
+  const asRoot = { skip: process.geteuid?.() !== 0 && 'needs root' };
+
+  test('the files of an etcd that root has run belong to the owner of their folder', asRoot, async (t) => {
+    const cluster = new ManagedCluster(t);
+    const { directory } = await cluster.options('one');
+    chownSync(path.dirname(directory), 1234, 1234);
+    await cluster.start('one', { found: true });
+    await cluster.stop('one');
+    const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
+    assert.deepEqual(new Set(names.map((name) => statSync(path.join(directory, name)).uid)), new Set([1234]));
   });
 
   test('a second node gets a vote when a third one is there, because two voters survive less than one', async (t) => {

@@ -7,7 +7,7 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import { bytesText, databaseStatusJson, elsewhereState } from '../../node/interface.ts';
 import type { DatabaseStatus } from '../../proto/interface.ts';
-import { fileError } from '../../runtime/interface.ts';
+import { fileError, inheritOwner } from '../../runtime/interface.ts';
 import { moveDatabaseFile, requireFreePath, streamFileForImport } from '../../sqlite/interface.ts';
 import { addDatabasePlacementCommand } from '../cluster/placement-commands.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
@@ -257,6 +257,7 @@ async function receive(content: AsyncIterable<Uint8Array>, file: string, require
   const partial = `${file}.partial`;
   try {
     await receiveFile(content, partial);
+    inheritOwner(partial);
     const { size } = statSync(partial);
     requireTarget();
     moveDatabaseFile(partial, file);

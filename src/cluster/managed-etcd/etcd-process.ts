@@ -9,7 +9,13 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { promisify } from 'node:util';
 import { type ErrorCode, QuorateError } from '../../errors/interface.ts';
-import { type Backoff, createBackoff, type Runtime, Schedule } from '../../runtime/interface.ts';
+import {
+  type Backoff,
+  createBackoff,
+  inheritOwnerRecursively,
+  type Runtime,
+  Schedule,
+} from '../../runtime/interface.ts';
 import { minorVersionIn } from './etcd-version.ts';
 
 /** Delay before a process that has ended starts again, in milliseconds. */
@@ -35,6 +41,8 @@ const killWithParentScript = '{ read -r line <&3 || { sleep 1; kill -KILL 0; }; 
 export interface EtcdProcessOptions {
   /** Command-line flags of etcd. */
   readonly flags: readonly string[];
+  /** The folder that etcd writes to. */
+  readonly dataFolder: string;
   /** Called before each start, because the installed program can change at any time. Returns why it must not start now. */
   readonly checkBeforeStart: () => Promise<QuorateError | undefined>;
   /** Asks the process for any answer; has a time limit. */
@@ -166,6 +174,7 @@ export class EtcdProcess implements AsyncDisposable {
     watchdogSchedule[Symbol.dispose]();
     lifeline.end('\n');
     await logEnd;
+    inheritOwnerRecursively(this.#options.dataFolder);
     this.#child = undefined;
     return problemOf(errors.last ?? reason);
   }
@@ -177,6 +186,8 @@ export class EtcdProcess implements AsyncDisposable {
         return;
       }
       const answer = await this.#options.checkLiveness();
+      // etcd creates files at any time, and this process may be killed before etcd ends.
+      inheritOwnerRecursively(this.#options.dataFolder);
       silentChecks = answer === 'silent' ? silentChecks + 1 : 0;
       if (answer === 'answers' && !hasAnswered && !watchdogSchedule.hasEnded) {
         hasAnswered = true;

@@ -141,6 +141,7 @@ export class ManagedEtcd implements AsyncDisposable {
   #startProcess(extraFlags: readonly string[] = []): RunningEtcd {
     const process = {
       flags: [...etcdFlagsOf(this.#options, this.#memberFile.content?.begin), ...extraFlags],
+      dataFolder: dataFolder(this.#options.directory),
       checkBeforeStart: () => this.#installedVersionProblem(),
       checkLiveness: () => this.#liveness.run(),
       onRemoved: () => this.#markRemoved(),

@@ -7,7 +7,7 @@ import path from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
-import type { Runtime } from '../../runtime/interface.ts';
+import { inheritOwnerRecursively, type Runtime } from '../../runtime/interface.ts';
 import { minorVersionIn } from './etcd-version.ts';
 
 /** Programs that can restore, the one of newer versions first. */
@@ -31,6 +31,7 @@ export async function restoreData(
     ...['--name', name, '--initial-cluster', `${name}=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl],
     ...['--initial-cluster-token', newClusterToken(runtime)],
   ]);
+  inheritOwnerRecursively(restored);
   setDataAside(folder, runtime);
   files.renameSync(restored, folder);
   files.syncDirectorySync(path.dirname(folder));

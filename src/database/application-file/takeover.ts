@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { TransactionLog } from '../../log/interface.ts';
-import { fileState, refusesWrites } from '../../runtime/interface.ts';
+import { fileState, refusesWrites, withInheritedOwner } from '../../runtime/interface.ts';
 import {
   adoptInPlace,
   positionInFile,
@@ -155,7 +155,8 @@ async function buildFromFile(
   const { databaseId, position } = start;
   const adoption = { file, position, maxValueBytes: limits.maxValueBytes };
   const isSmall = files.fileSizeSync(file) <= smallFileBytes;
-  if (!(isSmall ? adoptInPlace(adoption) : await runMaintenance<boolean>({ task: 'adopt in place', ...adoption }))) {
+  const adoptHere = () => withInheritedOwner(file, () => adoptInPlace(adoption), directory);
+  if (!(isSmall ? adoptHere() : await runMaintenance<boolean>({ task: 'adopt in place', ...adoption }))) {
     return await buildFromRows(context, content, start);
   }
   const state = fileState(file);

@@ -6,6 +6,7 @@
 import os from 'node:os';
 import path from 'node:path';
 import * as v from 'valibot';
+import { ownFileOf } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   type FileSystem,
@@ -14,6 +15,7 @@ import {
   refusesWrites,
   type StoredFormat,
   upgradeStored,
+  withInheritedOwner,
 } from '../../runtime/interface.ts';
 import { FileLock } from '../../sqlite/interface.ts';
 import { FileRegistry, formatWithFiles } from './file-registry.ts';
@@ -94,7 +96,8 @@ export class NodeDirectory implements Disposable {
    */
   static open(directory: string, runtime: Runtime): NodeDirectory {
     const root = path.resolve(directory);
-    runtime.files.makeDirectorySync(root);
+    // The log has the rows of an application file, so it belongs to the owner of that file, whoever owns the folder around both.
+    withInheritedOwner(root, () => runtime.files.makeDirectorySync(root), ownFileOf(root));
     const folder = new NodeDirectory(root, runtime, FileLock.acquire(path.join(root, 'lock')));
     try {
       folder.#upgrade();

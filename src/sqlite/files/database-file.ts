@@ -2,10 +2,10 @@
  * Operations on a SQLite file as a whole: opening it, also on a full or read-only disk, checkpointing its WAL, and checking its integrity.
  */
 
-import { DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
+import { type BackupOptions, backup, DatabaseSync, type DatabaseSyncOptions } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
-import { isReadOnlyStorage, nodeFileSystem } from '../../runtime/interface.ts';
+import { isReadOnlyStorage, nodeFileSystem, withInheritedOwner } from '../../runtime/interface.ts';
 import { InterruptibleDatabase } from '../driver/progress-handler.ts';
 import { lacksSharedMemory, mapSqliteError } from '../driver/sqlite-errors.ts';
 import { registerVectorFunctions } from '../vectors/vector-functions.ts';
@@ -18,14 +18,24 @@ import { registerVectorFunctions } from '../vectors/vector-functions.ts';
 export function openDatabaseFile(path: string, options: DatabaseSyncOptions = {}): DatabaseSync {
   // The progress handler is the only extension.
   const Database = options.allowExtension ? InterruptibleDatabase : DatabaseSync;
-  const db = new Database(path, {
-    enableDoubleQuotedStringLiterals: true,
-    allowBareNamedParameters: false,
-    ...options,
-  });
+  const open = () =>
+    new Database(path, {
+      enableDoubleQuotedStringLiterals: true,
+      allowBareNamedParameters: false,
+      ...options,
+    });
+  const mayCreate = options.readOnly !== true && path !== '' && path !== ':memory:';
+  const db = mayCreate ? withInheritedOwner(path, open) : open();
   useFullFsync(db);
   registerVectorFunctions(db);
   return db;
+}
+
+/** Copies a database to a new file, page by page. */
+export async function copyDatabase(source: DatabaseSync, path: string, options: BackupOptions = {}): Promise<void> {
+  // The file gets its owner before SQLite gives the same one to its journal.
+  openDatabaseFile(path).close();
+  await backup(source, path, options);
 }
 
 /**

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { isReadOnlyStorage } from '../../runtime/interface.ts';
+import { inheritOwner, isReadOnlyStorage, withInheritedOwner } from '../../runtime/interface.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { initializeOrClose, useFullFsync } from './database-file.ts';
 import { withMappedErrors } from './writing-connection.ts';
@@ -38,7 +38,7 @@ export class SharedFile implements Disposable {
    */
   static open(filePath: string, schema?: string): SharedFile {
     return withMappedErrors(() =>
-      initializeOrClose(new DatabaseSync(filePath, { timeout: 0 }), (db) => {
+      initializeOrClose(openWithoutWaiting(filePath), (db) => {
         useFullFsync(db);
         db.exec(`PRAGMA journal_mode = WAL; ${syncedSettings}`);
         const file = new SharedFile(db);
@@ -145,6 +145,7 @@ export class FileLock implements Disposable {
     // A read-only file cannot be locked exclusively. A shared lock excludes processes that start when the disk is writable again,
     // and a lock file elsewhere those that start before that.
     const fallbackLock = openAndLock(fallbackLockPath(filePath), 'BEGIN EXCLUSIVE');
+    inheritOwner(fallbackLockPath(filePath), filePath);
     try {
       return new FileLock([
         fallbackLock,
@@ -168,10 +169,14 @@ function fallbackLockPath(filePath: string): string {
   return path.join(os.tmpdir(), `quorate-${name}.lock`);
 }
 
+function openWithoutWaiting(filePath: string, { readOnly = false } = {}): DatabaseSync {
+  return withInheritedOwner(filePath, () => new DatabaseSync(filePath, { timeout: 0, readOnly }));
+}
+
 function openAndLock(filePath: string, lockSql: string, { readOnly = false } = {}): DatabaseSync {
   let connection: DatabaseSync | undefined;
   try {
-    connection = new DatabaseSync(filePath, { timeout: 0, readOnly });
+    connection = openWithoutWaiting(filePath, { readOnly });
     // A journal on disk would fail on a full disk.
     connection.exec(`PRAGMA journal_mode = MEMORY; ${lockSql}`);
     return connection;

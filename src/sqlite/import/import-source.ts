@@ -1,13 +1,13 @@
 /** Opens a SQLite file of another application for an import or dump, without changing it, and checks that its content can be replicated. */
 
-import { backup, type DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, realFilePath, ScratchFolder } from '../../runtime/interface.ts';
 import { identifierOf, quoteIdentifier, splitStatements, tokenize } from '../../sql-text/interface.ts';
 import { requireCapturable } from '../capture/capture-triggers.ts';
 import { mapSqliteError, resultCodeOf } from '../driver/sqlite-errors.ts';
 import type { SqlValue } from '../driver/types.ts';
-import { findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
+import { copyDatabase, findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import { defaultBusyTimeoutMs } from '../files/primary-options.ts';
 import { withMappedErrors } from '../files/writing-connection.ts';
 import { multiPrimaryTables } from '../merge/part.ts';
@@ -85,7 +85,7 @@ export class ImportSource implements Disposable {
 
   /** Copies the content to a new file, which is complete without a `-wal`. */
   async copyTo(path: string): Promise<void> {
-    await backup(this.#db, path);
+    await copyDatabase(this.#db, path);
     using copy = openDatabaseFile(path);
     copy.exec('PRAGMA journal_mode = DELETE');
   }

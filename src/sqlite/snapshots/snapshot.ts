@@ -1,12 +1,12 @@
 /** Consistent copies of a database file that is in use: snapshots with Quorate's internal tables, and exports as plain SQLite files. */
 
-import { backup, type DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { mapSqliteError } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition } from '../driver/types.ts';
 import { compactFile, dropRowidPreservingIndexes } from '../files/compaction.ts';
-import { findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
+import { copyDatabase, findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import { moveDatabaseFile, removeDatabaseFile, requireFreePath } from '../files/file-placement.ts';
 import { defaultBusyTimeoutMs } from '../files/primary-options.ts';
 import { restoreTriggers } from '../files/suspended-triggers.ts';
@@ -32,7 +32,7 @@ export async function copySnapshot(sourcePath: string, targetPath: string): Prom
     source.exec('BEGIN');
     // The state table is Quorate's internal table with the position in the log that the content corresponds to.
     const position = new StateTable(source).read();
-    await backup(source, targetPath, { rate: pagesPerStep });
+    await copyDatabase(source, targetPath, { rate: pagesPerStep });
     if (hasHiddenTables(source)) {
       using copy = openDatabaseFile(targetPath, { defensive: false });
       copy.exec('BEGIN IMMEDIATE');
