@@ -4,6 +4,8 @@ import { identifierOf, startsWithKeyword, type Token, tokenize } from './tokeniz
 export interface PragmaCall {
   /** In lower case. */
   readonly name: string;
+  /** In lower case, if the statement names one. */
+  readonly schema?: string | undefined;
   readonly argument: string | null;
 }
 
@@ -21,7 +23,8 @@ export function parsePragma(sql: string): PragmaCall | undefined {
   const argument = words.map((token) =>
     isQuoted(token) ? identifierOf(sql, token) : sql.slice(token.start, token.end),
   );
-  return { name: identifierOf(sql, nameToken).toLowerCase(), argument: hasArgument ? argument.join('') : null };
+  const schema = at === 3 ? identifierOf(sql, tokens[1] as Token).toLowerCase() : undefined;
+  return { schema, name: identifierOf(sql, nameToken).toLowerCase(), argument: hasArgument ? argument.join('') : null };
 }
 
 /** The parsed pragma if the statement is one, otherwise undefined. */

@@ -13,6 +13,7 @@ export {
   isPragmaValueOn,
   pragmaOf,
   quoteIdentifier,
+  quoteString,
   type SplitScript,
   splitCooperatively,
   splitScript,
@@ -46,7 +47,7 @@ export {
 } from './connections/record-merger.ts';
 export { ReplicaConnection } from './connections/replica-connection.ts';
 export { forgetBuiltInError } from './driver/built-in-errors.ts';
-export { pragmaColumns } from './driver/pragma-columns.ts';
+export { pragmaColumns, requiresTable } from './driver/pragma-columns.ts';
 export type { PreparedStatement } from './driver/prepared-statement.ts';
 export {
   type AggregateFunction,
@@ -126,6 +127,7 @@ export {
   positionWithoutWal,
   prepareApplicationFile,
   removeWal,
+  storedJournalMode,
 } from './import/application-file.ts';
 export {
   batchByLength,

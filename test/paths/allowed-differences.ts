@@ -454,8 +454,8 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
   {
     id: 'settings-as-tables',
     paths: adapterFilePaths,
-    subject: 'the tables `pragma_query_only` and `pragma_busy_timeout`',
-    here: 'do not show what the pragmas have set',
+    subject: 'the tables `pragma_query_only`, `pragma_busy_timeout`, `pragma_journal_mode` and `pragma_database_list`',
+    here: 'do not show what the pragmas have set, or the name of the file',
     calls: [connected((db) => db.exec('PRAGMA query_only = ON').prepare('SELECT * FROM pragma_query_only').get())],
   },
   {

@@ -32,6 +32,7 @@ import { innerFilePath, linkedFile, writeLink } from './file-link.ts';
 import { isLonePrimary, openLogOf } from './file-opening.ts';
 import type { FileContext } from './file-placement.ts';
 import { Lineage } from './lineage.ts';
+import { isWalChosenFor, writeWalMode } from './wal-mode.ts';
 
 /** What a takeover has found at the path. Only a `continued` file is known to descend from the newest state. */
 export type FoundFile = 'continued' | 'deleted' | 'empty' | 'older' | 'unrelated';
@@ -46,7 +47,9 @@ export interface Takeover {
 export async function createInPlace(context: FileContext, settings: DatabaseSettings): Promise<void> {
   const { files, random } = context.runtime;
   const position = { txId: 1, term: settings.term, hash: random.bytes(32) };
+  const isWal = isWalChosenFor(context.applicationFile.path);
   await buildFromFile(context, firstContent, { databaseId: random.bytes(16), position });
+  writeWalMode(contentPath(context.directory, firstContent), { isWal });
   writeSettings(files, context.directory, { settings, content: firstContent });
 }
 
@@ -77,12 +80,14 @@ export async function takeOverFile(context: FileContext): Promise<Takeover | und
       },
     );
   }
+  const isWal = isWalChosenFor(file, contentDirectory);
   // The takeover changes the position in the file, so this record lets it begin again after a crash.
   writeRecord(contentDirectory, { txId: tipTxId, isClosed: true });
   const position = { txId: tipTxId + 1, term: stored.settings.term, hash: random.bytes(32) };
   const content = stored.content + 1;
   new Lineage(context, databaseId).markEnded(logPath(contentDirectory), tipTxId);
   await buildFromFile(context, content, { databaseId, position });
+  writeWalMode(contentPath(directory, content), { isWal });
   // The change may be a mistake. Replicas keep their former content if they take the snapshot for a repair.
   const generation = Math.max(Math.floor(clock.nowMs()), (stored.repair?.generation ?? 0) + 1);
   const isLost = found === 'deleted' || found === 'empty';

@@ -1,12 +1,13 @@
 import process from 'node:process';
 import { BlockingPort, contentPath, SharedPositions, ThreadSignals } from '../../database/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
-import { ConnectionSettings, type PragmaCall } from '../../sqlite/interface.ts';
+import { ConnectionSettings } from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
 import { AdoptedFile } from '../files/adopted-file.ts';
 import type { FileRequest, OpenedFile } from '../host-messages.ts';
 import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
+import { FilePragmas } from './file-pragmas.ts';
 import { JournalMode } from './journal-mode.ts';
 import { OwnWriter, type ProgramWriters } from './own-writer.ts';
 import { type EngineAttachment, ReplicatedEngine } from './replicated-engine.ts';
@@ -54,7 +55,12 @@ export class OpenFile {
         beforeWrite: () => this.#adopted?.beforeWrite(),
         afterWrite: () => this.#afterWrite(),
         onFileChanged: () => this.#takeOver(),
-        onPragma: (pragma) => this.#runPragma(pragma),
+        filePragmas: new FilePragmas({
+          file: this.#options.request.file,
+          isReadOnly: options.readonly,
+          journalMode: () => this.#journalMode as JournalMode,
+          checkpoint: () => this.#checkpoint(),
+        }),
         exportTo: async (target) => void (await node.requestAsync('export', { name, path: target })),
         exportNow: (target) => void node.request('export', { name, path: target }),
         health: () => node.request('health', undefined),
@@ -98,17 +104,6 @@ export class OpenFile {
       this.#checkpoint();
     }
     this.#options.afterWrite();
-  }
-
-  /** Returns the SQL that gives the result of a pragma, if that is not its own. */
-  #runPragma({ name, argument }: PragmaCall): string | undefined {
-    if (name === 'journal_mode' && argument !== null) {
-      this.#journalMode?.choose(argument);
-    }
-    const checkpoints =
-      name === 'wal_checkpoint' || (name === 'journal_mode' && argument !== null && !this.#journalMode?.isWal);
-    const isBusy = checkpoints && !this.#checkpoint();
-    return isBusy && name === 'wal_checkpoint' ? 'SELECT 1 AS busy, 0 AS log, 0 AS checkpointed' : undefined;
   }
 
   #checkpoint(): boolean {

@@ -12,8 +12,8 @@ import {
   type ReadConnection,
   readStatement,
   type Statement,
-  type StatementKind,
   type StatementResult,
+  type StatementText,
   savepointsAfter,
   sqlError,
   type TransactionCommand,
@@ -24,6 +24,7 @@ import { ConnectionPragmas } from './connection-pragmas.ts';
 import { ConnectionWriter, type ConnectionWriterOptions, type WriteTransaction } from './connection-writer.ts';
 import { type CopyOwner, targetQueryOf, VacuumIntoStatement } from './database-copies.ts';
 import type { Changes, Engine, EngineStatement, ResultColumn } from './engine.ts';
+import type { FilePragmas, TransactionStage } from './file-pragmas.ts';
 import { LocalFile, type LocalFileOptions } from './local-file.ts';
 import { ReplicatedStatement, type StatementOwner } from './replicated-statement.ts';
 import { type SettingOwner, SettingStatement } from './setting-statement.ts';
@@ -39,6 +40,7 @@ interface OpenTransaction {
   snapshot: Position | undefined;
   /** Present from its first write. */
   writing: WriteTransaction | undefined;
+  hasWritten: boolean;
   hasChangedSchema: boolean;
 }
 
@@ -59,6 +61,7 @@ interface Attached {
 
 export interface ReplicatedEngineOptions {
   readonly pragmas: ConnectionPragmas;
+  readonly filePragmas: FilePragmas;
   /** Called at the start, and again after the database was replaced. */
   readonly attach: () => EngineAttachment;
   /** Called before each transaction that writes. @throws when it must not */
@@ -67,8 +70,6 @@ export interface ReplicatedEngineOptions {
   readonly afterWrite: () => void;
   /** Called when another program has written to the file. @throws if it cannot be used any more */
   readonly onFileChanged: () => void;
-  /** Called when a pragma runs outside of a write. May return SQL to run instead. */
-  readonly onPragma: (pragma: PragmaCall) => string | undefined;
   /** Writes the content to a new SQLite file. */
   readonly exportTo: (file: string) => Promise<void>;
   /** The same, while this thread waits. */
@@ -196,9 +197,16 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     return this.#file.closeIfIdle();
   }
 
-  runFilePragma(sql: string): string | undefined {
-    const pragma = pragmaOf(sql);
-    return pragma && this.#options.onPragma(pragma);
+  runFilePragma(pragma: PragmaCall): string | undefined {
+    this.#followReplacement();
+    return this.#options.filePragmas.run(pragma, this.#stage);
+  }
+
+  get #stage(): TransactionStage {
+    if (this.#transaction?.writing === undefined) {
+      return this.inTransaction ? 'begun' : 'none';
+    }
+    return this.#transaction.hasWritten ? 'written' : 'locked';
   }
 
   prepare(sql: string): EngineStatement {
@@ -210,7 +218,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     const pragma = pragmaOf(sql);
     return pragma !== undefined && ConnectionPragmas.includes(pragma)
       ? new SettingStatement(this, pragma, text)
-      : this.#afterOutsideVacuum(() => new ReplicatedStatement(this, text));
+      : this.#afterOutsideVacuum(() => new ReplicatedStatement(this, text, pragma));
   }
 
   setPragma(pragma: PragmaCall, sql: string): void {
@@ -220,8 +228,11 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     }
   }
 
-  write(statement: Statement, kind: StatementKind): StatementResult {
+  write(statement: Statement, { kind, isReadOnly }: StatementText): StatementResult {
     const result = this.#counted.write(statement, (counted) => this.#write(counted));
+    if (!isReadOnly && this.#transaction !== undefined) {
+      this.#transaction.hasWritten = true;
+    }
     if (kind === 'schema' && this.#transaction !== undefined) {
       this.#transaction.hasChangedSchema = true;
       this.#forgetSchema();
@@ -462,5 +473,12 @@ function closeAttached({ file, writer, detach }: Attached): void {
 }
 
 function newTransaction(isSavepoint: boolean): OpenTransaction {
-  return { savepoints: [], isSavepoint, snapshot: undefined, writing: undefined, hasChangedSchema: false };
+  return {
+    savepoints: [],
+    isSavepoint,
+    snapshot: undefined,
+    writing: undefined,
+    hasWritten: false,
+    hasChangedSchema: false,
+  };
 }

@@ -1,11 +1,12 @@
 import { isQuorateError } from '../../errors/interface.ts';
 import {
   type ParameterList,
+  type PragmaCall,
   pragmaColumns,
   type ReadConnection,
+  requiresTable,
   type Statement as SqlStatement,
   type SqlValue,
-  type StatementKind,
   type StatementResult,
   type StatementText,
   suspendedTriggersTable,
@@ -14,6 +15,7 @@ import {
 } from '../../sqlite/interface.ts';
 import type { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Changes, EngineStatement, ResultColumn } from './engine.ts';
+import { FilePragmas } from './file-pragmas.ts';
 import { LocalStatement } from './local-statement.ts';
 import { rounded } from './rows.ts';
 
@@ -34,10 +36,10 @@ export interface StatementOwner {
   readonly preparer: ReadConnection;
   /** Keeps this connection open during an iteration, also if the file is replaced. Returns a function that ends it. */
   holdReader(): () => void;
-  /** Gives a pragma its effect on the file, if it has one. May return SQL to run instead. */
-  runFilePragma(sql: string): string | undefined;
+  /** See `FilePragmas.run`. */
+  runFilePragma(pragma: PragmaCall): string | undefined;
   /** Runs a statement that writes, or that must see what this transaction has written. */
-  write(statement: SqlStatement, kind: StatementKind): StatementResult;
+  write(statement: SqlStatement, text: StatementText): StatementResult;
   /** The names of the columns that a statement returns inside the present transaction. */
   describe(sql: string): readonly string[];
   /** The same with their tables, after the transaction has changed the schema. */
@@ -57,27 +59,29 @@ export class ReplicatedStatement implements EngineStatement {
   readonly isReader: boolean;
   readonly #owner: StatementOwner;
   readonly #text: StatementText;
+  readonly #filePragma: PragmaCall | undefined;
   /** Whether it reads, as far as is known. */
   #reads: boolean;
   #local: Local | undefined;
   /** Columns of the last result from the writer. */
   #remoteColumns: readonly string[] | undefined;
 
-  constructor(owner: StatementOwner, text: StatementText) {
+  constructor(owner: StatementOwner, text: StatementText, pragma: PragmaCall | undefined) {
     this.#owner = owner;
     this.#text = text;
     this.#reads = this.#text.kind === 'read' || this.#text.kind === 'pragma';
-    this.isReader = this.#hasColumns();
+    this.#filePragma = pragma !== undefined && FilePragmas.includes(pragma) ? pragma : undefined;
+    this.isReader = this.#hasColumns(pragma);
   }
 
   /** Also reports errors in the statement. */
-  #hasColumns(): boolean {
+  #hasColumns(pragma: PragmaCall | undefined): boolean {
     const { kind, sql, command } = this.#text;
     const owner = this.#owner;
     if (command !== undefined) {
       return false;
     }
-    if (kind === 'pragma') {
+    if (kind === 'pragma' && (pragma === undefined || !requiresTable(pragma))) {
       // Some pragmas take effect when they are prepared.
       return pragmaColumns(sql).length > 0;
     }
@@ -107,6 +111,9 @@ export class ReplicatedStatement implements EngineStatement {
   }
 
   get columns(): readonly string[] {
+    if (this.#text.kind === 'pragma') {
+      return this.describe().map(({ name }) => name);
+    }
     return this.#remoteColumns ?? this.#prepared(this.#owner.preparer).columns;
   }
 
@@ -172,11 +179,11 @@ export class ReplicatedStatement implements EngineStatement {
 
   /** Runs a read in this thread if possible. Some queries turn out to write, such as those that optimize a full-text index. */
   #read<Result>(local: (statement: LocalStatement) => Result, remote: () => Result): Result {
-    if (!this.#reads || this.#owner.isWriting) {
+    if (!this.#reads || (this.#owner.isWriting && this.#filePragma === undefined)) {
       return remote();
     }
     try {
-      const instead = this.#text.kind === 'pragma' ? this.#owner.runFilePragma(this.#text.sql) : undefined;
+      const instead = this.#filePragma && this.#owner.runFilePragma(this.#filePragma);
       const result = local(this.#prepared(this.#owner.reader, instead));
       this.#remoteColumns = undefined;
       return result;
@@ -195,11 +202,11 @@ export class ReplicatedStatement implements EngineStatement {
   }
 
   #write(values: Values): StatementResult {
-    const { sql, kind, isReadOnly } = this.#text;
+    const { sql, isReadOnly } = this.#text;
     if (!(isReadOnly && this.#owner.isWriting)) {
       this.#owner.pragmas.requireWritable();
     }
-    const result = this.#owner.write({ sql, parameters: withCopies(values), exactNumbers: true }, kind);
+    const result = this.#owner.write({ sql, parameters: withCopies(values), exactNumbers: true }, this.#text);
     this.#remoteColumns = result.columns;
     return result;
   }

@@ -1,9 +1,18 @@
 import { DatabaseSync, type StatementColumnMetadata } from 'node:sqlite';
+import { type PragmaCall, parsePragma } from '../../sql-text/interface.ts';
 
 let scratch: DatabaseSync | undefined;
+
+const checkPragmas: ReadonlySet<string> = new Set(['foreign_key_check', 'integrity_check', 'quick_check']);
+
+/** Whether a pragma can be prepared only on a connection that has the table of its argument. */
+export function requiresTable({ name, argument }: PragmaCall): boolean {
+  return argument !== null && checkPragmas.has(name);
+}
 
 /** The columns that a pragma returns. Some pragmas take effect when they are prepared, so an empty scratch database is used. */
 export function pragmaColumns(sql: string): readonly StatementColumnMetadata[] {
   scratch ??= new DatabaseSync(':memory:');
-  return scratch.prepare(sql).columns();
+  const pragma = parsePragma(sql);
+  return scratch.prepare(pragma !== undefined && requiresTable(pragma) ? `PRAGMA ${pragma.name}` : sql).columns();
 }

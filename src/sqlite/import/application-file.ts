@@ -88,6 +88,20 @@ export function positionInFile(file: string): AppliedPosition | 'none' | 'unread
   });
 }
 
+/** The journal mode in the header of a file. Reading the header without SQLite would release this process's locks on the file. */
+export function storedJournalMode(file: string): 'rollback' | 'wal' | 'wal with internal tables' {
+  try {
+    using db = openDatabaseFile(file, { readOnly: true, timeout: defaultBusyTimeoutMs });
+    if (db.prepare('PRAGMA journal_mode').get()?.['journal_mode'] !== 'wal') {
+      return 'rollback';
+    }
+    return hasTable(db, stateTable) ? 'wal with internal tables' : 'wal';
+  } catch {
+    // The file is missing or has a journal to roll back. The adoption reports any other cause.
+    return 'rollback';
+  }
+}
+
 /** Deletes the WAL of a file after a complete checkpoint. If other connections are open, it is only emptied, unless they read from it. */
 export function removeWal(file: string): void {
   if (!nodeFileSystem.existsSync(`${file}-wal`)) {

@@ -3,16 +3,7 @@
  * connections, so a setting must never stay on one and affect others.
  */
 import { QuorateError } from '../../errors/interface.ts';
-import {
-  identifierOf,
-  isPragmaValueOn,
-  type PragmaCall,
-  parsePragma,
-  pragmaOf,
-  quoteString,
-  type Token,
-  tokenize,
-} from '../../sql-text/interface.ts';
+import { isPragmaValueOn, type PragmaCall, parsePragma, pragmaOf, quoteString } from '../../sql-text/interface.ts';
 import type { Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
 
 /** Pragmas that only read, with or without an argument. */
@@ -98,6 +89,9 @@ const fixedPragmaHints: Readonly<Record<string, string>> = {
   writable_schema: 'Change the schema with CREATE, ALTER and DROP instead.',
 };
 
+/** Deprecated settings, which can only be read. */
+const deprecatedPragmas = new Set(['empty_result_callbacks', 'short_column_names', 'temp_store_directory']);
+
 /** A statement without effect, because SQLite ignores unknown pragmas. */
 const noOpSql = 'PRAGMA _quorate_ignored';
 
@@ -111,7 +105,7 @@ const connectionPragmas = new Set(['data_version', 'database_list', 'freelist_co
 
 /** Whether the answer of a pragma depends on the content of the database. */
 export function isContentPragma({ name }: PragmaCall): boolean {
-  const others = [connectionPragmas, clientScopedPragmas, ignoredPragmas, reportOnlyPragmas];
+  const others = [connectionPragmas, deprecatedPragmas, clientScopedPragmas, ignoredPragmas, reportOnlyPragmas];
   return !Object.hasOwn(fixedPragmaHints, name) && !others.some((names) => names.has(name));
 }
 
@@ -132,7 +126,7 @@ export function pragmaToRun(sql: string, { writes }: { readonly writes: boolean 
     return "SELECT seq, name, '' AS file FROM pragma_database_list";
   }
   if (name === 'table_list') {
-    return tableListSql(sql, argument);
+    return tableListSql(call);
   }
   if (reportOnlyPragmas.has(name)) {
     return `PRAGMA ${name}`;
@@ -146,9 +140,7 @@ export function pragmaToRun(sql: string, { writes }: { readonly writes: boolean 
 }
 
 /** `PRAGMA schema.table_list(table)` without Quorate's internal tables. */
-function tableListSql(sql: string, table: string | null): string {
-  const tokens = tokenize(sql);
-  const schema = tokens[2]?.text === '.' ? identifierOf(sql, tokens[1] as Token) : undefined;
+function tableListSql({ schema, argument: table }: PragmaCall): string {
   const conditions = [
     "name NOT GLOB '_quorate_*'",
     schema === undefined ? undefined : `schema = ${quoteString(schema)} COLLATE NOCASE`,
@@ -195,7 +187,7 @@ export function readPragmaRefusal(call: PragmaCall): QuorateError | undefined {
 
 /** Whether the value of a setting can be read; `optimize` writes. */
 function isReadableSetting(name: string): boolean {
-  const settings = [clientScopedPragmas, ignoredPragmas, reportOnlyPragmas];
+  const settings = [clientScopedPragmas, deprecatedPragmas, ignoredPragmas, reportOnlyPragmas];
   const isStored = name === 'schema_version' || (persistentPragmas.has(name) && name !== 'optimize');
   return isStored || Object.hasOwn(fixedPragmaHints, name) || settings.some((names) => names.has(name));
 }
