@@ -20,6 +20,11 @@ export function ownFileOf(directory: string): string | undefined {
   return directory.endsWith(ownDirectorySuffix) ? directory.slice(0, -ownDirectorySuffix.length) : undefined;
 }
 
+/** Folder for the socket through which other processes of the same user reach the node of a data folder. */
+export function processSocketFolder(directory: string): string {
+  return path.join(directory, 'processes');
+}
+
 function withAllowedCharacters(text: string): string {
   return text.toLowerCase().replaceAll(/[^a-z0-9_-]+/g, '-');
 }

@@ -12,6 +12,7 @@ export {
   ownDatabaseName,
   ownDirectorySuffix,
   ownFileOf,
+  processSocketFolder,
   reservedDatabaseNames,
   rootDatabaseName,
   rootDirectoryName,

@@ -6,7 +6,7 @@ import type { SerializedError } from '../errors/interface.ts';
 import type { ProcessExit, ReadConsistency, RoleEvent, SubscriptionRequest } from '../node/interface.ts';
 import type { Statement, StatementResult } from '../sqlite/interface.ts';
 import type { HostOptions } from './node-options.ts';
-import type { DatabaseChange, DatabaseStatus, Health, UpstreamOptions } from './types.ts';
+import type { DatabaseChange, DatabaseStatus, Health, HealthProblem, UpstreamOptions } from './types.ts';
 
 /** What a thread needs to use a database without going through the node. */
 export interface Attachment {
@@ -36,10 +36,15 @@ export interface FileRequest {
   /** See `FileLocation`. */
   readonly file: string;
   readonly relativePath: string;
+  readonly missedRoot: string | undefined;
   /** Undefined for a primary. */
   readonly upstream: UpstreamOptions | undefined;
   /** Whether a missing file is an error instead of a new database. */
   readonly mustExist: boolean;
+  /** Whether the connection only reads, so that the file must not be adopted. */
+  readonly readonly: boolean;
+  /** The setting of this process, which may not be the one that runs the node. */
+  readonly backupTo: string | undefined;
   /** Whether files with other data directories get the same backup target from the environment. */
   readonly sharesBackupTarget: boolean;
   /** Whether the file is open, and a statement has failed because another program has changed it. */
@@ -54,6 +59,10 @@ export interface OpenedFile {
   /** False if the database is in the data directory instead; see `AdoptedFile`. */
   readonly isInPlace: boolean;
   readonly warnings: readonly string[];
+  /** What is wrong for as long as the file is open. The process of an earlier version sends none. */
+  readonly problems?: readonly HealthProblem[];
+  /** Whether the file has a change that is not adopted, so that a read-only connection must read it as a plain SQLite file. */
+  readonly isUnadopted?: boolean;
 }
 
 /** Requests from the application's thread to the node's thread, with their answers. */
@@ -84,7 +93,11 @@ export interface HostCalls {
   /** See `ApplicationFiles`. */
   openFile: { readonly request: FileRequest; readonly answer: OpenedFile };
   checkpointFile: { readonly request: { readonly name: string }; readonly answer: boolean };
-  closeFile: { readonly request: { readonly name: string; readonly hasWritten: boolean }; readonly answer: undefined };
+  /** Answers with warnings, except in the process of an earlier version. */
+  closeFile: {
+    readonly request: { readonly name: string; readonly hasWritten: boolean };
+    readonly answer: readonly string[] | undefined;
+  };
   /** Creates an empty primary unless the database exists. */
   ensure: { readonly request: { readonly name: string }; readonly answer: undefined };
   /** Creates a replica of `upstream`, or makes the existing replica follow it. */

@@ -1,14 +1,7 @@
-import { defaultPort } from '../config/interface.ts';
+import { defaultPort, processSocketFolder } from '../config/interface.ts';
 import type { DataThreads } from '../database/interface.ts';
 import { assertInvariant, isQuorateError } from '../errors/interface.ts';
-import {
-  Node,
-  NodeBackups,
-  type ProcessExit,
-  processSocketFolder,
-  type RoleEvent,
-  version,
-} from '../node/interface.ts';
+import { Node, NodeBackups, type ProcessExit, type RoleEvent, version } from '../node/interface.ts';
 import { connectProcess, type Runtime } from '../runtime/interface.ts';
 import { dialable, GrpcServer, rpcContext, type ServeBeside, Server, type ServerOptions } from '../server/interface.ts';
 import { openCertificate } from '../tls/interface.ts';
@@ -75,10 +68,9 @@ export class HostedNode implements HostHandler {
   /** See `Node.prepareExit`. This also closes the application files. */
   async prepareExit(exit: ProcessExit): Promise<readonly string[]> {
     const files = this.#own?.host.files;
-    await files?.forgetDeleted().catch(() => {});
+    await files?.updateList().catch(() => {});
     const warnings = await this.#node?.prepareExit(exit);
-    await files?.releaseAll();
-    return warnings ?? [];
+    return [...(warnings ?? []), ...((await files?.releaseAll()) ?? [])];
   }
 
   /** Undefined if another process has the folder open. */
@@ -112,7 +104,8 @@ export class HostedNode implements HostHandler {
     const processes = new ProcessServer(this.#options.directory, started.promise, runtime);
     const serveBeside: ServeBeside = async (node) => {
       this.#node = node;
-      if (this.#options.hasOwnFile) {
+      if (this.#options.ownName !== undefined) {
+        node.applicationFiles.defaultOwnName = this.#options.ownName;
         // Before the databases open, so that none has to be opened twice.
         node.applicationFiles.add(node.applicationFiles.ownName, '');
       }

@@ -40,7 +40,7 @@ import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messag
 import { openDatabaseStatus } from './open-database-status.ts';
 import { awaitRestored, PendingPins, pinCopy } from './pinned-copy.ts';
 import { forwardedWrites } from './processes/forwarded-writes.ts';
-import type { DatabaseStatus, Health, UpstreamOptions } from './types.ts';
+import type { DatabaseStatus, Health, HealthProblem, UpstreamOptions } from './types.ts';
 
 /** A database of this node that another process uses. */
 export interface SharedDatabase extends Pick<Attachment, 'directory' | 'limits'> {
@@ -115,7 +115,7 @@ export class NodeHost {
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
       openFile: (request) => this.files.open(request),
       checkpointFile: ({ name }) => this.files.checkpoint(name),
-      closeFile: (request) => this.files.close(request).then(() => undefined),
+      closeFile: (request) => this.files.close(request),
       ensure: ({ name }) => this.#ensure(name),
       follow: ({ name, upstream }) => this.#follow(name, upstream),
       update: (request) => this.#update(request),
@@ -125,7 +125,7 @@ export class NodeHost {
           .refresh()
           .then(() => undefined),
       delete: ({ name, source }) => this.#delete(name, source),
-      health: () => Promise.resolve(healthOf(node)),
+      health: async () => healthOf(node, await this.files.findProblems()),
       roles: () => Promise.resolve(this.#node.groups?.roles() ?? []),
       status: ({ name }) => Promise.resolve(this.#status(name)),
       import: ({ name, path }) => this.#import(name, path),
@@ -412,13 +412,14 @@ function followRequest(name: string, upstream: UpstreamOptions): FollowRequest {
   return { role: 'replica', enabled: true, host, port, database, ...others };
 }
 
-function healthOf(node: Node): Health {
+/** @param ofFiles problems in spite of which reads and writes work */
+function healthOf(node: Node, ofFiles: readonly HealthProblem[]): Health {
   const found = [...node.findProblems()];
   const problems = found.flatMap(({ code, text: message, hint, database }) =>
     code === undefined ? [] : [{ code, message, hint, database }],
   );
   const isHealthy = found.every(({ code, isTolerated }) => code === undefined || isTolerated);
-  return { isHealthy, problems: problems.slice(0, maxProblems) };
+  return { isHealthy, problems: [...problems, ...ofFiles].slice(0, maxProblems) };
 }
 
 function statusOf(managed: ManagedDatabase): DatabaseStatus {

@@ -134,8 +134,8 @@ export interface HostOptions extends Pick<QuorateOptions, 'name' | 'listen' | 'a
   readonly replacedOptions: readonly string[];
   readonly limits: Limits;
   readonly backup: OptionValues<typeof backupOptions> | undefined;
-  /** Whether the directory is that of a single application file. */
-  readonly hasOwnFile?: boolean | undefined;
+  /** Set if the directory is that of a single application file: the name that a new database for it gets. */
+  readonly ownName?: string | undefined;
   /** See `NodeOptions`. */
   readonly requiredDatabase?: string | undefined;
   /** Set if the coordinator is a bucket. */

@@ -58,7 +58,7 @@ export {
 } from './connections/message-json.ts';
 export { type ReceivedRequest, ReceivedRequests } from './connections/received-requests.ts';
 export { type Peer, UnreadAnswers } from './connections/unread-answers.ts';
-export { processSocketFolder, withoutDataFolderPath } from './data-directory/node-directory.ts';
+export { withoutDataFolderPath } from './data-directory/node-directory.ts';
 export { UnusedMark } from './data-directory/unused-mark.ts';
 export { multiPrimaryRepairError } from './databases/copy-repair.ts';
 export { createFromTemplate } from './databases/database-catalog.ts';
@@ -86,7 +86,13 @@ export {
 export { compareRows } from './restore/compare-rows.ts';
 export { type BackupWithTerm, LocalArchive, LocalRestorer } from './restore/local-restorer.ts';
 export { RowRecovery } from './restore/past-rows.ts';
-export { fileListTable, listedFiles, placeDatabase, placeRestoredFiles } from './restore/restored-files.ts';
+export {
+  fileListTable,
+  type ListedFile,
+  listedFiles,
+  placeDatabase,
+  placeRestoredFiles,
+} from './restore/restored-files.ts';
 export { copyRowsBack } from './restore/row-writer.ts';
 export { askInTurn } from './routing/retries.ts';
 export { requireJoined, writerOf } from './routing/writers.ts';

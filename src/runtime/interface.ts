@@ -10,6 +10,7 @@ export { BackgroundWork, backgroundWork, maxWaitingJobs } from './background-wor
 export { BoundedCache } from './bounded-cache.ts';
 export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts';
 export { inheritOwner, inheritOwnerRecursively, withInheritedOwner } from './file-owners.ts';
+export { hasHardLinks, isMountPoint, usersOfFile } from './file-users.ts';
 export { FoldingLogger } from './folding-logger.ts';
 export { durationBounds, Histogram, type HistogramCounts } from './histogram.ts';
 export { allocateBuffer } from './large-buffers.ts';
@@ -47,6 +48,7 @@ export {
   type ListeningProcess,
   type ProcessLink,
 } from './process-links.ts';
+export { warn, warnOnce } from './process-warnings.ts';
 export { whenResolved } from './promise-listeners.ts';
 export { BoundedQueue, countUsers, exceedsShare, hardFactor, MessageBatch, mapConcurrently, Slots } from './queues.ts';
 export { type IssuedToken, SharedTokens } from './shared-tokens.ts';

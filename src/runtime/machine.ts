@@ -92,7 +92,8 @@ export function openFileBytes(text: string): number {
   return paths.reduce((sum, file) => sum + (ifPossible(() => sizeOf(file)) ?? 0), 0);
 }
 
-function ifPossible<Result>(action: () => Result): Result | undefined {
+/** Returns undefined if the action throws. */
+export function ifPossible<Result>(action: () => Result): Result | undefined {
   try {
     return action();
   } catch {

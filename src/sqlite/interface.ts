@@ -108,7 +108,7 @@ export {
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
 export { checkpointFile, contentSizeSql, holdWalOpen, requireNodeFeatures } from './files/database-file.ts';
-export { moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
+export { isLockedByOthers, moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
 export {
   collectionSourcesOf,
   hubReplicaNameOf,

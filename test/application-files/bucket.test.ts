@@ -52,3 +52,15 @@ test('the files of a root share one lease, and a new machine has all of them aft
   assert.deepEqual(second, { stdout: 'true', stderr: '', end: 0 });
   assert.deepEqual([usePlain(place.file('new/main.db')), usePlain(place.file('new/alice/store.db'))], ['a,c,d', 'b']);
 });
+
+test('a read-only open adopts no file, but gets the database that the bucket has', { skip }, async (t) => {
+  const { place, env } = await withBucket(t);
+  const file = place.file('image/app.db');
+  usePlain(file, insert('image'));
+  const before = fs.readFileSync(file);
+  const read = `console.log(new Database('${file}', { readonly: true }).prepare('SELECT * FROM note').pluck().get())`;
+  assert.deepEqual(await place.run(read, { env }), { stdout: 'image', stderr: '', end: 0 });
+  assert.ok(fs.readFileSync(file).equals(before));
+  await place.run(write('app.db', 'a'), { env });
+  assert.equal((await place.run(read, { env })).stdout, 'a');
+});

@@ -10,11 +10,12 @@ import { inspectFile } from './file-inspection.ts';
 import { linkedFile, writeLink } from './file-link.ts';
 import { type FileContext, ifContentOf, placeFile, prepareContent } from './file-placement.ts';
 import { Lineage } from './lineage.ts';
+import { requireNoOtherWriter } from './other-users.ts';
 
 /**
  * Makes sure that the content of a database is at the path of its application. If another program has changed a file whose content comes
  * from elsewhere, the file is set aside, so that it is copied again; this returns true then.
- * @throws QuorateError FILE_CHANGED if that could lose acknowledged writes; IO_ERROR
+ * @throws QuorateError FILE_CHANGED if that could lose acknowledged writes; DATABASE_LOCKED, IO_ERROR
  */
 export function prepareFile(context: FileContext): boolean {
   if (!databaseExists(context)) {
@@ -29,6 +30,7 @@ export function prepareFile(context: FileContext): boolean {
   if (linkedFile(contentDirectory) !== undefined) {
     return false;
   }
+  requireNoOtherWriter(context.applicationFile.path);
   let txId: number;
   try {
     txId = prepareContent(context, contentDirectory);
@@ -66,6 +68,7 @@ function resetChangedCopy(context: FileContext): boolean {
       },
     );
   }
+  requireNoOtherWriter(file);
   const saved = setContentAside(context);
   runtime.logger.warn(
     { ...alertFields, database: name, hint: 'Change this database only through Quorate.' },

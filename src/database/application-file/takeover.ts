@@ -32,6 +32,7 @@ import { innerFilePath, linkedFile, writeLink } from './file-link.ts';
 import { isLonePrimary, openLogOf } from './file-opening.ts';
 import type { FileContext } from './file-placement.ts';
 import { Lineage } from './lineage.ts';
+import { requireNoConnection, requireNoOtherWriter } from './other-users.ts';
 import { isWalChosenFor, writeWalMode } from './wal-mode.ts';
 
 /** What a takeover has found at the path. Only a `continued` file is known to descend from the newest state. */
@@ -186,6 +187,8 @@ async function buildFromRows(
   const directory = path.join(context.directory, 'import');
   const settings = { role: 'primary', term: start.position.term, replication: { enabled: false } } as const;
   const imported = { sqlitePath: context.applicationFile.path, databaseId: start.databaseId, settings };
+  const requireMovable = content === firstContent ? requireNoConnection : requireNoOtherWriter;
+  requireMovable(imported.sqlitePath);
   files.removeSync(directory);
   try {
     await createFromFile({ ...context, directory, applicationFile: undefined }, imported);

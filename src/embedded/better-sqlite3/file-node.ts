@@ -1,16 +1,17 @@
 /** Opens application files. All of them share one thread for their nodes, which starts with the first and never keeps the process alive. */
 import path from 'node:path';
 import process from 'node:process';
-import { ownDatabaseName, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
-import { ThreadSignals } from '../../database/interface.ts';
+import { rootDatabaseName } from '../../config/interface.ts';
+import { readSettings, ThreadSignals } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { ProcessExit } from '../../node/interface.ts';
-import { createNodeRuntime, isWritable, nodeFileSystem } from '../../runtime/interface.ts';
+import { createNodeRuntime, isWritable, nodeFileSystem, warn, warnOnce } from '../../runtime/interface.ts';
 import { BlockingHost, type BlockingNode } from '../blocking-host.ts';
+import { warningOf } from '../files/file-problems.ts';
 import { orderlyExitCodes } from '../host-client.ts';
-import type { FileRequest } from '../host-messages.ts';
+import type { FileRequest, OpenedFile } from '../host-messages.ts';
 import type { Engine } from './engine.ts';
-import { type FileLocation, locateFile } from './file-location.ts';
+import { type FileLocation, hasDatabase, locateFile, rememberLink } from './file-location.ts';
 import { MemoryEngine } from './memory-engine.ts';
 import { type NodeSettings, readNodeSettings } from './node-settings.ts';
 import { OpenFile } from './open-file.ts';
@@ -44,7 +45,7 @@ export function openFile(given: string, options: FileOptions): Engine {
   const location = locateFile(given);
   const { file, directory, relativePath } = location;
   const settings =
-    holder[registry]?.settingsOf(directory) ?? readNodeSettings(directory, `${directory}.json`, options.timeoutMs);
+    holder[registry]?.settingsOf(directory) ?? readNodeSettings(directory, location.settingsFile, options.timeoutMs);
   const { readonly, fileMustExist, timeoutMs = settings.defaultTimeoutMs } = options;
   const mustExist = readonly || fileMustExist;
   const isNew = !nodeFileSystem.existsSync(
@@ -54,30 +55,54 @@ export function openFile(given: string, options: FileOptions): Engine {
     throw missingFileError();
   }
   if (isNew && staysPlain(location, settings, options)) {
-    return new MemoryEngine({ file, timeoutMs });
+    return openPlain(location, timeoutMs);
   }
+  rememberLink(location);
   holder[registry] ??= new OpenFiles(BlockingHost.start(clock));
   try {
-    const open = holder[registry].open(location, settings, { mustExist, timeoutMs });
-    return open.connect({ readonly, timeoutMs });
+    const open = holder[registry].open(location, settings, { readonly, mustExist, timeoutMs });
+    return 'connect' in open ? open.connect({ readonly, timeoutMs }) : openUnadopted(location, open, timeoutMs);
   } catch (error) {
-    throw isQuorateError(error) && error.code === 'DATABASE_NOT_FOUND' ? missingFileError(error) : error;
+    if (!isQuorateError(error) || error.code !== 'DATABASE_NOT_FOUND') {
+      throw error;
+    }
+    if (readonly && nodeFileSystem.existsSync(file)) {
+      return openPlain(location, timeoutMs);
+    }
+    throw missingFileError(error);
   }
 }
 
-/** Whether a file without a database is only read, and need not be replicated. It then stays as it is. */
+/** Reads a file that has no database. */
+function openPlain({ file, relativePath, settingsFile }: FileLocation, timeoutMs: number): Engine {
+  if (relativePath === '' && nodeFileSystem.existsSync(settingsFile)) {
+    warnOnce(`${settingsFile} has no effect until ${file} is opened for writing.`);
+  }
+  return new MemoryEngine({ file, timeoutMs });
+}
+
+/** Reads a file as another program has left it. Its problems end with the next takeover, which begins a new content. */
+function openUnadopted(
+  { file, directory }: FileLocation,
+  { name, problems = [] }: OpenedFile,
+  timeoutMs: number,
+): Engine {
+  const content = () => readSettings(nodeFileSystem, path.join(directory, 'databases', name)).content;
+  const unadopted = content();
+  return new MemoryEngine({ file, timeoutMs }, () => (content() === unadopted ? problems : []));
+}
+
+/** Whether a file without a database is only read, and cannot get its content from elsewhere. It then stays as it is. */
 function staysPlain(
   { file, relativePath }: FileLocation,
-  { host, upstream, restoresFiles }: NodeSettings,
+  { upstream, restoresFiles }: NodeSettings,
   { readonly }: FileOptions,
 ): boolean {
   if (upstream !== undefined || restoresFiles) {
     return false;
   }
   const isUnderRoot = relativePath !== '';
-  return isUnderRoot
-    ? readonly || (nodeFileSystem.existsSync(file) && !isWritable(file))
-    : readonly && (host.backup ?? host.listen) === undefined;
+  return readonly || (isUnderRoot && nodeFileSystem.existsSync(file) && !isWritable(file));
 }
 
 function missingFileError(cause?: unknown): QuorateError {
@@ -85,6 +110,7 @@ function missingFileError(cause?: unknown): QuorateError {
 }
 
 interface OpenOptions {
+  readonly readonly: boolean;
   readonly mustExist: boolean;
   readonly timeoutMs: number;
 }
@@ -122,7 +148,8 @@ class OpenFiles {
     return this.#nodes.get(directory)?.settings;
   }
 
-  open(location: FileLocation, settings: NodeSettings, options: OpenOptions): OpenFile {
+  /** Returns only the answer of the node for a file that it has not adopted. */
+  open(location: FileLocation, settings: NodeSettings, options: OpenOptions): OpenFile | OpenedFile {
     const { file, directory, relativePath } = location;
     const used = this.#nodes.get(directory) ?? this.#useNode(location, settings, options);
     const sharesBackupTarget = relativePath === '' && settings.isTargetShared;
@@ -132,6 +159,9 @@ class OpenFiles {
         relativePath,
         upstream: settings.upstream,
         mustExist: options.mustExist,
+        readonly: options.readonly,
+        backupTo: settings.host.backup?.backupTo,
+        missedRoot: location.missedRoot,
         sharesBackupTarget,
       });
     } finally {
@@ -139,17 +169,20 @@ class OpenFiles {
     }
   }
 
-  #useNode({ file, directory }: FileLocation, settings: NodeSettings, { mustExist, timeoutMs }: OpenOptions): UsedNode {
+  #useNode(
+    { file, directory, ownName }: FileLocation,
+    settings: NodeSettings,
+    { readonly, mustExist, timeoutMs }: OpenOptions,
+  ): UsedNode {
     const node = this.#host.nodeOf(directory);
-    const ownFile = ownFileOf(directory);
-    const isRequired = ownFile !== undefined && mustExist && !nodeFileSystem.existsSync(file);
+    const isRequired = readonly || (mustExist && !nodeFileSystem.existsSync(file));
     const options = {
       ...settings.host,
-      hasOwnFile: ownFile !== undefined,
-      requiredDatabase: isRequired ? ownDatabaseName(ownFile) : undefined,
+      ownName,
+      requiredDatabase: isRequired && !hasDatabase(directory) ? ownName : undefined,
     };
     if (patiently(timeoutMs, () => node.request('useNode', { options, isReplica: settings.upstream !== undefined }))) {
-      warn(settings.warnings);
+      warnAll(settings.warnings);
     }
     const used = { node, settings, files: new Map<string, OpenFile>() };
     this.#nodes.set(directory, used);
@@ -157,14 +190,20 @@ class OpenFiles {
     return used;
   }
 
-  #openIn(used: UsedNode, request: FileRequest): OpenFile {
+  #openIn(used: UsedNode, request: FileRequest): OpenFile | OpenedFile {
     const { node, files } = used;
     const existing = files.get(request.file);
     if (existing?.isInStatement) {
       return existing;
     }
     const opened = node.request('openFile', request);
-    warn(opened.warnings);
+    warnAll(opened.warnings);
+    for (const problem of opened.problems ?? []) {
+      warnOnce(warningOf(problem));
+    }
+    if (opened.isUnadopted) {
+      return opened;
+    }
     if (request.upstream !== undefined) {
       receiveContent(node, opened.name);
     }
@@ -173,8 +212,10 @@ class OpenFiles {
       this.#leaveIfUnused(used);
     };
     const afterWrite = () => this.#saveIfExiting();
+    // Later connections share this request, and may write.
+    const shared = { ...request, readonly: false };
     const file =
-      existing ?? new OpenFile({ node, request, opened, writers: this.#writers, clock, afterWrite, onClosed });
+      existing ?? new OpenFile({ node, request: shared, opened, writers: this.#writers, clock, afterWrite, onClosed });
     files.set(request.file, file);
     return file;
   }
@@ -199,15 +240,14 @@ class OpenFiles {
       file.closeReaders();
     }
     for (const warning of this.#host.request('prepareExit', exit)) {
-      // `process.emitWarning` prints in a later tick, which never comes.
-      process.stderr.write(`QuorateWarning: ${warning}\n`);
+      warnOnce(warning);
     }
   }
 }
 
-function warn(messages: readonly string[]): void {
+function warnAll(messages: readonly string[]): void {
   for (const message of messages) {
-    process.emitWarning(message);
+    warn(message);
   }
 }
 

@@ -7,17 +7,19 @@ import {
   readStatement,
   type SqlValue,
 } from '../../sqlite/interface.ts';
-import type { Health } from '../types.ts';
+import type { Health, HealthProblem } from '../types.ts';
 import type { Changes, Engine, EngineStatement } from './engine.ts';
 import { LocalStatement } from './local-statement.ts';
 
-/** A database in memory, which SQLite runs in this thread. */
+/** A database in memory, or a plain file that is only read, which SQLite runs in this thread. */
 export class MemoryEngine implements Engine {
   readonly #connection: MemoryConnection;
   readonly #totalChanges: LocalStatement;
+  readonly #findProblems: () => readonly HealthProblem[];
   #hasFunctions = false;
 
-  constructor(options: MemoryOptions) {
+  constructor(options: MemoryOptions, findProblems: () => readonly HealthProblem[] = () => []) {
+    this.#findProblems = findProblems;
     this.#connection = MemoryConnection.open(options);
     this.#totalChanges = new LocalStatement(this.#connection.prepare('SELECT total_changes()'), () => true);
   }
@@ -51,7 +53,7 @@ export class MemoryEngine implements Engine {
   }
 
   health(): Health {
-    return { isHealthy: true, problems: [] };
+    return { isHealthy: true, problems: this.#findProblems() };
   }
 
   close(): void {

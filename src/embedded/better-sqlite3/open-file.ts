@@ -1,6 +1,6 @@
 import process from 'node:process';
 import { BlockingPort, contentPath, SharedPositions, ThreadSignals } from '../../database/interface.ts';
-import type { Clock } from '../../runtime/interface.ts';
+import { type Clock, warn, warnOnce } from '../../runtime/interface.ts';
 import { ConnectionSettings } from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
 import { AdoptedFile } from '../files/adopted-file.ts';
@@ -128,7 +128,7 @@ export class OpenFile {
       hasClosedReaders: this.closeReaders(),
     });
     for (const warning of warnings) {
-      process.emitWarning(warning);
+      warn(warning);
     }
   }
 
@@ -150,7 +150,9 @@ export class OpenFile {
     const { node, opened, onClosed } = this.#options;
     if (this.#engines.size === 0) {
       try {
-        node.request('closeFile', { name: opened.name, hasWritten: this.#hasWritten });
+        for (const warning of node.request('closeFile', { name: opened.name, hasWritten: this.#hasWritten }) ?? []) {
+          warnOnce(warning);
+        }
       } finally {
         onClosed();
       }

@@ -1,6 +1,6 @@
 import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
-import { type ApplicationFile, createInPlace } from '../../database/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
+import { type ApplicationFile, createInPlace, requireNoOtherName } from '../../database/interface.ts';
+import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   findFileChange,
   type ManagedDatabase,
@@ -12,14 +12,22 @@ import {
   takeOver,
   unrestoredDatabaseWarnings,
 } from '../../node/interface.ts';
-import { answerInTime, Schedule } from '../../runtime/interface.ts';
+import { answerInTime, isMountPoint, isWritable, resolveLinks, Schedule } from '../../runtime/interface.ts';
 import { createInGroup } from '../../server/interface.ts';
 import { checkpointFile } from '../../sqlite/interface.ts';
 import type { FileRequest, HostCalls, HostHandler, OpenedFile } from '../host-messages.ts';
 import { awaitRestored } from '../pinned-copy.ts';
+import type { HealthProblem } from '../types.ts';
 import { AdoptedFile } from './adopted-file.ts';
 import { claimBackupName, sharedBackupError } from './backup-owner.ts';
 import { FileList } from './file-list.ts';
+import {
+  ignoredBackupProblem,
+  outsideRootProblem,
+  unadoptedChangeProblem,
+  unusedFileProblem,
+  warningOf,
+} from './file-problems.ts';
 
 /** How often files are released that something other than a program has opened, such as a replica's write, in milliseconds. */
 const releaseIntervalMs = 1_000;
@@ -27,6 +35,9 @@ const releaseIntervalMs = 1_000;
 /** How long a program waits for a checkpoint behind the statements of others, and for the upload at a close, in milliseconds. */
 const checkpointWaitMs = 5_000;
 const uploadWaitMs = 5_000;
+
+/** How long a report of problems waits for a busy writer, and the first one for the object store, in milliseconds. */
+const inspectionWaitMs = 1_000;
 
 /** Opens and closes the application files of a node, for the programs of all its processes. */
 export class ApplicationFiles implements Disposable {
@@ -38,6 +49,9 @@ export class ApplicationFiles implements Disposable {
   readonly #schedule: Schedule;
   /** Databases whose backups need a snapshot, which cannot be made any more once the closed file was changed. */
   readonly #needingSnapshot = new Set<string>();
+  /** What the opens have found wrong with the setup: at most three problems for each file, by their messages. */
+  readonly #problems = new Map<string, HealthProblem>();
+  #firstUploadAttempts: Promise<unknown> | undefined;
   #isStarted = false;
 
   constructor(node: Node, host: HostHandler) {
@@ -56,12 +70,71 @@ export class ApplicationFiles implements Disposable {
       await this.#start(name, request);
       await awaitRestored(this.#node, name);
       const warnings = databases.has(name) ? await this.#reopen(name, request) : await this.#create(name, request);
+      if (warnings === 'unadopted') {
+        const problems = this.#hasCopies(databases.get(name)) ? [unadoptedChangeProblem(name, request.file)] : [];
+        return { name, warnings: [], isInPlace: true, isUnadopted: true, problems };
+      }
       await this.#list?.add(name, relativePath);
       if (request.upstream !== undefined) {
         await this.#host.handle('follow', { name, upstream: request.upstream });
       }
-      return { name, warnings, isInPlace: applicationFiles.has(name) };
+      return { name, warnings, isInPlace: applicationFiles.has(name), problems: this.#checkSetup(name, request) };
     });
+  }
+
+  #checkSetup(name: string, { file, backupTo, missedRoot }: FileRequest): readonly HealthProblem[] {
+    const { applicationFiles, backups, options } = this.#node;
+    const problems: HealthProblem[] = [];
+    if (!applicationFiles.has(name)) {
+      problems.push(unusedFileProblem(name, file, options.directory));
+    }
+    if (backupTo !== undefined && !backups.hasTargets(backupTo)) {
+      problems.push(ignoredBackupProblem(name, file));
+    }
+    if (missedRoot !== undefined) {
+      problems.push(outsideRootProblem(name, file, missedRoot));
+    }
+    for (const problem of problems) {
+      this.#problems.set(problem.message, problem);
+    }
+    return problems;
+  }
+
+  /** The problems that only application files have. The first call waits for the backups, because a short program may ask only once. */
+  async findProblems(): Promise<readonly HealthProblem[]> {
+    if (!this.#isStarted) {
+      return [];
+    }
+    const used = this.#node.databases.list().filter(({ isInUse }) => isInUse);
+    this.#firstUploadAttempts ??= this.#inTime(
+      Promise.all(used.map(({ backup }) => backup.awaitFirstAttempts())),
+      inspectionWaitMs,
+    );
+    const [changes] = await Promise.all([this.#unadoptedChanges(used), this.#firstUploadAttempts]);
+    return [...this.#problems.values(), ...changes];
+  }
+
+  /** Finds the files that differ from their backups or replicas. Otherwise only the next write would notice that. */
+  async #unadoptedChanges(databases: readonly ManagedDatabase[]): Promise<readonly HealthProblem[]> {
+    const inspect = async ({ name, openDatabase }: ManagedDatabase) => {
+      const file = openDatabase?.applicationFile;
+      try {
+        await (file?.isReleased ? file.checkIfTouched() : file?.check());
+        return [];
+      } catch (error) {
+        const isChanged = openDatabase !== undefined && isQuorateError(error) && error.code === 'FILE_CHANGED';
+        return isChanged ? [unadoptedChangeProblem(name, openDatabase.filePath)] : [];
+      }
+    };
+    const copied = databases.filter(
+      (managed) => managed.openDatabase?.settings.role === 'primary' && this.#hasCopies(managed),
+    );
+    const found = await Promise.all(copied.map((managed) => this.#inTime(inspect(managed), inspectionWaitMs)));
+    return found.flatMap((problems) => problems ?? []);
+  }
+
+  #hasCopies({ backup }: ManagedDatabase): boolean {
+    return backup.targets.length > 0 || this.#node.address !== undefined;
   }
 
   async #start(name: string, { sharesBackupTarget }: FileRequest): Promise<void> {
@@ -82,7 +155,7 @@ export class ApplicationFiles implements Disposable {
     const node = this.#node;
     const { file, relativePath, upstream, mustExist } = request;
     const hasContent = node.runtime.files.fileSizeSync(file) > 0;
-    if (mustExist && upstream === undefined && !node.runtime.files.existsSync(file)) {
+    if (mustExist && upstream === undefined && (request.readonly || !node.runtime.files.existsSync(file))) {
       throw missingFileError(file);
     }
     if (upstream !== undefined && hasContent) {
@@ -90,21 +163,43 @@ export class ApplicationFiles implements Disposable {
         hint: 'Move the file away, or remove the settings of the primary.',
       });
     }
+    if (hasContent) {
+      requireNoOtherName(file);
+    }
     const warnings = upstream === undefined ? await this.#checkBackups(name, request) : [];
     const isInPlace = node.applicationFiles.add(name, relativePath);
-    // Before the import: if that is interrupted, it begins again.
-    const ofCopy = isInPlace ? [] : this.#noteCopy(request);
+    if (!isInPlace) {
+      this.#refuseMountedFile(request);
+      // Before the import: if that is interrupted, it begins again.
+      this.#noteCopy(request);
+    }
     this.#needingSnapshot.add(name);
     if (hasContent) {
-      if (isInPlace) {
-        await this.#adopt(name);
-      } else {
-        await this.#host.handle('import', { name, path: file });
-      }
+      await (isInPlace ? this.#adopt(name) : this.#host.handle('import', { name, path: file }));
     } else if (upstream === undefined) {
       await this.#host.handle('ensure', { name });
     }
-    return [...warnings, ...ofCopy];
+    return warnings;
+  }
+
+  /** If only the file is a volume, a database in the data directory would end with its container. @throws QuorateError INVALID_ARGUMENT */
+  #refuseMountedFile({ file, upstream }: FileRequest): void {
+    const { options, groups } = this.#node;
+    const { directory } = options;
+    const isKept =
+      upstream !== undefined ||
+      groups !== undefined ||
+      resolveLinks(directory) !== directory ||
+      isMountPoint(directory);
+    if (!isKept && isMountPoint(file) && isWritable(file)) {
+      throw new QuorateError(
+        'INVALID_ARGUMENT',
+        `${file} is mounted without ${directory}, so writes would not reach its volume`,
+        {
+          hint: 'Mount the directory that contains the file instead.',
+        },
+      );
+    }
   }
 
   /** Returns warnings about earlier backups with the name of a new database. @throws QuorateError INVALID_ARGUMENT */
@@ -133,8 +228,8 @@ export class ApplicationFiles implements Disposable {
     });
   }
 
-  /** Handles a file that cannot hold its database, which therefore stays in the data directory. Returns a warning. */
-  #noteCopy({ file, relativePath }: FileRequest): readonly string[] {
+  /** Handles a file that cannot hold its database, which therefore stays in the data directory. */
+  #noteCopy({ file, relativePath }: FileRequest): void {
     const { options, runtime } = this.#node;
     const reason = `${file} cannot be written, or is not on the same volume as ${options.directory}`;
     if (relativePath !== '') {
@@ -145,22 +240,31 @@ export class ApplicationFiles implements Disposable {
       checkpointFile(file);
     }
     new AdoptedFile(file, options.directory, runtime.clock).note();
-    return [`${reason}. So the database is in that directory, and the content of the file is not used or updated.`];
   }
 
-  async #reopen(name: string, request: FileRequest): Promise<readonly string[]> {
+  /** Returns warnings, or `unadopted` if a change is left for the next open that may write. */
+  async #reopen(name: string, request: FileRequest): Promise<readonly string[] | 'unadopted'> {
     const { applicationFiles, databases, options, runtime } = this.#node;
     const managed = databases.get(name);
     if (!applicationFiles.has(name)) {
       await placeDatabase(this.#node, name, request.relativePath);
       const isReady =
         applicationFiles.has(name) || new AdoptedFile(request.file, options.directory, runtime.clock).isNoted;
-      return isReady ? [] : this.#noteCopy(request);
-    }
-    const change = await findFileChange(managed, request);
-    if (change === undefined) {
+      if (!isReady) {
+        this.#noteCopy(request);
+      }
       return [];
     }
+    const change = await findFileChange(managed, request);
+    return change === undefined ? [] : await this.#handleChange(managed, request, change);
+  }
+
+  async #handleChange(
+    managed: ManagedDatabase,
+    request: FileRequest,
+    change: QuorateError,
+  ): Promise<readonly string[] | 'unadopted'> {
+    const { options, runtime } = this.#node;
     const { fileChange, wasComplete } = change.details ?? {};
     const isLonePrimary = managed.settings?.role === 'primary' && !managed.specification.isInGroup;
     const needsClose =
@@ -171,8 +275,12 @@ export class ApplicationFiles implements Disposable {
     if (request.mustExist && isLonePrimary && !runtime.files.existsSync(request.file)) {
       throw missingFileError(request.file);
     }
+    // A file that may lack transactions of the log is never read as it is.
+    if (request.readonly && isLonePrimary && wasComplete === true) {
+      return 'unadopted';
+    }
     const warning = await takeOver(managed, options.directory);
-    this.#needingSnapshot.add(name);
+    this.#needingSnapshot.add(managed.name);
     return warning === undefined ? [] : [warning];
   }
 
@@ -182,27 +290,28 @@ export class ApplicationFiles implements Disposable {
     return file === undefined || (await this.#inTime(file.checkpoint())) === true;
   }
 
-  /** The commits are safe in the log, and the writer reports failures of its checkpoints. So this only gives up. */
-  #inTime<Result>(work: Promise<Result>): Promise<Result | undefined> {
-    return answerInTime(this.#node.runtime.timers, checkpointWaitMs, 'the checkpoint', work).catch(() => undefined);
+  /** Only gives up: the commits are safe in the log, and the writer and the backups report their own failures. */
+  #inTime<Result>(work: Promise<Result>, limitMs = checkpointWaitMs): Promise<Result | undefined> {
+    return answerInTime(this.#node.runtime.timers, limitMs, 'the file', work).catch(() => undefined);
   }
 
-  /** Call this when a process has closed its last connection to a file. @throws QuorateError IO_ERROR, DISK_FULL */
-  async close({ name, hasWritten }: HostCalls['closeFile']['request']): Promise<void> {
+  /** Call this when a process has closed its last connection to a file. Returns warnings. @throws QuorateError IO_ERROR, DISK_FULL */
+  async close({ name, hasWritten }: HostCalls['closeFile']['request']): Promise<readonly string[]> {
     const managed = this.#node.databases.find(name);
     // A reader must not wait for the transaction of another process.
     if (managed === undefined || (managed.isInUse && !hasWritten)) {
-      return;
+      return [];
     }
     const ofRoot = this.#needingSnapshot.delete(name) ? [managed] : [];
     const uploaded = this.#list === undefined ? this.#node.databases.list() : ofRoot;
-    await Promise.all(uploaded.map(({ backup }) => backup.flush(uploadWaitMs)));
+    const warnings = await Promise.all(uploaded.map(({ backup }) => backup.flush(uploadWaitMs)));
     const released = this.#release(managed, { isFinal: false });
     if (managed.isInUse) {
       await this.#inTime(released);
     } else {
       await released;
     }
+    return [...warnings.flat(), ...(await this.#unadoptedChanges([managed])).map(warningOf)];
   }
 
   async #release({ openDatabase }: ManagedDatabase, options: { readonly isFinal: boolean }): Promise<void> {
@@ -212,21 +321,33 @@ export class ApplicationFiles implements Disposable {
     }
   }
 
-  /** Call this when the process is about to end without closing the node. */
-  async releaseAll(): Promise<void> {
-    await Promise.allSettled(this.#node.databases.list().map((managed) => this.#release(managed, { isFinal: true })));
+  /** Call this when the process is about to end without closing the node. Returns warnings. */
+  async releaseAll(): Promise<readonly string[]> {
+    const all = this.#node.databases.list();
+    const used = all.filter(({ isInUse }) => isInUse);
+    await Promise.allSettled(all.map((managed) => this.#release(managed, { isFinal: true })));
+    return (await this.#unadoptedChanges(used)).map(warningOf);
   }
 
-  /** Marks the files that the program has deleted in the list of a root, so that a restore does not bring them back. */
-  async forgetDeleted(): Promise<void> {
-    await this.#queue.run(async () => await this.#list?.forgetDeleted(this.#node.applicationFiles.names));
+  /** Marks in the list of a root which files the program has deleted, so that a restore brings back only the others. */
+  async updateList(): Promise<void> {
+    await this.#queue.run(async () => await this.#list?.update(this.#node.applicationFiles.names));
+  }
+
+  /** Opens the databases again whose files could not be replaced while another program had them open. */
+  async #retryLocked(): Promise<void> {
+    const locked = this.#node.databases
+      .list()
+      .filter((managed) => managed.state === 'failed' && managed.failure?.code === 'DATABASE_LOCKED');
+    await Promise.allSettled(locked.map((managed) => managed.open()));
   }
 
   async #releasePeriodically(): Promise<void> {
     while (await this.#schedule.pause(releaseIntervalMs)) {
+      await this.#retryLocked();
       await this.#releaseUnused();
       // A failure shows in the status of the list's database, and a later round tries again.
-      await this.#queue.run(async () => await this.#list?.forgetSomeDeleted()).catch(() => {});
+      await this.#queue.run(async () => await this.#list?.updateSome()).catch(() => {});
     }
   }
 

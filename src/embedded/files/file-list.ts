@@ -1,17 +1,24 @@
-import { defaultDatabaseName, fileListTable, listedFiles, type Node, placeDatabase } from '../../node/interface.ts';
+import {
+  defaultDatabaseName,
+  fileListTable,
+  type ListedFile,
+  listedFiles,
+  type Node,
+  placeDatabase,
+} from '../../node/interface.ts';
 import { sqlLiteral } from '../../sqlite/interface.ts';
 import type { HostHandler } from '../host-messages.ts';
 import { awaitRestored } from '../pinned-copy.ts';
 
-/** Number of files that one call of `forgetSomeDeleted` looks for. */
+/** Number of files that one call of `updateSome` looks for. */
 const filesPerRound = 100;
 
 /** Maintains the list of the files under a root, from which a restore learns their paths. */
 export class FileList {
   readonly #node: Node;
   readonly #host: HostHandler;
-  #paths = new Map<string, string>();
-  /** The databases that `forgetSomeDeleted` has yet to visit. */
+  #listed = new Map<string, ListedFile>();
+  /** The databases that `updateSome` has yet to visit. */
   #unvisited: string[] = [];
 
   constructor(node: Node, host: HostHandler) {
@@ -23,50 +30,69 @@ export class FileList {
   async load(): Promise<void> {
     const node = this.#node;
     await awaitRestored(node, defaultDatabaseName);
-    const existing = [...(await listedFiles(node))].filter(([, { isDeleted }]) => !isDeleted);
-    this.#paths = new Map(existing.map(([name, { relativePath }]) => [name, relativePath]));
-    for (const [name, relativePath] of [...this.#paths].filter(([one]) => !node.applicationFiles.has(one))) {
+    this.#listed = await listedFiles(node);
+    const unplaced = [...this.#listed].filter(
+      ([name, { isDeleted }]) => !isDeleted && !node.applicationFiles.has(name),
+    );
+    for (const [name, { relativePath }] of unplaced) {
       await awaitRestored(node, name);
       if (node.databases.has(name)) {
         await placeDatabase(node, name, relativePath);
       }
     }
-    await this.forgetDeleted(node.applicationFiles.names);
+    await this.update(node.applicationFiles.names);
   }
 
   async add(name: string, relativePath: string): Promise<void> {
-    if (!this.#paths.has(name)) {
+    if (this.#listed.get(name)?.isDeleted !== false) {
       await this.#write([
         `CREATE TABLE IF NOT EXISTS ${fileListTable} (database TEXT PRIMARY KEY, path TEXT NOT NULL, is_deleted INT NOT NULL)`,
         `INSERT OR REPLACE INTO ${fileListTable} VALUES (${sqlLiteral(name)}, ${sqlLiteral(relativePath)}, 0)`,
       ]);
-      this.#paths.set(name, relativePath);
+      this.#listed.set(name, { relativePath, isDeleted: false });
     }
   }
 
-  /** Like `forgetDeleted`, for the next few files. */
-  async forgetSomeDeleted(): Promise<void> {
+  /** Like `update`, for the next few files. */
+  async updateSome(): Promise<void> {
     if (this.#unvisited.length === 0) {
-      this.#unvisited = [...this.#paths.keys()];
+      this.#unvisited = [...this.#listed.keys()];
     }
-    await this.forgetDeleted(this.#unvisited.splice(0, filesPerRound));
+    await this.update(this.#unvisited.splice(0, filesPerRound));
   }
 
-  /** Unloads those of these databases whose files are gone, and marks them in the list. Their logs and backups stay. */
-  async forgetDeleted(names: readonly string[]): Promise<void> {
+  /** Unloads and marks those of these databases whose files are gone, and undoes that for files that are back. Logs and backups stay. */
+  async update(names: readonly string[]): Promise<void> {
     const { databases, applicationFiles, runtime } = this.#node;
     for (const managed of names.flatMap((name) => databases.find(name) ?? [])) {
       const { name } = managed;
       const file = applicationFiles.find(name)?.path;
-      if (file === undefined || runtime.files.existsSync(file) || managed.isInUse || managed.specification.isInGroup) {
+      if (file === undefined) {
         continue;
       }
-      await managed.close('unloaded');
-      if (this.#paths.has(name)) {
-        await this.#write([`UPDATE ${fileListTable} SET is_deleted = 1 WHERE database = ${sqlLiteral(name)}`]);
-        this.#paths.delete(name);
+      if (runtime.files.existsSync(file)) {
+        if (await this.#mark(name, { isDeleted: false })) {
+          // Its backup may lack the last writes from before the file was gone.
+          await managed.open();
+        }
+      } else if (!managed.isInUse && !managed.specification.isInGroup) {
+        await managed.close('unloaded');
+        await this.#mark(name, { isDeleted: true });
       }
     }
+  }
+
+  /** Returns whether the list has changed. */
+  async #mark(name: string, { isDeleted }: Pick<ListedFile, 'isDeleted'>): Promise<boolean> {
+    const listed = this.#listed.get(name);
+    if (listed === undefined || listed.isDeleted === isDeleted) {
+      return false;
+    }
+    await this.#write([
+      `UPDATE ${fileListTable} SET is_deleted = ${Number(isDeleted)} WHERE database = ${sqlLiteral(name)}`,
+    ]);
+    this.#listed.set(name, { ...listed, isDeleted });
+    return true;
   }
 
   async #write(statements: readonly string[]): Promise<void> {

@@ -8,6 +8,7 @@ import { nodeClosed } from '../host-client.ts';
 import { exitWaitMs, type FileThreadCalls, type FileThreadRequest, type HostCalls } from '../host-messages.ts';
 import { HostedNode } from '../hosted-node.ts';
 import { type HostOptions, leaseUrlOf } from '../node-options.ts';
+import { warningOf } from './file-problems.ts';
 
 /** How long the node of a single file runs after its last close, in milliseconds, and how many such nodes may run. */
 const maxUnusedMs = 60_000;
@@ -15,6 +16,9 @@ const maxUnusedNodes = 32;
 
 /** How often an unused node checks whether it should stop, in milliseconds. */
 const unusedCheckMs = 100;
+
+/** How long an exiting process waits for the health of a node in another process, in milliseconds. */
+const healthWaitMs = 2_000;
 
 type NodeUse = FileThreadCalls['useNode']['request'];
 
@@ -184,6 +188,7 @@ export class FileNodes {
   async #prepareExit(exit: ProcessExit): Promise<readonly string[]> {
     const prepare = async ({ hosted, options, unused }: FileNode) => {
       const warnings = unused?.mark.state === 'gone' ? [] : await hosted.prepareExit(exit);
+      const ofOtherProcess = hosted.own === undefined ? await this.#backupWarningsOf(hosted) : [];
       // After a handover, the files are open as replicas, without their triggers.
       const hasLease = leaseUrlOf(options) !== undefined;
       // Node.js aborts the process if a gRPC call arrives while it terminates this thread.
@@ -191,7 +196,7 @@ export class FileNodes {
       if ((hasLease || isListening) && !exit.mayWriteLater) {
         await this.#stop(options.directory);
       }
-      return warnings;
+      return [...warnings, ...ofOtherProcess];
     };
     const prepared = [...this.#nodes.values()].map((node) =>
       answerInTime(this.#runtime.timers, exitWaitMs, `closing ${node.options.directory}`, prepare(node)).catch(
@@ -199,6 +204,14 @@ export class FileNodes {
       ),
     );
     return (await Promise.all(prepared)).flat();
+  }
+
+  /** The process that runs a node uploads the rest later, unless its backups fail. */
+  async #backupWarningsOf(joined: HostedNode): Promise<readonly string[]> {
+    const asked = answerInTime(this.#runtime.timers, healthWaitMs, 'the health', joined.handle('health', undefined));
+    // That process may be ending, too, and then prints the warnings itself.
+    const problems = (await asked.catch(() => undefined))?.problems ?? [];
+    return problems.filter(({ code }) => code.startsWith('BACKUP_')).map(warningOf);
   }
 }
 

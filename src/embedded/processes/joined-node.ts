@@ -1,5 +1,6 @@
+import { processSocketFolder } from '../../config/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { processSocketFolder, type RoleEvent } from '../../node/interface.ts';
+import type { RoleEvent } from '../../node/interface.ts';
 import {
   connectProcess,
   innerLinks,

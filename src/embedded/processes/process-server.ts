@@ -1,5 +1,6 @@
+import { processSocketFolder } from '../../config/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
-import { processSocketFolder, type RoleEvent, version } from '../../node/interface.ts';
+import { type RoleEvent, version } from '../../node/interface.ts';
 import { acceptProcesses, type ProcessLink, type Runtime } from '../../runtime/interface.ts';
 import { type OpenedNode, ServedProcess } from './served-process.ts';
 

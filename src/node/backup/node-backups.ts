@@ -85,6 +85,11 @@ export class NodeBackups implements AsyncDisposable {
     await Promise.all(targets.map((target) => this.targetStores.open(target)));
   }
 
+  /** Whether this node backs up to all URLs of a comma-separated list. */
+  hasTargets(list: string): boolean {
+    return parseTargetList(list).every((target) => this.defaultTargets.includes(target));
+  }
+
   /** Aborted by `cancelDownloads`. */
   get downloadSignal(): AbortSignal {
     return this.#stopping.signal;

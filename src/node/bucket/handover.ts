@@ -11,7 +11,7 @@ import {
   type PrimaryTerm,
 } from '../../cluster/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
-import { answerInTime, holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
+import { alertFields, answerInTime, holdsInTime, mapConcurrently } from '../../runtime/interface.ts';
 import { systemDatabaseName } from '../settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 
@@ -137,7 +137,11 @@ async function uploadRest({ databases, local, runtime }: BucketContext, name: st
     return true;
   } catch (error) {
     const { code, message } = asQuorateError(error);
-    runtime.logger.warn({ database: name, code, error: message }, 'could not upload the rest before a handover');
+    const hint = `The bucket may lack the last writes of ${name}, so keep this data directory: ${message}`;
+    runtime.logger.warn(
+      { ...alertFields, database: name, code, error: message, hint },
+      'could not upload the rest before a handover',
+    );
     return false;
   }
 }

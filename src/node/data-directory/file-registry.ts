@@ -14,10 +14,13 @@ export class FileRegistry {
   readonly #directory: string;
   readonly #files: FileSystem;
   readonly #paths = new Map<string, string>();
+  /** The name that `ownName` has until the file is registered. */
+  defaultOwnName: string;
 
   constructor(directory: string, files: FileSystem) {
     this.#directory = directory;
     this.#files = files;
+    this.defaultOwnName = ownDatabaseName(ownFileOf(directory) ?? '');
     // A name with a dot is left from an interrupted write.
     const names = this.exists ? files.listSync(this.#folder).filter((name) => !name.includes('.')) : [];
     for (const name of names) {
@@ -39,7 +42,7 @@ export class FileRegistry {
 
   /** The database of the file that the directory is named after. It keeps its name when that file is renamed. */
   get ownName(): string {
-    return this.names[0] ?? ownDatabaseName(ownFileOf(this.#directory) ?? '');
+    return this.names[0] ?? this.defaultOwnName;
   }
 
   has(name: string): boolean {

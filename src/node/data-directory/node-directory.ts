@@ -34,11 +34,6 @@ const idleMarker = 'idle';
 
 const identitySchema = v.object({ nodeId: v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/)), nodeName: v.string() });
 
-/** Folder for the socket through which other processes of the same user reach the node of a data folder. */
-export function processSocketFolder(directory: string): string {
-  return path.join(directory, 'processes');
-}
-
 /** Identity of a node, assigned on its first start. */
 export interface NodeIdentity {
   /** 16 hexadecimal digits. */

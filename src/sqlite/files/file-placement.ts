@@ -72,3 +72,17 @@ function requireUnused(filePath: string): void {
     }
   }
 }
+
+/** How long `isLockedByOthers` waits for a connection that is just closing, in milliseconds. */
+const closingMs = 200;
+
+/** Whether any connection has a file open in WAL mode, or is in a transaction on it. This may checkpoint an unused file. */
+export function isLockedByOthers(filePath: string): boolean {
+  try {
+    using db = openDatabaseFile(filePath, { timeout: closingMs });
+    db.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
+    return false;
+  } catch (error) {
+    return resultCodeOf(error) === sqliteBusyCode;
+  }
+}
