@@ -14,6 +14,8 @@ export type FastPath =
   | 'shared-connections'
   /** The writer moves to the thread of a program that uses `quorate/better-sqlite3`. */
   | 'program-writer'
+  /** The writer of an application file recognizes its WAL by an open descriptor instead of `stat`. */
+  | 'held-files'
   /** The first transaction of a commit batch runs without a savepoint. */
   | 'no-first-savepoint'
   /** What was derived from a statement's text or from a schema outlasts the connection. */

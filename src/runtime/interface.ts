@@ -12,6 +12,7 @@ export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts'
 export { inheritOwner, inheritOwnerRecursively, withInheritedOwner } from './file-owners.ts';
 export { hasHardLinks, isMountPoint, usersOfFile } from './file-users.ts';
 export { FoldingLogger } from './folding-logger.ts';
+export { HeldFile } from './held-file.ts';
 export { durationBounds, Histogram, type HistogramCounts } from './histogram.ts';
 export { allocateBuffer } from './large-buffers.ts';
 export {

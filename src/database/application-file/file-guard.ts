@@ -1,5 +1,5 @@
 import type { TransactionLog } from '../../log/interface.ts';
-import { type FileState, fileState, nodeFileSystem as files, machine } from '../../runtime/interface.ts';
+import { type FileState, fileState, nodeFileSystem as files, HeldFile, machine } from '../../runtime/interface.ts';
 import { removeWal, WalObserver, type WritingConnection } from '../../sqlite/interface.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import {
@@ -27,6 +27,7 @@ export type CloseOutcome = 'clean' | 'changed' | 'busy';
 
 interface OpenFile {
   readonly observer: WalObserver;
+  readonly wal: HeldFile | undefined;
   readonly walInode: number | undefined;
   /** The state of the file at the last check or checkpoint. */
   state: FileState | undefined;
@@ -59,6 +60,7 @@ export class FileGuard {
     this.#open ??= {
       state: fileState(file),
       observer: WalObserver.open(file),
+      wal: HeldFile.open(`${file}-wal`),
       walInode: fileState(`${file}-wal`)?.inode,
     };
     positions.set('isFileReleased', 0);
@@ -110,7 +112,7 @@ export class FileGuard {
   #isAsLeft(): boolean {
     const { file } = this.#options;
     const state = fileState(file);
-    const hasSameWal = fileState(`${file}-wal`)?.inode === this.#open?.walInode;
+    const hasSameWal = this.#open?.wal?.isAtItsPath || fileState(`${file}-wal`)?.inode === this.#open?.walInode;
     return hasSameWal && hasRecordedState({ state: this.#open?.state }, state);
   }
 
@@ -262,6 +264,7 @@ export class FileGuard {
 
   /** Closes the file and leaves its WAL, for a writer on another thread or for recovery. */
   close(): void {
+    this.#open?.wal?.[Symbol.dispose]();
     this.#open?.observer[Symbol.dispose]();
     this.#open = undefined;
   }
