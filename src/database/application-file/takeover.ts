@@ -36,7 +36,7 @@ import { requireNoConnection, requireNoOtherWriter } from './other-users.ts';
 import { isWalChosenFor, writeWalMode } from './wal-mode.ts';
 
 /** What a takeover has found at the path. Only a `continued` file is known to descend from the newest state. */
-export type FoundFile = 'continued' | 'deleted' | 'empty' | 'older' | 'unrelated';
+export type FoundFile = 'continued' | 'behind' | 'deleted' | 'empty' | 'older' | 'unrelated';
 
 export interface Takeover {
   readonly found: FoundFile;
@@ -113,8 +113,9 @@ function inspect(
   if (change.isBehind && log !== undefined) {
     // The commits of the replay hide those of the other program in the WAL, so the record must show the change.
     writeRecord(contentDirectory, { ...readRecord(contentDirectory), isReplaying: true });
-    if (replayEnd(file, log)) {
-      return { ...ofLog, found: 'continued' };
+    const found = replayEnd(file, log);
+    if (found !== undefined) {
+      return { ...ofLog, found };
     }
   }
   throw changedFileError({ file, contentDirectory }, change);
@@ -133,17 +134,18 @@ function classify(file: string, log: TransactionLog | undefined): FoundFile {
   return position.txId === (log?.tip.txId ?? 0) ? 'continued' : 'older';
 }
 
-/** Applies the transactions that a file lacks, all or none. Returns false if another program has changed the same rows, or the schema. */
-function replayEnd(file: string, log: TransactionLog): boolean {
+/** Applies the transactions that a file lacks, all or none. Returns undefined if another program has changed the same rows, or the schema. */
+function replayEnd(file: string, log: TransactionLog): FoundFile | undefined {
   using connection = ReplicaConnection.open(file);
   try {
-    applyRecords(connection, transactionsOf(log, connection.readPosition().txId, log.tip.txId));
-    return true;
+    const last = applyRecords(connection, transactionsOf(log, connection.readPosition().txId, log.tip.txId));
+    // The log can end with the first chunks of a transaction, which change nothing.
+    return last === undefined ? 'continued' : 'behind';
   } catch (error) {
     if (refusesWrites(error) || asQuorateError(error).code === 'DATABASE_LOCKED') {
       throw error;
     }
-    return false;
+    return undefined;
   } finally {
     connection.restoreTriggersBeforeClose();
   }

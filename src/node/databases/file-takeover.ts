@@ -1,12 +1,13 @@
 /** Continues a database with what another program has left in its application file, and says how to undo that. */
 
 import path from 'node:path';
-import { type FoundFile, takeOverFile } from '../../database/interface.ts';
+import { type FoundFile, type Takeover, takeOverFile } from '../../database/interface.ts';
 import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import { shellWord } from '../../formats/interface.ts';
 import type { ManagedDatabase } from './managed-database.ts';
 
 const findings: Readonly<Record<Exclude<FoundFile, 'continued'>, string>> = {
+  behind: 'was not closed, and lacked its last transactions, which were applied from its log',
   deleted: 'was deleted, so it starts empty',
   empty: 'has 0 bytes, so it starts empty',
   older: 'was replaced by an older copy, with which the database now continues',
@@ -45,15 +46,19 @@ export async function findFileChange(
  */
 export async function takeOver(managed: ManagedDatabase, dataDirectory: string): Promise<string | undefined> {
   const { applicationFile } = managed;
-  let loss: { readonly finding: string; readonly formerTxId: number } | undefined;
+  let takeover: Takeover | undefined;
   await managed.replaceContent(async (_closed, context) => {
-    const takeover = applicationFile && (await takeOverFile({ ...context, applicationFile }));
-    if (takeover !== undefined && takeover.found !== 'continued' && takeover.formerTxId > 0) {
-      loss = { finding: `${applicationFile?.path} ${findings[takeover.found]}`, formerTxId: takeover.formerTxId };
-    }
+    takeover = applicationFile && (await takeOverFile({ ...context, applicationFile }));
   });
-  managed.require();
-  return loss && `${loss.finding}. ${remedyFor(managed, loss.formerTxId, dataDirectory)}`;
+  const { filePath } = managed.require();
+  if (takeover === undefined || takeover.found === 'continued' || takeover.formerTxId === 0) {
+    return undefined;
+  }
+  const remedy =
+    takeover.found === 'behind'
+      ? 'If you have put an older copy there on purpose, close the file and do that again.'
+      : remedyFor(managed, takeover.formerTxId, dataDirectory);
+  return `${filePath} ${findings[takeover.found]}. ${remedy}`;
 }
 
 function remedyFor(managed: ManagedDatabase, formerTxId: number, dataDirectory: string): string {
