@@ -53,13 +53,13 @@ test('statements are told apart by what they do', () => {
 });
 
 test('pragmas that last are known in their forms', () => {
-  const forms: readonly [string, string, string | null][] = [
+  const forms: readonly [string, string, string | null, string?][] = [
     ['PRAGMA foreign_keys', 'foreign_keys', null],
-    ['pragma main.foreign_keys(0)', 'foreign_keys', '0'],
+    ['pragma main.foreign_keys(0)', 'foreign_keys', '0', 'main'],
     ['PRAGMA Legacy_Alter_Table = YES', 'legacy_alter_table', 'YES'],
   ];
-  for (const [sql, name, argument] of forms) {
-    assert.deepEqual(only(sql).clientScopedPragma, { name, argument }, sql);
+  for (const [sql, name, argument, schema] of forms) {
+    assert.deepEqual(only(sql).clientScopedPragma, { schema, name, argument }, sql);
   }
   assert.equal(only('PRAGMA user_version').clientScopedPragma, undefined);
 });
