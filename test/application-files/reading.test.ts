@@ -69,3 +69,57 @@ test('a restore does not move a file that another program has open', { skip }, a
   owner.close();
   assert.deepEqual([usePlain(file), use(file)], ['x,y', 'a']);
 });
+
+const convertible = `PRAGMA auto_vacuum = FULL; ${insert('a')}`;
+
+/** Files whose writes will not reach the inode that a reader has opened. */
+const movingFiles: Record<string, (place: Workplace) => void> = {
+  'is converted': (place) => usePlain(place.file(), convertible),
+  'is converted in WAL mode': (place) => usePlain(place.file(), `${convertible}; PRAGMA journal_mode = WAL`),
+  'was replaced and is converted': (place) => {
+    use(place.file(), insert('former'));
+    fs.rmSync(place.file());
+    usePlain(place.file(), convertible);
+  },
+  'is not on the volume of its data directory': (place) => {
+    usePlain(place.file(), insert('a'));
+    fs.mkdirSync(place.file('volume/data'));
+    fs.symlinkSync(place.file('volume/data'), place.file('app.db-quorate'));
+  },
+};
+
+for (const [what, prepare] of Object.entries(movingFiles)) {
+  test(`a read-only connection follows the later writer of a file that ${what}`, (t) => {
+    t.mock.method(process, 'emitWarning', () => {});
+    const place = new Workplace(t);
+    prepare(place);
+    const reader = new Database(place.file(), { readonly: true }).function('loud', (text) => `${text}!`);
+    reader.pragma('busy_timeout = 1234');
+    const notes = reader.prepare(`SELECT loud(notes) FROM (${selectNotes})`).pluck();
+    assert.equal(notes.get(), 'a!');
+    use(place.file(), insert('b'));
+    assert.deepEqual([notes.get(), reader.pragma('busy_timeout', { simple: true })], ['a,b!', 1234]);
+    assert.throws(() => reader.exec(insert('c')), { code: 'SQLITE_READONLY' });
+    reader.close();
+  });
+}
+
+test('a read-only connection to an empty file sees what another process writes', async (t) => {
+  const place = new Workplace(t);
+  fs.writeFileSync(place.file(), '');
+  const reader = new Database(place.file(), { readonly: true });
+  await place.run(`new Database('app.db').exec("${insert('a')}")`);
+  assert.equal(reader.prepare(selectNotes).pluck().get(), 'a');
+  reader.close();
+});
+
+test('a conversion does not end an iteration of a read-only connection', { skip }, (t) => {
+  const place = new Workplace(t);
+  usePlain(place.file(), `${convertible}; ${insert('b')}`);
+  const reader = new Database(place.file(), { readonly: true });
+  const rows = reader.prepare('SELECT text FROM note').pluck().iterate();
+  rows.next();
+  assert.throws(() => use(place.file()), /has it open/);
+  assert.deepEqual([...rows], ['b']);
+  reader.close();
+});

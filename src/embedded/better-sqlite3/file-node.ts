@@ -16,6 +16,7 @@ import { MemoryEngine } from './memory-engine.ts';
 import { type NodeSettings, readNodeSettings } from './node-settings.ts';
 import { OpenFile } from './open-file.ts';
 import { ProgramWriters } from './own-writer.ts';
+import { PlainReader, plainReadersOf } from './plain-reader.ts';
 
 /** How often it is tried to open a folder that a server has open, in milliseconds. */
 const retryMs = 50;
@@ -43,14 +44,45 @@ const { clock } = createNodeRuntime();
 /** Opens a connection to the database in a file. */
 export function openFile(given: string, options: FileOptions): Engine {
   const location = locateFile(given);
-  const { file, directory, relativePath } = location;
+  const { file } = location;
+  const engine = connectBesideReaders(location, options);
+  const reopen = () => connect(locateFile(location.link ?? file), options);
+  return engine instanceof MemoryEngine
+    ? new PlainReader(engine, { file, hasDatabase: !isNewFile(location), reopen })
+    : engine;
+}
+
+/** A file is not converted while it is open, so the plain readers of this thread make way if necessary. */
+function connectBesideReaders(location: FileLocation, options: FileOptions): Engine {
+  try {
+    return connect(location, options);
+  } catch (error) {
+    const isLocked = isQuorateError(error) && error.code === 'DATABASE_LOCKED';
+    if (!isLocked || plainReadersOf(location.file).length === 0) {
+      throw error;
+    }
+    releaseReaders(location.file);
+    return connect(location, options);
+  }
+}
+
+function releaseReaders(file: string): void {
+  for (const reader of plainReadersOf(file)) {
+    reader.release();
+  }
+}
+
+function isNewFile({ directory, relativePath }: FileLocation): boolean {
+  return !nodeFileSystem.existsSync(path.join(directory, 'databases', relativePath && rootDatabaseName(relativePath)));
+}
+
+function connect(location: FileLocation, options: FileOptions): Engine {
+  const { file, directory } = location;
   const settings =
     holder[registry]?.settingsOf(directory) ?? readNodeSettings(directory, location.settingsFile, options.timeoutMs);
   const { readonly, fileMustExist, timeoutMs = settings.defaultTimeoutMs } = options;
   const mustExist = readonly || fileMustExist;
-  const isNew = !nodeFileSystem.existsSync(
-    path.join(directory, 'databases', relativePath && rootDatabaseName(relativePath)),
-  );
+  const isNew = isNewFile(location);
   if (isNew && mustExist && !settings.restoresFiles && !nodeFileSystem.existsSync(file)) {
     throw missingFileError();
   }
@@ -203,6 +235,9 @@ class OpenFiles {
     }
     if (opened.isUnadopted) {
       return opened;
+    }
+    if (!opened.isInPlace && existing === undefined) {
+      releaseReaders(request.file);
     }
     if (request.upstream !== undefined) {
       receiveContent(node, opened.name);
