@@ -5,7 +5,7 @@
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
 export { type BackupRelation, type EndedLog, Lineage } from './application-file/lineage.ts';
-export { requireNoOtherName } from './application-file/other-users.ts';
+export { checkOtherNames } from './application-file/other-users.ts';
 export { createInPlace, type FoundFile, type Takeover, takeOverFile } from './application-file/takeover.ts';
 export { readWalMode, writeWalMode } from './application-file/wal-mode.ts';
 export type { SnapshotCall, SnapshotCalls } from './background-sessions.ts';

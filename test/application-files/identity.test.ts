@@ -49,13 +49,13 @@ for (const hasSecond of [false, true]) {
   });
 }
 
-test('neither a hard link nor the new name of an open file gets a second database', async (t) => {
+test('neither a hard link to an open file nor its new name gets a second database', async (t) => {
   const place = new Workplace(t);
   const file = place.file();
   const other = place.file('other.db');
   const db = new Database(file).exec(`PRAGMA journal_mode = WAL; ${insert('a')}`);
   fs.linkSync(file, other);
-  assert.throws(() => use(other), /is a hard link/);
+  assert.throws(() => use(other), /open under another name/);
   fs.rmSync(other);
   db.exec(insert('b'));
   fs.renameSync(file, other);
@@ -88,4 +88,19 @@ test('files under a root are restored again once their folder is back', async (t
   await place.run(`${write('data/main.db', 'b')} fs.renameSync('away', 'data/users')`, { env });
   await quorate(['restore', '--all', '--from', place.backupUrl, '--data-dir', place.file('new/quorate-files')]);
   assert.equal(usePlain(place.file('new/users/alice.db')), 'a');
+});
+
+test('a file with a hard link, as backup tools make them, can be used under one name at a time', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
+  const place = new Workplace(t);
+  await place.run(write('app.db', 'a'));
+  fs.linkSync(place.file(), place.file('daily/app.db'));
+  assert.deepEqual(await place.run(write('app.db', 'b')), { stdout: '', stderr: '', end: 0 });
+  const { stderr, end } = await place.run(write('daily/app.db', 'c'));
+  assert.equal(end, 0, stderr);
+  assert.match(stderr, /has a hard link/);
+  const db = new Database(place.file()).exec(`PRAGMA journal_mode = WAL; ${insert('d')}`);
+  assert.match((await place.run(write('daily/app.db', 'refused'))).stderr, /open under another name/);
+  db.close();
+  assert.equal(usePlain(place.file()), 'a,b,c,d');
 });

@@ -33,18 +33,20 @@ function inUseError(file: string, processId: number | undefined): QuorateError {
 }
 
 /**
- * Call this before a file gets a database. SQLite keeps a WAL beside each name of a file, so two names cannot share it.
- * @throws QuorateError INVALID_ARGUMENT, DATABASE_LOCKED if it is the file of a database under another name
+ * Call this before a file gets a database. Returns warnings. A hard link is no error, because backup tools and package managers make them.
+ * @throws QuorateError as `requireClosedElsewhere` does
  */
-export function requireNoOtherName(file: string): void {
+export function checkOtherNames(file: string): readonly string[] {
   if (positionWithoutWal(file) === 'none') {
-    return;
+    return [];
   }
-  if (hasHardLinks(file)) {
-    throw new QuorateError('INVALID_ARGUMENT', `${file} is a hard link to a file that Quorate has used before`, {
-      hint: 'Open the name that has the data directory, or use a symbolic link. For a separate database, copy the file.',
-    });
-  }
+  requireClosedElsewhere(file);
+  const warning = `${file} has a hard link, and starts as a new database. If the other name has a data directory, its backup and replicas do not get these writes: use a symbolic link, or copy the file.`;
+  return hasHardLinks(file) ? [warning] : [];
+}
+
+/** SQLite keeps a WAL beside each name of a file, so only one name may be open. @throws QuorateError DATABASE_LOCKED */
+export function requireClosedElsewhere(file: string): void {
   // Locks belong to the inode, whereas each connection creates the shared memory beside the name that it has used.
   const isOpenHere = () => files.existsSync(`${file}-shm`);
   if (!isOpenHere() && isLockedByOthers(file) && !isOpenHere()) {
@@ -52,7 +54,7 @@ export function requireNoOtherName(file: string): void {
       'DATABASE_LOCKED',
       `${file} is open under another name, whose WAL may have its last writes`,
       {
-        hint: 'If it was renamed, close the program that has it open. If it is mounted, mount its directory instead.',
+        hint: 'If it was renamed or linked, close the program that has it open. If it is mounted, mount its directory instead.',
       },
     );
   }

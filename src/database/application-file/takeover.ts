@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { TransactionLog } from '../../log/interface.ts';
-import { fileState, refusesWrites, withInheritedOwner } from '../../runtime/interface.ts';
+import { fileState, hasHardLinks, refusesWrites, withInheritedOwner } from '../../runtime/interface.ts';
 import {
   adoptInPlace,
   positionInFile,
@@ -32,7 +32,7 @@ import { innerFilePath, linkedFile, writeLink } from './file-link.ts';
 import { isLonePrimary, openLogOf } from './file-opening.ts';
 import type { FileContext } from './file-placement.ts';
 import { Lineage } from './lineage.ts';
-import { requireNoConnection, requireNoOtherWriter } from './other-users.ts';
+import { requireClosedElsewhere, requireNoConnection, requireNoOtherWriter } from './other-users.ts';
 import { isWalChosenFor, writeWalMode } from './wal-mode.ts';
 
 /** What a takeover has found at the path. Only a `continued` file is known to descend from the newest state. */
@@ -67,6 +67,10 @@ export async function takeOverFile(context: FileContext): Promise<Takeover | und
   const contentDirectory = contentPath(directory, stored.content);
   if (!isLonePrimary(stored.settings) || linkedFile(contentDirectory) === undefined) {
     return undefined;
+  }
+  // The check would apply a WAL, which may belong to another file.
+  if (hasHardLinks(file) && !files.existsSync(`${file}-wal`)) {
+    requireClosedElsewhere(file);
   }
   const { found, tipTxId, databaseId } = inspect(context, contentDirectory);
   if (found === undefined) {

@@ -1,5 +1,5 @@
 import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../config/interface.ts';
-import { type ApplicationFile, createInPlace, requireNoOtherName } from '../../database/interface.ts';
+import { type ApplicationFile, checkOtherNames, createInPlace } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
   findFileChange,
@@ -163,10 +163,8 @@ export class ApplicationFiles implements Disposable {
         hint: 'Move the file away, or remove the settings of the primary.',
       });
     }
-    if (hasContent) {
-      requireNoOtherName(file);
-    }
-    const warnings = upstream === undefined ? await this.#checkBackups(name, request) : [];
+    const ofNames = hasContent ? checkOtherNames(file) : [];
+    const ofBackups = upstream === undefined ? await this.#checkBackups(name, request) : [];
     const isInPlace = node.applicationFiles.add(name, relativePath);
     if (!isInPlace) {
       this.#refuseMountedFile(request);
@@ -179,7 +177,7 @@ export class ApplicationFiles implements Disposable {
     } else if (upstream === undefined) {
       await this.#host.handle('ensure', { name });
     }
-    return warnings;
+    return [...ofNames, ...ofBackups];
   }
 
   /** If only the file is a volume, a database in the data directory would end with its container. @throws QuorateError INVALID_ARGUMENT */
