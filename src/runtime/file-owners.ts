@@ -13,7 +13,8 @@ const rootId = 0;
 /** On Linux, a path below this folder reaches an open folder, whatever has happened to its name. */
 const descriptorFolder = '/proc/self/fd';
 
-function isRoot(): boolean {
+/** Whether this process has the permissions of root. */
+export function isRoot(): boolean {
   return process.geteuid?.() === rootId;
 }
 

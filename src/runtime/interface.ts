@@ -94,4 +94,5 @@ export {
   type Timers,
 } from './types.ts';
 export { noteClosedDatabase } from './unused-memory.ts';
+export { mayUserRead, mayUserWrite } from './user-access.ts';
 export { WebSocketFrames } from './web-socket-frames.ts';

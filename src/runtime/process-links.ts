@@ -5,7 +5,7 @@ import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { deserialize, serialize } from 'node:v8';
-import { inheritOwner, makeOwnedFolder } from './file-owners.ts';
+import { inheritOwner, isRoot, makeOwnedFolder } from './file-owners.ts';
 
 /** One end of a connection between two processes of the same user on this machine. Messages are cloned and stay in order. */
 export interface ProcessLink {
@@ -150,6 +150,9 @@ const maxAddressBytes = 100;
 
 const socketName = 'socket';
 
+/** Node.js cannot tell the user of a connection. So if root shares its socket with a user, it has a second one that only root can reach. */
+const rootSocketBeside = (address: string) => path.join(path.dirname(address), 'root');
+
 /** File with the address of the socket, if that cannot be in the folder. */
 const addressName = 'address';
 
@@ -160,26 +163,43 @@ export interface ListeningProcess {
 /**
  * Accepts connections from processes of root and of the owner of this folder, which is created if missing. Only one process at a time may
  * do this.
+ * @param onLink also gets the id of the user, if this process is root and the other one may not be
  */
-export async function acceptProcesses(folder: string, onLink: (link: ProcessLink) => void): Promise<ListeningProcess> {
+export async function acceptProcesses(
+  folder: string,
+  onLink: (link: ProcessLink, userId?: number) => void,
+): Promise<ListeningProcess> {
   const inside = path.join(folder, socketName);
   const elsewhere = path.join(folder, addressName);
   fs.rmSync(folder, { recursive: true, force: true });
   makeOwnedFolder(folder, 0o700);
+  const { uid } = fs.statSync(folder);
+  const isShared = isRoot() && uid !== 0;
   const links = new Set<ProcessLink>();
-  const server = createServer((socket) => {
-    const link = new SocketLink(socket);
-    links.add(link);
-    link.onClose(() => links.delete(link));
-    onLink(link);
-  });
+  const serverFor = (userId?: number) =>
+    createServer((socket) => {
+      const link = new SocketLink(socket);
+      links.add(link);
+      link.onClose(() => links.delete(link));
+      onLink(link, userId);
+    });
+  const server = serverFor();
+  const userServer = serverFor(uid);
+  const listensAt = async (address: string) => {
+    await listen(server, isShared ? rootSocketBeside(address) : address);
+    if (isShared) {
+      await listen(userServer, address);
+      inheritOwner(address);
+    }
+    return true;
+  };
   const hasRoom = process.platform !== 'win32' && Buffer.byteLength(inside) <= maxAddressBytes;
-  const isInside = hasRoom && (await listens(server, inside).catch(() => false));
+  const isInside = hasRoom && (await listensAt(inside).catch(() => false));
   const own = isInside || process.platform === 'win32' ? undefined : fs.mkdtempSync(path.join(os.tmpdir(), 'quorate-'));
   if (!isInside) {
     const address = own === undefined ? `\\\\.\\pipe\\quorate-${randomUUID()}` : path.join(own, socketName);
-    await listens(server, address);
-    if (own !== undefined) {
+    await listensAt(address);
+    if (own !== undefined && isShared) {
       inheritOwner(address, folder);
       inheritOwner(own, folder);
     }
@@ -189,9 +209,7 @@ export async function acceptProcesses(folder: string, onLink: (link: ProcessLink
   }
   return {
     async close() {
-      const closed = new Promise((resolve) => {
-        server.close(resolve);
-      });
+      const closed = Promise.allSettled([server, userServer].map((one) => one[Symbol.asyncDispose]()));
       for (const link of links) {
         link.close();
       }
@@ -206,7 +224,7 @@ export async function acceptProcesses(folder: string, onLink: (link: ProcessLink
 }
 
 /** The folder is private already; this also protects sockets in folders that were copied or opened up. */
-async function listens(server: Server, address: string): Promise<true> {
+async function listen(server: Server, address: string): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   server.once('error', reject);
   server.listen(address, resolve);
@@ -214,9 +232,7 @@ async function listens(server: Server, address: string): Promise<true> {
   server.off('error', reject);
   if (process.platform !== 'win32') {
     fs.chmodSync(address, 0o600);
-    inheritOwner(address);
   }
-  return true;
 }
 
 /** Connects to the process that accepts connections in this folder; undefined if there is none. */
@@ -225,7 +241,8 @@ export async function connectProcess(folder: string): Promise<ProcessLink | unde
   const { promise, resolve } = Promise.withResolvers<ProcessLink | undefined>();
   try {
     const address = fs.existsSync(elsewhere) ? fs.readFileSync(elsewhere, 'utf8') : path.join(folder, socketName);
-    const socket = openConnection(address);
+    const ofRoot = rootSocketBeside(address);
+    const socket = openConnection(isRoot() && fs.existsSync(ofRoot) ? ofRoot : address);
     socket.once('error', () => resolve(undefined));
     socket.once('connect', () => resolve(new SocketLink(socket)));
   } catch {

@@ -27,15 +27,19 @@ export class ProcessServer {
   /** Accepts processes until `close`. */
   async listen(): Promise<void> {
     try {
-      this.#listening ??= await acceptProcesses(processSocketFolder(this.#directory), (link) => this.serve(link));
+      this.#listening ??= await acceptProcesses(processSocketFolder(this.#directory), (link, userId) =>
+        this.serve(link, userId),
+      );
     } catch (error) {
       // The disk may be full or read-only, which must not prevent reads.
       this.#runtime.logger.warn({ error: asQuorateError(error).message }, 'other processes cannot use this node');
     }
   }
 
-  serve(link: ProcessLink): void {
-    const process = ServedProcess.serve({ link, version, opened: this.#opened, runtime: this.#runtime });
+  /** @param userId present if the process has fewer permissions than this one */
+  serve(link: ProcessLink, userId?: number): void {
+    const user = userId === undefined ? undefined : { userId, directory: this.#directory };
+    const process = ServedProcess.serve({ link, user, version, opened: this.#opened, runtime: this.#runtime });
     this.#served.add(process);
     link.onClose(() => this.#served.delete(process));
   }

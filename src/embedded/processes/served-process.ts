@@ -6,6 +6,7 @@ import { holdsInTime, type ProcessLink, type Runtime, Schedule, whenResolved } f
 import type { HostCall, HostCalls, HostReady } from '../host-messages.ts';
 import type { NodeHost, SharedDatabase } from '../node-host.ts';
 import { type FromOwner, type OwnedDatabase, otherNodeVersion, type ToOwner } from './process-messages.ts';
+import { type RestrictedUser, withPermittedPaths } from './requested-paths.ts';
 
 /** How often a process learns that its writes are still at work, in milliseconds. */
 const busyMs = 250;
@@ -30,6 +31,7 @@ export interface OpenedNode {
 /** The end of the process that runs the node, for one other process that uses it. */
 export class ServedProcess {
   readonly #link: ProcessLink;
+  readonly #user: RestrictedUser | undefined;
   readonly #version: string;
   readonly #opened: Promise<OpenedNode>;
   readonly #runtime: ServedOptions['runtime'];
@@ -41,8 +43,9 @@ export class ServedProcess {
   /** Whether the connection is closed. */
   #hasEnded = false;
 
-  private constructor({ link, version, opened, runtime }: ServedOptions) {
+  private constructor({ link, user, version, opened, runtime }: ServedOptions) {
     this.#link = link;
+    this.#user = user;
     this.#version = version;
     this.#opened = opened;
     this.#runtime = runtime;
@@ -116,7 +119,8 @@ export class ServedProcess {
         const shared = await host.share(name);
         return this.#hasEnded ? shared.release() : this.#send(['answer', id, this.#attach(id, shared)]);
       }
-      const answer = await host.handle(call, request as HostCalls[K]['request']);
+      const permitted = this.#user === undefined ? request : withPermittedPaths(this.#user, call, request);
+      const answer = await host.handle(call, permitted as HostCalls[K]['request']);
       if (call === 'openChanges') {
         this.#streams.add(answer as number);
       }
@@ -159,6 +163,7 @@ export class ServedProcess {
 
 export interface ServedOptions {
   readonly link: ProcessLink;
+  readonly user: RestrictedUser | undefined;
   /** Version of this package: others may have different messages. */
   readonly version: string;
   readonly opened: Promise<OpenedNode>;
