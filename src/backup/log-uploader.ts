@@ -5,7 +5,14 @@ import { BackupChain } from './backup-chain.ts';
 import { newestUsable } from './backup-content.ts';
 import { BackupFolder } from './backup-folder.ts';
 import { judgeGap } from './backup-ownership.ts';
-import { type Continuation, committedTxId, contains, continuationOf, readCommitted } from './committed-log.ts';
+import {
+  type Continuation,
+  committedTxId,
+  contains,
+  continuationOf,
+  newestPosition,
+  readCommitted,
+} from './committed-log.ts';
 import type { NewestContent, StoredSnapshot } from './objects.ts';
 import { RequestTimeouts } from './request-timeouts.ts';
 import { limitsOf } from './store-limits.ts';
@@ -197,11 +204,29 @@ export class LogUploader {
       }
       using _share = await limitsOf(store).log.acquire(maxUploadBytes, signal);
       const verdict = await judgeGap(chain, { ...this.#options, lineage, maxBytes: maxUploadBytes });
-      if (verdict.kind !== 'incomplete') {
+      if (verdict.kind === 'incomplete') {
+        await chain.append(verdict.section, verdict.followsGap);
+      } else if (verdict.kind === 'conflict' || !(await this.#markGap(chain))) {
         return verdict;
       }
-      await chain.append(verdict.section, verdict.followsGap);
     }
+  }
+
+  /**
+   * Uploads the end of a gap without records. A running copy of this database would miss a mere snapshot and keep uploading its own
+   * history, but it notices that its next number is taken. Returns false if there is nothing to mark.
+   */
+  async #markGap(chain: BackupChain): Promise<boolean> {
+    const end = newestPosition(chain) && (await this.#endOfGap());
+    if (end === undefined) {
+      return false;
+    }
+    const nowMs = this.#options.runtime.clock.nowMs();
+    const section = { after: end, end, firstMs: nowMs, lastMs: nowMs, sizeBytes: 0, records: new Uint8Array() };
+    if (await chain.append(section, true)) {
+      this.uploadedAtMs = nowMs;
+    }
+    return true;
   }
 
   /**

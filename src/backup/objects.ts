@@ -36,7 +36,7 @@ const runSchema = v.object({
   /** Times of the first and the last record, in milliseconds since 1970. */
   firstMs: v.number(),
   lastMs: v.number(),
-  /** Size of the records. */
+  /** Size of the records. A run that only marks the end of a gap has none, and has the time of its upload. */
   sizeBytes: count,
 });
 

@@ -2,6 +2,10 @@
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { s3ServerMissing } from '../backup/s3-server.ts';
+import { BucketFixture } from '../bucket/bucket-fixture.ts';
+import { quorate } from '../command-line.ts';
+import { Application } from './outside-world/application.ts';
 import { insert, kill, usePlain, Workplace } from './workplace.ts';
 
 /** More than the number of recent logs that are kept. */
@@ -72,3 +76,43 @@ test('writes that a kill has kept from the backup are uploaded after an adoption
   await run(write('live', 'c'));
   assert.deepEqual([usePlain(await place.restore('--to-tx', '3')), usePlain(await place.restore())], ['a,b', 'c']);
 });
+
+for (const hasBackup of [true, false]) {
+  test(`the first ended log ${hasBackup ? 'stays while a backup ends in it' : 'expires without a backup'}`, async (t) => {
+    const place = new Workplace(t);
+    const saved = `${place.file('live/app.db')}-quorate/databases/app/saved`;
+    await place.run(write('live', 'a'), { env: hasBackup ? { QUORATE_BACKUP_TO: place.backupUrl } : {} });
+    await place.run(adopt('live'));
+    const old = `${saved}/before-takeover-${Date.now() - 8 * 24 * 60 * 60_000}`;
+    fs.renameSync(`${saved}/${fs.readdirSync(saved)[0]}`, old);
+    await place.run(adopt('live', manyAdoptions));
+    assert.equal(fs.existsSync(old), hasBackup);
+  });
+}
+
+for (const store of ['a folder', 'S3']) {
+  const skip = store === 'S3' && s3ServerMissing;
+  test(`a running program reports that a copy has taken its backup in ${store}`, { skip }, async (t) => {
+    t.after(() => live.kill());
+    const place = new Workplace(t);
+    const env = { QUORATE_BACKUP_TO: place.backupUrl };
+    if (store === 'S3') {
+      const { s3 } = await BucketFixture.open(t);
+      await s3.client.createBucket({ Bucket: 'files' });
+      Object.assign(env, { AWS_ENDPOINT_URL_S3: s3.endpoint, QUORATE_BACKUP_TO: 's3://files/app' });
+    }
+    const live = new Application({ cwd: place.root, env: { ...process.env, ...env } });
+    place.file('live/app.db');
+    await live.run(`${write('live', 'a')} ${write('live', 'b')} 0`);
+    fs.cpSync(place.file('live'), place.file('staging'), { recursive: true });
+    await place.run(adopt('staging'), { env });
+    await live.run(`${write('live', 'c')} ${write('live', 'd')} 0`);
+    assert.match(live.takePrinted(), /not backed up: .* another history/);
+    assert.equal(await live.run("new Database('live/app.db').health().problems[0].code"), 'BACKUP_CONFLICT');
+    await live.kill();
+    assert.match((await place.run("new Database('live/app.db').close()", { env })).stderr, /another history/);
+    const restored = place.file('restored/app.db');
+    await quorate(['restore', 'app', '--from', env.QUORATE_BACKUP_TO, '--data-dir', `${restored}-quorate`], { env });
+    assert.equal(usePlain(restored), 'a,b,x');
+  });
+}

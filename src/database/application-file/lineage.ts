@@ -15,6 +15,9 @@ const endedLogPrefix = 'before-takeover-';
 /** Number of ended logs that are kept in addition to those in which a backup ends. */
 const maxRecentLogs = 3;
 
+/** How long the first log is kept if no backup is known, in milliseconds. Earlier versions have not noted their backups. */
+const unnotedBackupMs = 7 * 24 * 60 * 60_000;
+
 const rangeSchema = v.object({
   /** In hexadecimal. A restore gives the database another id, and another backup. */
   databaseId: v.string(),
@@ -104,8 +107,11 @@ export class Lineage {
   /** Without a note, a backup can only end in the first log. The process that takes the file over may lack the setting of that backup. */
   #removeUnneededLogs(): void {
     const noted = Object.values(this.#notes()).map(({ startTxId }) => startTxId);
-    const starts = new Set([...(noted.length === 0 ? [0] : noted), this.endedLogs().at(-1)?.startTxId]);
-    const needed = this.endedLogs().filter(({ startTxId }) => starts.has(startTxId));
+    const logs = this.endedLogs();
+    const firstEndedAtMs = Number(path.basename(logs[0]?.directory ?? '').slice(endedLogPrefix.length));
+    const keepsFirst = noted.length === 0 && this.#location.runtime.clock.nowMs() - firstEndedAtMs < unnotedBackupMs;
+    const starts = new Set([...(keepsFirst ? [0] : noted), logs.at(-1)?.startTxId]);
+    const needed = logs.filter(({ startTxId }) => starts.has(startTxId));
     for (const directory of this.#savedDirectories().slice(0, -maxRecentLogs)) {
       if (!needed.some((log) => log.directory === directory)) {
         this.#location.runtime.files.removeSync(directory);
@@ -118,18 +124,13 @@ export class Lineage {
     return this.#notes()[store]?.isInConflict === true;
   }
 
-  /** Stores what an uploader has learned. A database without takeovers and conflicts needs no file for this. */
+  /** Stores what an uploader has learned. */
   noteBackup(store: string, state: BackupRelation): void {
     const notes = this.#notes();
     const before = notes[store];
-    const currentStartTxId = this.#currentStartTxId();
-    const startTxId = state === 'reached' ? currentStartTxId : (before?.startTxId ?? 0);
+    const startTxId = state === 'reached' ? this.#currentStartTxId() : (before?.startTxId ?? 0);
     const isInConflict = state === 'unknown' ? before?.isInConflict === true : state === 'conflict';
-    const isKnown =
-      before === undefined
-        ? currentStartTxId === 0 && !isInConflict
-        : before.startTxId === startTxId && before.isInConflict === isInConflict;
-    if (!isKnown) {
+    if (before?.startTxId !== startTxId || before.isInConflict !== isInConflict) {
       const backups = { ...notes, [store]: { startTxId, isInConflict } };
       this.#notesFile.write({ databaseId: this.#databaseId, backups });
     }
