@@ -18,7 +18,7 @@ import {
 import { seal, unseal } from './sealed-object.ts';
 import type { BackupAccess, ObjectStore, Sealer, SealOptions } from './types.ts';
 
-interface BackupFolderOptions {
+export interface BackupFolderOptions {
   readonly store: ObjectStore;
   readonly database: string;
   readonly databaseId: Uint8Array;

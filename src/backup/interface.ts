@@ -7,6 +7,7 @@ export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-v
 export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from './baseline.ts';
 export { withRestoreCommand } from './broken-chain.ts';
 export { catchUpWithBackup } from './catch-up.ts';
+export { uploadClosedLog } from './closed-log.ts';
 export type { LogRun, Manifest, NewestContent, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { padded } from './objects.ts';
 export { openObjectStore } from './open-store.ts';

@@ -20,7 +20,7 @@ import type { BackupUploaderOptions } from './types.ts';
 import { unusedAgeMs } from './unused-objects.ts';
 
 /** Size of the records after which an upload is closed. */
-const maxUploadBytes = 8 * 1024 * 1024;
+export const maxUploadBytes = 8 * 1024 * 1024;
 
 /**
  * Milliseconds by the clock of the store for which no successor can have deleted an upload after a known end of the backup. Half of the

@@ -4,6 +4,7 @@
  */
 import type { DatabaseLimits } from '../config/interface.ts';
 import type { QuorateError } from '../errors/interface.ts';
+import type { LogPosition } from '../log/interface.ts';
 import type { Logger, Runtime } from '../runtime/interface.ts';
 import type { FileWork } from './file-work.ts';
 import type { DatabaseSettings } from './types.ts';
@@ -19,6 +20,13 @@ export interface ApplicationFile {
   readonly replacedDirectory: string;
 }
 
+/** The log of a database that is not open. */
+export interface ClosedLog {
+  readonly directory: string;
+  readonly databaseId: Uint8Array;
+  readonly tip: LogPosition;
+}
+
 /** What a node provides to each of its databases. */
 export interface DatabaseContext {
   readonly runtime: Runtime;
@@ -27,6 +35,8 @@ export interface DatabaseContext {
   readonly directory: string;
   /** Present if the SQLite file belongs at a path that an application has chosen. */
   readonly applicationFile?: ApplicationFile | undefined;
+  /** Gives a bucket the end of the log. Returns whether the database can then be copied from there. */
+  readonly uploadLog?: ((log: ClosedLog) => Promise<boolean>) | undefined;
   /** Id of the node, written into every record that is created here. */
   readonly origin: bigint;
   readonly limits: DatabaseLimits;

@@ -112,7 +112,7 @@ export class Database implements AsyncDisposable {
 
   /** Opens and recovers a database. @throws QuorateError DATABASE_NOT_FOUND, LOG_CORRUPT, DATABASE_CORRUPT, IO_ERROR … */
   static async open(context: DatabaseContext): Promise<Database> {
-    const isReset = hasApplicationFile(context) && prepareFile(context);
+    const isReset = hasApplicationFile(context) && (await prepareFile(context));
     const database = new Database(isReset ? { ...context, resumes: undefined } : context);
     if (isReset) {
       database.differences.clearOwnReport();

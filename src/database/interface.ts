@@ -18,7 +18,7 @@ export {
   fillContent,
 } from './content-filling.ts';
 export { Database } from './database.ts';
-export type { ApplicationFile, DatabaseContext } from './database-context.ts';
+export type { ApplicationFile, ClosedLog, DatabaseContext } from './database-context.ts';
 export {
   contentPath,
   lastSettings,

@@ -64,3 +64,29 @@ test('a read-only open adopts no file, but gets the database that the bucket has
   await place.run(write('app.db', 'a'), { env });
   assert.equal((await place.run(read, { env })).stdout, 'a');
 });
+
+for (const level of ['async', 'quorum']) {
+  test(`at the level ${level}, a viewer after a kill neither blocks the start nor loses a write`, {
+    skip,
+  }, async (t) => {
+    const { place, env: bucket } = await withBucket(t);
+    const env = { ...bucket, QUORATE_BUCKET_ACKS: level, QUORATE_BACKUP_INTERVAL: '1m' };
+    await place.run(write('app.db', 'a'), { env });
+    await place.run(`new Database('app.db').pragma('journal_mode = WAL'); ${write('app.db', 'b')} ${kill}`, { env });
+    assert.equal(usePlain(place.file()), 'a,b');
+    const { stderr, end } = await place.run(write('app.db', 'c'), { env });
+    assert.equal(end, 0, stderr);
+    assert.equal(usePlain(place.file()), 'a,b,c');
+  });
+}
+
+test('the log of a changed file does not replace what a successor has written', { skip }, async (t) => {
+  const { place, env: bucket } = await withBucket(t);
+  const env = { ...bucket, QUORATE_BUCKET_ACKS: 'async', QUORATE_BACKUP_INTERVAL: '1m', QUORATE_BUCKET_LEASE: '3s' };
+  await place.run(write('app.db', 'a'), { env });
+  await place.run(write('app.db', 'lost') + kill, { env });
+  usePlain(place.file(), insert('outside'));
+  await place.run(write(place.file('next/app.db'), 'b'), { env });
+  assert.match((await place.run(write('app.db', 'c'), { env })).stderr, /What was left is in/);
+  assert.equal(usePlain(place.file()), 'a,b,c');
+});

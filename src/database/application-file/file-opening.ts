@@ -17,11 +17,11 @@ import { requireNoOtherWriter } from './other-users.ts';
  * from elsewhere, the file is set aside, so that it is copied again; this returns true then.
  * @throws QuorateError FILE_CHANGED if that could lose acknowledged writes; DATABASE_LOCKED, IO_ERROR
  */
-export function prepareFile(context: FileContext): boolean {
+export async function prepareFile(context: FileContext): Promise<boolean> {
   if (!databaseExists(context)) {
     return false;
   }
-  const isReset = resetChangedCopy(context);
+  const isReset = await resetChangedCopy(context);
   const { runtime, directory, name } = context;
   const { content } = readSettings(runtime.files, directory);
   const contentDirectory = contentPath(directory, content);
@@ -46,7 +46,7 @@ export function prepareFile(context: FileContext): boolean {
   return isReset;
 }
 
-function resetChangedCopy(context: FileContext): boolean {
+async function resetChangedCopy(context: FileContext): Promise<boolean> {
   const { runtime, directory, name, applicationFile } = context;
   const { path: file } = applicationFile;
   const { content, settings } = readSettings(runtime.files, directory);
@@ -59,7 +59,7 @@ function resetChangedCopy(context: FileContext): boolean {
   if (linked === undefined || isLonePrimary(settings) || !isChanged(context, contentDirectory)) {
     return false;
   }
-  if (settings.group !== undefined && settings.acks?.level.kind !== 'bucket') {
+  if (settings.group !== undefined && !(await completeBucket(context, settings, contentDirectory))) {
     throw new QuorateError(
       'FILE_CHANGED',
       `another program has changed or deleted ${file}, whose writes do not wait for a bucket`,
@@ -75,6 +75,20 @@ function resetChangedCopy(context: FileContext): boolean {
     `another program has changed or deleted ${file}, so it is copied again. What was left is in ${saved}`,
   );
   return true;
+}
+
+/** Returns whether a bucket has all acknowledged writes of a group. At the level `async`, it first gets the end of the log. */
+async function completeBucket(
+  context: FileContext,
+  { acks }: DatabaseSettings,
+  contentDirectory: string,
+): Promise<boolean> {
+  if (acks?.level.kind !== 'async' || context.uploadLog === undefined) {
+    return acks?.level.kind === 'bucket';
+  }
+  using log = openLogOf(context, contentDirectory);
+  const directory = logPath(contentDirectory);
+  return log !== undefined && (await context.uploadLog({ directory, databaseId: log.databaseId, tip: log.tip }));
 }
 
 function isChanged(context: FileContext, contentDirectory: string): boolean {

@@ -1,5 +1,11 @@
-import { BackupReader, BackupUploader, catchUpWithBackup, type NewestContent } from '../../backup/interface.ts';
-import type { Database } from '../../database/interface.ts';
+import {
+  BackupReader,
+  BackupUploader,
+  catchUpWithBackup,
+  type NewestContent,
+  uploadClosedLog,
+} from '../../backup/interface.ts';
+import type { ClosedLog, Database } from '../../database/interface.ts';
 import { asQuorateError, assertInvariant, type ErrorCode, QuorateError } from '../../errors/interface.ts';
 import { isFastPathOn } from '../../runtime/interface.ts';
 import type { NodeBackups } from './node-backups.ts';
@@ -119,6 +125,16 @@ export class BucketBackup {
       this.isCatchingUp = false;
       this.#readAhead = undefined;
     }
+  }
+
+  /** See the function of this name. Returns false if the coordinator is no bucket. */
+  async uploadClosedLog(database: string, log: ClosedLog): Promise<boolean> {
+    const { bucketTarget, targetStores, seal, sealer, downloadSignal: signal, runtime } = this.#node;
+    if (bucketTarget === undefined) {
+      return false;
+    }
+    const store = await targetStores.open(bucketTarget);
+    return await uploadClosedLog(log, { store, database, seal, sealer, signal }, runtime);
   }
 
   /** Call this before a copy is given up for the backup. @throws QuorateError BACKUP_NOT_FOUND, BACKUP_UNAVAILABLE … */

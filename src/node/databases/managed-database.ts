@@ -763,7 +763,11 @@ export class ManagedDatabase {
 
   /** Only this context names the application file, because others are also used to build content in temporary folders. */
   #openDatabase(context: DatabaseContext): Promise<Database> {
-    return Database.open({ ...context, applicationFile: this.applicationFile });
+    return Database.open({
+      ...context,
+      applicationFile: this.applicationFile,
+      uploadLog: (log) => this.backup.bucket.uploadClosedLog(this.name, log),
+    });
   }
 
   #activate(database: Database): void {
