@@ -5,7 +5,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { backup, DatabaseSync } from 'node:sqlite';
 import { insert, selectNotes, usePlain } from '../workplace.ts';
-import { type FileState, type World, withNote } from './world.ts';
+import { type FileState, type Setup, type World, withNote } from './world.ts';
 
 /** What an act leaves in the file. It `continues` if it descends from the newest state. */
 export interface Change {
@@ -17,6 +17,8 @@ export interface Change {
 
 export interface Act {
   readonly isPossible?: (world: World, state: FileState) => boolean;
+  /** The state in which it is most dangerous. In these setups, no seed may miss that. */
+  readonly fixedStates?: Partial<Record<Setup, FileState>>;
   /** Whether it goes around SQLite, so that a file which was not closed may be refused. */
   readonly bypassesSqlite?: boolean;
   /** Returns nothing if the content stays as it is. @param held what stays open until the application has written again */
@@ -49,7 +51,10 @@ const harmless = (run: (world: World, held: DisposableStack) => unknown): Act =>
 });
 
 export const acts: Readonly<Record<string, Act>> = {
-  'the shell reads': harmless(({ file, notes }) => assert.equal(shell(file, selectNotes), notes)),
+  'the shell reads': {
+    fixedStates: { alone: 'killed in chunks' },
+    ...harmless(({ file, notes }) => assert.equal(shell(file, selectNotes), notes)),
+  },
   'the shell checkpoints': harmless(({ file }) => shell(file, 'PRAGMA wal_checkpoint(TRUNCATE)')),
   'a viewer keeps a read transaction open': harmless(({ file }, held) =>
     held.use(new DatabaseSync(file, { timeout: 60_000 })).exec(`BEGIN; ${selectNotes}`),
@@ -67,6 +72,13 @@ export const acts: Readonly<Record<string, Act>> = {
     fs.symlinkSync(world.file, link);
     assert.equal(await runScript(world, printNotes(link, '{ readonly: true }')), world.notes);
   }),
+  'a script writes through Quorate to the real path': {
+    fixedStates: { link: 'open' },
+    ...harmless(async (world) => {
+      await runScript(world, `new Database('${world.file}').exec("${insert('script')}").close()`);
+      world.notes = withNote(world.notes, 'script');
+    }),
+  },
   'the program reads its file as bytes, which ends its locks, and then the shell reads': {
     isPossible: (_world, state) => state === 'open',
     ...harmless(async ({ app, file }) => {
@@ -149,6 +161,7 @@ export const acts: Readonly<Record<string, Act>> = {
     },
   },
   'a driver restores an edited copy': {
+    fixedStates: { alone: 'open' },
     run: async (world) => {
       const copy = await copyPages(world.file, world.newPath());
       usePlain(copy, insert('outside'));
@@ -157,6 +170,7 @@ export const acts: Readonly<Record<string, Act>> = {
     },
   },
   'an older copy overwrites the file': {
+    fixedStates: { alone: 'exited' },
     bypassesSqlite: true,
     run: (world) => {
       world.copy(world.older.file, world.file);
@@ -174,6 +188,7 @@ export const acts: Readonly<Record<string, Act>> = {
     },
   },
   'the file is truncated': {
+    fixedStates: { replica: 'exited' },
     bypassesSqlite: true,
     run: ({ file }) => {
       fs.truncateSync(file);

@@ -97,7 +97,7 @@ for (const seed of seedRange(Number(process.env['QUORATE_FILE_SEEDS'] ?? 1))) {
       const random = createSeededRandom(seed * setups.length + index);
       const draw = <Item>(items: Item[]) => items.splice(Math.floor(random.next() * items.length), 1)[0];
       const world = new World(t, setup, {
-        isWal: random.next() < 0.7,
+        isWal: (seed + index) % 4 !== 0,
         fastPathsOff: (seed + index) % 3 === 0 ? 'held-files' : '',
       });
       await world.start();
@@ -106,7 +106,7 @@ for (const seed of seedRange(Number(process.env['QUORATE_FILE_SEEDS'] ?? 1))) {
       for (let next = draw(remaining); next !== undefined; next = draw(remaining)) {
         const [name, act] = next;
         const states: FileState[] = ['open', 'open', ...fileStates];
-        const state = draw(states.filter((one) => act.isPossible?.(world, one) ?? true));
+        const state = act.fixedStates?.[setup] ?? draw(states.filter((one) => act.isPossible?.(world, one) ?? true));
         if (state !== undefined) {
           steps.push(`${state}: ${name}`);
           await play(world, act, state).catch((cause: unknown) => {
