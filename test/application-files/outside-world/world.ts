@@ -25,13 +25,15 @@ const user = process.getuid?.() === 0 ? { uid: 1234, gid: 1234 } : undefined;
 
 const readNotes = `db.prepare("${selectNotes}").pluck().get()`;
 
-/** Kills the program when it has written a large buffer to its log, before SQLite commits. */
-const killInWrite = (rows: number) => `for (const name of ['writeSync', 'writevSync']) {
-    const write = fs[name];
-    fs[name] = (descriptor, data, ...rest) => {
-      const size = write(descriptor, data, ...rest);
-      if (Buffer.concat([data].flat()).includes('xxxxxxxx')) ${kill};
-      return size;
+/** Kills the program when its log has one complete frame of a transaction, before SQLite commits. The header of a frame is written last. */
+const killInWrite = (rows: number) => `let hasFrame = false;
+  for (const name of ['writeSync', 'fdatasyncSync']) {
+    const original = fs[name];
+    fs[name] = (descriptor, ...rest) => {
+      const hasRows = name === 'writeSync' && Buffer.from(rest[0]).includes('xxxxxxxx');
+      if (hasFrame && (hasRows || name === 'fdatasyncSync')) ${kill};
+      hasFrame ||= hasRows;
+      return original(descriptor, ...rest);
     };
   }
   db.exec("WITH n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows}) INSERT INTO load SELECT printf('%.100000c', 'x') FROM n");
