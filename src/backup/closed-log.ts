@@ -1,6 +1,6 @@
 /** Uploads the end of a log whose database cannot open, so that the database can be copied from the bucket without a loss. */
 import type { ClosedLog } from '../database/interface.ts';
-import { LogReader } from '../log/interface.ts';
+import { type LogPosition, LogReader } from '../log/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { BackupChain } from './backup-chain.ts';
 import { endOf, isSamePosition, newestUsable } from './backup-content.ts';
@@ -8,19 +8,24 @@ import { BackupFolder, type BackupFolderOptions } from './backup-folder.ts';
 import { newestPosition, readSection } from './committed-log.ts';
 import { maxUploadBytes } from './log-uploader.ts';
 
+/** How long the log of a standby waits for the uploads of its primary, and how often that is checked, in milliseconds. */
+const uploadWaitMs = 5_000;
+const uploadPollMs = 500;
+
 /**
  * Needs no lease: to other nodes, this is a late upload of a former primary, which the first upload of a later term shuts out.
  * @returns whether the backup has the whole log now, or the history of a later term
  * @throws the errors of the store and of the log
  */
 export async function uploadClosedLog(
-  { directory, databaseId, tip }: ClosedLog,
+  { directory, databaseId, tip, mayUpload }: ClosedLog,
   access: Omit<BackupFolderOptions, 'databaseId'>,
   runtime: Runtime,
 ): Promise<boolean> {
   const folder = new BackupFolder({ ...access, databaseId });
   using log = LogReader.open(runtime.files, directory);
   const read = (fromTxId: number, maxBytes: number) => log.read(fromTxId, tip.txId, maxBytes);
+  const deadlineMs = runtime.clock.monotonicMs() + uploadWaitMs;
   for (;;) {
     // Only reading the backup again shows that an upload has become part of it.
     const chain = await BackupChain.load(folder);
@@ -28,11 +33,10 @@ export async function uploadClosedLog(
     if (end === undefined || newestUsable(chain) === undefined) {
       return false;
     }
-    if (end.term > tip.term || (end.term === tip.term && end.txId > tip.txId)) {
+    if (isAfter(end, tip)) {
       return true;
     }
-    const own = await log.positionOf(end.txId);
-    if (own === undefined || !isSamePosition(own, end)) {
+    if (!(await hasPosition(log, end))) {
       return false;
     }
     const range = { after: end, throughTxId: tip.txId, maxBytes: maxUploadBytes };
@@ -40,6 +44,21 @@ export async function uploadClosedLog(
     if (section === undefined) {
       return true;
     }
-    await chain.append(section, end !== endOf(chain.logs)?.end);
+    if (mayUpload) {
+      await chain.append(section, end !== endOf(chain.logs)?.end);
+    } else if (runtime.clock.monotonicMs() < deadlineMs) {
+      await runtime.timers.sleep(uploadPollMs);
+    } else {
+      return false;
+    }
   }
+}
+
+function isAfter(one: LogPosition, other: LogPosition): boolean {
+  return one.term > other.term || (one.term === other.term && one.txId > other.txId);
+}
+
+async function hasPosition(log: LogReader, position: LogPosition): Promise<boolean> {
+  const own = await log.positionOf(position.txId);
+  return own !== undefined && isSamePosition(own, position);
 }

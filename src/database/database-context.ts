@@ -25,6 +25,8 @@ export interface ClosedLog {
   readonly directory: string;
   readonly databaseId: Uint8Array;
   readonly tip: LogPosition;
+  /** False for the log of a standby, which its primary uploads. */
+  readonly mayUpload: boolean;
 }
 
 /** What a node provides to each of its databases. */

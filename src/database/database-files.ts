@@ -46,6 +46,25 @@ export function setContentAside({ runtime, directory }: DatabaseLocation): strin
   return target;
 }
 
+/**
+ * Durably marks the content of a closed database, so that it moves to `saved` when it is replaced.
+ * @returns a function that gives its new folder, or only `saved` until the next content has opened; undefined if there is no content
+ * @throws QuorateError IO_ERROR, DISK_FULL
+ */
+export function keepContent({ runtime: { files }, directory }: DatabaseLocation): (() => string) | undefined {
+  const { content } = readSettings(files, directory);
+  const folder = contentPath(directory, content);
+  if (!files.existsSync(folder)) {
+    return undefined;
+  }
+  files.writeFileAtomicSync(path.join(folder, keepFileName), new Uint8Array());
+  const saved = ensureSavedFolder(files, directory);
+  return () => {
+    const name = files.listSync(saved).find((one) => one.startsWith(`${contentName(content)}-`));
+    return path.resolve(saved, name ?? '');
+  };
+}
+
 /** The settings that a database was closed with. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
 export function lastSettings({ runtime, directory }: DatabaseLocation): DatabaseSettings {
   return readSettings(runtime.files, directory).settings;
@@ -156,6 +175,8 @@ export class DatabaseFiles {
   #awaitedRepair: number | undefined;
   /** Whether the awaited repair is a takeover. A restart forgets this, so the replaced content is then kept without a limit. */
   #awaitsTakeover = false;
+  /** The last content that was marked to be kept, until it is in `saved`. */
+  #contentToSave: number | undefined;
   /**
    * Whether this copy last ran as a primary that waited for no replicas, and nothing was saved since: everything durable in its log is
    * committed.
@@ -313,6 +334,14 @@ export class DatabaseFiles {
   markContentToKeep({ mayExpire }: { readonly mayExpire: boolean }): void {
     const text = mayExpire && this.#awaitsTakeover ? takeoverMark : '';
     this.#context.runtime.files.writeFileAtomicSync(path.join(this.contentDirectory, keepFileName), Buffer.from(text));
+    this.#contentToSave = this.#contentNumber;
+  }
+
+  /** Moves a replaced content to `saved` without the usual delay. Call this when no further read will begin. */
+  saveReplacedContent(): void {
+    if (this.#contentToSave !== undefined && this.#contentToSave !== this.#contentNumber) {
+      this.#tryToRemoveOldContent();
+    }
   }
 
   /** Durably declares the content to be the result of a repair. */
@@ -360,6 +389,7 @@ export class DatabaseFiles {
 
   #removeOldContent(): void {
     removeOtherContents(this.#context, this.#contentNumber);
+    this.#contentToSave = undefined;
     if (this.#repair !== undefined) {
       expireSavedContents(this.#context);
     }

@@ -103,6 +103,8 @@ export class Database implements AsyncDisposable {
     },
   };
   #firstTxId = 0;
+  #isDiscarded = false;
+  #wasReset = false;
 
   /** Creates an empty database. @throws QuorateError DATABASE_EXISTS, IO_ERROR, DISK_FULL */
   static async create(context: DatabaseContext, settings: DatabaseSettings): Promise<Database> {
@@ -116,6 +118,7 @@ export class Database implements AsyncDisposable {
     const database = new Database(isReset ? { ...context, resumes: undefined } : context);
     if (isReset) {
       database.differences.clearOwnReport();
+      database.#wasReset = true;
     }
     await database.#start();
     return database;
@@ -388,6 +391,11 @@ export class Database implements AsyncDisposable {
     return this.#files.hasApplicationFile ? new FileControl(this.#components()) : undefined;
   }
 
+  /** Whether it has opened empty, because another program had changed its application file. */
+  get wasReset(): boolean {
+    return this.#wasReset;
+  }
+
   get writer(): Writer {
     return this.#client;
   }
@@ -537,6 +545,7 @@ export class Database implements AsyncDisposable {
 
   /** Ends an idle writer without touching its files, because their paths may belong to other files now. Close the database next. */
   discardWriter(): void {
+    this.#isDiscarded = true;
     this.#writer?.discard?.();
   }
 
@@ -698,6 +707,9 @@ export class Database implements AsyncDisposable {
     await this.#writer?.stop();
     this.#writer = undefined;
     this.#snapshots.closeFiles();
+    if (!this.#isDiscarded) {
+      this.#files.saveReplacedContent();
+    }
     this.#closed.resolve();
   }
 }

@@ -4,6 +4,7 @@
  */
 
 export { decodePosition, encodePosition, type Position } from '../position/interface.ts';
+export { changedCopyHint } from './application-file/file-inspection.ts';
 export { type BackupRelation, type EndedLog, Lineage } from './application-file/lineage.ts';
 export { checkOtherNames } from './application-file/other-users.ts';
 export { createInPlace, type FoundFile, type Takeover, takeOverFile } from './application-file/takeover.ts';
@@ -21,6 +22,7 @@ export { Database } from './database.ts';
 export type { ApplicationFile, ClosedLog, DatabaseContext } from './database-context.ts';
 export {
   contentPath,
+  keepContent,
   lastSettings,
   lastSqlitePath,
   logPath,

@@ -156,6 +156,8 @@ export class NodeHost {
     const managed = this.#node.databases.get(name);
     if (managed.state === 'opening' || managed.state === 'importing') {
       await managed.open();
+      // The database may have opened empty.
+      await awaitRestored(this.#node, name);
     }
     return await managed.wake();
   }

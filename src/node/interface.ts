@@ -62,7 +62,7 @@ export { withoutDataFolderPath } from './data-directory/node-directory.ts';
 export { UnusedMark } from './data-directory/unused-mark.ts';
 export { multiPrimaryRepairError } from './databases/copy-repair.ts';
 export { createFromTemplate } from './databases/database-catalog.ts';
-export { findFileChange, takeOver } from './databases/file-takeover.ts';
+export { canCopyFileAgain, findFileChange, takeOver } from './databases/file-takeover.ts';
 export type { InboundStream } from './databases/following.ts';
 export { ManagedDatabase } from './databases/managed-database.ts';
 export { toWirePosition } from './group-config/group-wire.ts';

@@ -58,7 +58,10 @@ const restoreOptions = {
       { placeholder: 'NAME' },
       'Name of the restored database (default: the old name, with "-restored" if that database exists).',
     ),
-    yes: option.boolean({ default: false }, 'Replace the database if the name is taken. Its data is deleted.'),
+    yes: option.boolean(
+      { default: false },
+      'Replace the database if the name is taken. Its data is deleted, but an application file is kept.',
+    ),
     dryRun: option.boolean({ default: false }, 'Only show what would be restored.'),
     dataDir: option.path(
       { placeholder: 'DIR' },
@@ -226,7 +229,11 @@ function restoredText({ database }: RestoreRequest, restored: RestoredDatabase):
     restored.database === database
       ? ''
       : `to compare it, and copy rows back: ${restoreRows(database, restored.database)}\n`;
-  return `restored ${restored.database}, up to transaction ${restored.txId}\n${next}`;
+  const kept =
+    restored.keptIn === undefined
+      ? ''
+      : `the replaced file and its log, with any writes that the backup lacks, are kept in ${restored.keptIn}\n`;
+  return `restored ${restored.database}, up to transaction ${restored.txId}\n${kept}${next}`;
 }
 
 function progressText({ phase, fraction, bytes, bytesPerSecond }: RestoreProgress): string {

@@ -55,5 +55,8 @@ export class FileControl {
       // Read-only connections leave an empty WAL.
       removeWal(files.sqlitePath);
     }
+    if (options.isFinal) {
+      files.saveReplacedContent();
+    }
   }
 }

@@ -155,6 +155,10 @@ export function isInLog({ txId, hash }: AppliedPosition, log: TransactionLog | u
   return txId === 0 || (logged !== undefined && hash !== undefined && Buffer.compare(logged.hash, hash) === 0);
 }
 
+/** What becomes of a changed file whose content comes from a primary or a bucket. */
+export const changedCopyHint =
+  'The change is not adopted: the file moves to saved and is copied again, at the next write or open at the latest. Change this database only through Quorate.';
+
 /** The error with which a changed file is refused. Its details are the fields of the change. */
 export function changedFileError(
   { file, contentDirectory }: Pick<InspectedFile, 'file' | 'contentDirectory'>,
@@ -178,7 +182,7 @@ export function changedFileError(
     'FILE_CHANGED',
     `${what} before it was closed, so its log may have transactions that it lacks`,
     {
-      hint: `Stop all programs that have the file open, and try again. Otherwise, to keep those transactions, put the original file back or restore a backup. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
+      hint: `Stop all programs that have the file open, and try again. Otherwise, to keep those transactions, put the original file back. If it is lost, restore a backup, which may lack the last ones; the restore keeps the log. To ${goal}, delete ${path.dirname(contentDirectory)}, and ${file}-wal if it belongs to the original file.`,
       details,
     },
   );

@@ -83,12 +83,16 @@ async function completeBucket(
   { acks }: DatabaseSettings,
   contentDirectory: string,
 ): Promise<boolean> {
-  if (acks?.level.kind !== 'async' || context.uploadLog === undefined) {
+  const mayUpload = acks?.level.kind === 'async';
+  // A standby does not know the level of its group.
+  if ((acks !== undefined && !mayUpload) || context.uploadLog === undefined) {
     return acks?.level.kind === 'bucket';
   }
   using log = openLogOf(context, contentDirectory);
   const directory = logPath(contentDirectory);
-  return log !== undefined && (await context.uploadLog({ directory, databaseId: log.databaseId, tip: log.tip }));
+  return (
+    log !== undefined && (await context.uploadLog({ directory, databaseId: log.databaseId, tip: log.tip, mayUpload }))
+  );
 }
 
 function isChanged(context: FileContext, contentDirectory: string): boolean {

@@ -10,8 +10,9 @@ import {
 } from '../../runtime/interface.ts';
 import { prepareApplicationFile, removeDatabaseFile } from '../../sqlite/interface.ts';
 import type { ApplicationFile, DatabaseContext } from '../database-context.ts';
+import { keepFileName } from '../saved-contents.ts';
 import { isUntouched, writeRecord } from './checkpoint-record.ts';
-import { innerFilePath, moveWithWal, writeLink } from './file-link.ts';
+import { innerFilePath, linkedFile, moveWithWal, writeLink } from './file-link.ts';
 
 /** The context of a database that has an application file. */
 export interface FileContext extends DatabaseContext {
@@ -67,9 +68,11 @@ export function placeFile(
   writeRecord(contentDirectory, { txId, isClosed: true, state: fileState(file) });
 }
 
-/** Returns the folder if the application file is exactly the closed content of that folder. */
-export function ifContentOf({ applicationFile }: FileContext, contentDirectory: string): string | undefined {
-  return isUntouched(contentDirectory, applicationFile.path) ? contentDirectory : undefined;
+/** Returns the folder if the application file is exactly the closed content of that folder, or is kept with that folder in any case. */
+export function ifContentOf({ applicationFile, runtime }: FileContext, contentDirectory: string): string | undefined {
+  const isKept =
+    linkedFile(contentDirectory) !== undefined && runtime.files.existsSync(path.join(contentDirectory, keepFileName));
+  return isKept || isUntouched(contentDirectory, applicationFile.path) ? contentDirectory : undefined;
 }
 
 function setAside({ runtime, name, applicationFile }: FileContext): void {

@@ -246,11 +246,22 @@ class OpenFiles {
       files.delete(request.file);
       this.#leaveIfUnused(used);
     };
+    const awaitContent = (formerTxId: number) => request.upstream && receiveContent(node, opened.name, formerTxId);
     const afterWrite = () => this.#saveIfExiting();
     // Later connections share this request, and may write.
     const shared = { ...request, readonly: false };
     const file =
-      existing ?? new OpenFile({ node, request: shared, opened, writers: this.#writers, clock, afterWrite, onClosed });
+      existing ??
+      new OpenFile({
+        node,
+        request: shared,
+        opened,
+        writers: this.#writers,
+        clock,
+        awaitContent,
+        afterWrite,
+        onClosed,
+      });
     files.set(request.file, file);
     return file;
   }
@@ -295,17 +306,20 @@ const receiving: ReadonlySet<string> = new Set(['streaming', 'copying', 'install
 
 /**
  * Waits until a new replica has what its primary had at the start: programs expect their tables at once.
+ * @param formerTxId what the program has seen already, if the file is being copied again
  * @throws QuorateError UNAVAILABLE with the reason if there is no connection
  */
-function receiveContent(node: BlockingNode, name: string): void {
+function receiveContent(node: BlockingNode, name: string, formerTxId = 0): void {
   const signals = new ThreadSignals();
   let wanted: number | undefined;
   let connectedMs = clock.monotonicMs();
   for (;;) {
-    const { replication, appliedTxId = 0 } = node.request('status', { name })[0]?.open ?? {};
+    const [status] = node.request('status', { name });
+    const { replication, appliedTxId = 0 } = status?.open ?? {};
     const { state = '', reason = '', upstream, lagTransactions = 0 } = replication ?? {};
     wanted ??= state === 'streaming' ? appliedTxId + lagTransactions : undefined;
-    if (appliedTxId >= (wanted ?? 1)) {
+    // The next request reports why a database has failed.
+    if (appliedTxId >= (wanted ?? Math.max(1, formerTxId)) || status?.state === 'failed') {
       return;
     }
     connectedMs = receiving.has(state) ? clock.monotonicMs() : connectedMs;

@@ -18,6 +18,8 @@ interface OpenFileOptions {
   readonly opened: OpenedFile;
   readonly writers: ProgramWriters;
   readonly clock: Clock;
+  /** Waits until a replica whose file was set aside has its content again. @throws QuorateError UNAVAILABLE */
+  readonly awaitContent: (formerTxId: number) => void;
   readonly afterWrite: () => void;
   /** Called when the last connection was closed. */
   readonly onClosed: () => void;
@@ -33,6 +35,8 @@ export class OpenFile {
   /** Unless a program has chosen WAL mode, it may read or copy the file after each commit. */
   #journalMode: JournalMode | undefined;
   #hasWritten = false;
+  /** The positions of the newest attachment. */
+  #positions: SharedPositions | undefined;
 
   constructor(options: OpenFileOptions) {
     const { opened, request, node, clock } = options;
@@ -79,10 +83,14 @@ export class OpenFile {
   #attach(): EngineAttachment {
     const { node, opened, writers, clock } = this.#options;
     const { name } = opened;
+    if (this.#positions?.get('replaced') === 1) {
+      this.#options.awaitContent(this.#positions.get('applied'));
+    }
     const signals = new ThreadSignals();
     const attachment = node.request('attach', { name, signals: signals.buffer, isMovable: true });
     const { directory } = attachment;
     const positions = new SharedPositions(attachment.positions);
+    this.#positions = positions;
     const contentDirectory = contentPath(directory, positions.get('content'));
     this.#journalMode ??= new JournalMode(contentDirectory);
     this.#journalMode.follow(contentDirectory);

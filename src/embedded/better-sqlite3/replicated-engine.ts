@@ -1,5 +1,5 @@
 import type { Position } from '../../database/interface.ts';
-import { assertInvariant, isQuorateError } from '../../errors/interface.ts';
+import { assertInvariant, isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
 import {
   isClientScopedPragma,
@@ -262,6 +262,9 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     } catch (error) {
       if (isQuorateError(error) && error.code === 'FILE_CHANGED') {
         this.#options.onFileChanged();
+        // The advice of the writer is outdated, because the file has been taken over or set aside.
+        const hint = 'Nothing was written. Try again, or else close all connections to it and open it again.';
+        throw new QuorateError(error.code, error.message, { hint, details: error.details, cause: error });
       }
       throw error;
     }

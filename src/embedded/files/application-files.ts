@@ -2,6 +2,7 @@ import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../config/inter
 import { type ApplicationFile, checkOtherNames, createInPlace } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import {
+  canCopyFileAgain,
   findFileChange,
   type ManagedDatabase,
   type Node,
@@ -22,6 +23,7 @@ import { AdoptedFile } from './adopted-file.ts';
 import { claimBackupName, sharedBackupError } from './backup-owner.ts';
 import { FileList } from './file-list.ts';
 import {
+  changedCopyProblem,
   ignoredBackupProblem,
   outsideRootProblem,
   unadoptedChangeProblem,
@@ -31,6 +33,9 @@ import {
 
 /** How often files are released that something other than a program has opened, such as a replica's write, in milliseconds. */
 const releaseIntervalMs = 1_000;
+
+/** How often the open files of replicas are checked for changes by other programs, in milliseconds. */
+const replicaCheckIntervalMs = 1_000;
 
 /** How long a program waits for a checkpoint behind the statements of others, and for the upload at a close, in milliseconds. */
 const checkpointWaitMs = 5_000;
@@ -114,20 +119,24 @@ export class ApplicationFiles implements Disposable {
     return [...this.#problems.values(), ...changes];
   }
 
-  /** Finds the files that differ from their backups or replicas. Otherwise only the next write would notice that. */
+  /** Finds the files that differ from their other copies. Otherwise only the next write would notice that. */
   async #unadoptedChanges(databases: readonly ManagedDatabase[]): Promise<readonly HealthProblem[]> {
-    const inspect = async ({ name, openDatabase }: ManagedDatabase) => {
+    const inspect = async (managed: ManagedDatabase) => {
+      const { name, openDatabase } = managed;
       const file = openDatabase?.applicationFile;
       try {
         await (file?.isReleased ? file.checkIfTouched() : file?.check());
         return [];
       } catch (error) {
         const isChanged = openDatabase !== undefined && isQuorateError(error) && error.code === 'FILE_CHANGED';
-        return isChanged ? [unadoptedChangeProblem(name, openDatabase.filePath)] : [];
+        const problemOf = isCopy(managed) ? changedCopyProblem : unadoptedChangeProblem;
+        return isChanged ? [problemOf(name, openDatabase.filePath)] : [];
       }
     };
     const copied = databases.filter(
-      (managed) => managed.openDatabase?.settings.role === 'primary' && this.#hasCopies(managed),
+      (managed) =>
+        managed.openDatabase !== undefined &&
+        (isCopy(managed) ? managed.failure?.code !== 'FILE_CHANGED' : this.#hasCopies(managed)),
     );
     const found = await Promise.all(copied.map((managed) => this.#inTime(inspect(managed), inspectionWaitMs)));
     return found.flatMap((problems) => problems ?? []);
@@ -149,6 +158,7 @@ export class ApplicationFiles implements Disposable {
     }
     this.#isStarted = true;
     void this.#releasePeriodically();
+    void this.#watchReplicas();
   }
 
   async #create(name: string, request: FileRequest): Promise<readonly string[]> {
@@ -262,12 +272,13 @@ export class ApplicationFiles implements Disposable {
     request: FileRequest,
     change: QuorateError,
   ): Promise<readonly string[] | 'unadopted'> {
-    const { options, runtime } = this.#node;
+    const { runtime } = this.#node;
     const { fileChange, wasComplete } = change.details ?? {};
-    const isLonePrimary = managed.settings?.role === 'primary' && !managed.specification.isInGroup;
+    const isLonePrimary = !isCopy(managed);
     const needsClose =
       fileChange === 'moved' || fileChange === 'deleted' || (fileChange === 'lost WAL' && !request.hasClosedReaders);
-    if (managed.isInUse && (needsClose || wasComplete === false)) {
+    const isReplaceable = !isLonePrimary && this.#hasDirectory;
+    if (managed.isInUse && !isReplaceable && (needsClose || wasComplete === false)) {
       throw change;
     }
     if (request.mustExist && isLonePrimary && !runtime.files.existsSync(request.file)) {
@@ -277,7 +288,7 @@ export class ApplicationFiles implements Disposable {
     if (request.readonly && isLonePrimary && wasComplete === true) {
       return 'unadopted';
     }
-    const warning = await takeOver(managed, options.directory);
+    const warning = await takeOver(managed, this.#node);
     this.#needingSnapshot.add(managed.name);
     return warning === undefined ? [] : [warning];
   }
@@ -340,6 +351,39 @@ export class ApplicationFiles implements Disposable {
     await Promise.allSettled(locked.map((managed) => managed.open()));
   }
 
+  /** False while the whole data directory is moved away, so that no database could open again. */
+  get #hasDirectory(): boolean {
+    return this.#node.runtime.files.existsSync(this.#node.options.directory);
+  }
+
+  /** A replica cannot apply records to a changed file, and its program may never write or open it again. */
+  async #copyChangedReplicas(): Promise<void> {
+    const { openDatabases, databases } = this.#node;
+    const replicas = [...openDatabases]
+      .flatMap(({ name }) => databases.find(name) ?? [])
+      .filter((managed) => canCopyFileAgain(managed) && (managed.isInUse || managed.failure?.code === 'FILE_CHANGED'));
+    const isChanged = async (managed: ManagedDatabase) =>
+      (await findFileChange(managed, { isKnownChanged: true })) !== undefined;
+    const copyIfChanged = async (managed: ManagedDatabase) => {
+      if (await isChanged(managed)) {
+        // The file is checked again, because an open or a snapshot may have replaced it meanwhile.
+        await this.#queue.run(async () => {
+          if (!this.#schedule.hasEnded && this.#hasDirectory && (await isChanged(managed))) {
+            await takeOver(managed, this.#node);
+          }
+        });
+      }
+    };
+    // A failure shows in the status of its database.
+    await Promise.allSettled(replicas.map(copyIfChanged));
+  }
+
+  async #watchReplicas(): Promise<void> {
+    while (await this.#schedule.pause(replicaCheckIntervalMs)) {
+      await this.#copyChangedReplicas();
+    }
+  }
+
   async #releasePeriodically(): Promise<void> {
     while (await this.#schedule.pause(releaseIntervalMs)) {
       await this.#retryLocked();
@@ -362,6 +406,11 @@ export class ApplicationFiles implements Disposable {
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
   }
+}
+
+/** Whether the content comes from a primary or a bucket, so that a changed file is never taken over. */
+function isCopy({ settings, specification }: ManagedDatabase): boolean {
+  return settings?.role !== 'primary' || specification.isInGroup;
 }
 
 function missingFileError(file: string): QuorateError {

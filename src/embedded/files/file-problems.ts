@@ -1,5 +1,6 @@
 /** The ways in which writes to an application file succeed, but are not where its user expects them. */
 import { ownDirectorySuffix } from '../../config/interface.ts';
+import { changedCopyHint } from '../../database/interface.ts';
 import type { HealthProblem } from '../types.ts';
 
 /** The text of a problem on stderr. */
@@ -26,6 +27,15 @@ export function unadoptedChangeProblem(database: string, file: string): HealthPr
     database,
     message: `another program has changed, moved or deleted ${file}, so its backups and replicas may have other rows`,
     hint: 'Open it for writing to adopt the change.',
+  };
+}
+
+export function changedCopyProblem(database: string, file: string): HealthProblem {
+  return {
+    code: 'FILE_CHANGED',
+    database,
+    message: `another program has changed, moved or deleted ${file}, so it may have other rows than its primary or bucket`,
+    hint: changedCopyHint,
   };
 }
 

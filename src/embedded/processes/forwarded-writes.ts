@@ -1,6 +1,6 @@
 import type { Database } from '../../database/interface.ts';
 import { endsWithFailover, isQuorateError, type QuorateError } from '../../errors/interface.ts';
-import { type Node, writerOf } from '../../node/interface.ts';
+import { canCopyFileAgain, type Node, writerOf } from '../../node/interface.ts';
 import { SurvivingWriter } from './surviving-writer.ts';
 
 /** How often a write is tried while the primary is gone, in milliseconds. */
@@ -21,13 +21,23 @@ export function forwardedWrites(node: Node, database: Database): SurvivingWriter
       lostMs ??= clock.monotonicMs() - Number(error.details?.['waitedMs'] ?? 0);
       return clock.monotonicMs() - lostMs < patienceMs();
     };
-    return async () => {
+    return async (continues) => {
       if (lostMs !== undefined) {
         await timers.sleep(retryMs);
+      } else if (!continues) {
+        await requireUnchangedFile(node, database);
       }
       return { writer: writerOf(node, database, 'client'), hasEnded };
     };
   }, node.runtime);
+}
+
+/** A replica with a changed application file could not show the write that its primary commits. @throws QuorateError FILE_CHANGED */
+async function requireUnchangedFile({ databases }: Node, database: Database): Promise<void> {
+  const managed = databases.find(database.name);
+  if (managed !== undefined && canCopyFileAgain(managed) && !database.isAtLongWork) {
+    await database.applicationFile?.check();
+  }
 }
 
 /** A write that is known to be committed only waits for this replica, which another attempt does not speed up. */

@@ -18,7 +18,6 @@ import { alertFields, holdsInTime, mapConcurrently, type Runtime } from '../../r
 import type { Security } from '../auth/security.ts';
 import type { NodeBackups } from '../backup/node-backups.ts';
 import type { NodeIdentity } from '../data-directory/node-directory.ts';
-import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { findFileChange, takeOver } from '../databases/file-takeover.ts';
 import { hexDatabaseId } from '../group-config/group-changes.ts';
 import { forEachGroup } from '../groups/each-group.ts';
@@ -28,6 +27,7 @@ import { requireNoLocalData } from '../modes/cluster-joining.ts';
 import { builtInDatabases, defaultDatabaseName, systemDatabaseName } from '../settings/database-names.ts';
 import type { ClusterSettings, NodeOptions } from '../settings/node-options.ts';
 import type { BucketGroups } from './bucket-groups.ts';
+import { findDatabaseOfFile, type NodeWithFiles, noteRenamedFile } from './renamed-file.ts';
 
 /** The key in the coordinator with the secret that nodes use if they are given none. */
 const secretKey = 'cluster-secret';
@@ -57,12 +57,8 @@ const failoverCodes: ReadonlySet<ErrorCode> = new Set([
 const maxConcurrentRecoveries = 100;
 
 /** The parts of a node that its start needs. */
-export interface StartingNode {
-  readonly options: NodeOptions;
-  readonly runtime: Runtime;
+export interface StartingNode extends NodeWithFiles {
   readonly identity: NodeIdentity;
-  readonly databases: DatabaseCatalog;
-  readonly backups: NodeBackups;
   readonly security: Pick<Security, 'counts' | 'publishKeys'>;
   /** Undefined in an application. */
   readonly httpUrl: string | undefined;
@@ -127,7 +123,8 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
     new GroupStore(coordinator, systemDatabaseName).read(),
   ]);
   const known = new Set(names);
-  const { requiredDatabase } = node.options;
+  await findDatabaseOfFile(node, coordinator, known);
+  const requiredDatabase = node.options.requiredDatabase && node.applicationFiles.ownName;
   if (requiredDatabase !== undefined && !known.has(requiredDatabase) && !node.databases.has(requiredDatabase)) {
     throw new QuorateError('DATABASE_NOT_FOUND', `${node.backups.bucketTarget} has no database ${requiredDatabase}`);
   }
@@ -136,6 +133,7 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
   } else {
     await checkMembership(node, config);
   }
+  await noteRenamedFile(node, coordinator);
   for (const { name, specification } of node.databases.list()) {
     if (specification.isInGroup && !known.has(name) && name !== systemDatabaseName) {
       await node.databases.unload(name);
@@ -266,10 +264,10 @@ export async function enterBucket(
 }
 
 /** Until a database has a group, its application file is its only content, also if another program has changed it. */
-async function takeOverChangedFile({ databases, options, runtime }: StartingNode, name: string): Promise<void> {
+async function takeOverChangedFile(node: StartingNode, name: string): Promise<void> {
+  const { databases, runtime } = node;
   const managed = databases.get(name);
-  const warning =
-    managed.applicationFile && (await findFileChange(managed)) && (await takeOver(managed, options.directory));
+  const warning = managed.applicationFile && (await findFileChange(managed)) && (await takeOver(managed, node));
   if (warning !== undefined) {
     runtime.logger.warn({ ...alertFields, database: name }, warning);
   }

@@ -4,7 +4,7 @@
  * it whom this one cannot follow.
  */
 import { countsForAcks, countsInQuorumSize, type GroupConfig, mayLeadFromBucket } from '../../cluster/interface.ts';
-import { outdatedCopyError, unreachableInstancesHint } from '../../database/interface.ts';
+import { type Database, outdatedCopyError, unreachableInstancesHint } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { Schedule } from '../../runtime/interface.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
@@ -48,6 +48,8 @@ export class ContentGate implements Disposable {
   readonly #wantedTxIds = new WeakMap<ManagedDatabase, number>();
   /** The databases that were served, until they are current again. */
   readonly #outdated = new WeakSet<ManagedDatabase>();
+  /** The open databases whose reset was noticed. */
+  readonly #resets = new WeakSet<Database>();
   /** Whether any was ever outdated. Requests wait on a node that is starting, but not on one that was replaced. */
   #wasOutdated = false;
   #waitingCount = 0;
@@ -73,12 +75,24 @@ export class ContentGate implements Disposable {
     if (managed === undefined) {
       return false;
     }
+    this.#forgetIfReset(managed);
     if (this.#isLedOutOfReach(name)) {
       this.#close(managed);
     } else if (this.#servedIds.get(managed) !== config.databaseId && this.#isCurrent(managed, config)) {
       this.#open(managed, config);
     }
     return this.#servedIds.get(managed) === config.databaseId;
+  }
+
+  /** A database whose application file was set aside keeps its id and its vote, but must catch up like a new one. */
+  #forgetIfReset(managed: ManagedDatabase): void {
+    const { openDatabase } = managed;
+    if (openDatabase?.wasReset && !this.#resets.has(openDatabase)) {
+      this.#resets.add(openDatabase);
+      this.#servedIds.delete(managed);
+      this.#wantedTxIds.delete(managed);
+      this.#kept.delete(managed);
+    }
   }
 
   /** Whether another node leads a database, or may do so at any moment, and this one would not get its writes. */
@@ -131,7 +145,8 @@ export class ContentGate implements Disposable {
       return false;
     }
     // Only a member that has caught up gets a vote from another primary, whose database may be idle now.
-    if (this.#isVoter(config) && this.#context.memberships.get(managed.name)?.primary?.isSelf === false) {
+    const hasCaughtUp = this.#isVoter(config) && openDatabase?.wasReset !== true;
+    if (hasCaughtUp && this.#context.memberships.get(managed.name)?.primary?.isSelf === false) {
       return true;
     }
     if (openDatabase === undefined) {

@@ -45,6 +45,19 @@ export class FileRegistry {
     return this.names[0] ?? this.defaultOwnName;
   }
 
+  /** Whether the directory belongs to a single file, and that is registered. */
+  get hasOwnFile(): boolean {
+    return this.#paths.get(this.ownName) === '';
+  }
+
+  /** Durably gives that file another database. Its present one must not exist. @throws QuorateError IO_ERROR */
+  changeOwnName(name: string): void {
+    this.#files.renameSync(path.join(this.#folder, this.ownName), path.join(this.#folder, name));
+    this.#files.syncDirectorySync(this.#folder);
+    this.#paths.delete(this.ownName);
+    this.#paths.set(name, '');
+  }
+
   has(name: string): boolean {
     return this.#paths.has(name);
   }

@@ -176,6 +176,7 @@ export class DatabaseCatalog {
    * complete.
    * @param fill restores the backup into the folder of the context; `unfinishedPath` keeps an interrupted restore for the next attempt
    * @param swapIn wraps the step that replaces the content; required for a database in a group
+   * @returns the folder that keeps the replaced content, if any
    * @throws QuorateError DATABASE_EXISTS, WRONG_ROLE, OVERLOADED; errors of `fill`
    */
   async restore(
@@ -183,12 +184,12 @@ export class DatabaseCatalog {
     { replace }: { readonly replace: boolean },
     fill: (context: DatabaseContext, unfinishedPath: string) => Promise<void>,
     swapIn?: (swap: () => Promise<void>) => Promise<void>,
-  ): Promise<void> {
+  ): Promise<string | undefined> {
     const restore = (context: DatabaseContext) =>
       this.#restores.run(name, (unfinishedPath) => fill(context, unfinishedPath));
     if (!replace || !this.has(name)) {
       await this.add(name, 'importing', restore);
-      return;
+      return undefined;
     }
     if (this.#beingReplaced.has(name)) {
       throw new QuorateError('OVERLOADED', `${name} is being replaced already`, {
@@ -199,7 +200,7 @@ export class DatabaseCatalog {
     try {
       const hint = `quorate restore ${name} --as ${name}, while its server is running`;
       const check = () => swapIn ?? this.#refuseForGroup(name, 'replaced', hint);
-      await replaceDatabase(this.#services, this.get(name), { fill: restore, check, swapIn });
+      return await replaceDatabase(this.#services, this.get(name), { fill: restore, check, swapIn });
     } finally {
       this.#beingReplaced.delete(name);
     }

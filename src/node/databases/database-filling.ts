@@ -3,7 +3,14 @@
  * attempt.
  */
 import path from 'node:path';
-import { adoptContent, type Database, type DatabaseContext, fillContent } from '../../database/interface.ts';
+import { ownFileOf } from '../../config/interface.ts';
+import {
+  adoptContent,
+  type Database,
+  type DatabaseContext,
+  fillContent,
+  keepContent,
+} from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import { databaseContext, type NodeServices } from '../services/node-services.ts';
@@ -62,13 +69,14 @@ interface Replacement {
 
 /**
  * Builds new content in a temporary folder and swaps it in. The database stays usable until then.
+ * @returns for the database of an application file, the folder that keeps the former content, which may have writes that no backup has
  * @throws QuorateError WRONG_ROLE for a replica without a group
  */
 export async function replaceDatabase(
   services: NodeServices,
   database: ManagedDatabase,
   { fill, check, swapIn = (swap) => swap() }: Replacement,
-): Promise<void> {
+): Promise<string | undefined> {
   const { name } = database;
   const requireReplaceable = () => {
     check();
@@ -84,14 +92,19 @@ export async function replaceDatabase(
   if (database.state !== 'failed') {
     await database.wake();
   }
+  const isOfFile =
+    database.applicationFile !== undefined || ownFileOf(path.resolve(services.options.directory)) !== undefined;
+  let findKept: (() => string) | undefined;
   const workPath = services.directory.newWorkPath();
   try {
     await fill({ ...databaseContext(services, name), directory: workPath });
     const replace = async (_closed: Database | undefined, context: DatabaseContext) => {
       requireReplaceable();
+      findKept = isOfFile ? keepContent(context) : undefined;
       adoptContent(context, workPath);
     };
     await swapIn(() => database.replaceContent(replace));
+    return findKept?.();
   } finally {
     services.runtime.files.removeSync(workPath);
   }

@@ -226,7 +226,12 @@ export class Node implements AsyncDisposable {
     const { directory, databaseLimits } = this.options;
     const { minFreeBytes } = databaseLimits;
     yield* this.#mode.findProblems();
-    yield* findNodeProblems(this.databases.list(), { directory, minFreeBytes, freeBytes: this.#directory.freeBytes() });
+    yield* findNodeProblems(this.databases.list(), {
+      directory,
+      minFreeBytes,
+      freeBytes: this.#directory.freeBytes(),
+      hasPort: this.#address !== undefined,
+    });
   }
 
   #newReaderPool(): ReaderPool {

@@ -8,6 +8,7 @@ import { isFastPathOn, type Runtime } from '../../runtime/interface.ts';
 import type { Security } from '../auth/security.ts';
 import type { NodeBackups } from '../backup/node-backups.ts';
 import { unrestoredNodeWarnings } from '../backup-checks/unrestored-backups.ts';
+import type { FileRegistry } from '../data-directory/file-registry.ts';
 import type { NodeDirectory, NodeIdentity } from '../data-directory/node-directory.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import { ensureBuiltInDatabase } from '../following/replication-flags.ts';
@@ -24,6 +25,7 @@ export interface ModeHost {
   readonly options: NodeOptions;
   readonly runtime: Runtime;
   readonly identity: NodeIdentity;
+  readonly applicationFiles: FileRegistry;
   readonly databases: DatabaseCatalog;
   readonly backups: NodeBackups;
   readonly security: Security;

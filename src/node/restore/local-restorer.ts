@@ -107,12 +107,13 @@ export class LocalRestorer implements BackupRestorer {
     const swapIn = (swap: () => Promise<void>) => replaceInGroup(node, name, { ...content, checkGroup }, swap);
     const restore = () =>
       databases.restore(name, { replace: request.replace }, restoreInto, participatesInGroups ? swapIn : undefined);
+    let keptIn: string | undefined;
     if (replaces) {
-      await restore();
+      keptIn = await restore();
     } else {
-      await create(name, restore, rule);
+      await create(name, async () => void (await restore()), rule);
     }
-    await receive({ message: { $case: 'restored', value: { database: name, txId: end.txId } } });
+    await receive({ message: { $case: 'restored', value: { database: name, txId: end.txId, keptIn } } });
   }
 
   /**

@@ -68,6 +68,12 @@ export async function placeRestoredFiles(
     ownFile !== undefined && (path.extname(ownFile) !== '' || runtime.files.existsSync(`${directory}.json`));
   const ofOwnFile = new Map(hasOwnFile ? [[applicationFiles.ownName, { relativePath: '', isDeleted: false }]] : []);
   const warnings: string[] = [];
+  const { ownName } = applicationFiles;
+  if (hasOwnFile && !databases.has(ownName)) {
+    warnings.push(
+      `${ownFile} was not restored, because its database is named ${ownName}. If the file had another name before, restore that database with --as ${ownName}`,
+    );
+  }
   for (const [name, { relativePath, isDeleted }] of isRootDirectory(directory) ? await listedFiles(node) : ofOwnFile) {
     if (!databases.has(name) || applicationFiles.has(name)) {
       continue;

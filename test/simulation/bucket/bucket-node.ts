@@ -87,7 +87,7 @@ class BucketProcess extends MemberProcess {
 
   /** The first half of the start of a node, in the order of `Node`. */
   protected override async reachCoordinator(
-    { runtime, options: given, identity, backups }: NodeServices,
+    { runtime, options: given, identity, backups, directory }: NodeServices,
     databases: DatabaseCatalog,
   ): Promise<CoordinatorAccess> {
     const { level, leaseMs } = this.#site.plan;
@@ -95,7 +95,16 @@ class BucketProcess extends MemberProcess {
     const coordinator = new CoordinatorClient(await BucketCoordinator.open(access, runtime), runtime);
     const options = { ...given, replication: noReplication };
     const security = { counts: () => ({ users: 1, revokedTokens: 0 }), publishKeys: async () => {} };
-    this.#starting = { options, runtime, identity, databases, backups, security, httpUrl: '' };
+    this.#starting = {
+      options,
+      runtime,
+      identity,
+      databases,
+      backups,
+      security,
+      applicationFiles: directory.applicationFiles,
+      httpUrl: '',
+    };
     const names = await checkFolder(this.#starting, coordinator);
     for (const name of [...builtInDatabases].filter((one) => !names.has(one))) {
       await ensureBuiltInDatabase({ options, runtime, databases, isWanted: () => false }, name, name);

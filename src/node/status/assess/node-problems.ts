@@ -2,7 +2,7 @@
  * Finds what is wrong with a node now: a full disk, failed databases and backups, stuck replicas, copies that differ, and missing
  * replicas. The history of the node records when each problem begins and ends.
  */
-import { diskSpaceFailure } from '../../../database/interface.ts';
+import { changedCopyHint, diskSpaceFailure } from '../../../database/interface.ts';
 import type { ErrorCode } from '../../../errors/interface.ts';
 import { withoutDataFolderPath } from '../../data-directory/node-directory.ts';
 import type { ManagedDatabase } from '../../databases/managed-database.ts';
@@ -33,6 +33,8 @@ interface DataFolder {
   readonly directory: string;
   readonly freeBytes: number;
   readonly minFreeBytes: number;
+  /** Whether commands can connect to its node. */
+  readonly hasPort: boolean;
 }
 
 /** Lists the current problems of a node that belong in its history. This is cheap even with thousands of databases. */
@@ -54,7 +56,7 @@ export function* findNodeProblems(databases: Iterable<ManagedDatabase>, folder: 
         id: failure.code,
         code: failure.code,
         text: `${failure.code}: ${withoutDataFolderPath(failure.message, folder)}`,
-        hint: failure.hint,
+        hint: hintFor(managed, failure, folder),
         resolvedText: `works again after ${failure.code}`,
         database,
       };
@@ -87,7 +89,26 @@ export function* findNodeProblems(databases: Iterable<ManagedDatabase>, folder: 
   }
 }
 
-function* findReplicationProblems({ name, replicatorStatus }: ManagedDatabase, folder: DataFolder): Generator<Problem> {
+/** Replaces advice that does not apply to a replica in an application file. */
+function hintFor(
+  { openDatabase, specification }: ManagedDatabase,
+  { code, hint }: { readonly code: ErrorCode | undefined; readonly hint: string },
+  { hasPort }: DataFolder,
+): string {
+  if (openDatabase?.applicationFile === undefined || openDatabase.settings.role !== 'replica') {
+    return hint;
+  }
+  if (code === 'FILE_CHANGED') {
+    return changedCopyHint;
+  }
+  const needsNewCopy = code === 'WRONG_DATABASE' || hint.includes('quorate database rejoin');
+  return needsNewCopy && !hasPort && !specification.isInGroup
+    ? `If the primary is right, stop the program and rename ${openDatabase.filePath}, which keeps the rows that only this replica has. The next start copies the database again.`
+    : hint;
+}
+
+function* findReplicationProblems(managed: ManagedDatabase, folder: DataFolder): Generator<Problem> {
+  const { name, replicatorStatus } = managed;
   if (replicatorStatus !== undefined && isReplicationStuck(replicatorStatus)) {
     const { state, reason, lastError } = replicatorStatus;
     const { code, message = reason, hint = '' } = lastError ?? {};
@@ -96,7 +117,7 @@ function* findReplicationProblems({ name, replicatorStatus }: ManagedDatabase, f
       code: code ?? 'UNAVAILABLE',
       text: `replication is ${state}: ${withoutDataFolderPath(message, folder)}`,
       resolvedText: 'replicates again',
-      hint,
+      hint: hintFor(managed, { code, hint }, folder),
       database: name,
     };
   }

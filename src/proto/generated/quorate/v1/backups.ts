@@ -230,6 +230,8 @@ export interface RestoreProgress {
 export interface RestoredDatabase {
   database: string;
   txId: number;
+  /** If an application file was replaced: the folder on its machine that keeps that file and its log. */
+  keptIn?: string | undefined;
 }
 
 export interface CompareRowsRequest {
@@ -2387,7 +2389,7 @@ export const RestoreProgress: MessageFns<RestoreProgress> = {
 };
 
 function createBaseRestoredDatabase(): RestoredDatabase {
-  return { database: "", txId: 0 };
+  return { database: "", txId: 0, keptIn: undefined };
 }
 
 export const RestoredDatabase: MessageFns<RestoredDatabase> = {
@@ -2397,6 +2399,9 @@ export const RestoredDatabase: MessageFns<RestoredDatabase> = {
     }
     if (message.txId !== 0) {
       writer.uint32(16).uint64(message.txId);
+    }
+    if (message.keptIn !== undefined) {
+      writer.uint32(26).string(message.keptIn);
     }
     return writer;
   },
@@ -2430,6 +2435,14 @@ export const RestoredDatabase: MessageFns<RestoredDatabase> = {
             message.txId = longToNumber(reader.uint64());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keptIn = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2450,6 +2463,11 @@ export const RestoredDatabase: MessageFns<RestoredDatabase> = {
         : isSet(object.tx_id)
         ? globalThis.Number(object.tx_id)
         : 0,
+      keptIn: isSet(object.keptIn)
+        ? globalThis.String(object.keptIn)
+        : isSet(object.kept_in)
+        ? globalThis.String(object.kept_in)
+        : undefined,
     };
   },
 };
