@@ -698,6 +698,7 @@ export class Database implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#positions.set('isClosed', 1);
     await this.verifications[Symbol.asyncDispose]();
     await this.#snapshots.end();
     this.#isOpen = false;

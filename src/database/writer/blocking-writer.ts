@@ -97,11 +97,18 @@ export class BlockingWriter {
     this.#options.port.close();
   }
 
+  get #isClosed(): boolean {
+    return this.#options.positions.get('isClosed') === 1;
+  }
+
   get #replyTimeoutMs(): number {
     return Math.max(this.#options.timeoutMs(), minTimeoutMs) + replyGraceMs;
   }
 
   #request<T>(buildRequest: (id: number) => WriterRequest, timeoutError: (timeoutMs: number) => QuorateError): T {
+    if (this.#isClosed) {
+      throw closedError();
+    }
     this.#lastRequestId -= 1;
     const id = this.#lastRequestId;
     const request = buildRequest(id);
@@ -147,7 +154,8 @@ export class BlockingWriter {
         return reply;
       }
       const nowMs = clock.monotonicMs();
-      idleMs += positions.isWriterBusy ? 0 : nowMs - sinceMs;
+      // The thread of a closed writer can end before it has released its lock.
+      idleMs += positions.isWriterBusy && !this.#isClosed ? 0 : nowMs - sinceMs;
       sinceMs = nowMs;
     }
     return undefined;
@@ -162,6 +170,13 @@ export class BlockingWriter {
     }
     return replies.find(([repliedId]) => repliedId === id);
   }
+}
+
+function closedError(): QuorateError {
+  return new QuorateError('DATABASE_LOCKED', 'database is locked: it was closed or replaced', {
+    hint: 'Nothing was written. Try again, or else close all connections to it and open it again.',
+    details: { sqliteErrorNumber: 5 },
+  });
 }
 
 function lockedError(timeoutMs: number): QuorateError {

@@ -210,6 +210,8 @@ const slot = {
   slowestReplayUntilMs: 40,
   /** 1 while the writer has closed its application file until the next write. */
   isFileReleased: 41,
+  /** 1 once the database begins to close. It opens again with other shared memory. */
+  isClosed: 42,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =
