@@ -1,10 +1,11 @@
 /** Recognizes the tool that has written a folder of migrations, and gives each of its files a role. Nothing here does I/O. */
 import { type MigrationTool, versionOf } from '../admin/interface.ts';
+import type { FileOrigin } from './migration-text.ts';
 
 /**
  * - `companion`: a file that belongs in such a folder, but has no SQL to run.
  * - `unexplained`: it could be a migration, but not in this layout, so nothing may run.
- * - `ignored`: by the option `ignoreFiles`.
+ * - `ignored`: by the option `ignoreFiles`, or by Flyway's setting `shouldExecute`.
  */
 export type FileRole = 'migration' | 'undo' | 'companion' | 'unexplained' | 'other' | 'ignored';
 
@@ -25,6 +26,8 @@ export interface Layout {
   readonly path?: RegExp;
   readonly text?: RegExp;
   readonly companions?: RegExp;
+  /** Files without a number that the tool would run. */
+  readonly unsupported?: RegExp;
 }
 
 export const journalPath = 'meta/_journal.json';
@@ -38,6 +41,17 @@ const prisma = {
   companions: /^migration_lock\.toml$|(^|\/)(schema\.prisma|steps\.json)$/,
 } as const;
 const numbered = { tool: 'plain', structure: 'files' } as const;
+
+const flywayMigration = /^V[\d._]+__[^/]*\.sql$/;
+
+/** Flyway also runs repeatable migrations, baseline migrations and callbacks, and finds them in subfolders. */
+export const flyway: Layout = {
+  ...numbered,
+  name: 'Flyway',
+  path: flywayMigration,
+  companions: /^flyway\.(conf|(user\.)?toml)$|\.sql\.conf$/,
+  unsupported: /(^|\/)(R__|B[\d._]+__|(before|after)(Each)?(Migrate|Connect|Versioned|Repeatables))[^/]*$/,
+};
 
 /** The first one that matches applies. */
 const layouts: readonly Layout[] = [
@@ -57,7 +71,7 @@ const layouts: readonly Layout[] = [
     companions: drizzleCompanions,
   },
   { ...prisma, path: subfolderMigration },
-  { ...numbered, name: 'Flyway', path: /^V[\d._]+__[^/]*\.sql$/, companions: /^flyway\.(conf|toml)$|\.sql\.conf$/ },
+  flyway,
   { ...numbered, name: 'Postgrator', path: /^\d+\.do\.([^/]*\.)?sql$/, companions: /^postgrator\./ },
   { ...numbered, name: 'golang-migrate', path: /^\d[^/]*\.up\.sql$/, companions: /^\D[^/]*\.go$/ },
   { ...numbered, name: 'goose', text: /^--\s*\+goose up\b/im, companions: /^\D[^/]*\.go$/ },
@@ -82,6 +96,14 @@ export function isNumberedSql(path: string): boolean {
   return /^v?\d[^/]*\.sql$/i.test(path);
 }
 
+/** A folder may have the files of several tools, so the name of a file counts before the layout. */
+export function originOf(layout: Layout, path: string): FileOrigin {
+  if (certainForward.test(path) || flywayMigration.test(path)) {
+    return 'forward';
+  }
+  return layout === plainNumbers ? 'unknown' : 'tool';
+}
+
 /** @param journal the paths that Drizzle's journal lists */
 export function rolesOf(layout: Layout, paths: readonly string[], journal: ReadonlySet<string>): Map<string, FileRole> {
   const byVersion = Map.groupBy(paths.filter(isNumberedSql), (path) => versionOf(path).join());
@@ -98,12 +120,12 @@ export function rolesOf(layout: Layout, paths: readonly string[], journal: Reado
   return new Map(paths.map((path) => [path, roleOf(path)]));
 }
 
-function leftoverRoleOf({ structure }: Layout, path: string): FileRole {
+function leftoverRoleOf({ structure, unsupported }: Layout, path: string): FileRole {
   if (structure === 'files' && /^[^/]+\.sql$/i.test(path)) {
     return isNumberedSql(path) ? 'migration' : 'unexplained';
   }
   const isNumbered = path.split('/').some((name) => /^v?\d/i.test(name));
-  return isNumbered && !inertFile.test(path) ? 'unexplained' : 'other';
+  return (isNumbered || unsupported?.test(path)) && !inertFile.test(path) ? 'unexplained' : 'other';
 }
 
 const undoWord = '(?:down|downgrade|undo|rollback|revert|reverse)';

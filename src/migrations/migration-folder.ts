@@ -8,8 +8,18 @@ import { compareMigrationNames, historyTables, type MigrationTool, versionOf } f
 import { asQuorateError, QuorateError } from '../errors/interface.ts';
 import { decodeText } from '../formats/interface.ts';
 import type { FileSystem } from '../runtime/interface.ts';
-import { type FileRole, isNumberedSql, journalPath, type Layout, recognizeLayout, rolesOf } from './folder-layouts.ts';
-import { type MigrationText, parseMigration } from './migration-text.ts';
+import { type FlywaySettings, flywayRefusal, flywaySettingsOf, isSwitchedOff } from './flyway-settings.ts';
+import {
+  type FileRole,
+  flyway,
+  isNumberedSql,
+  journalPath,
+  type Layout,
+  originOf,
+  recognizeLayout,
+  rolesOf,
+} from './folder-layouts.ts';
+import { type FileOrigin, type MigrationText, parseMigration } from './migration-text.ts';
 import { referencedTables, type SchemaChange, schemaChangesOf } from './schema-outline.ts';
 
 export interface Migration extends MigrationText {
@@ -94,12 +104,9 @@ export function readMigrationFolder(
       hint: 'Name the folder that Drizzle or Prisma writes, such as ./drizzle or ./prisma/migrations, or one with files like 001_init.sql.',
     });
   }
-  const migrations = entries.map(({ file, ...entry }) => ({
-    ...entry,
-    ...readMigration(files, path.join(folder, file), tool),
-  }));
+  const { migrations, switchedOff } = readMigrations(files, { folder, layout, paths }, entries);
   refuseCopies(folder, migrations);
-  const allRoles = new Map([...roles, ...ignored.map((one) => [one, 'ignored'] as const)]);
+  const allRoles = new Map([...roles, ...[...ignored, ...switchedOff].map((one) => [one, 'ignored'] as const)]);
   return {
     tool,
     hasJournal,
@@ -164,9 +171,18 @@ export function fewPathsText(paths: readonly string[]): string {
   return paths.slice(0, maxNamedPaths).join(', ') + rest;
 }
 
-function explanationOf({ structure, name }: Layout, file: string): readonly [problem: string, remedy: string] {
+function explanationOf(
+  { structure, name, unsupported }: Layout,
+  file: string,
+): readonly [problem: string, remedy: string] {
   if (!/\.sql$/i.test(file)) {
     return ['may be a migration, but only .sql files can run', 'Write it as a .sql file.'];
+  }
+  if (unsupported?.test(file)) {
+    return [
+      `would run in ${name}, but only versioned migrations are supported`,
+      'Rename it, such as to V2__views.sql.',
+    ];
   }
   if (structure === 'journal') {
     return [
@@ -230,17 +246,47 @@ function timeOfName(name: string): number {
   return ms;
 }
 
-function readMigration(files: FileSystem, file: string, tool: MigrationTool): Omit<Migration, 'name'> {
+/** @returns also the paths of the entries that their settings exclude */
+function readMigrations(
+  files: FileSystem,
+  { folder, layout, paths }: { readonly folder: string; readonly layout: Layout; readonly paths: readonly string[] },
+  entries: readonly FolderEntry[],
+): { readonly migrations: readonly Migration[]; readonly switchedOff: readonly string[] } {
+  const textOf = (file: string) =>
+    paths.includes(file) ? new TextDecoder().decode(files.readFileSync(path.join(folder, file))) : '';
+  const migrations: Migration[] = [];
+  const switchedOff: string[] = [];
+  for (const { file, ...entry } of entries) {
+    const settings = layout === flyway ? flywaySettingsOf(file, textOf) : undefined;
+    if (settings !== undefined && isSwitchedOff(settings)) {
+      switchedOff.push(file);
+    } else {
+      const dialect = { tool: layout.tool, origin: originOf(layout, file), settings };
+      migrations.push({ ...entry, ...readMigration(files, path.join(folder, file), dialect) });
+    }
+  }
+  return { migrations, switchedOff };
+}
+
+/** What decides how the text of a file is understood. */
+interface Dialect {
+  readonly tool: MigrationTool;
+  readonly origin: FileOrigin;
+  readonly settings: FlywaySettings | undefined;
+}
+
+function readMigration(files: FileSystem, file: string, { tool, origin, settings }: Dialect): Omit<Migration, 'name'> {
   const bytes = files.readFileSync(file);
   const text = inFile(file, () => decodeText(bytes));
   const withLineFeeds = text.replace(/\r\n?/g, '\n');
   const texts = [text, withLineFeeds, ...['\r\n', '\r'].map((end) => withLineFeeds.replaceAll('\n', end))];
   const checksum = sha256(bytes);
-  const parsed = parseMigration(text, tool);
+  const parsed = parseMigration(text, tool, origin);
   return {
     checksum,
     equivalentChecksums: new Set([checksum, ...texts.flatMap((one) => [sha256(one), sha256(`\ufeff${one}`)])]),
     ...parsed,
+    refusal: parsed.refusal ?? (settings && flywayRefusal(settings, parsed.statements)),
     changes: schemaChangesOf(parsed.statements),
     parents: referencedTables(parsed.statements),
   };

@@ -1,5 +1,5 @@
 /** Compares the history of a database with a folder of migrations. */
-import { type HistoryEntry, type HistoryRow, historyOf } from '../admin/interface.ts';
+import { type HistoryEntry, type HistoryRow, historyOf, versionOf } from '../admin/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { fewPathsText, type Migration, type MigrationFolder } from './migration-folder.ts';
 
@@ -68,6 +68,7 @@ export function planMigrations(
   if (skipped !== undefined) {
     throw overtakenError(skipped);
   }
+  refuseUnsupported(pending);
   refuseUnclear(pending);
   const others = [...folder.roles].flatMap(([file, role]) => (role === 'other' ? [file] : []));
   return {
@@ -111,6 +112,14 @@ export function overtakenError({ name }: Migration): QuorateError {
   );
 }
 
+function refuseUnsupported(pending: readonly Migration[]): void {
+  for (const { name, refusal } of pending) {
+    if (refusal !== undefined) {
+      throw new QuorateError('MIGRATION_CONFLICT', `${name}: ${refusal.problem}`, { hint: refusal.hint });
+    }
+  }
+}
+
 function refuseUnclear(pending: readonly Migration[]): void {
   const { name, unclearComment } = pending.find((one) => one.unclearComment !== undefined) ?? {};
   if (unclearComment !== undefined) {
@@ -118,7 +127,7 @@ function refuseUnclear(pending: readonly Migration[]): void {
       'MIGRATION_CONFLICT',
       `${name}: the statements after "${unclearComment}" may undo the migration`,
       {
-        hint: 'Add the line "-- migrate:down" above them if they do, and at the end of the file if they must run.',
+        hint: 'If they do, delete them or mark them as an undo section. If they must run, add the line "-- migrate:down" at the end of the file.',
       },
     );
   }
@@ -147,10 +156,51 @@ function refuseRenamed(
     const renamed = pending.find((one) => one.statements.length > 0 && one.equivalentChecksums.has(checksum));
     if (renamed !== undefined) {
       throw new QuorateError('MIGRATION_CONFLICT', `${renamed.name} has already run as ${name}`, {
-        hint: `Undo the renaming, or change its row in ${table}. If it should run again, add a comment to the file.`,
+        hint: `Undo the renaming, or change its row in ${table}. If it should run again, add a comment to the file, and pass --baseline none.`,
       });
     }
   }
+}
+
+/**
+ * The checksum does not identify a file that was both renamed and edited, but it usually keeps its number or its title.
+ * @throws QuorateError MIGRATION_CONFLICT
+ */
+export function refuseSimilarNames(
+  folder: MigrationFolder,
+  rows: readonly HistoryRow[],
+  pending: readonly Migration[],
+): void {
+  const { entries, unknown } = matchHistory(folder, rows);
+  const done = folder.migrations.filter((one) => !pending.includes(one));
+  // A squash takes the number of the first migration that it replaces, and the following numbers are then used again.
+  const isSquashed =
+    unknown[0] !== undefined &&
+    done[0] !== undefined &&
+    versionOf(unknown[0].name).join() === versionOf(done[0].name).join();
+  for (const { name } of unknown) {
+    const version = versionOf(name).join();
+    const title = titleOf(name);
+    const sameTitle = pending.find((one) => title !== '' && titleOf(one.name) === title);
+    // A title that other applied migrations have too, such as "update", identifies none.
+    const isCommon = sameTitle !== undefined && [...entries.keys()].some((one) => titleOf(one.name) === title);
+    const sameVersion = pending.find((one) => !isSquashed && version !== '' && versionOf(one.name).join() === version);
+    const similar = isCommon ? sameVersion : (sameTitle ?? sameVersion);
+    if (similar !== undefined) {
+      throw new QuorateError(
+        'MIGRATION_CONFLICT',
+        `${similar.name} may have already run as ${name}, whose file is missing`,
+        {
+          hint: `Restore ${name}, and put the change into a new migration. If ${similar.name} is new and must run, pass --baseline none.`,
+        },
+      );
+    }
+  }
+}
+
+/** A name without its number, direction, case and punctuation. */
+function titleOf(name: string): string {
+  return name.toLowerCase().replace(/^v?\d[\d._-]*(do(\.|$))?|(?<=\.)up$|[^\p{L}\d]/gu, '');
 }
 
 function entriesByMigration(folder: MigrationFolder, history: readonly HistoryEntry[]): Map<Migration, HistoryEntry> {

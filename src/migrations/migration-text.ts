@@ -2,10 +2,24 @@
 import type { MigrationTool } from '../admin/interface.ts';
 import { classifyStatement, firstKeyword, splitStatements } from '../sql-text/interface.ts';
 
+/** Why a migration must not run. This does not matter to a database that already has it. */
+export interface Refusal {
+  readonly problem: string;
+  readonly hint: string;
+}
+
+/**
+ * What is known about a numbered file apart from its text.
+ * - `forward`: its name is that of a tool which keeps undo statements in other files.
+ * - `tool`: its folder belongs to a tool, for which `-- Down` is no marker.
+ */
+export type FileOrigin = 'forward' | 'tool' | 'unknown';
+
 export interface MigrationText {
   readonly statements: readonly string[];
   /** A comment between statements that may begin an undo section, or may be a remark. */
   readonly unclearComment: string | undefined;
+  readonly refusal?: Refusal | undefined;
 }
 
 /** Captures a comment, or a marker of Play's evolutions. The other alternatives skip the places where none begins. */
@@ -17,8 +31,20 @@ const breakpoint = '--> statement-breakpoint';
 
 /** The markers of dbmate, goose, sql-migrate, Play, MyBatis and tern. No remark looks like them. */
 const toolDownMarker =
-  /^[-#]\W*(?:(?:migrate:\s*|goose |\+migrate )down\b|!downs\b|@undo\b|create above \/ drop below)/i;
-const toolUpMarker = /^[-#]\W*(?:(?:migrate:\s*|goose |\+migrate )up\b|!ups\b)/i;
+  /^[-#]\W*(?:(?:migrate:\s*|goose\s+|\+migrate\s+)down\b|!downs\b|@undo\b|create above \/ drop below)/i;
+const toolUpMarker = /^[-#]\W*(?:(?:migrate:\s*|goose\s+|\+migrate\s+)up\b|!ups\b)/i;
+
+/** The other comments that goose, sql-migrate and Atlas interpret. */
+const directive = /^--\s*(?:\+goose\b|\+migrate\b|atlas:\w)/i;
+const statementEnd = /^--\s*\+\w+\s+StatementEnd\b/i;
+
+/** Those that switch the transaction off are harmless: `PRAGMA foreign_keys` works in a migration, and VACUUM is refused. */
+const supportedDirectives = [
+  /^--\s*\+(?:goose|migrate)\s+(?:up|down|StatementBegin|StatementEnd)\b/i,
+  /^--\s*\+goose\s+(?:no transaction|envsub (?:on|off))\s*$/i,
+  /^--\s*atlas:(?:nolint|txmode)\b/,
+];
+const unknownDbmateOption = /^--\s*migrate:up\b.*\s(?!transaction:(?:true|false)\b)\w+:\w/i;
 
 /** The markers of node-sqlite and of files by hand, with or without decoration. */
 const bareDownMarker = /^--\W*(?:migrate )?down(?: migration)?\W*$/i;
@@ -45,9 +71,9 @@ interface Section {
   readonly sql: string;
 }
 
-export function parseMigration(text: string, tool: MigrationTool): MigrationText {
+export function parseMigration(text: string, tool: MigrationTool, origin: FileOrigin = 'unknown'): MigrationText {
   if (tool === 'plain') {
-    return forwardPartOf(sectionsOf(text, isDirectionMarker));
+    return parseNumberedFile(text, origin);
   }
   // Unlike a comment, a breakpoint does not extend to the end of its line.
   const sections = sectionsOf(text, (comment) => comment.text.startsWith('--') && comment.text.includes(breakpoint));
@@ -56,6 +82,17 @@ export function parseMigration(text: string, tool: MigrationTool): MigrationText
     return onSameLine.with(-1, onSameLine.at(-1) + sql);
   });
   return { statements: parts.flatMap((part) => splitStatements(part)), unclearComment: undefined };
+}
+
+function parseNumberedFile(text: string, origin: FileOrigin): MigrationText {
+  const sections = sectionsOf(text, isPossibleMarker);
+  const markers = sections.map(({ marker }) => marker);
+  const firstDown = origin === 'forward' ? undefined : markers.find((one) => toolDownMarker.test(one));
+  const ownMarker = markers.find((one) => toolUpMarker.test(one)) ?? firstDown;
+  const isInformal = ownMarker === undefined && origin !== 'forward';
+  const { forward, unclearComment } = isInformal ? informalPartOf(sections, origin) : markedPartOf(sections, ownMarker);
+  const refusal = directiveRefusal(markers) ?? variableRefusal(sections, forward) ?? foreignMarkerRefusal(forward);
+  return { statements: statementsOf(forward), unclearComment, ...(refusal && { refusal }) };
 }
 
 function sectionsOf(text: string, isMarker: (comment: Comment) => boolean): Section[] {
@@ -81,8 +118,8 @@ function sectionsOf(text: string, isMarker: (comment: Comment) => boolean): Sect
   return [...sections, { marker, sql: sql + text.slice(offset) }];
 }
 
-function isDirectionMarker({ text, before, after }: Comment): boolean {
-  const isOfTool = toolDownMarker.test(text) || toolUpMarker.test(text);
+function isPossibleMarker({ text, before, after }: Comment): boolean {
+  const isOfTool = toolDownMarker.test(text) || toolUpMarker.test(text) || directive.test(text);
   if (!isOfTool && !informalMarkers.some((one) => one.test(text))) {
     return false;
   }
@@ -103,29 +140,130 @@ function hasEffect(sql: string): boolean {
   return splitStatements(sql).some((one) => classifyStatement(one) !== 'read');
 }
 
-function forwardPartOf(sections: readonly Section[]): MigrationText {
-  const isUp = (marker: string) => toolUpMarker.test(marker) || bareUpMarker.test(marker);
-  const isDown = (marker: string) => toolDownMarker.test(marker) || bareDownMarker.test(marker);
-  const hasInformalUp = sections.some(({ marker }) => bareUpMarker.test(marker) || possibleUpMarker.test(marker));
+interface ForwardPart extends Pick<MigrationText, 'unclearComment'> {
+  /** The sections that run. */
+  readonly forward: readonly Section[];
+}
+
+/** The text that the markers of one tool share. */
+function toolSignOf(marker: string | undefined): string | undefined {
+  return marker?.toLowerCase().match(/\+?goose|\+?migrate|!|@undo|create above/)?.[0];
+}
+
+/** Only the markers of one tool count. @param ownMarker one of them; undefined for a tool that has none */
+function markedPartOf(sections: readonly Section[], ownMarker: string | undefined): ForwardPart {
+  const forward: Section[] = [];
+  let isUndo = false;
+  for (const section of sections) {
+    const { marker } = section;
+    if (toolSignOf(marker) === toolSignOf(ownMarker)) {
+      isUndo = toolDownMarker.test(marker) || (isUndo && !toolUpMarker.test(marker));
+    }
+    if (!isUndo) {
+      forward.push(section);
+    }
+  }
+  // The tool would run a DROP after "-- Down". But the file may only imitate its style, and the loss would be permanent.
+  const mayUndo = ({ marker, sql }: Section) =>
+    /^\W*(?:migrate )?down\b/i.test(marker) &&
+    splitStatements(sql).some((one) => /^(?:DROP|DELETE|ALTER\b.*\sDROP)\b/is.test(one));
+  const hasDownMarker = sections.some(({ marker }) => toolDownMarker.test(marker));
+  return { forward, unclearComment: hasDownMarker ? undefined : forward.find(mayUndo)?.marker };
+}
+
+/** For a file without the markers of a tool. */
+function informalPartOf(sections: readonly Section[], origin: FileOrigin): ForwardPart {
+  const isDown = (marker: string) => origin === 'unknown' && bareDownMarker.test(marker);
+  const hasUp = sections.some(({ marker }) => bareUpMarker.test(marker) || possibleUpMarker.test(marker));
   const hasDownMarker = sections.some(({ marker }) => isDown(marker));
   const usesPossibleUp = possibleUpMarker.test(sections[1]?.marker ?? '');
   // Only "Down" is the counterpart of "Up". "Rollback: …" often says how to undo the next statement.
-  const answersUp = (marker: string) => hasInformalUp && /^\W*down\b/i.test(marker);
-  let forward = '';
+  const answersUp = (marker: string) => origin === 'unknown' && hasUp && /^\W*down\b/i.test(marker);
+  const forward: Section[] = [];
+  const hasBegun = () => forward.some(({ sql }) => firstKeyword(sql) !== '');
+  const isCertain = (marker: string) => isDown(marker) || bareUpMarker.test(marker);
+  const mayBeginUndo = (marker: string) =>
+    !hasDownMarker && (bareDownMarker.test(marker) || (possibleDownMarker.test(marker) && hasBegun()));
   let isUndo = false;
   let unclearComment: string | undefined;
-  for (const { marker, sql } of sections) {
-    const hasBegun = firstKeyword(forward) !== '';
-    if ([isDown, isUp].some((matches) => matches(marker))) {
+  for (const [index, section] of sections.entries()) {
+    const { marker } = section;
+    if (isCertain(marker)) {
       isUndo = isDown(marker);
     } else if (possibleUpMarker.test(marker)) {
       // In an undo section, this is a remark, unless the file heads its forward parts in the same way.
-      isUndo &&= hasBegun && !usesPossibleUp;
-    } else if (!isUndo && !hasDownMarker && hasBegun && hasEffect(sql)) {
+      isUndo &&= hasBegun() && !usesPossibleUp;
+    } else if (!isUndo && mayBeginUndo(marker) && hasEffect(sqlUnder(sections, index))) {
       isUndo = answersUp(marker);
       unclearComment ??= isUndo ? undefined : marker;
     }
-    forward += isUndo ? '\n' : sql;
+    if (!isUndo) {
+      forward.push(section);
+    }
   }
-  return { statements: splitStatements(forward), unclearComment };
+  return { forward, unclearComment };
+}
+
+/** The SQL of a section, and of those that only a directive separates from it. */
+function sqlUnder(sections: readonly Section[], index: number): string {
+  const end = sections.findIndex(({ marker }, other) => other > index && !directive.test(marker));
+  return statementsOf(sections.slice(index, end < 0 ? undefined : end)).join('\n;');
+}
+
+/** Tools send each block and each forward part separately, so its last statement needs no semicolon. */
+function statementsOf(sections: readonly Section[]): string[] {
+  const blocks: string[] = [];
+  let block = '';
+  for (const { marker, sql } of sections) {
+    if (statementEnd.test(marker) || toolUpMarker.test(marker)) {
+      blocks.push(block);
+      block = '';
+    }
+    block += sql;
+  }
+  return [...blocks, block].flatMap((one) => splitStatements(one));
+}
+
+function directiveRefusal(markers: readonly string[]): Refusal | undefined {
+  const isSupported = (marker: string) => supportedDirectives.some((one) => one.test(marker));
+  const unsupported = markers.find(
+    (one) => (directive.test(one) && !isSupported(one)) || unknownDbmateOption.test(one),
+  );
+  if (unsupported === undefined) {
+    return undefined;
+  }
+  return {
+    problem: `the directive "${unsupported.trim()}" is not supported`,
+    hint: 'Correct or remove it, and keep only the SQL that must run.',
+  };
+}
+
+/** goose replaces environment variables between `ENVSUB ON` and `ENVSUB OFF`. There, `$$` and `\$` stand for a dollar sign. */
+function variableRefusal(sections: readonly Section[], forward: readonly Section[]): Refusal | undefined {
+  let isOn = false;
+  for (const section of sections) {
+    if (/\+goose\s+envsub/i.test(section.marker)) {
+      isOn = /\son\s*$/i.test(section.marker);
+    }
+    const variable = isOn ? /\$(?:\{.*?\}|[\w$]+)|\\\$/.exec(section.sql)?.[0] : undefined;
+    if (variable !== undefined && forward.includes(section)) {
+      return {
+        problem: `goose would replace ${variable}, because ENVSUB is on`,
+        hint: 'Write the values into the file, and remove the line "-- +goose ENVSUB ON".',
+      };
+    }
+  }
+  return undefined;
+}
+
+/** The tool of the file would run what follows the undo marker of another tool, which is hardly what the author meant. */
+function foreignMarkerRefusal(forward: readonly Section[]): Refusal | undefined {
+  const index = forward.findIndex(({ marker }) => toolDownMarker.test(marker));
+  if (index < 0 || statementsOf(forward.slice(index)).length === 0) {
+    return undefined;
+  }
+  return {
+    problem: `the statements after "${forward[index]?.marker}" may undo the migration, but the tool of this file would run them`,
+    hint: 'Delete them if they do, and the comment if they must run.',
+  };
 }

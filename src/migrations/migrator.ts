@@ -8,7 +8,7 @@ import { foldCase } from '../sql-text/interface.ts';
 import { earlierFaultyTable, needsForeignKeysOff } from './foreign-key-check.ts';
 import { migrationError } from './migration-errors.ts';
 import { type FolderOptions, type Migration, type MigrationFolder, readMigrationFolder } from './migration-folder.ts';
-import { type MigrationPlan, planMigrations } from './migration-plan.ts';
+import { type MigrationPlan, planMigrations, refuseSimilarNames } from './migration-plan.ts';
 import {
   baselineTransaction,
   isHistoryChanged,
@@ -135,6 +135,9 @@ export class Migrator {
     });
     if (conflict !== undefined) {
       throw conflict;
+    }
+    if (!this.#check.trustsHistory) {
+      refuseSimilarNames(this.folder, state.history?.rows ?? [], pending);
     }
     return { pending, unrecorded, warnings: warning === undefined ? warnings : [warning, ...warnings] };
   }

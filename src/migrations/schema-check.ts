@@ -48,6 +48,11 @@ export class SchemaCheck {
     }
   }
 
+  /** Whether the user has said that the history is right. */
+  get trustsHistory(): boolean {
+    return this.#trustsHistory;
+  }
+
   /** The verdict is empty if schema and history agree. */
   judge(state: SchemaState): SchemaVerdict {
     const { entries, unknown, assumed } = matchHistory(this.#folder, state.history?.rows ?? []);
