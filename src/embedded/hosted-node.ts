@@ -1,9 +1,10 @@
 import { defaultPort, processSocketFolder } from '../config/interface.ts';
 import type { DataThreads } from '../database/interface.ts';
 import { assertInvariant, isQuorateError } from '../errors/interface.ts';
-import { Node, NodeBackups, type ProcessExit, type RoleEvent, version } from '../node/interface.ts';
+import { Node, NodeBackups, type ProcessExit, type RoleEvent, version, workFolderOf } from '../node/interface.ts';
 import { connectProcess, type Runtime } from '../runtime/interface.ts';
 import { dialable, GrpcServer, rpcContext, type ServeBeside, Server, type ServerOptions } from '../server/interface.ts';
+import { offerTemporaryFolder } from '../sqlite/interface.ts';
 import { openCertificate } from '../tls/interface.ts';
 import type { HostCall, HostCalls, HostHandler, HostReady } from './host-messages.ts';
 import { joinIfNew } from './joining.ts';
@@ -56,6 +57,8 @@ export class HostedNode implements HostHandler {
   async open(): Promise<HostReady> {
     await joinIfNew(this.#options, this.#services.runtime);
     const { host, ready } = (await this.#tryOpenHere()) ?? (await this.#join());
+    // A process that has joined the node of another one still runs its own reads.
+    offerTemporaryFolder(workFolderOf(this.#options.directory));
     this.#handler = host;
     return ready;
   }

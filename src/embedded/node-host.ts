@@ -17,6 +17,7 @@ import {
   CollectionAdministration,
   createFromTemplate,
   DatabaseAccess,
+  extensionProblems,
   type FollowRequest,
   type Identity,
   inheritedRule,
@@ -35,6 +36,7 @@ import {
 import { holdsInTime, whenResolved } from '../runtime/interface.ts';
 import { createInGroup, deleteEverywhere } from '../server/interface.ts';
 import type { Statement } from '../sqlite/interface.ts';
+import { missingExtension } from '../sqlite/interface.ts';
 import { ApplicationFiles } from './files/application-files.ts';
 import type { Attachment, HostCall, HostCalls, WriterPlace } from './host-messages.ts';
 import { openDatabaseStatus } from './open-database-status.ts';
@@ -421,7 +423,15 @@ function healthOf(node: Node, ofFiles: readonly HealthProblem[]): Health {
     code === undefined ? [] : [{ code, message, hint, database }],
   );
   const isHealthy = found.every(({ code, isTolerated }) => code === undefined || isTolerated);
-  return { isHealthy, problems: [...problems, ...ofFiles].slice(0, maxProblems) };
+  const warnings = extensionProblems({ missingExtension: missingExtension() }).map(({ text: message, hint }) => ({
+    message,
+    hint,
+  }));
+  return {
+    isHealthy,
+    problems: [...problems, ...ofFiles].slice(0, maxProblems),
+    ...(warnings.length > 0 && { warnings }),
+  };
 }
 
 function statusOf(managed: ManagedDatabase): DatabaseStatus {

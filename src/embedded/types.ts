@@ -186,6 +186,8 @@ export interface Health {
   readonly isHealthy: boolean;
   /** At most 100. */
   readonly problems: readonly HealthProblem[];
+  /** Limitations of this installation, such as a missing extension. Absent if there are none. */
+  readonly warnings?: readonly Pick<HealthProblem, 'message' | 'hint'>[];
 }
 
 /** Something that is wrong with a node now. */

@@ -58,7 +58,7 @@ export {
 } from './connections/message-json.ts';
 export { type ReceivedRequest, ReceivedRequests } from './connections/received-requests.ts';
 export { type Peer, UnreadAnswers } from './connections/unread-answers.ts';
-export { withoutDataFolderPath } from './data-directory/node-directory.ts';
+export { withoutDataFolderPath, workFolderOf } from './data-directory/node-directory.ts';
 export { UnusedMark } from './data-directory/unused-mark.ts';
 export { multiPrimaryRepairError } from './databases/copy-repair.ts';
 export { createFromTemplate } from './databases/database-catalog.ts';
@@ -124,6 +124,7 @@ export {
   type RatedDatabase,
 } from './status/assess/assessment.ts';
 export { type Condition, severities } from './status/assess/condition.ts';
+export { extensionProblems } from './status/assess/extension-problems.ts';
 export { isBlockedByQuorum } from './status/assess/failures.ts';
 export { type RemovalRules, removalCommand } from './status/assess/group-advice.ts';
 export {

@@ -38,6 +38,7 @@ export {
   refusesWrites,
   resolveLinks,
   ScratchFolder,
+  sharedTemporaryFolder,
 } from './node-file-system.ts';
 export { createNodeRuntime, siblingModule } from './node-runtime.ts';
 export { newOrderedId } from './ordered-ids.ts';

@@ -241,7 +241,12 @@ export const nodeFileSystem: FileSystem = {
     }),
 };
 
-/** A temporary folder in `TMPDIR` that only this user can access. It is removed when it is disposed. */
+/** The folder for sockets and locks that cannot be in a data folder. A container with a read-only root file system still has `/dev/shm`. */
+export function sharedTemporaryFolder(): string {
+  return [os.tmpdir(), '/dev/shm'].find(isWritable) ?? os.tmpdir();
+}
+
+/** A temporary folder, by default in `TMPDIR`, that only this user can access. It is removed when it is disposed. */
 export class ScratchFolder implements Disposable {
   readonly path: string;
 
@@ -250,8 +255,7 @@ export class ScratchFolder implements Disposable {
   }
 
   /** @throws QuorateError IO_ERROR, DISK_FULL */
-  static create(): ScratchFolder {
-    const parent = os.tmpdir();
+  static create(parent: string = os.tmpdir()): ScratchFolder {
     return new ScratchFolder(
       attempt('create a folder in', parent, () => fs.mkdtempSync(path.join(parent, 'quorate-'))),
     );

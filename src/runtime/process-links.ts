@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import fs from 'node:fs';
 import { createServer, connect as openConnection, type Server, type Socket } from 'node:net';
-import os from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { deserialize, serialize } from 'node:v8';
 import { inheritOwner, isRoot, makeOwnedFolder } from './file-owners.ts';
+import { sharedTemporaryFolder } from './node-file-system.ts';
 
 /** One end of a connection between two processes of the same user on this machine. Messages are cloned and stay in order. */
 export interface ProcessLink {
@@ -195,7 +195,10 @@ export async function acceptProcesses(
   };
   const hasRoom = process.platform !== 'win32' && Buffer.byteLength(inside) <= maxAddressBytes;
   const isInside = hasRoom && (await listensAt(inside).catch(() => false));
-  const own = isInside || process.platform === 'win32' ? undefined : fs.mkdtempSync(path.join(os.tmpdir(), 'quorate-'));
+  const own =
+    isInside || process.platform === 'win32'
+      ? undefined
+      : fs.mkdtempSync(path.join(sharedTemporaryFolder(), 'quorate-'));
   if (!isInside) {
     const address = own === undefined ? `\\\\.\\pipe\\quorate-${randomUUID()}` : path.join(own, socketName);
     await listensAt(address);

@@ -57,15 +57,17 @@ export {
   type ProgramFunction,
   scalarFunction,
 } from './driver/program-functions.ts';
-export { hasProgressHandler } from './driver/progress-handler.ts';
+export { hasProgressHandler, missingExtension } from './driver/progress-handler.ts';
 export {
   leavesTransactionOpen,
   newerSqliteHint,
   sqlError,
+  withIoLocation,
   withOpenTransaction,
   withVectorMessage,
 } from './driver/sqlite-errors.ts';
 export { rowBytes } from './driver/sqlite-statement.ts';
+export { createScratchFolder, environmentWithTemporaryFolder, offerTemporaryFolder } from './driver/temporary-files.ts';
 export type {
   AppliedPosition,
   CapturedTransaction,

@@ -40,7 +40,8 @@ test('the library reports the same, also for a transaction and a linearizable re
   });
   const shop = await quorate.openOrCreate('shop');
   await shop.run('CREATE TABLE item (id INTEGER PRIMARY KEY)');
-  assert.deepEqual(await quorate.health(), { isHealthy: true, problems: [] });
+  const initial = await quorate.health();
+  assert.deepEqual([initial.isHealthy, initial.problems], [true, []]);
   toBucket.set({ outage: 'expired token' });
   await assert.rejects(shop.all('SELECT 1', [], { consistency: 'linearizable' }), /ExpiredToken/);
   await assert.rejects(

@@ -20,7 +20,7 @@ import {
   requireSelection,
 } from '../../migrations/interface.ts';
 import { bytesText, checkStatementCount } from '../../node/interface.ts';
-import { ScratchFolder } from '../../runtime/interface.ts';
+import { createScratchFolder } from '../../sqlite/interface.ts';
 import type { CommandContext } from '../command-context.ts';
 import { receiveFile } from '../databases/database-commands.ts';
 import { writeProblems } from '../terminal/output.ts';
@@ -151,7 +151,7 @@ interface CopyRequest {
 
 async function withCopy(request: CopyRequest, action: (copy: EmbeddedDatabase) => Promise<void>): Promise<void> {
   const { client, name, maxTransactionBytes, signal } = request;
-  using scratch = ScratchFolder.create();
+  using scratch = createScratchFolder();
   const file = scratch.file('export.sqlite');
   await receiveFile(client.exportDatabase(name), file, { signal });
   await using node = await Quorate.open({ directory: scratch.file('node'), limits: { maxTransactionBytes } });

@@ -1,7 +1,6 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { StatusResponse } from '../../proto/interface.ts';
-import { ScratchFolder } from '../../runtime/interface.ts';
-import { dumpStatements, tableInsertStatements } from '../../sqlite/interface.ts';
+import { createScratchFolder, dumpStatements, tableInsertStatements } from '../../sqlite/interface.ts';
 import { receiveFile } from '../databases/database-commands.ts';
 import { detailText, statusText } from '../status/status-text.ts';
 import { storageText } from '../status/storage-text.ts';
@@ -161,7 +160,7 @@ async function printDump(
   signal: AbortSignal,
   statementsOf: (file: string) => Iterable<string> = dumpStatements,
 ): Promise<void> {
-  using folder = ScratchFolder.create();
+  using folder = createScratchFolder();
   const file = folder.file('data.sqlite');
   try {
     await receiveFile(client.exportDatabase(database), file, { signal, mode: 0o600 });

@@ -3,6 +3,7 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import {
   ConnectionSettings,
   classifyStatement,
+  pragmaOf,
   readStatements,
   type SqlParameters,
   type SqlValue,
@@ -100,6 +101,7 @@ export class ShellSession implements Disposable {
     if (kind === 'schema') {
       this.#names = undefined;
     }
+    this.#settings.warnIfIgnored(pragmaOf(sql));
     const setting = kind === 'pragma' ? readStatements(sql)[0]?.clientScopedPragma : undefined;
     const inTransaction = this.transaction.state !== 'none';
     if (setting !== undefined) {

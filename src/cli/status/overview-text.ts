@@ -4,6 +4,7 @@ import {
   assessCluster,
   type ClusterDescription,
   type Condition,
+  extensionProblems,
   type NodeView,
   type RatedDatabase,
   roleText,
@@ -54,6 +55,7 @@ export function overviewText(description: ClusterDescription, size: OverviewSize
     summaryLine('to remove', canRemove ? lostText(groups, prediction.removal, running) : '', size),
     summaryLine('to upgrade', upgradeText(groups), size),
     versionWarnings(nodes, size),
+    extensionWarning(status, size),
   ].join('');
   const summary = `${nodeText(status)}${cluster}databases  ${number}: ${countsText(rated)}\n${backupsLine(status.databases)}`;
   const placement = description.survey?.placement?.status;
@@ -78,6 +80,13 @@ export function versionWarnings(nodes: readonly NodeView[], size: OverviewSize):
   const problems = versionProblems(nodes);
   const lines = problems.map(({ text }) => summaryLine('WARNING', text, size));
   return lines.join('') + summaryLine('', problems[0]?.hint ?? '', size);
+}
+
+/** The problem and its remedy, if the node lacks the extension. */
+export function extensionWarning(status: ClusterDescription['status'], size: OverviewSize): string {
+  return extensionProblems(status)
+    .map(({ text, hint }) => summaryLine('WARNING', text, size) + summaryLine('', hint, size))
+    .join('');
 }
 
 /** The outlook in whole statements, and the next step. A command that is cut off is useless, so the terminal wraps that one. */

@@ -16,7 +16,7 @@ import { isReady } from '../databases/replica-wait.ts';
 import { groupText } from '../groups/group-text.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { fitScreen, renderTable } from '../terminal/text-table.ts';
-import { type OverviewSize, overviewText, versionWarnings } from './overview-text.ts';
+import { extensionWarning, type OverviewSize, overviewText, versionWarnings } from './overview-text.ts';
 import { detailText, statusText } from './status-text.ts';
 import { storageText } from './storage-text.ts';
 
@@ -132,7 +132,7 @@ function textOf(seen: ClusterDescription, database: string, size: OverviewSize):
     return overviewText(seen, size) + etcdText(etcd);
   }
   const members = groups.map((group) => `\n${groupText(group)}`).join('');
-  const warnings = versionWarnings(nodeViews(status, groups), size);
+  const warnings = versionWarnings(nodeViews(status, groups), size) + extensionWarning(status, size);
   return `${statusText(status)}${members}\n${detailText(one)}${storageText(one)}${warnings}`;
 }
 

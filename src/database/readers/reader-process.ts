@@ -3,6 +3,7 @@ import process from 'node:process';
 import { fileURLToPath } from 'node:url';
 import type { QuorateError } from '../../errors/interface.ts';
 import { siblingModule } from '../../runtime/interface.ts';
+import { environmentWithTemporaryFolder } from '../../sqlite/interface.ts';
 import {
   queryTooLarge,
   type ReaderReply,
@@ -75,6 +76,7 @@ export class ReaderProcess {
     const maxHeapMebibytes = Math.ceil(maxBytes / mebibyte / 2);
     const child = fork(entryPath, [`${maxBytes}`, `${process.pid}`], {
       serialization: 'advanced',
+      env: environmentWithTemporaryFolder(),
       execArgv: [`--max-old-space-size=${maxHeapMebibytes}`],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });

@@ -1,7 +1,8 @@
 import type { Position } from '../../database/interface.ts';
 import { assertInvariant, isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
+import { nodeFileSystem } from '../../runtime/interface.ts';
 import {
+  createScratchFolder,
   isClientScopedPragma,
   lacksInternalTables,
   leavesTransactionOpen,
@@ -216,6 +217,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     }
     const text = readStatement(sql);
     const pragma = pragmaOf(sql);
+    this.pragmas.ofTransactions.warnIfIgnored(pragma);
     return pragma !== undefined && ConnectionPragmas.includes(pragma)
       ? new SettingStatement(this, pragma, text)
       : this.#afterOutsideVacuum(() => new ReplicatedStatement(this, text, pragma));
@@ -440,7 +442,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   serialize(): Uint8Array {
-    using folder = ScratchFolder.create();
+    using folder = createScratchFolder();
     const file = folder.file('content.sqlite');
     this.#options.exportNow(file);
     return nodeFileSystem.readFileSync(file);

@@ -1,5 +1,5 @@
 import { type ErrorCode, isQuorateError, type QuorateError } from '../../errors/interface.ts';
-import { withVectorMessage } from '../../sqlite/interface.ts';
+import { withIoLocation, withVectorMessage } from '../../sqlite/interface.ts';
 import { resultCodeName } from './result-codes.ts';
 
 /** An error of SQLite, as better-sqlite3 throws it. If Quorate refused something, `cause` is its own error. */
@@ -57,7 +57,7 @@ export function sqliteError(error: unknown): unknown {
   }
   const { errcode, message } = (error ?? {}) as { readonly errcode?: unknown; readonly message?: string };
   return typeof errcode === 'number'
-    ? new SqliteError(withVectorMessage(message ?? ''), resultCodeName(errcode))
+    ? new SqliteError(withVectorMessage(withIoLocation({ errcode, message: message ?? '' })), resultCodeName(errcode))
     : error;
 }
 

@@ -17,7 +17,7 @@ import {
   upgradeStored,
   withInheritedOwner,
 } from '../../runtime/interface.ts';
-import { FileLock } from '../../sqlite/interface.ts';
+import { FileLock, offerTemporaryFolder } from '../../sqlite/interface.ts';
 import { FileRegistry, formatWithFiles } from './file-registry.ts';
 
 /**
@@ -65,7 +65,7 @@ export interface NodeIdentity {
  *     files/NAME        marks a database whose SQLite file is an application file
  *     replaced/         files that were in the place of an application file
  *     unused            marks a node that stops when another process needs the folder
- *     work/             unfinished imports, exports and deletions; emptied at each start
+ *     work/             unfinished imports, exports and deletions, and temporary files that have no other place; emptied at each start
  *     processes/        the socket for other processes that use the folder
  */
 export class NodeDirectory implements Disposable {
@@ -99,6 +99,7 @@ export class NodeDirectory implements Disposable {
       folder.#emptyWorkFolder();
       runtime.files.makeDirectorySync(folder.#workPath);
       runtime.files.makeDirectorySync(folder.databasesPath);
+      offerTemporaryFolder(folder.#workPath);
       return folder;
     } catch (error) {
       folder[Symbol.dispose]();
@@ -139,7 +140,7 @@ export class NodeDirectory implements Disposable {
   }
 
   get #workPath(): string {
-    return path.join(this.#root, 'work');
+    return workFolderOf(this.#root);
   }
 
   /** Parent folder of all databases. */
@@ -329,6 +330,11 @@ export class NodeDirectory implements Disposable {
   [Symbol.dispose](): void {
     this.#lock[Symbol.dispose]();
   }
+}
+
+/** The folder for temporary files in a data folder. */
+export function workFolderOf(directory: string): string {
+  return path.resolve(directory, 'work');
 }
 
 /** A creation that a request is running, or that a crash has interrupted. */

@@ -11,7 +11,7 @@ import type {
 } from '../../proto/interface.ts';
 import { CoalescedHeartbeats, DirectConnectionBudget, GrpcReplicationTransport } from '../../replication/interface.ts';
 import { backgroundWork, type Runtime, Slots } from '../../runtime/interface.ts';
-import { cutsTextAtNul } from '../../sqlite/interface.ts';
+import { cutsTextAtNul, missingExtension } from '../../sqlite/interface.ts';
 import {
   type CertificateStatus,
   openCertificate,
@@ -571,11 +571,13 @@ export class Node implements AsyncDisposable {
     const unrestored = (database === '' && this.#groups?.policy.automaticMembership?.missingGroups()) || [];
     const requestRates = this.backups.targetStores.requestRates();
     const { roundMs } = this.#scrubs;
+    const extension = missingExtension();
     return {
       ...this.identity,
       version,
       ...(commit !== undefined && { commit }),
       versions,
+      ...(extension !== undefined && { missingExtension: extension }),
       httpUrl: this.httpUrl ?? '',
       uptimeMs: Math.round(this.runtime.clock.monotonicMs() - this.startedAtMs),
       databases: [

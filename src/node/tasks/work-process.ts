@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
 import { asQuorateError, QuorateError, type SerializedError } from '../../errors/interface.ts';
+import { environmentWithTemporaryFolder } from '../../sqlite/interface.ts';
 
 /** A message from the child process. After each result, the child waits for a message from its parent, which provides backpressure. */
 type WorkReply = { readonly result: unknown } | { readonly error: SerializedError } | { readonly done: true };
@@ -27,6 +28,7 @@ export async function* runInWorkProcess<Result>(
   }
   const child = fork(fileURLToPath(entry), {
     serialization: 'advanced',
+    env: environmentWithTemporaryFolder(),
     execArgv: ['--disable-warning=ExperimentalWarning'],
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });

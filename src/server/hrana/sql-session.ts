@@ -8,6 +8,7 @@ import {
   initialCounters,
   leavesTransactionOpen,
   type PragmaCall,
+  pragmaOf,
   type Statement,
   type StatementDescription,
   type StatementResult,
@@ -112,6 +113,9 @@ export class SqlSession {
     if (this.#state.kind === 'lost') {
       throw this.#state.error;
     }
+    if (ready.text.kind === 'pragma') {
+      this.#settings.warnIfIgnored(pragmaOf(ready.text.sql));
+    }
     if (clientScopedPragma !== undefined) {
       if (extension !== undefined && this.isAutocommit) {
         this.#refuseForPool(clientScopedPragma);
@@ -168,6 +172,9 @@ export class SqlSession {
   async transact(statements: readonly Statement[], { key, acks }: WireExtension): Promise<ExecutionReceipt> {
     if (!this.isAutocommit) {
       throw new QuorateError('INVALID_ARGUMENT', 'a sequence with the field "quorate" cannot run inside a transaction');
+    }
+    for (const { sql } of statements) {
+      this.#settings.warnIfIgnored(pragmaOf(sql));
     }
     return await this.#access.transactScript(statements, {
       key,

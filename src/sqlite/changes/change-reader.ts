@@ -1,12 +1,12 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import type { TermStart } from '../../position/interface.ts';
+import { withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition, CapturedTransaction } from '../driver/types.ts';
 import type { StoredValue } from '../encoding/byte-reader.ts';
 import { endsTransaction } from '../encoding/chunks.ts';
 import { rowItems } from '../encoding/operation-format.ts';
 import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
-import { withMappedErrors } from '../files/writing-connection.ts';
 import { changesSchema } from '../operations/row-changes.ts';
 import { SchemaHistory } from '../schema/schema-history.ts';
 import { StateTable } from '../tables/internal-schema.ts';
@@ -61,7 +61,7 @@ export class ChangeReader implements Disposable {
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT */
   static open(file: string, filter: ChangeFilterOptions, memoryBytes = defaultMemoryBytes): ChangeReader {
-    return withMappedErrors(() =>
+    return withErrorsOf(file, () =>
       initializeOrClose(
         openDatabaseFile(file, { readOnly: true, readBigInts: true }),
         (db) => new ChangeReader(db, new ChangeFilter(filter), memoryBytes),
@@ -71,19 +71,19 @@ export class ChangeReader implements Disposable {
 
   /** Pins the current content of the file and returns its position. */
   pin(): AppliedPosition {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       this.#transactionControl.begin.run();
       return this.#stateTable.read();
     });
   }
 
   unpin(): void {
-    withMappedErrors(() => this.#transactionControl.commit.run());
+    withErrorsOf(this.#db, () => this.#transactionControl.commit.run());
   }
 
   /** First transaction of each term in the pinned content. */
   termStarts(): readonly TermStart[] {
-    return withMappedErrors(() => this.#stateTable.termStarts());
+    return withErrorsOf(this.#db, () => this.#stateTable.termStarts());
   }
 
   /**
@@ -93,7 +93,7 @@ export class ChangeReader implements Disposable {
    * @throws QuorateError CHANGES_EXPIRED, INVALID_ARGUMENT for a filter that does not fit the tables
    */
   start(schemaHash?: bigint, rows?: ExistingRowsPosition): void {
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       const { current } = new TableCatalogue(this.#db);
       const definitions = new SchemaHistory(this.#db).tablesAt(schemaHash ?? current.rows.hash, current);
       if (definitions === undefined) {
@@ -166,7 +166,7 @@ export class ChangeReader implements Disposable {
       const table = tables.get(state.table);
       // A *place* is the index of a column that stays the same when other columns are added or dropped. `width` counts all places.
       const isMissing = table?.places.some((place) => state.values[place] === undefined);
-      const row = table && isMissing ? withMappedErrors(() => this.#readerFor(table).read(state.key)) : undefined;
+      const row = table && isMissing ? withErrorsOf(this.#db, () => this.#readerFor(table).read(state.key)) : undefined;
       if (table !== undefined && row !== undefined) {
         addMissingValues(state, table, undefined, row.values);
       }
@@ -189,7 +189,7 @@ export class ChangeReader implements Disposable {
     assertInvariant(this.#existingRows !== undefined, 'the consumer does not have all rows');
     const existing = this.#existingRows;
     const tables = [...this.#requireTables().current.values()].filter((table) => this.#filter.includesTable(table));
-    const { events, position } = withMappedErrors(() => existing.read(tables, limitBytes));
+    const { events, position } = withErrorsOf(this.#db, () => existing.read(tables, limitBytes));
     return {
       events: events
         .filter((event) => this.#filter.matchesChange(event))

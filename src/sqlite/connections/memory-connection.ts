@@ -1,8 +1,9 @@
 import { DatabaseSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
+import { nodeFileSystem } from '../../runtime/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import type { ProgramFunction } from '../driver/program-functions.ts';
+import { createScratchFolder } from '../driver/temporary-files.ts';
 import { openDatabaseFile } from '../files/database-file.ts';
 import { withLimitAsSubquery } from '../sql/limited-write.ts';
 import { registerVectorFunctions } from '../vectors/vector-functions.ts';
@@ -65,7 +66,7 @@ export class MemoryConnection implements Disposable {
   /** The content as a SQLite file. @throws QuorateError NOT_IMPLEMENTED on a Node that cannot do this */
   serialize(): Uint8Array {
     if (this.#db.location() !== null) {
-      using folder = ScratchFolder.create();
+      using folder = createScratchFolder();
       this.#db.prepare('VACUUM INTO ?').run(folder.file('copy'));
       return nodeFileSystem.readFileSync(folder.file('copy'));
     }

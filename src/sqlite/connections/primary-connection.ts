@@ -13,7 +13,7 @@ import {
 import { DeferredForeignKeys } from '../capture/foreign-keys.ts';
 import { SavepointStack } from '../capture/savepoint-stack.ts';
 import type { ProgramFunction } from '../driver/program-functions.ts';
-import { isDiskFull } from '../driver/sqlite-errors.ts';
+import { isDiskFull, withErrorsOf } from '../driver/sqlite-errors.ts';
 import type {
   CapturedTransaction,
   IntegerType,
@@ -26,7 +26,7 @@ import { markerOperations, operationKinds } from '../encoding/operation-format.t
 import { compactFile, compactionMarker, isCompaction } from '../files/compaction.ts';
 import { initializeOrClose } from '../files/database-file.ts';
 import type { PrimaryOptions } from '../files/primary-options.ts';
-import { openForWriting, WritingConnection, withMappedErrors } from '../files/writing-connection.ts';
+import { openForWriting, WritingConnection } from '../files/writing-connection.ts';
 import { ClientRules } from '../merge/client-rules.ts';
 import { readMultiPart } from '../merge/part.ts';
 import { PrivateSchema } from '../merge/private-schema.ts';
@@ -140,7 +140,7 @@ export class PrimaryConnection extends WritingConnection {
    * @throws QuorateError UNSUPPORTED_STATEMENT for a file in UTF-16 or with a table that cannot be replicated
    */
   static open(path: string, options: PrimaryOptions = {}): PrimaryConnection {
-    return withMappedErrors(() =>
+    return withErrorsOf(path, () =>
       initializeOrClose(
         openForWriting(path, { primary: true, ...options }),
         (db) => new PrimaryConnection(db, options),
@@ -156,7 +156,7 @@ export class PrimaryConnection extends WritingConnection {
   /** Makes exactly these functions of a program available to the following statements. */
   useFunctions(functions: readonly ProgramFunction[]): void {
     if (functions !== this.#functions.current) {
-      withMappedErrors(() => this.#functions.switchTo(functions));
+      withErrorsOf(this.#db, () => this.#functions.switchTo(functions));
       this.#preparer.clear();
     }
   }
@@ -168,7 +168,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** Whether the database has no content of clients. */
   get isEmpty(): boolean {
-    return withMappedErrors(() => Object.values(this.#db.prepare(isDatabaseEmptySql).get() ?? {}).some(Number));
+    return withErrorsOf(this.#db, () => Object.values(this.#db.prepare(isDatabaseEmptySql).get() ?? {}).some(Number));
   }
 
   /** The lower-level access that imports and merges of other primaries' changes use inside a client transaction. */
@@ -208,7 +208,7 @@ export class PrimaryConnection extends WritingConnection {
    * @throws QuorateError DATABASE_LOCKED
    */
   begin({ foreignKeys = true }: { readonly foreignKeys?: boolean | undefined } = {}): void {
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       if (this.#enforcesForeignKeys !== foreignKeys) {
         // Inside a transaction SQLite ignores this pragma.
         this.#db.exec(`PRAGMA foreign_keys = ${foreignKeys ? 'ON' : 'OFF'}`);
@@ -233,9 +233,9 @@ export class PrimaryConnection extends WritingConnection {
       this.#clientTransaction === undefined,
       'a group commits only changes that were returned for the log',
     );
-    withMappedErrors(() => this.beforeCommit());
+    withErrorsOf(this.#db, () => this.beforeCommit());
     // FTS3 and FTS4 must not merge index segments during COMMIT, because the log would lack these writes.
-    withMappedErrors(() => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
+    withErrorsOf(this.#db, () => this.#capture.automaticMerges.commitWithoutMerges(() => this.#savepoints.commit()));
     this.#hasJustCompacted = false;
     this.#reclaimSpace();
     this.#replayCheck?.onCommit();
@@ -245,7 +245,7 @@ export class PrimaryConnection extends WritingConnection {
   rollback(cause?: unknown): void {
     this.#detectDiskFull(cause);
     try {
-      withMappedErrors(() => this.#savepoints.rollback());
+      withErrorsOf(this.#db, () => this.#savepoints.rollback());
     } finally {
       this.#rollbackCount += 1;
       this.#closeClient();
@@ -256,12 +256,14 @@ export class PrimaryConnection extends WritingConnection {
   /** Begins a client transaction inside the batch. */
   beginClient({ pragmas, mayUndoBatch = false }: ClientTransactionOptions = {}): void {
     const skipsSavepoint = mayUndoBatch && this.#skipsFirstSavepoint;
-    const start = withMappedErrors(() => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
+    const start = withErrorsOf(this.#db, () => (skipsSavepoint ? this.#savepoints.top : this.#savepoints.push()));
     const client = new ClientTransaction(start, this.#catalogue.current);
     this.#clientTransaction = client;
     this.#sizeLimit?.enable();
     if (pragmas !== undefined) {
-      withMappedErrors(() => pragmaStatements(pragmas).map((statement) => this.#run(client, statement, 'number')));
+      withErrorsOf(this.#db, () =>
+        pragmaStatements(pragmas).map((statement) => this.#run(client, statement, 'number')),
+      );
     }
   }
 
@@ -278,7 +280,9 @@ export class PrimaryConnection extends WritingConnection {
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
     }
-    const result = withMappedErrors(() => this.#run(client, statement, options.bigint === true ? 'bigint' : 'number'));
+    const result = withErrorsOf(this.#db, () =>
+      this.#run(client, statement, options.bigint === true ? 'bigint' : 'number'),
+    );
     client.statementCount++;
     return result;
   }
@@ -309,12 +313,12 @@ export class PrimaryConnection extends WritingConnection {
    */
   runWithoutSchemaTriggers<Result>(action: () => Result): Result {
     assertInvariant(this.multiPrimaryRole !== undefined, 'the database has several primaries');
-    return withMappedErrors(() => this.#privateSchema.asReplication(action));
+    return withErrorsOf(this.#db, () => this.#privateSchema.asReplication(action));
   }
 
   /** Describes the result of a statement without running it. @throws QuorateError as `run` does */
   describe(sql: string): StatementDescription {
-    return withMappedErrors(() => this.#executor.describe(sql));
+    return withErrorsOf(this.#db, () => this.#executor.describe(sql));
   }
 
   /**
@@ -327,7 +331,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   endClient(keyed?: KeyedTransaction): CapturedTransaction {
     const client = this.#requireClient();
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       // Full-text tables write their pending terms now, which can reach the size limit of the database.
       this.#runDetectingRollback(() => this.#capture.flush());
       refuseOnlyCreatingTemp(client);
@@ -391,7 +395,7 @@ export class PrimaryConnection extends WritingConnection {
 
   /** The transaction that recently used an idempotency key, in this batch or before it. */
   findByIdempotencyKey(key: string, nowMs: number): KeyedTransaction | undefined {
-    return withMappedErrors(() => this.#idempotencyKeys.find(key, nowMs));
+    return withErrorsOf(this.#db, () => this.#idempotencyKeys.find(key, nowMs));
   }
 
   /**
@@ -408,7 +412,7 @@ export class PrimaryConnection extends WritingConnection {
       return this.rollback();
     }
     this.#sizeLimit?.disable();
-    withMappedErrors(() => this.#savepoints.rollbackAndRelease(client.startSavepoint));
+    withErrorsOf(this.#db, () => this.#savepoints.rollbackAndRelease(client.startSavepoint));
     this.#closeClient();
   }
 
@@ -417,7 +421,7 @@ export class PrimaryConnection extends WritingConnection {
    * same.
    */
   compact(): void {
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       this.beforeWrites();
       this.#privateSchema.remove();
       try {
@@ -461,7 +465,7 @@ export class PrimaryConnection extends WritingConnection {
    */
   checkDeferredForeignKeys(): void {
     const client = this.#requireClient();
-    withMappedErrors(() => this.#runDetectingRollback(() => this.#checkDeferredForeignKeys(client)));
+    withErrorsOf(this.#db, () => this.#runDetectingRollback(() => this.#checkDeferredForeignKeys(client)));
   }
 
   /** Checks deferred foreign keys if the transaction may have violated any. */

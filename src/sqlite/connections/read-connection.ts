@@ -11,7 +11,7 @@ import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } 
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from '../driver/program-functions.ts';
 import { hasProgressHandler, installTimeLimiter, type TimeLimiter } from '../driver/progress-handler.ts';
-import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import { mapSqliteError, withErrorsOf } from '../driver/sqlite-errors.ts';
 import {
   closeStatement,
   collectRows,
@@ -41,7 +41,6 @@ import {
   valueSizeLimitOption,
 } from '../files/database-file.ts';
 import { defaultBusyTimeoutMs, defaultMaxCachedStatements } from '../files/primary-options.ts';
-import { withMappedErrors } from '../files/writing-connection.ts';
 import { withLimitAsSubquery } from '../sql/limited-write.ts';
 import {
   type ConnectionSettings,
@@ -137,7 +136,7 @@ export class ReadConnection implements Disposable {
     const settings = { ...sqliteOptionsOf(options), allowExtension: loadsExtension(options) };
     const open = (location: string, fallbackAccess?: FallbackAccess) =>
       initializeOrClose(openDatabaseFile(location, settings), (db) => new ReadConnection(db, options, fallbackAccess));
-    return withMappedErrors(() => openReadable(path, open));
+    return withErrorsOf(path, () => openReadable(path, open));
   }
 
   /** Whether the disk is full or read-only, so that this connection must be closed after use. */
@@ -152,7 +151,7 @@ export class ReadConnection implements Disposable {
    */
   query({ sql, parameters, exactNumbers, counters }: Statement, options: QueryOptions = {}): StatementResult {
     this.#counters.current = counters ?? initialCounters;
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const prepared = this.#getOrPrepare(sql);
       prepared.readsBigInts = options.bigint === true;
       // With `exactNumbers`, every JavaScript number is bound as REAL. Otherwise whole numbers are bound as INTEGER.
@@ -177,7 +176,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError READ_ONLY_QUERY for pragmas that change a setting, SQL_ERROR
    */
   describe(text: string): StatementDescription {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const sql = singleStatement(text);
       return this.#prepareUncached(sql, classifyStatement(sql)).description;
     });
@@ -188,7 +187,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError as `describe` does
    */
   prepare(text: string, pragmas?: TransactionPragmas): PreparedStatement {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const { sql, kind } = readSingleStatement(text);
       return this.#prepareUncached(sql, kind, pragmas);
     });
@@ -196,7 +195,7 @@ export class ReadConnection implements Disposable {
 
   /** Whether an error of `prepare` only means that this is a replica, whose triggers are suspended. */
   isCausedBySuspendedTrigger(error: unknown): boolean {
-    return error instanceof Error && withMappedErrors(() => needsSuspendedTrigger(this.#db, error));
+    return error instanceof Error && withErrorsOf(this.#db, () => needsSuspendedTrigger(this.#db, error));
   }
 
   /** Makes functions of the program available to queries. */
@@ -220,7 +219,7 @@ export class ReadConnection implements Disposable {
       return createsViewOrTrigger(sql) ? new Set() : calledFunctions(sql);
     }
     const { calledFunctionNames: called, writtenTables: written } = this.#usageOf(sql);
-    return new Set([...called, ...withMappedErrors(() => calledBySuspendedTriggers(this.#db, written))]);
+    return new Set([...called, ...withErrorsOf(this.#db, () => calledBySuspendedTriggers(this.#db, written))]);
   }
 
   #usageOf(sql: string): StatementUsage {
@@ -244,7 +243,7 @@ export class ReadConnection implements Disposable {
    * @throws QuorateError as `query` does
    */
   costOf(text: string): QueryCost {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const sql = singleStatement(text);
       if (classifyStatement(sql) !== 'read') {
         return 'unbounded';
@@ -256,12 +255,12 @@ export class ReadConnection implements Disposable {
 
   /** The position that this connection sees. Unlike `readPosition`, it omits the hash, which makes it faster. */
   visiblePosition(): Position {
-    return withMappedErrors(() => this.#stateTable.position());
+    return withErrorsOf(this.#db, () => this.#stateTable.position());
   }
 
   /** A number that each change of the schema replaces. */
   schemaVersion(): number {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       this.#readSchemaVersion ??= this.#db.prepare('PRAGMA main.schema_version');
       return this.#readSchemaVersion.get()?.schema_version as number;
     });
@@ -277,7 +276,7 @@ export class ReadConnection implements Disposable {
       this.#fallbackAccess?.requireFileUnchanged();
       return rowsOf({ columns: prepared.description.columns, rows }, options?.returnArrays);
     } catch (error) {
-      throw mapSqliteError(error);
+      throw mapSqliteError(error, this.#db);
     }
   }
 
@@ -291,7 +290,7 @@ export class ReadConnection implements Disposable {
       this.#fallbackAccess?.requireFileUnchanged();
       return values && toRequestedRowFormat(prepared, values, options);
     } catch (error) {
-      throw mapSqliteError(error);
+      throw mapSqliteError(error, this.#db);
     }
   }
 
@@ -309,7 +308,7 @@ export class ReadConnection implements Disposable {
         yield toRequestedRowFormat(prepared, values as readonly SqlValue[], options);
       }
     } catch (error) {
-      throw mapSqliteError(error);
+      throw mapSqliteError(error, this.#db);
     } finally {
       if (prepared !== undefined && pragmaOf(sql) === undefined) {
         this.#statements.set(sql, prepared);
@@ -319,7 +318,7 @@ export class ReadConnection implements Disposable {
 
   /** Runs `read` in one snapshot. */
   snapshot<T>(read: () => T): T {
-    withMappedErrors(() => this.#begin.run());
+    withErrorsOf(this.#db, () => this.#begin.run());
     try {
       return read();
     } finally {
@@ -334,25 +333,25 @@ export class ReadConnection implements Disposable {
 
   /** Pins a snapshot for all further reads, until `unpin` or the end of the connection. */
   pin(): AppliedPosition {
-    withMappedErrors(() => this.#begin.run());
+    withErrorsOf(this.#db, () => this.#begin.run());
     return this.readPosition();
   }
 
   /** Releases the snapshot of `pin`. */
   unpin(): void {
     if (this.isPinned) {
-      withMappedErrors(() => this.#rollback.run());
+      withErrorsOf(this.#db, () => this.#rollback.run());
     }
   }
 
   /** The position in the log that the content corresponds to. */
   readPosition(): AppliedPosition {
-    return withMappedErrors(() => this.#stateTable.read());
+    return withErrorsOf(this.#db, () => this.#stateTable.read());
   }
 
   /** First transaction of each term, oldest first. */
   termStarts(): readonly TermStart[] {
-    return withMappedErrors(() => this.#stateTable.termStarts());
+    return withErrorsOf(this.#db, () => this.#stateTable.termStarts());
   }
 
   close(): void {

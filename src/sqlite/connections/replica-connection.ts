@@ -3,10 +3,11 @@ import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { OperationApplier, type UndoOptions } from '../apply/operation-applier.ts';
 import type { DivergedRowHandler } from '../apply/row-applier.ts';
 import type { RepairOutcome, RowCorrection } from '../apply/row-repair.ts';
+import { withErrorsOf } from '../driver/sqlite-errors.ts';
 import { compactFile } from '../files/compaction.ts';
 import { initializeOrClose, inTransaction } from '../files/database-file.ts';
 import { restoreTriggers, suspendTriggers } from '../files/suspended-triggers.ts';
-import { openForWriting, WritingConnection, withMappedErrors } from '../files/writing-connection.ts';
+import { openForWriting, WritingConnection } from '../files/writing-connection.ts';
 import { prepareIsCopyingQuery } from '../merge/hub-change-applier.ts';
 import type { RecordDescriber } from '../schema/readable-operations.ts';
 import { markOwnCommit } from '../tables/hidden-tables.ts';
@@ -35,7 +36,7 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Opens or creates a database for a replica, and suspends its triggers. */
   static open(path: string): ReplicaConnection {
-    return withMappedErrors(() =>
+    return withErrorsOf(path, () =>
       initializeOrClose(openForWriting(path, { primary: false }), (db) => {
         db.exec('BEGIN IMMEDIATE');
         suspendTriggers(db);
@@ -57,19 +58,19 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Whether the replica lacks rows, because its publication was still copying them from its source at this position. */
   get isIncomplete(): boolean {
-    return withMappedErrors(() => this.#copyProgressQuery?.get()) !== undefined;
+    return withErrorsOf(this.#db, () => this.#copyProgressQuery?.get()) !== undefined;
   }
 
   get #copyProgressQuery(): StatementSync | undefined {
     const { schemaHash } = this;
     if (this.#copyProgressCache?.schemaHash !== schemaHash) {
-      this.#copyProgressCache = { schemaHash, query: withMappedErrors(() => prepareIsCopyingQuery(this.#db)) };
+      this.#copyProgressCache = { schemaHash, query: withErrorsOf(this.#db, () => prepareIsCopyingQuery(this.#db)) };
     }
     return this.#copyProgressCache.query;
   }
 
   begin(): void {
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       this.#begin.run();
       try {
         this.beforeWrites();
@@ -82,14 +83,14 @@ export class ReplicaConnection extends WritingConnection {
 
   commit(): void {
     assertInvariant(!this.#applier.isInsideTransaction, 'I2: all chunks of a transaction commit together');
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       this.beforeCommit();
       this.#commit.run();
     });
   }
 
   rollback(): void {
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       if (this.#db.isTransaction) {
         this.#db.exec('ROLLBACK');
       }
@@ -107,7 +108,7 @@ export class ReplicaConnection extends WritingConnection {
    * does; PROTOCOL_ERROR for malformed operations
    */
   apply(operations: Uint8Array, schemaHash: bigint, onDivergedRow?: DivergedRowHandler): void {
-    withMappedErrors(() => this.#applier.apply(operations, onDivergedRow));
+    withErrorsOf(this.#db, () => this.#applier.apply(operations, onDivergedRow));
     if (!this.#applier.isInsideTransaction && this.#applier.schemaHash !== schemaHash) {
       throw new QuorateError('SCHEMA_MISMATCH', "the schema differs from the primary's", {
         hint: 'The schema of this replica was changed locally. Copy the database from its upstream again: quorate database rejoin DATABASE',
@@ -122,13 +123,13 @@ export class ReplicaConnection extends WritingConnection {
    * record
    */
   undo(operations: Uint8Array, options: UndoOptions = {}): void {
-    withMappedErrors(() => this.#applier.undo(operations, options));
+    withErrorsOf(this.#db, () => this.#applier.undo(operations, options));
   }
 
   /** Overwrites rows inside the open transaction, without logging. @throws QuorateError SCHEMA_MISMATCH, or an error of SQLite */
   repair(table: string, corrections: readonly RowCorrection[]): RepairOutcome {
-    withMappedErrors(() => markOwnCommit(this.#db));
-    return withMappedErrors(() => this.#applier.repair(table, corrections));
+    withErrorsOf(this.#db, () => markOwnCommit(this.#db));
+    return withErrorsOf(this.#db, () => this.#applier.repair(table, corrections));
   }
 
   /** Describes records for display. @param schemaHash the schema hash of the record before the first described one, if there is one */
@@ -138,12 +139,12 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Restores the triggers, as the last step of a recovery, inside its transaction. */
   restoreTriggers(): void {
-    withMappedErrors(() => restoreTriggers(this.#db));
+    withErrorsOf(this.#db, () => restoreTriggers(this.#db));
   }
 
   /** Restores the triggers for other programs that will use the file. Nothing may be applied afterwards. */
   restoreTriggersBeforeClose(): void {
-    withMappedErrors(() =>
+    withErrorsOf(this.#db, () =>
       inTransaction(this.#db, () => {
         this.beforeWrites();
         restoreTriggers(this.#db);
@@ -158,7 +159,7 @@ export class ReplicaConnection extends WritingConnection {
 
   /** Compacts the file; call this outside a transaction. */
   compact(): void {
-    withMappedErrors(() => {
+    withErrorsOf(this.#db, () => {
       try {
         this.beforeWrites();
         compactFile(this.#db);

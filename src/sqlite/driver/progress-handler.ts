@@ -64,6 +64,11 @@ export function hasProgressHandler(): boolean {
   return callbackConnection !== null;
 }
 
+/** The file name of the extension if it is not available. */
+export function missingExtension(): string | undefined {
+  return hasProgressHandler() ? undefined : progressExtensionName;
+}
+
 /**
  * A connection whose SQL functions can throw although it has the progress handler. SQLite may call the handler once more after a statement
  * has failed. If that call entered JavaScript, V8 would drop the pending exception, and node:sqlite would report no error at all. So a

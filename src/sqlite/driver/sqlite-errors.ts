@@ -1,6 +1,7 @@
 /** Converts errors of SQLite and node:sqlite to `QuorateError`s with codes and hints, and classifies them. */
 import type { DatabaseSync } from 'node:sqlite';
-import { type ErrorCode, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { type ErrorCode, FatalError, isQuorateError, QuorateError } from '../../errors/interface.ts';
+import { temporaryFolder, temporaryFolders } from './temporary-files.ts';
 
 /** The error that node:sqlite throws for an error of SQLite; `errcode` is the extended result code. */
 interface SqliteError extends Error {
@@ -54,7 +55,7 @@ const errorCodesByExtendedCode: Readonly<Record<number, ErrorCode>> = {
 const hints: Partial<Record<ErrorCode, string>> = {
   DATABASE_LOCKED: 'Another process has opened the file for writing. Only Quorate may write to it.',
   DISK_FULL:
-    'Free some space on this file system. If there is enough, an AUTOINCREMENT table has reached its maximum id.',
+    'Free some space on this file system, and in the folder for temporary files. If there is enough, an AUTOINCREMENT table has reached its maximum id.',
   QUERY_TOO_LARGE: 'Split the statement, so that it needs less memory.',
   DATABASE_CORRUPT: 'Copy the database from a healthy node again, or restore a backup.',
   MESSAGE_TOO_LARGE: 'The option max-value-bytes limits the size of a text, blob or row. Its maximum is 1 GB.',
@@ -113,13 +114,53 @@ export function isCannotOpen(error: unknown): boolean {
   return resultCodeOf(error) === sqliteCantOpen;
 }
 
+/** The connection or the path of the file whose use has failed. SQLite's I/O errors do not name it. */
+type ErrorSource = DatabaseSync | string;
+
+/** Runs an action on a database, and converts errors of node:sqlite to `QuorateError`s. */
+export function withErrorsOf<Result>(source: ErrorSource, action: () => Result): Result {
+  try {
+    return action();
+  } catch (error) {
+    // An inner call may have converted the error without knowing the file.
+    const isBare =
+      isQuorateError(error) &&
+      error.code === 'IO_ERROR' &&
+      isSqliteError(error.cause) &&
+      error.message === error.cause.message;
+    throw mapSqliteError(isBare && !(error instanceof FatalError) ? error.cause : error, source);
+  }
+}
+
+/** SQLITE_IOERR_GETTEMPPATH: SQLite has found no folder for a temporary file. */
+const sqliteIoerrGettemppath = 6410;
+
+/** The message of an error of SQLite. That of an I/O error also says where it may have happened. */
+export function withIoLocation(
+  { errcode, message }: Pick<SqliteError, 'errcode' | 'message'>,
+  source?: ErrorSource,
+): string {
+  if (errcode === sqliteIoerrGettemppath) {
+    return `${message}: no folder for temporary files is writable (${temporaryFolders().join(', ')}); set SQLITE_TMPDIR to one that is`;
+  }
+  if (source === undefined || errorCodesByResultCode[errcode & 0xff] !== 'IO_ERROR') {
+    return message;
+  }
+  if (typeof source === 'string') {
+    return `${message}: ${source}`;
+  }
+  const file = source.isOpen ? source.location() : null;
+  const temporary = `a temporary file in ${temporaryFolder() ?? 'the working directory'}`;
+  return file === null ? `${message}: ${temporary}` : `${message}: ${file}, or ${temporary}`;
+}
+
 /** Converts errors of node:sqlite to `QuorateError`s; a `QuorateError` is returned unchanged. */
-export function mapSqliteError(error: unknown): QuorateError {
+export function mapSqliteError(error: unknown, source?: ErrorSource): QuorateError {
   if (isQuorateError(error)) {
     return error;
   }
   if (isSqliteError(error)) {
-    return fromResultCode(error);
+    return fromResultCode(error, source);
   }
   return fromNodeError(error);
 }
@@ -134,10 +175,10 @@ export function isDiskFull(error: unknown): boolean {
   return code === 'DISK_FULL';
 }
 
-function fromResultCode(error: SqliteError): QuorateError {
+function fromResultCode(error: SqliteError, source: ErrorSource | undefined): QuorateError {
   const code = errorCodesByExtendedCode[error.errcode] ?? errorCodesByResultCode[error.errcode & 0xff] ?? 'SQL_ERROR';
   const sqliteCode = constraintNames[error.errcode] ?? error.errstr;
-  return new QuorateError(code, withVectorMessage(error.message), {
+  return new QuorateError(code, withVectorMessage(withIoLocation(error, source)), {
     cause: error,
     hint: hintFor(code, error),
     details: { sqliteCode, sqliteErrorNumber: error.errcode },

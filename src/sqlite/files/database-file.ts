@@ -208,7 +208,7 @@ export function checkpointFile(path: string): void {
     using db = openDatabaseFile(path);
     runCheckpoint(db, 'passive');
   } catch (error) {
-    throw mapSqliteError(error);
+    throw mapSqliteError(error, path);
   }
 }
 

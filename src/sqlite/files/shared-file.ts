@@ -1,13 +1,12 @@
 /** Coordination between processes on one machine through SQLite's file locks: a small shared database, and an exclusive lock. */
 import { createHash } from 'node:crypto';
-import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import { inheritOwner, isReadOnlyStorage, withInheritedOwner } from '../../runtime/interface.ts';
+import { inheritOwner, isReadOnlyStorage, sharedTemporaryFolder, withInheritedOwner } from '../../runtime/interface.ts';
+import { withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { initializeOrClose, useFullFsync } from './database-file.ts';
-import { withMappedErrors } from './writing-connection.ts';
 
 /** Number of pages in the WAL (4 KiB each) at which a commit runs a checkpoint, which costs two fsyncs. */
 const checkpointPages = 100;
@@ -37,7 +36,7 @@ export class SharedFile implements Disposable {
    * @throws QuorateError DATABASE_LOCKED, DATABASE_CORRUPT, IO_ERROR, DISK_FULL
    */
   static open(filePath: string, schema?: string): SharedFile {
-    return withMappedErrors(() =>
+    return withErrorsOf(filePath, () =>
       initializeOrClose(openWithoutWaiting(filePath), (db) => {
         useFullFsync(db);
         db.exec(`PRAGMA journal_mode = WAL; ${syncedSettings}`);
@@ -52,7 +51,7 @@ export class SharedFile implements Disposable {
 
   /** Changes when another process has committed. */
   get dataVersion(): number {
-    return withMappedErrors(() => Number(this.#dataVersion.get()?.data_version));
+    return withErrorsOf(this.#db, () => Number(this.#dataVersion.get()?.data_version));
   }
 
   /** Runs `action` in one snapshot. */
@@ -67,7 +66,7 @@ export class SharedFile implements Disposable {
 
   /** Runs a transaction whose commit a power failure may undo, until the next ordinary one. It may run twice. */
   withoutFsync<Result>(transaction: () => Result): Result {
-    const exec = (sql: string) => withMappedErrors(() => this.#db.exec(sql));
+    const exec = (sql: string) => withErrorsOf(this.#db, () => this.#db.exec(sql));
     exec(`PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = ${unsyncedCheckpointPages}`);
     try {
       return transaction();
@@ -85,12 +84,12 @@ export class SharedFile implements Disposable {
 
   /** Returns the rows of a statement, and caches it. */
   rows(sql: string, ...parameters: readonly SqlValue[]): Record<string, SqlValue>[] {
-    return withMappedErrors(() => this.#prepareCached(sql).all(...parameters)) as Record<string, SqlValue>[];
+    return withErrorsOf(this.#db, () => this.#prepareCached(sql).all(...parameters)) as Record<string, SqlValue>[];
   }
 
   /** Runs a statement, caches it, and returns the number of changed rows. */
   run(sql: string, ...parameters: readonly SqlValue[]): number {
-    return withMappedErrors(() => Number(this.#prepareCached(sql).run(...parameters).changes));
+    return withErrorsOf(this.#db, () => Number(this.#prepareCached(sql).run(...parameters).changes));
   }
 
   [Symbol.dispose](): void {
@@ -98,7 +97,7 @@ export class SharedFile implements Disposable {
   }
 
   #transaction<Result>(begin: string, action: () => Result): Result {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       this.#db.exec(begin);
       try {
         const result = action();
@@ -166,7 +165,7 @@ export class FileLock implements Disposable {
 
 function fallbackLockPath(filePath: string): string {
   const name = createHash('sha256').update(filePath).digest('hex').slice(0, 32);
-  return path.join(os.tmpdir(), `quorate-${name}.lock`);
+  return path.join(sharedTemporaryFolder(), `quorate-${name}.lock`);
 }
 
 function openWithoutWaiting(filePath: string, { readOnly = false } = {}): DatabaseSync {

@@ -1,5 +1,6 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { nodeFileSystem } from '../../runtime/interface.ts';
+import { withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition } from '../driver/types.ts';
 import { hasHiddenTables } from '../tables/hidden-tables.ts';
 import { hasTable, internalPrefix, StateTable, stateTable } from '../tables/internal-schema.ts';
@@ -11,7 +12,6 @@ import {
   walHeaderBytes,
 } from './database-file.ts';
 import { defaultBusyTimeoutMs } from './primary-options.ts';
-import { withMappedErrors } from './writing-connection.ts';
 
 /** Who has made the last commit in a WAL; `nobody` if it has none. */
 export type LastWriter = 'quorate' | 'other' | 'nobody';
@@ -35,18 +35,18 @@ export class WalObserver implements Disposable {
   /** @throws QuorateError IO_ERROR, DISK_FULL, DATABASE_CORRUPT, DATABASE_LOCKED */
   static open(file: string): WalObserver {
     const options = { readOnly: true, timeout: defaultBusyTimeoutMs };
-    return withMappedErrors(() =>
+    return withErrorsOf(file, () =>
       initializeOrClose(openDatabaseFile(file, options), (db) => new WalObserver(db, file)),
     );
   }
 
   /** Undefined if the file has no internal tables. */
   position(): AppliedPosition | undefined {
-    return withMappedErrors(() => (hasTable(this.#db, stateTable) ? new StateTable(this.#db).read() : undefined));
+    return withErrorsOf(this.#db, () => (hasTable(this.#db, stateTable) ? new StateTable(this.#db).read() : undefined));
   }
 
   lastWriter(): LastWriter {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const roots = this.#internalRootPages();
       const { walPages } = runCheckpoint(this.#db, 'noop');
       if (walPages <= 0) {

@@ -7,7 +7,7 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assertInvariant } from '../../errors/interface.ts';
 import type { TermStart } from '../../position/interface.ts';
 import { hasProgressHandler, installProgressHandler } from '../driver/progress-handler.ts';
-import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import { mapSqliteError, withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition } from '../driver/types.ts';
 import { hasHiddenTables, hideInternalTables, markOwnCommit } from '../tables/hidden-tables.ts';
 import { createInternalTables, requireUtf8, StateTable } from '../tables/internal-schema.ts';
@@ -125,17 +125,17 @@ export abstract class WritingConnection implements Disposable {
 
   /** The position in the log that the content corresponds to. */
   readPosition(): AppliedPosition {
-    return withMappedErrors(() => this.#stateTable.read());
+    return withErrorsOf(this.#db, () => this.#stateTable.read());
   }
 
   /** Which records the log must keep, as stored in the content: the positions of change consumers, and writes that a hub has not merged yet. */
   readRetentionNeeds(databaseId: Uint8Array): LogRetentionNeeds {
-    return withMappedErrors(() => this.#retentionNeeds.read(databaseId));
+    return withErrorsOf(this.#db, () => this.#retentionNeeds.read(databaseId));
   }
 
   /** First transaction of each term, oldest first. */
   termStarts(): readonly TermStart[] {
-    return withMappedErrors(() => this.#stateTable.termStarts());
+    return withErrorsOf(this.#db, () => this.#stateTable.termStarts());
   }
 
   /**
@@ -144,7 +144,7 @@ export abstract class WritingConnection implements Disposable {
    */
   writePosition(position: AppliedPosition): void {
     assertInvariant(this.#db.isTransaction, 'the position changes in the transaction that it belongs to');
-    withMappedErrors(() => this.#stateTable.write(position));
+    withErrorsOf(this.#db, () => this.#stateTable.write(position));
     this.#hasWrittenPosition = true;
   }
 
@@ -161,7 +161,7 @@ export abstract class WritingConnection implements Disposable {
     this.#hasUncheckedCommit = () => readDataVersion.get()?.['data_version'] !== checkedVersion;
     if (!hasHiddenTables(db)) {
       // A VACUUM was interrupted.
-      withMappedErrors(() => inTransaction(db, () => hideInternalTables(db)));
+      withErrorsOf(this.#db, () => inTransaction(db, () => hideInternalTables(db)));
     }
   }
 
@@ -189,12 +189,12 @@ export abstract class WritingConnection implements Disposable {
 
   /** Size of the used pages, in bytes. */
   get contentBytes(): number {
-    return withMappedErrors(() => usedPageBytes(this.#db));
+    return withErrorsOf(this.#db, () => usedPageBytes(this.#db));
   }
 
   /** Moves committed pages from the WAL into the database file, and fsyncs it. Call this outside a transaction. */
   checkpoint(mode: CheckpointMode): CheckpointResult {
-    return withMappedErrors(() => runCheckpoint(this.#db, mode));
+    return withErrorsOf(this.#db, () => runCheckpoint(this.#db, mode));
   }
 
   /** Gives the space of rolled-back pages back to a nearly full disk; see `truncateUnusedWal`. Call this after a rollback. */
@@ -208,18 +208,18 @@ export abstract class WritingConnection implements Disposable {
 
   /** Switches off SQLite's automatic checkpoints at commits. The caller must then call `checkpoint` when `hasLongWal` is true. */
   disableAutoCheckpoints(): void {
-    withMappedErrors(() => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
+    withErrorsOf(this.#db, () => this.#db.exec('PRAGMA wal_autocheckpoint = 0'));
   }
 
   /** Whether the WAL is long enough for a checkpoint. Call this outside a transaction. */
   get hasLongWal(): boolean {
-    const [, walPages] = withMappedErrors(() => this.#readWalState.get()) as unknown as readonly bigint[];
+    const [, walPages] = withErrorsOf(this.#db, () => this.#readWalState.get()) as unknown as readonly bigint[];
     return Number(walPages) >= checkpointThresholdPages;
   }
 
   /** Size of the database file after a checkpoint. Call this outside a transaction. */
   get sizeBytes(): number {
-    return Number(withMappedErrors(() => this.#readContentSize.get())?.['bytes']);
+    return Number(withErrorsOf(this.#db, () => this.#readContentSize.get())?.['bytes']);
   }
 
   close(): void {

@@ -1,7 +1,7 @@
 /** Operations on an application file while no writer has it open. */
 import { pathToFileURL } from 'node:url';
 import { nodeFileSystem } from '../../runtime/interface.ts';
-import { resultCodeOf } from '../driver/sqlite-errors.ts';
+import { resultCodeOf, withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition } from '../driver/types.ts';
 import { openDatabaseFile, runCheckpoint } from '../files/database-file.ts';
 import { defaultBusyTimeoutMs } from '../files/primary-options.ts';
@@ -22,7 +22,7 @@ const resultCodes = { corrupt: 11, notADatabase: 26 } as const;
  * @throws QuorateError IO_ERROR, DISK_FULL, DATABASE_LOCKED
  */
 export function prepareApplicationFile(file: string, position?: AppliedPosition): number | undefined {
-  return withMappedErrors(() => {
+  return withErrorsOf(file, () => {
     using db = openForWriting(file, { primary: true });
     const state = new StateTable(db);
     db.exec('PRAGMA synchronous = FULL; BEGIN IMMEDIATE');
@@ -71,7 +71,7 @@ export function positionWithoutWal(file: string): AppliedPosition | 'none' | 'un
 
 /** Like `positionWithoutWal`, but includes the WAL. */
 export function positionInFile(file: string): AppliedPosition | 'none' | 'unreadable' {
-  return withMappedErrors(() => {
+  return withErrorsOf(file, () => {
     try {
       using db = openDatabaseFile(file, { readOnly: true, timeout: defaultBusyTimeoutMs });
       return hasTable(db, stateTable) ? new StateTable(db).read() : 'none';

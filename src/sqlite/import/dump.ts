@@ -5,7 +5,7 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { nodeFileSystem, ScratchFolder } from '../../runtime/interface.ts';
+import { nodeFileSystem, type ScratchFolder } from '../../runtime/interface.ts';
 import {
   firstKeyword,
   identifierOf,
@@ -17,6 +17,7 @@ import {
 } from '../../sql-text/interface.ts';
 import { mapSqliteError } from '../driver/sqlite-errors.ts';
 import { descriptionOf } from '../driver/sqlite-statement.ts';
+import { createScratchFolder } from '../driver/temporary-files.ts';
 import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
 import { bindParameters, listParameters } from '../driver/value-binding.ts';
 import type { StoredValue } from '../encoding/byte-reader.ts';
@@ -236,7 +237,7 @@ export class DumpLoader implements Disposable {
 
   /** @throws QuorateError IO_ERROR, DISK_FULL */
   static create(pragmas: TransactionPragmas = {}): DumpLoader {
-    const scratch = ScratchFolder.create();
+    const scratch = createScratchFolder();
     try {
       return withMappedErrors(() => new DumpLoader(scratch, pragmas));
     } catch (error) {
@@ -319,7 +320,7 @@ const chunkBytes = 256 * 1024;
  * @throws QuorateError the errors of `ImportSource.open` for the schema; IO_ERROR, DISK_FULL
  */
 export async function* streamFileForImport(filePath: string): AsyncGenerator<Uint8Array> {
-  using scratch = ScratchFolder.create();
+  using scratch = createScratchFolder();
   const copyPath = scratch.file('copy.sqlite');
   await copyConsistently(filePath, copyPath);
   const copy = nodeFileSystem.openSync(copyPath, 'read');

@@ -2,10 +2,11 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { nodeFileSystem, realFilePath, ScratchFolder } from '../../runtime/interface.ts';
+import { nodeFileSystem, realFilePath, type ScratchFolder } from '../../runtime/interface.ts';
 import { identifierOf, quoteIdentifier, splitStatements, tokenize } from '../../sql-text/interface.ts';
 import { requireCapturable } from '../capture/capture-triggers.ts';
 import { mapSqliteError, resultCodeOf } from '../driver/sqlite-errors.ts';
+import { createScratchFolder } from '../driver/temporary-files.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { copyDatabase, findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import { defaultBusyTimeoutMs } from '../files/primary-options.ts';
@@ -258,7 +259,7 @@ class SourceFile implements Disposable {
   }
 
   static #openRecovered(realPath: string): SourceFile {
-    const scratch = ScratchFolder.create();
+    const scratch = createScratchFolder();
     try {
       for (const suffix of ['', '-journal', '-wal']) {
         scratch.copy(`${realPath}${suffix}`, `recovered${suffix}`);

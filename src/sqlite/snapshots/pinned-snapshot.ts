@@ -8,13 +8,12 @@ import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { QuorateError } from '../../errors/interface.ts';
 import type { ReadableValue } from '../../formats/interface.ts';
-import { isCannotOpen } from '../driver/sqlite-errors.ts';
+import { isCannotOpen, withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { SqlValue } from '../driver/types.ts';
 import type { StoredValue } from '../encoding/byte-reader.ts';
 import { ByteWriter } from '../encoding/byte-writer.ts';
 import { decodeValues, encodeValues, readableValues } from '../encoding/row-image.ts';
 import { initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
-import { withMappedErrors } from '../files/writing-connection.ts';
 import { hasTable, StateTable, stateTable } from '../tables/internal-schema.ts';
 import { canonicalRow, canonicalSchema, type SchemaRow } from '../tables/schema-hash.ts';
 import { type KeyInterval, readRows, type StoredRow } from '../tables/stored-rows.ts';
@@ -123,7 +122,7 @@ export class SnapshotConnection implements Disposable {
    */
   static open(path: string, { isImmutable = false } = {}): SnapshotConnection {
     const location = isImmutable ? `${pathToFileURL(path).href}?immutable=1` : path;
-    return withMappedErrors(() => {
+    return withErrorsOf(path, () => {
       try {
         return initializeOrClose(openDatabaseFile(location, { readOnly: true }), (db) => new SnapshotConnection(db));
       } catch (error) {
@@ -134,7 +133,7 @@ export class SnapshotConnection implements Disposable {
 
   /** Pins the current content of the file. The snapshot then owns the connection. @throws QuorateError IO_ERROR */
   pin(): PinnedSnapshot {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       this.#begin.run();
       return new PinnedSnapshot(this.#db, this.#stateTable.read().txId);
     });
@@ -176,7 +175,7 @@ export class PinnedSnapshot implements Disposable {
   }
 
   overview(): SnapshotOverview {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const schema = this.#catalogue.current.rows.all;
       const otherObjects = schema.filter((row) => row.type !== 'table');
       const state = new ValueHash();
@@ -195,7 +194,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** Runs the next step of `logicalDigest`. Returns undefined until the digest is complete. */
   continueDigest(): Uint8Array | undefined {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       this.#digestSteps ??= digestSteps(this.#db);
       return this.#digestSteps.next().value ?? undefined;
     });
@@ -203,7 +202,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** Splits the table into ranges, starting after `after`. The last range of the table has an empty `through`. */
   splitIntoRanges(name: string, after: Uint8Array, limits: RangeLimits): RangeDigest[] {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const table = this.#requireTable(name);
       const ranges: RangeDigest[] = [];
       let range = new RangeHash(after);
@@ -226,7 +225,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** Digests of this snapshot's rows in the ranges of another snapshot. */
   digestRanges(name: string, keyRanges: readonly KeyRange[]): RangeDigest[] {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const table = this.#requireTable(name);
       return keyRanges.map((keyRange) => {
         const range = new RangeHash(keyRange.after);
@@ -240,7 +239,7 @@ export class PinnedSnapshot implements Disposable {
 
   /** A page of the rows in a range; the next page starts after the last key. */
   rows(name: string, range: KeyRange, { maxRows, maxBytes, content }: RowLimits): RowPage {
-    return withMappedErrors(() => {
+    return withErrorsOf(this.#db, () => {
       const table = this.#requireTable(name);
       const rows: SnapshotRow[] = [];
       let sizeBytes = 0;
@@ -392,7 +391,7 @@ const bytesPerStep = 16 * 1024 * 1024;
  * @throws QuorateError IO_ERROR, DATABASE_CORRUPT
  */
 export function logicalDigest(path: string): LogicalDigest {
-  return withMappedErrors(() => {
+  return withErrorsOf(path, () => {
     using db = openDatabaseFile(path, { readOnly: true });
     db.exec('BEGIN');
     const steps = digestSteps(db);

@@ -3,14 +3,13 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
-import { mapSqliteError } from '../driver/sqlite-errors.ts';
+import { mapSqliteError, withErrorsOf } from '../driver/sqlite-errors.ts';
 import type { AppliedPosition } from '../driver/types.ts';
 import { compactFile, dropRowidPreservingIndexes } from '../files/compaction.ts';
 import { copyDatabase, findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import { moveDatabaseFile, removeDatabaseFile, requireFreePath } from '../files/file-placement.ts';
 import { defaultBusyTimeoutMs } from '../files/primary-options.ts';
 import { restoreTriggers } from '../files/suspended-triggers.ts';
-import { withMappedErrors } from '../files/writing-connection.ts';
 import { multiPrimaryTables } from '../merge/part.ts';
 import { hasHiddenTables, revealInternalTables } from '../tables/hidden-tables.ts';
 import { hasTable, internalPrefix, StateTable, stateTable } from '../tables/internal-schema.ts';
@@ -51,7 +50,7 @@ export async function copySnapshot(sourcePath: string, targetPath: string): Prom
  * @throws QuorateError IO_ERROR, DISK_FULL
  */
 export function compactSnapshot(filePath: string): void {
-  withMappedErrors(() => {
+  withErrorsOf(filePath, () => {
     using db = openDatabaseFile(filePath, { timeout: defaultBusyTimeoutMs });
     db.exec('PRAGMA synchronous = OFF');
     compactFile(db);
@@ -60,7 +59,7 @@ export function compactSnapshot(filePath: string): void {
 
 /** Checks the structure of a copy and returns its position. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
 export function checkSnapshot(filePath: string): AppliedPosition {
-  return withMappedErrors(() => {
+  return withErrorsOf(filePath, () => {
     using db = openDatabaseFile(filePath, { readOnly: true, timeout: defaultBusyTimeoutMs });
     const damage = findDamage(db, 'quick');
     if (damage !== undefined) {
@@ -74,7 +73,7 @@ export function checkSnapshot(filePath: string): AppliedPosition {
 
 /** Checks a database that may be in use, with its indexes. @throws QuorateError DATABASE_CORRUPT, IO_ERROR */
 export function checkIntegrity(filePath: string): void {
-  withMappedErrors(() => {
+  withErrorsOf(filePath, () => {
     using db = openDatabaseFile(filePath, { readOnly: true, timeout: defaultBusyTimeoutMs });
     const damage = findDamage(db, 'integrity');
     if (damage !== undefined) {
@@ -105,7 +104,7 @@ export class FrozenFile implements Disposable {
    * @throws QuorateError IO_ERROR, DATABASE_CORRUPT
    */
   static open(path: string): FrozenFile {
-    return withMappedErrors(() =>
+    return withErrorsOf(path, () =>
       initializeOrClose(openDatabaseFile(path, { readOnly: true }), (db) => {
         db.exec('BEGIN');
         return new FrozenFile(db);

@@ -228,6 +228,13 @@ const foreignKeysIgnoredWarning =
   'PRAGMA foreign_keys = OFF has no effect inside a transaction: DROP TABLE still deletes rows that reference the table with ON DELETE CASCADE. ' +
   'Run the pragma before the transaction.';
 
+/** Changing `temp_store` would drop the temporary triggers that capture changes, and let one client fill the memory of all. */
+const tempStoreIgnoredWarning =
+  'PRAGMA temp_store = MEMORY has no effect: temporary files are in SQLITE_TMPDIR or the temporary folder of the system, or else in the data directory.';
+
+/** Many programs set `temp_store` on every connection, so each thread warns only once. */
+let hasWarnedOfTempStore = false;
+
 /** The pragmas of one client. Clients share the writer's connection, which sets them for each transaction. */
 export class ConnectionSettings {
   #foreignKeys: boolean;
@@ -284,6 +291,7 @@ export class ConnectionSettings {
     if (argument === null) {
       return;
     }
+    this.warnIfIgnored({ name, argument });
     if (name === 'foreign_keys' && !inTransaction) {
       this.#foreignKeys = isPragmaValueOn(argument);
     } else if (name === 'foreign_keys' && this.#foreignKeys && !isPragmaValueOn(argument)) {
@@ -292,6 +300,14 @@ export class ConnectionSettings {
       this.#legacyAlterTable = isPragmaValueOn(argument);
     } else if (name === 'defer_foreign_keys' && !inTransaction) {
       this.#deferForeignKeys = isPragmaValueOn(argument);
+    }
+  }
+
+  /** Warns of an ignored pragma on which a program may rely. */
+  warnIfIgnored(call: PragmaCall | undefined): void {
+    if (call?.name === 'temp_store' && /^(2|memory)$/i.test(call.argument ?? '') && !hasWarnedOfTempStore) {
+      hasWarnedOfTempStore = true;
+      this.#warn(tempStoreIgnoredWarning);
     }
   }
 

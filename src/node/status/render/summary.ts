@@ -22,6 +22,7 @@ import { everyDatabase } from '../../auth/permissions.ts';
 import { systemDatabaseName } from '../../settings/database-names.ts';
 import { assessCluster, type ClusterDescription, type RatedDatabase } from '../assess/assessment.ts';
 import { severities } from '../assess/condition.ts';
+import { extensionProblems } from '../assess/extension-problems.ts';
 import { findingOf } from '../assess/findings.ts';
 import { roleText } from '../assess/status-words.ts';
 import { versionProblems } from '../assess/version-problems.ts';
@@ -192,7 +193,7 @@ function reportOf({ status, groups, survey, etcd, nowMs, vitals }: Survey, reade
   const nodesSharingUsers = new Set(systemGroup?.members.map(({ nodeId }) => nodeId));
   return {
     outlook,
-    problems: [...problems, ...versionProblems(nodes)],
+    problems: [...problems, ...versionProblems(nodes), ...extensionProblems(status)],
     nodes: nodes.map((node) => ({
       ...nodeSummary(node, vitals, status.httpUrl),
       sharesUsers: node.isSelf || nodesSharingUsers.has(node.nodeId),

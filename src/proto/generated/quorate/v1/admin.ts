@@ -262,7 +262,11 @@ export interface StatusResponse {
     | string
     | undefined;
   /** Expected milliseconds in which the node compares each of its replicas with its upstream once; absent if it compares none. */
-  scrubRoundMs?: number | undefined;
+  scrubRoundMs?:
+    | number
+    | undefined;
+  /** File name of the extension that interrupts statements, if the node cannot load it. */
+  missingExtension?: string | undefined;
 }
 
 /** TLS certificate of a node. */
@@ -2830,6 +2834,7 @@ function createBaseStatusResponse(): StatusResponse {
     versions: undefined,
     commit: undefined,
     scrubRoundMs: undefined,
+    missingExtension: undefined,
   };
 }
 
@@ -2867,6 +2872,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.scrubRoundMs !== undefined) {
       writer.uint32(176).uint64(message.scrubRoundMs);
+    }
+    if (message.missingExtension !== undefined) {
+      writer.uint32(186).string(message.missingExtension);
     }
     return writer;
   },
@@ -2972,6 +2980,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.scrubRoundMs = longToNumber(reader.uint64());
             continue;
           }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.missingExtension = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3018,6 +3034,11 @@ export const StatusResponse: MessageFns<StatusResponse> = {
         ? globalThis.Number(object.scrubRoundMs)
         : isSet(object.scrub_round_ms)
         ? globalThis.Number(object.scrub_round_ms)
+        : undefined,
+      missingExtension: isSet(object.missingExtension)
+        ? globalThis.String(object.missingExtension)
+        : isSet(object.missing_extension)
+        ? globalThis.String(object.missing_extension)
         : undefined,
     };
   },
