@@ -63,7 +63,12 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
     const requests = new HandoverRequestStore(context);
     this.#contact = contact;
     this.#requests = requests;
-    this.#predecessor = new Predecessor(context, { requests, contact, onWithdrawn: () => this.#refreshGates() });
+    this.#predecessor = new Predecessor(context, {
+      requests,
+      contact,
+      isOlder: (nodeId) => this.#successor.isOlder(nodeId),
+      onWithdrawn: () => this.#refreshGates(),
+    });
     this.#successor = new Successor(context, requests, contact);
     this.gate = new ContentGate(context, { contact, predecessor: this.#predecessor, successor: this.#successor });
     this.#schedule = new Schedule(context.runtime.timers);

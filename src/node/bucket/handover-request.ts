@@ -3,7 +3,7 @@
  * healthy, so the node that has started later asks for the lease in the coordinator (`successor.ts`). That order keeps two running nodes
  * from taking turns.
  *
- * A request ends no lease. The nodes that it names give up their own, and stay out of elections for as long as the epoch of their successor
+ * A request ends no lease. All older nodes give up their own, and stay out of elections for as long as the epoch of their successor
  * lasts (`predecessor.ts`). So a node of an earlier version just continues, and the former primary takes over again if its successor dies.
  */
 import * as v from 'valibot';

@@ -24,6 +24,8 @@ type Answer =
 interface PredecessorOptions {
   readonly requests: HandoverRequestStore;
   readonly contact: PrimaryContact;
+  /** Whether another node has started before this one. */
+  readonly isOlder: (nodeId: string) => boolean;
   /** Called before another node can lead, so that no read sees an old state. */
   readonly onWithdrawn: () => void;
 }
@@ -44,11 +46,19 @@ export class Predecessor {
     this.#options = options;
   }
 
-  /** The request that names this node, unless it comes from a permanent machine. */
+  /**
+   * The request that replaces this node, unless it comes from a permanent machine. A later node does not name this one if that was no member
+   * at the time, as during its start or after a handover.
+   */
   get #request(): HandoverRequest | undefined {
-    const request = this.#options.requests.live;
-    const isNamed = request?.replaced.some(({ nodeId }) => nodeId === this.#context.identity.nodeId) === true;
-    return isNamed && !this.#isPermanent(request.successor.nodeId) ? request : undefined;
+    const { requests, isOlder } = this.#options;
+    const ownId = this.#context.identity.nodeId;
+    const request = requests.live;
+    if (request === undefined || request.successor.nodeId === ownId || this.#isPermanent(request.successor.nodeId)) {
+      return undefined;
+    }
+    const isNamed = request.replaced.some(({ nodeId }) => nodeId === ownId);
+    return isNamed || !isOlder(request.successor.nodeId) ? request : undefined;
   }
 
   /** That this node has followed another one shows nothing if it has handed over to it, or accepts no connections itself. */

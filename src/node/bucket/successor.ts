@@ -81,7 +81,10 @@ export class Successor {
     const { coordination } = this.#context;
     const { config } = coordination.map.group(systemDatabaseName);
     const lease = config && coordination.nodeLeaseFor(config)?.validEpoch;
-    if (config !== undefined && lease !== undefined && this.#isDue(lease) && this.#mayReplace(primaryId, config)) {
+    if (config === undefined || lease === undefined || !this.#mayReplace(primaryId, config)) {
+      return;
+    }
+    if (this.#isDue(lease) || this.#hasLeftOut(primaryId, lease, config)) {
       this.#asking = { kind: 'restoring', earlierError: this.obstacle };
       this.#ask(lease, config).then(
         (asking) => {
@@ -108,14 +111,20 @@ export class Successor {
     }
   }
 
+  /** Whether a member is missing in the live request of this node. Earlier versions answer only a request that names them. */
+  #hasLeftOut(primaryId: string, { epoch }: LeaseEpoch, { members }: GroupConfig): boolean {
+    const isLive = this.#asking.kind === 'asked' && this.#requests.live?.lease.epoch === epoch;
+    return isLive && !this.#askedIds.has(primaryId) && members.some(({ nodeId }) => nodeId === primaryId);
+  }
+
   get #nowMs(): number {
     return this.#context.runtime.clock.monotonicMs();
   }
 
   #mayReplace(primaryId: string, config: GroupConfig): boolean {
     const askerId = this.#requests.live?.successor.nodeId;
-    const hasNewerAsked = askerId !== undefined && askerId !== this.#context.identity.nodeId && !this.#isOlder(askerId);
-    return this.#isOlder(primaryId) && !this.#isPermanent(primaryId, config) && !hasNewerAsked;
+    const hasNewerAsked = askerId !== undefined && askerId !== this.#context.identity.nodeId && !this.isOlder(askerId);
+    return this.isOlder(primaryId) && !this.#isPermanent(primaryId, config) && !hasNewerAsked;
   }
 
   /**
@@ -133,7 +142,7 @@ export class Successor {
   }
 
   /** Whether another node has started before this one. Earlier versions announce no start. */
-  #isOlder(nodeId: string): boolean {
+  isOlder(nodeId: string): boolean {
     const { coordination, identity } = this.#context;
     const difference = (coordination.map.node(nodeId)?.startRevision ?? 0) - (this.startRevision ?? 0);
     return difference < 0 || (difference === 0 && nodeId < identity.nodeId);
@@ -143,7 +152,7 @@ export class Successor {
     const { coordination, identity, runtime } = this.#context;
     const observed = this.#requests.stored;
     const earlier = this.#requests.live;
-    const returns = earlier !== undefined && this.#isReturnAfter(earlier) ? earlier.returns + 1 : 0;
+    const returns = earlier === undefined ? 0 : this.#returnsAfter(earlier, lease);
     if (earlier !== undefined && returns > maxReturns) {
       await this.#requests.replace(observed, { ...earlier, atMs: runtime.clock.nowMs() });
       return { kind: 'failed', error: takingTurnsError(), repeatAtMs: this.#nowMs + returnWindowMs.sameInstance };
@@ -151,7 +160,10 @@ export class Successor {
     await this.#restore();
     // The name in a group can have a suffix, unlike the one that a node has announced.
     const instanceOf = (nodeId: string) => ({ nodeId, name: coordination.map.node(nodeId)?.name ?? '' });
-    const replacedIds = members.map(({ nodeId }) => nodeId).filter((nodeId) => this.#isOlder(nodeId));
+    // A node that has handed over leaves the groups for a moment, and may have joined again during the restore.
+    const currentMembers = coordination.map.group(systemDatabaseName).config?.members ?? [];
+    const memberIds = new Set([...members, ...currentMembers].map(({ nodeId }) => nodeId));
+    const replacedIds = [...memberIds].filter((nodeId) => this.isOlder(nodeId));
     this.#askedIds = new Set(replacedIds);
     const isStored = await this.#requests.replace(observed, {
       successor: { nodeId: identity.nodeId, name: identity.nodeName },
@@ -163,6 +175,14 @@ export class Successor {
     });
     const repeatAtMs = this.#nowMs + repeatLeases * lease.leaseMs;
     return isStored ? { kind: 'asked', epoch: lease.epoch, repeatAtMs } : { kind: 'ready' };
+  }
+
+  /** A request that this node only completes keeps its count. */
+  #returnsAfter(earlier: HandoverRequest, { epoch }: LeaseEpoch): number {
+    if (earlier.lease.epoch === epoch) {
+      return earlier.returns;
+    }
+    return this.#isReturnAfter(earlier) ? earlier.returns + 1 : 0;
   }
 
   #onFailed(error: QuorateError): void {
