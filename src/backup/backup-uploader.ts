@@ -221,10 +221,10 @@ export class BackupUploader implements AsyncDisposable {
     try {
       const preparing = this.#options.beforeUpload?.(this.#schedule.signal);
       await (preparing?.then(() => this.#log.step()) ?? this.#log.step());
-    } catch (error) {
+    } catch (thrown) {
+      const error = asQuorateError(thrown);
       this.#retryAtMs = runtime.clock.monotonicMs() + this.#backoff.nextDelayMs();
-      this.#note(asQuorateError(error));
-      return;
+      return error.code === 'BACKUP_CONFLICT' ? this.#enterConflict(error) : this.#note(error);
     }
     this.#backoff.reset();
     this.#retryAtMs = undefined;
@@ -293,10 +293,14 @@ export class BackupUploader implements AsyncDisposable {
 
   #reportConflict(): void {
     const { store, database } = this.#options;
-    this.#isInConflict = true;
-    this.#keepLog(undefined);
     this.#noteInLineage('conflict');
     const error = new QuorateError('BACKUP_CONFLICT', `${store.name} has a backup of ${database} with another history`);
+    this.#enterConflict(error);
+  }
+
+  #enterConflict(error: QuorateError): void {
+    this.#isInConflict = true;
+    this.#keepLog(undefined);
     this.#note(error);
     for (const { fail } of this.#flushes) {
       fail(error);

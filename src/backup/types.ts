@@ -103,7 +103,7 @@ export interface BackupUploaderOptions {
   readonly lineage?: Lineage | undefined;
   /** What the backup was found to consist of a moment ago. Default: it is read. */
   readonly knownContent?: NewestContent | undefined;
-  /** Stores what the backup must have before any transaction. If it fails, so does the upload. */
+  /** Checks the target, and stores what the backup must have before any transaction. If it fails, so does the upload. */
   readonly beforeUpload?: ((signal: AbortSignal) => Promise<void> | undefined) | undefined;
 }
 

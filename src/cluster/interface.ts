@@ -1,5 +1,6 @@
 /** Interface of the `cluster` layer: elections, leases and the coordinator. */
 
+export { hasCommitLog, readGroupInBucket } from './bucket/bucket-inspection.ts';
 export { coordinatorFolder } from './bucket/commit-log.ts';
 export type { MapChange } from './cluster-map.ts';
 export { CompanionProcess } from './companion/companion-process.ts';

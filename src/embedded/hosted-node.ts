@@ -105,6 +105,10 @@ export class HostedNode implements HostHandler {
     const started = Promise.withResolvers<OpenedNode>();
     started.promise.catch(() => {});
     const processes = new ProcessServer(this.#options.directory, started.promise, runtime);
+    const acceptProcesses = async (): Promise<AsyncDisposable> => {
+      await processes.listen();
+      return { [Symbol.asyncDispose]: () => processes.close() };
+    };
     const serveBeside: ServeBeside = async (node) => {
       this.#node = node;
       if (this.#options.ownName !== undefined) {
@@ -112,8 +116,7 @@ export class HostedNode implements HostHandler {
         // Before the databases open, so that none has to be opened twice.
         node.applicationFiles.add(node.applicationFiles.ownName, '');
       }
-      await processes.listen();
-      return { [Symbol.asyncDispose]: () => processes.close() };
+      return await acceptProcesses();
     };
     const tellAll = (event: RoleEvent) => {
       onRole(event);
@@ -122,7 +125,7 @@ export class HostedNode implements HostHandler {
     try {
       const member = memberOptions(this.#options, runtime.logger);
       const { node, address, ...running } = await (member === undefined
-        ? this.#startNode(serveBeside)
+        ? this.#startNode(serveBeside, acceptProcesses)
         : startMember({ ...member, threads, onRole: tellAll }, runtime, serveBeside));
       const host = new NodeHost(node, async () => await running[Symbol.asyncDispose]());
       const ready = { ...node.identity, address, generatedPassword: node.generatedPassword };
@@ -137,13 +140,13 @@ export class HostedNode implements HostHandler {
   }
 
   /** Starts a node of its own, which listens only if it is told to. */
-  async #startNode(serveBeside: ServeBeside): Promise<ServedNode> {
+  async #startNode(serveBeside: ServeBeside, acceptProcesses: () => Promise<AsyncDisposable>): Promise<ServedNode> {
     const options = this.#options;
     const { runtime, threads } = this.#services;
     await using opening = new AsyncDisposableStack();
-    const node = opening.use(
-      await Node.open({ ...nodeOptions(options), threads, cluster: await bucketCluster(options) }, runtime),
-    );
+    const settings = { ...nodeOptions(options), threads, cluster: await bucketCluster(options) };
+    // Opening a bucket can take longer than other processes wait for the socket of a locked folder.
+    const node = opening.use(await Node.open(settings, runtime, undefined, acceptProcesses));
     opening.use(await serveBeside(node));
     const server = await listen(node, options);
     opening.defer(async () => {

@@ -138,6 +138,7 @@ export interface HostOptions extends Pick<QuorateOptions, 'name' | 'listen' | 'a
   readonly ownName?: string | undefined;
   /** See `NodeOptions`. */
   readonly requiredDatabase?: string | undefined;
+  readonly hasOnlyReplicas?: boolean | undefined;
   /** Set if the coordinator is a bucket. */
   readonly bucket?:
     | (OptionValues<typeof bucketOptions> & Pick<BucketOptions, 'advertiseAddress' | 'clusterSecret'>)

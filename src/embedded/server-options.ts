@@ -16,9 +16,10 @@ import { type ServerOptions, serverOptionsOf } from '../server/interface.ts';
 import { type HostOptions, tlsSettings } from './node-options.ts';
 
 export function nodeOptions(options: HostOptions): NodeOptions {
-  const { directory, name, adminPassword, limits, tls, backup, requiredDatabase } = options;
+  const { directory, name, adminPassword, limits, tls, backup, requiredDatabase, hasOnlyReplicas } = options;
   return {
     requiredDatabase,
+    hasOnlyReplicas,
     directory,
     name,
     adminPassword,

@@ -29,6 +29,7 @@ class Member {
       runtime,
       defaultTargets: this.targets,
       targetStores: { open: async () => options.store } as never,
+      guard: { admit: () => undefined } as never,
       uploaderOptions: () => options,
     };
     const client = { backups: group, [Symbol.dispose]: () => {} };

@@ -18,6 +18,8 @@ export interface ContainerOptions {
   readonly isReachable?: boolean;
   /** Further settings. */
   readonly settings?: Readonly<Record<string, unknown>>;
+  /** Variables that the container has instead of a settings file. */
+  readonly variables?: Readonly<Record<string, string>>;
   /** Changes the text of the program. */
   readonly edit?: (program: string) => string;
   /** The folder of another version of the package, with its build. */
@@ -53,7 +55,7 @@ export class Container {
     t: TestScope,
     fixture: BucketFixture,
     name: string,
-    { isReachable = false, settings, edit = (text) => text, release }: ContainerOptions = {},
+    { isReachable = false, settings, variables, edit = (text) => text, release }: ContainerOptions = {},
   ): Promise<Container> {
     const { blocks } = await readPage('bucket.md');
     const program = blocks.find(({ language }) => language === 'ts')?.text ?? '';
@@ -65,10 +67,15 @@ export class Container {
     mkdirSync(path.join(folder, 'node_modules'), { recursive: true });
     symlinkSync(release ?? repository, path.join(folder, 'node_modules', 'quorate'));
     writeFileSync(path.join(folder, 'app.mts'), edit(program));
-    writeFileSync(path.join(folder, 'app.db-quorate.json'), JSON.stringify(all));
+    const settingsFile = path.join(folder, 'app.db-quorate.json');
+    if (variables === undefined) {
+      writeFileSync(settingsFile, JSON.stringify(all));
+    } else {
+      rmSync(settingsFile, { force: true });
+    }
     writeFileSync(path.join(folder, 'frozen-ms'), '0');
     const conditions = release === undefined ? ['--conditions=quorate-source'] : [];
-    const env = { ...process.env, ...(release && { QUORATE_BUILT_PROGRAM: undefined }) };
+    const env = { ...process.env, ...variables, ...(release && { QUORATE_BUILT_PROGRAM: undefined }) };
     const child = spawn(process.execPath, [...conditions, '--require', frozenClocks, 'app.mts'], { cwd: folder, env });
     const container = new Container(folder, child, `http://127.0.0.1:${/listen\((\d+)/.exec(program)?.[1]}`);
     t.after(() => container.kill());

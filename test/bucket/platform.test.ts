@@ -16,7 +16,7 @@ import { until } from '../until.ts';
 import { BucketFixture } from './bucket-fixture.ts';
 import { Container } from './container.ts';
 
-const eventCount = Number(process.env['QUORATE_PLATFORM_EVENTS'] ?? 8);
+const eventCount = Number(process.env['QUORATE_PLATFORM_EVENTS'] ?? 10);
 
 /** Milliseconds between two requests to one instance. */
 const visitPauseMs = 100;
@@ -41,11 +41,13 @@ class Platform {
     return this.#current?.container as Container;
   }
 
-  async #launch(): Promise<Container> {
+  /** @param variables replace the settings file, together with `QUORATE_BACKUP_TO` */
+  async #launch(variables?: Readonly<Record<string, string>>): Promise<Container> {
     this.#launchCount += 1;
     const name = `container-${this.#launchCount}`;
     const container = await Container.launch(this.#scope, this.#fixture, name, {
       isReachable: this.#random.int(0, 1) === 0,
+      ...(variables && { variables: { ...variables, QUORATE_BACKUP_TO: await this.#fixture.urlFor(name) } }),
     });
     this.#current = { name, container };
     void this.#sendTraffic(name, container);
@@ -105,6 +107,33 @@ class Platform {
     await this.#remove(old);
   }
 
+  /** The third instance starts at any moment of the deployment of the second, and must serve while both others run. */
+  async overlapThree(): Promise<void> {
+    const first = this.#serving;
+    const second = await this.#launch();
+    const { requests } = (await this.#fixture.links(this.#current?.name ?? '')).toBucket;
+    // The bucket orders the starts, so the second instance must be there first.
+    await until('the second instance commits', () => requests.some((request) => /^PUT .*cluster\/log/.test(request)));
+    await this.#letPass(3_000);
+    await this.start();
+    await this.check();
+    await Promise.all([this.#remove(first), this.#remove(second)]);
+  }
+
+  /** An image without the settings file is refused, until the platform also sets the coordinator. */
+  async deployIncompleteSettings(): Promise<void> {
+    const old = this.#serving;
+    if (this.#random.int(0, 1) === 0) {
+      await this.#remove(old);
+    }
+    const incomplete = await this.#launch({});
+    assert.equal(await incomplete.ready(), false);
+    assert.match(incomplete.output, /has a coordinator, which this node does not use/);
+    const corrected = await this.#launch({ QUORATE_COORDINATOR: 'bucket' });
+    assert.ok(await corrected.ready(), corrected.output);
+    await this.#remove(old);
+  }
+
   async abortDeployment(): Promise<void> {
     const old = this.#current;
     const next = await this.#launch();
@@ -158,6 +187,8 @@ class Platform {
 const events = [
   'overlap',
   'overlap',
+  'overlapThree',
+  'deployIncompleteSettings',
   'stopThenStart',
   'abortDeployment',
   'liveForSeconds',
@@ -179,8 +210,12 @@ suite(`no platform event loses a write or needs an operator: seed ${firstSeed}`,
   });
   after(() => cleanups.disposeAsync());
 
+  // Events are drawn without replacement, so that a short run has every kind.
+  let remaining: (typeof events)[number][] = [];
   for (let number = 1; number <= eventCount; number += 1) {
-    const event = random.pick(events);
+    remaining = remaining.length === 0 ? [...events] : remaining;
+    const event = random.pick(remaining);
+    remaining.splice(remaining.indexOf(event), 1);
     test(`event ${number}: ${event}`, async () => {
       await platform[event]();
       await platform.check();

@@ -169,6 +169,7 @@ test('a cluster moves from a bucket to etcd and back', { skip: skip || etcdMissi
   await assert.rejects(fixture.start('one', secret), /have moved to another coordinator/);
   const moved = await restart('--coordinator=etcd', `--etcd-endpoints=${etcd.endpoints}`);
   await insertItem(await untilLeader(moved), 2);
+  await command(await untilLeader(moved), 'backup', 'status', '--wait');
   await move('etcd', 'bucket');
   await Promise.all(moved.map((server) => server.stop()));
   const back = await restart();

@@ -82,7 +82,10 @@ export function isStandby({ backups }: DatabaseStatus): boolean {
 function isWaiting(status: DatabaseStatus): boolean {
   const { database, backups } = status;
   if (backups.some(({ state }) => state === 'conflict')) {
-    throw new QuorateError('BACKUP_CONFLICT', `${database} is not backed up: its backup has another history`);
+    throw new QuorateError(
+      'BACKUP_CONFLICT',
+      `${database} is not backed up: its backup has another history or belongs to other nodes`,
+    );
   }
   return isStandby(status) || backups.some(({ state }) => state === 'uploading' || state === 'retrying');
 }

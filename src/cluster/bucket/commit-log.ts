@@ -228,7 +228,8 @@ export class CommitLog {
   }
 }
 
-const objectsPrefix = `${coordinatorFolder}/log/`;
+/** The folder of the numbered commits. */
+export const objectsPrefix = `${coordinatorFolder}/log/`;
 const checkpointsPrefix = `${coordinatorFolder}/state/`;
 
 function objectKey(seq: number): string {

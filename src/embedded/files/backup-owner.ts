@@ -17,6 +17,7 @@ export async function claimBackupName({ backups, runtime, options }: Node, name:
     return undefined;
   }
   const claim = async () => {
+    await backups.guard.admit(target);
     const store = await backups.targetStores.open(target);
     const key = `${name}.owner`;
     return (await store.create(key, Buffer.from(resolveLinks(options.directory)))) ? undefined : await store.read(key);

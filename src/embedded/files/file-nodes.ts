@@ -95,7 +95,10 @@ export class FileNodes {
     await (this.#stopping.get(options.directory) ?? this.#stopQuietly(options.directory));
     this.#requireOwnLease(options);
     this.#threads ??= new DataThreads(this.#runtime, options.limits.dataThreads);
-    const hosted = new HostedNode(options, { runtime: this.#runtime, threads: this.#threads, onRole: () => {} });
+    const hosted = new HostedNode(
+      { ...options, hasOnlyReplicas: use.isReplica },
+      { runtime: this.#runtime, threads: this.#threads, onRole: () => {} },
+    );
     await hosted.open();
     this.#nodes.set(options.directory, { ...use, hosted, unused: undefined });
     return true;

@@ -60,6 +60,7 @@ export class Security implements Disposable {
   readonly loginCodes: LoginCodes;
   readonly #options: SecurityOptions;
   readonly #userDirectory: UserDirectory;
+  readonly #clusterUsers: ClusterUsers;
   readonly #keys: TokenKeys;
   readonly #tokens: TokenRegistry;
   #startRetry: Timer | undefined;
@@ -74,6 +75,7 @@ export class Security implements Disposable {
     this.permissionWatch = new StreamWatch(runtime.timers);
     this.loginCodes = new LoginCodes(runtime);
     const users = new ClusterUsers(this.#userDirectory, options.clusterSecret);
+    this.#clusterUsers = users;
     this.#tokens = new TokenRegistry({
       keys,
       users,
@@ -107,6 +109,11 @@ export class Security implements Disposable {
     const keys = TokenKeys.open(keyPath, runtime);
     const { auditFileBytes: maxFileBytes, auditFiles: maxFiles } = limits;
     return new Security(options, keys, AuditLog.open({ directory: auditPath, runtime, node, maxFileBytes, maxFiles }));
+  }
+
+  /** Sets the secret of the cluster, which the first node of a bucket has only once its start is accepted. */
+  useClusterSecret(secret: string): void {
+    this.#clusterUsers.useSecret(secret);
   }
 
   /**

@@ -19,21 +19,26 @@ const minSecretLength = 32;
  */
 export class ClusterUsers implements UserSource {
   readonly #users: UserSource;
-  readonly #secretDigest: Buffer | undefined;
-  readonly #clusterUser: StoredUser | undefined;
+  #secretDigest: Buffer | undefined;
+  #clusterUser: StoredUser | undefined;
   #cache: { readonly list: UserList; readonly extended: UserList } | undefined;
 
   /** @throws QuorateError INVALID_ARGUMENT for a secret that is too short */
   constructor(users: UserSource, secret: string | undefined) {
     this.#users = users;
-    if (secret === undefined) {
-      return;
+    if (secret !== undefined) {
+      this.useSecret(secret);
     }
+  }
+
+  /** @throws QuorateError INVALID_ARGUMENT for a secret that is too short */
+  useSecret(secret: string): void {
     if (secret.length < minSecretLength) {
       throw new QuorateError('INVALID_ARGUMENT', `the cluster secret needs at least ${minSecretLength} characters`, {
         hint: 'Create one with: openssl rand -hex 32',
       });
     }
+    this.#cache = undefined;
     this.#secretDigest = digest(secret);
     this.#clusterUser = {
       name: clusterUserName,

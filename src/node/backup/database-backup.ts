@@ -126,7 +126,9 @@ export class DatabaseBackup {
         knownContent: acknowledges(target) ? this.bucket.takeKnownContent(database) : undefined,
         isLogAudited: () => database.settings.role === 'primary' || isUpstreamAudited(),
         beforeUpload: (signal) =>
-          this.#missingZoneRule(database, target) && this.#storeZoneRule(database, target, signal),
+          this.#missingZoneRule(database, target)
+            ? this.#storeZoneRule(database, target, signal)
+            : node.guard.admit(target, signal),
         previousBackupsEnded: this.#stoppedBackups,
       });
       this.#backupsByTarget.set(target, backup);
@@ -181,6 +183,7 @@ export class DatabaseBackup {
 
   async #accessBackup(database: Database, target: string, signal: AbortSignal): Promise<BackupAccess> {
     const { node } = this.#options;
+    await node.guard.admit(target, signal);
     return { ...node.uploaderOptions(database, await node.targetStores.open(target)), signal };
   }
 

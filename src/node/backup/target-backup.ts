@@ -101,7 +101,7 @@ export class TargetBackup {
   /** Ends the backup. With `flushes`, an uploader first uploads what is missing, for a limited time. */
   async end({ flushes }: { readonly flushes: boolean }): Promise<void> {
     await this.opening;
-    const error = flushes ? await this.flush(flushTimeoutMs) : undefined;
+    const error = flushes && !this.#options.node.guard.isHolding ? await this.flush(flushTimeoutMs) : undefined;
     if (error !== undefined) {
       const { node, database } = this.#options;
       const fields = { database: database.name, code: error.code, error: error.message };

@@ -7,7 +7,7 @@ import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
 import type { Problem } from '../status/assess/node-problems.ts';
 import { BucketGroups } from './bucket-groups.ts';
-import { checkFolder, enterBucket, type OpenedBucket } from './bucket-start.ts';
+import { checkFolder, createSharedSecret, enterBucket, type OpenedBucket } from './bucket-start.ts';
 import { SharedAdminPassword } from './shared-admin-password.ts';
 
 /** The mode of a node whose coordinator is a bucket. Every node has every database, so there is no placement. */
@@ -24,12 +24,16 @@ export class BucketMode extends ClusterMode {
   }
 
   override async start(node: ModeHost, { directory, signal, startGroups }: StartSteps): Promise<void> {
-    const { options, runtime, databases, security } = node;
+    const { options, runtime, databases, security, backups } = node;
     const { coordinator, cluster: settings } = this.#bucket;
     this.isJoining = true;
     this.#isFirstStart = directory.databaseNames().length === 0;
+    backups.guard.hold();
     await databases.openAll();
     const groupNames = await checkFolder(node, coordinator);
+    backups.guard.release();
+    const clusterSecret = settings.clusterSecret ?? (await createSharedSecret(coordinator, runtime));
+    security.useClusterSecret(clusterSecret);
     for (const name of [systemDatabaseName, defaultDatabaseName].filter((one) => !groupNames.has(one))) {
       await ensureBuiltInDatabase({ options, runtime, databases, isWanted: () => false }, name, name);
     }
@@ -40,7 +44,7 @@ export class BucketMode extends ClusterMode {
       this.#policy = new BucketGroups({ ...context, settings });
       return this.#policy;
     };
-    startGroups({ coordinator, createPolicy, isMetered: true, worksWithoutPort: true });
+    startGroups({ coordinator, clusterSecret, createPolicy, isMetered: true, worksWithoutPort: true });
     const isFirstNode = await enterBucket(node, this.#policy as BucketGroups, signal);
     this.generatedPassword = isFirstNode ? generatedPassword : undefined;
     this.#adminPassword = await SharedAdminPassword.read({

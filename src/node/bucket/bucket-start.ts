@@ -68,7 +68,7 @@ export interface StartingNode extends NodeWithFiles {
 /** The same before its groups are open. */
 type UngroupedNode = Omit<StartingNode, 'requireGroups'>;
 
-/** The coordinator of a starting node, and its cluster settings with a secret. */
+/** The coordinator of a starting node, and its cluster settings with the secret, unless the bucket has none yet. */
 export interface OpenedBucket {
   readonly coordinator: CoordinatorClient;
   readonly cluster: ClusterSettings;
@@ -94,7 +94,7 @@ export async function openBucket(
         hint: 'Check backup-to. For the very first start, leave bucket-must-exist out.',
       });
     }
-    const clusterSecret = cluster.clusterSecret ?? (await sharedSecret(coordinator, runtime));
+    const clusterSecret = cluster.clusterSecret ?? (await coordinator.get(secretKey))?.value;
     backups.bucketTarget = target;
     return { coordinator, cluster: { ...cluster, clusterSecret } };
   } catch (error) {
@@ -103,11 +103,8 @@ export async function openBucket(
   }
 }
 
-async function sharedSecret(coordinator: CoordinatorClient, { random }: Runtime): Promise<string> {
-  const stored = await coordinator.get(secretKey);
-  if (stored !== undefined) {
-    return stored.value;
-  }
+/** Stores a secret, or returns that of a faster node. @throws QuorateError COORDINATOR_UNAVAILABLE */
+export async function createSharedSecret(coordinator: CoordinatorClient, { random }: Runtime): Promise<string> {
   const value = Buffer.from(random.bytes(32)).toString('hex');
   const { done } = await coordinator.commit([{ key: secretKey, changedRevision: 0 }], [{ key: secretKey, value }]);
   return done ? value : ((await coordinator.get(secretKey))?.value ?? value);
@@ -123,6 +120,9 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
     new GroupStore(coordinator, systemDatabaseName).read(),
   ]);
   const known = new Set(names);
+  if (config !== undefined) {
+    await checkMembership(node, config);
+  }
   await findDatabaseOfFile(node, coordinator, known);
   const requiredDatabase = node.options.requiredDatabase && node.applicationFiles.ownName;
   if (requiredDatabase !== undefined && !known.has(requiredDatabase) && !node.databases.has(requiredDatabase)) {
@@ -130,8 +130,6 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
   }
   if (config === undefined) {
     await prepareFounding(node, coordinator);
-  } else {
-    await checkMembership(node, config);
   }
   await noteRenamedFile(node, coordinator);
   for (const { name, specification } of node.databases.list()) {
@@ -171,8 +169,10 @@ async function checkMembership(node: UngroupedNode, { databaseId, members, moved
       },
     );
   }
-  if (!isSame && system !== undefined) {
-    await requireNoLocalData(node);
+  // This includes a folder without users, into which single databases were restored. Those of the bucket would tie it to this prefix.
+  if (!isSame) {
+    const hint = `To continue with this data, set backup-to to an empty prefix. To get the databases of ${backups.bucketTarget}, start with an empty folder.`;
+    await requireNoLocalData(node, hint);
   }
 }
 

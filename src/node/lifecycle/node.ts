@@ -199,12 +199,19 @@ export class Node implements AsyncDisposable {
   /**
    * Locks the data folder; `start` opens the databases.
    * @param signal cancels the startup
+   * @param onLocked runs before the first request to a bucket. If the node does not open, its result is disposed of while the lock is held.
    * @throws QuorateError DATABASE_LOCKED, TLS_FAILED, IO_ERROR; those of `chooseMode`
    */
-  static async open(options: NodeOptions, runtime: Runtime, signal?: AbortSignal): Promise<Node> {
+  static async open(
+    options: NodeOptions,
+    runtime: Runtime,
+    signal?: AbortSignal,
+    onLocked?: () => Promise<AsyncDisposable>,
+  ): Promise<Node> {
     await using opening = new AsyncDisposableStack();
     const lock = () => NodeDirectory.open(options.directory, runtime);
     const directory = opening.use(await lockAfterUnusedNode(options.directory, runtime, lock));
+    opening.use(await onLocked?.());
     await renewCertificate(runtime, options.tls, certificateNames(options));
     let node: Node | undefined;
     const backups = new NodeBackups(runtime, options.backup, () => node?.databases.find(systemDatabaseName));
@@ -225,7 +232,7 @@ export class Node implements AsyncDisposable {
   *findProblems(): Generator<Problem> {
     const { directory, databaseLimits } = this.options;
     const { minFreeBytes } = databaseLimits;
-    yield* this.#mode.findProblems();
+    yield* this.#mode.findProblems(this);
     yield* findNodeProblems(this.databases.list(), {
       directory,
       minFreeBytes,

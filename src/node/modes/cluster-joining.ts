@@ -233,10 +233,10 @@ function findOwnMember({ members }: Group, { nodeId }: NodeIdentity): GroupMembe
 }
 
 /** @throws QuorateError WRONG_DATABASE if this node has databases or users that the cluster does not have */
-export async function requireNoLocalData({
-  databases,
-  security,
-}: Pick<JoiningNode, 'databases' | 'security'>): Promise<void> {
+export async function requireNoLocalData(
+  { databases, security }: Pick<JoiningNode, 'databases' | 'security'>,
+  hint = 'Start it without --join or --coordinator to export what you need, then join with an empty --dir. To make a cluster of this data, start this node before the others.',
+): Promise<void> {
   const found: string[] = [];
   const isEmpty = async (name: string) =>
     name === systemDatabaseName
@@ -250,7 +250,7 @@ export async function requireNoLocalData({
   }
   if (found.length > 0) {
     throw new QuorateError('WRONG_DATABASE', `this node has data of its own (${found.join(', ')}) and does not join`, {
-      hint: 'Start it without --join or --coordinator to export what you need, then join with an empty --dir. To make a cluster of this data, start this node before the others.',
+      hint,
     });
   }
 }

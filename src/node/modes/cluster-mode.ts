@@ -56,6 +56,8 @@ export class ClusterMode implements AsyncDisposable {
   isJoining = false;
   /** The administrator password, if this start has generated one. */
   generatedPassword: string | undefined;
+  /** Whether this start has found no databases, and gets none from a primary. */
+  #hasStartedEmpty = false;
 
   constructor(options: NodeOptions) {
     this.options = options;
@@ -63,10 +65,10 @@ export class ClusterMode implements AsyncDisposable {
 
   /** Opens the databases and the groups, and creates the built-in databases if they are missing. */
   async start(node: ModeHost, steps: StartSteps): Promise<void> {
-    const { options, runtime, databases, backups, security } = node;
+    const { options, runtime, databases, security } = node;
     this.isJoining = this.mustJoin(node);
     const isNew = !databases.has(systemDatabaseName) && options.replication.enabled === undefined;
-    let unrestoredBackupWarnings = isNew ? await unrestoredNodeWarnings(backups, databases) : [];
+    let unrestoredBackupWarnings = isNew ? await this.#checkBackupsOfNewNode(node, steps) : [];
     await databases.openAll();
     const builtIn = { options, runtime, databases, isWanted: steps.shouldFollow };
     await ensureBuiltInDatabase(builtIn, systemDatabaseName, systemDatabaseName);
@@ -85,6 +87,14 @@ export class ClusterMode implements AsyncDisposable {
     for (const warning of unrestoredBackupWarnings) {
       runtime.logger.warn({}, warning);
     }
+  }
+
+  /** Returns warnings. @throws QuorateError BACKUP_CONFLICT if the node would start empty beside the databases of a coordinator */
+  async #checkBackupsOfNewNode({ options, databases, backups }: ModeHost, { signal }: StartSteps): Promise<string[]> {
+    this.#hasStartedEmpty = databases.list().length === 0 && options.hasOnlyReplicas !== true;
+    const admission = this.#hasStartedEmpty ? backups.guard.admitEmptyStart(signal) : undefined;
+    const [warnings] = await Promise.all([unrestoredNodeWarnings(backups, databases), admission]);
+    return warnings;
   }
 
   /** Whether the node has to join a cluster before it accepts writes. @throws QuorateError INVALID_ARGUMENT */
@@ -120,8 +130,14 @@ export class ClusterMode implements AsyncDisposable {
   onSystemPrimary(): void {}
 
   /** What is wrong now, beyond what any node can have. */
-  findProblems(): Iterable<Problem> {
-    return [];
+  *findProblems({ backups }: ModeHost): Iterable<Problem> {
+    // This start would have been refused if the store had answered in time.
+    const refusal = this.#hasStartedEmpty ? backups.guard.refusal : undefined;
+    if (refusal !== undefined) {
+      const { code, message, hint = '' } = refusal;
+      const text = `this node has started empty, but ${message}`;
+      yield { id: 'empty start', code, text, hint, resolvedText: 'the backup target has no coordinator any more' };
+    }
   }
 
   /** The members of the etcd that the nodes run themselves. */

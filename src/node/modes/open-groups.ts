@@ -34,6 +34,8 @@ export interface CoordinatorAccess
   extends Pick<GroupsOptions, 'coordinator' | 'createPolicy' | 'isMetered' | 'openCompanion' | 'placement'> {
   /** Whether a node that does not listen can be a member. Default: false. */
   readonly worksWithoutPort?: boolean;
+  /** Default: that of the options. */
+  readonly clusterSecret?: string;
 }
 
 /** Undefined without a coordinator. @throws QuorateError INVALID_ARGUMENT */
@@ -50,7 +52,8 @@ export function openGroups(
     }
     return undefined;
   }
-  const { clusterSecret, advertiseAddress, zone = '' } = settings;
+  const { advertiseAddress, zone = '' } = settings;
+  const { clusterSecret = settings.clusterSecret } = access;
   if (clusterSecret === undefined) {
     throw new QuorateError('INVALID_ARGUMENT', 'a node with a coordinator needs the cluster secret', {
       hint: 'Use the same --cluster-secret-file on all nodes. Create one with: openssl rand -hex 32',

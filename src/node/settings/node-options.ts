@@ -61,6 +61,8 @@ export interface NodeOptions {
   readonly threads?: DataThreads | undefined;
   /** With a bucket: a database without which the node refuses to start, before it has changed anything. */
   readonly requiredDatabase?: string | undefined;
+  /** Whether the program's databases follow a primary, so that an empty data directory is no sign of lost data. Default: false. */
+  readonly hasOnlyReplicas?: boolean | undefined;
   /** Continuous backups; none if absent. */
   readonly backup?: Partial<BackupOptions> | undefined;
   readonly tls: TlsSettings;

@@ -1,0 +1,150 @@
+/** Nodes whose settings or folders do not fit a prefix: they store nothing there, and start once the settings are corrected. */
+import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { test } from 'node:test';
+import { Quorate } from '../../src/embedded/interface.ts';
+import { nullLogger } from '../../src/runtime/interface.ts';
+import { s3ServerMissing } from '../backup/s3-server.ts';
+import { quorate } from '../command-line.ts';
+import { readPage } from '../docs-page.ts';
+import { attempt, command, createItems, database } from '../failover/group-fixture.ts';
+import type { TestScope } from '../server-process.ts';
+import { until } from '../until.ts';
+import { BucketFixture, destroy, insertItem, itemIds } from './bucket-fixture.ts';
+import { Container } from './container.ts';
+
+const skip = s3ServerMissing;
+const refusal = /has a coordinator, which this node does not use/;
+
+/** A bucket in which a container has stored one visit. */
+async function usedBucket(t: TestScope): Promise<BucketFixture> {
+  const fixture = await BucketFixture.open(t);
+  const first = await Container.start(t, fixture, 'first');
+  assert.deepEqual(await first.visit(), { number: 1 });
+  await first.stop();
+  return fixture;
+}
+
+/** The requests of a machine that change the bucket, except for the probe of the store, which leaves nothing. */
+async function writesOf(fixture: BucketFixture, name: string): Promise<string[]> {
+  const { requests } = (await fixture.links(name)).toBucket;
+  return requests.filter((request) => !request.startsWith('GET ') && !request.includes('/probe/'));
+}
+
+test('every recipe for a platform sets the coordinator beside the backup target', async () => {
+  const recipes = (await readPage('platforms.md')).blocks.filter(({ text }) => text.includes('QUORATE_BACKUP_TO'));
+  assert.notEqual(recipes.length, 0);
+  for (const { text } of recipes) {
+    assert.match(text, /QUORATE_COORDINATOR\W+(value: )?bucket/);
+  }
+});
+
+test('no kind of node starts empty on a prefix whose coordinator it lacks', { skip }, async (t) => {
+  const fixture = await usedBucket(t);
+  const to = await fixture.urlFor('next');
+  for (const more of [{}, { QUORATE_ROOT: '.' }]) {
+    const refused = await Container.launch(t, fixture, 'next', { variables: { QUORATE_BACKUP_TO: to, ...more } });
+    assert.equal(await refused.ready(), false);
+    assert.match(refused.output, refusal);
+  }
+  const library = { directory: path.join(fixture.root, 'library'), backup: { to }, logger: nullLogger };
+  await assert.rejects(Quorate.open(library), { code: 'BACKUP_CONFLICT', hint: /QUORATE_COORDINATOR=bucket/ });
+  await assert.rejects(fixture.startPlain('server', `--backup-to=${to}`), refusal);
+  await assert.rejects(fixture.startPlain('server', `--backup-to=file://${fixture.root}/other,${to}`), refusal);
+  assert.deepEqual(await writesOf(fixture, 'next'), []);
+  assert.deepEqual(await (await Container.start(t, fixture, 'next')).visit(), { number: 2 });
+});
+
+test('that also holds if the missing settings have named the key of the bucket', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const keyFile = path.join(fixture.root, 'key');
+  writeFileSync(keyFile, 'ab'.repeat(32), { mode: 0o600 });
+  await destroy(await fixture.start('first', `--backup-key-file=${keyFile}`), 'SIGTERM');
+  await assert.rejects(fixture.startPlain('next', `--backup-to=${fixture.url}`), refusal);
+});
+
+test('a node that has started empty during an outage uploads nothing, and becomes unhealthy', { skip }, async (t) => {
+  const fixture = await usedBucket(t);
+  const { toBucket } = await fixture.links('next');
+  toBucket.set({ outage: 'refusing' });
+  const variables = { QUORATE_BACKUP_TO: await fixture.urlFor('next') };
+  const next = await Container.start(t, fixture, 'next', { variables });
+  assert.equal((await next.get('/health')).status, 200);
+  toBucket.set({ outage: 'none' });
+  await until('it is unhealthy', async () => (await next.get('/health')).status === 503);
+  await next.stop();
+  assert.match(next.output, refusal);
+  assert.deepEqual(await writesOf(fixture, 'next'), []);
+});
+
+test('a server with data restores from such a prefix, but backs up only to its other target', { skip }, async (t) => {
+  const fixture = await usedBucket(t);
+  const url = await fixture.urlFor('plain');
+  await (await fixture.startPlain('plain')).stop();
+  const server = await fixture.startPlain('plain', `--backup-to=${url},file://${fixture.root}/other`);
+  await command(server, 'restore', 'app', `--from=${url}`);
+  assert.equal((await server.query('app', 'SELECT id FROM visit')).length, 1);
+  await until('only the second backup works', async () => {
+    const { backups } = await server.database('app');
+    return backups.map(({ state }) => state).join() === 'conflict,current';
+  });
+  assert.match((await attempt(server, 'backup', 'snapshot', 'app')).stderr, refusal);
+  await server.stop();
+  assert.deepEqual(await writesOf(fixture, 'plain'), []);
+});
+
+test('a new replica starts although it shares the backup target of its primary', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const password = 'a password of this test';
+  const { port } = await fixture.links('primary');
+  const settings = { port, 'admin-password': password };
+  assert.deepEqual(await (await Container.start(t, fixture, 'primary', { settings })).visit(), { number: 1 });
+  const url = await fixture.urlFor('replica');
+  const variables = {
+    QUORATE_BACKUP_TO: url,
+    QUORATE_SEED_FROM: url,
+    QUORATE_REPLICATION_PRIMARY_HOST: '127.0.0.1',
+    QUORATE_REPLICATION_PRIMARY_PORT: String(port),
+    QUORATE_REPLICATION_PRIMARY_USERNAME: 'admin',
+    QUORATE_REPLICATION_PRIMARY_PASSWORD: password,
+  };
+  const replica = await Container.start(t, fixture, 'replica', { variables });
+  assert.deepEqual(await replica.visit(), { number: 2 });
+  assert.equal((await replica.get('/health')).status, 200);
+  assert.deepEqual(await writesOf(fixture, 'replica'), []);
+});
+
+for (const restored of ['app', '--all']) {
+  test(`a folder from "restore ${restored}" that its old prefix refuses starts on a new one`, { skip }, async (t) => {
+    const fixture = await usedBucket(t);
+    const folder = path.join(fixture.root, 'next', 'app.db-quorate');
+    const { exitCode, stderr } = await quorate(['restore', restored, '--from', fixture.url, '--data-dir', folder]);
+    assert.equal(exitCode, 0, stderr);
+    const refused = await Container.launch(t, fixture, 'next');
+    assert.equal(await refused.ready(), false);
+    assert.deepEqual(await writesOf(fixture, 'next'), []);
+    assert.match(refused.output, /has data of its own \(app\)|does not belong to the databases/);
+    fixture.prefixSuffix = '-new';
+    assert.deepEqual(await (await Container.start(t, fixture, 'next')).visit(), { number: 2 });
+  });
+}
+
+test('refused starts leave no coordinator in a prefix with ordinary backups', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const member = await fixture.start('member');
+  await createItems(member);
+  await insertItem(member, 1);
+  await member.stop();
+  const earlierWrites = await writesOf(fixture, 'member');
+
+  fixture.prefixSuffix = '-ordinary';
+  await (await fixture.startPlain('plain', `--backup-to=${await fixture.urlFor('plain')}`)).stop();
+  await assert.rejects(fixture.start('empty'), /has backups, but no node has used it as its coordinator/);
+  await assert.rejects(fixture.start('member'), /is a member of groups that/);
+  assert.deepEqual(await writesOf(fixture, 'empty'), []);
+  assert.deepEqual(await writesOf(fixture, 'member'), earlierWrites);
+
+  fixture.prefixSuffix = '';
+  assert.deepEqual(await itemIds(await fixture.start('member'), database), [1]);
+});
