@@ -107,6 +107,12 @@ export class ServerProcess {
     return this.ready.grpc.port;
   }
 
+  /** The flags with which a command reaches it. */
+  get connectionFlags(): string[] {
+    const tls = this.#security?.kind === 'tls' ? [`--tls-ca=${this.#security.caPath}`] : [];
+    return [`--host=${this.#reach.host}`, `--port=${this.#reach.port}`, ...tls];
+  }
+
   get httpUrl(): string {
     return `http://${this.ready.http.host}:${this.ready.http.port}`;
   }

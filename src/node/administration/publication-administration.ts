@@ -23,9 +23,11 @@ import { checkDatabaseName, firstTerm } from '../settings/follow-settings.ts';
 import { sourceDatabaseOf } from '../settings/specification.ts';
 
 /** A database with the name of one on other nodes would never be served, and be set aside. @throws QuorateError DATABASE_EXISTS */
-async function requireUnusedName({ groups }: Pick<Node, 'groups'>, name: string): Promise<void> {
+async function requireUnusedName({ groups, databases }: Pick<Node, 'groups' | 'databases'>, name: string): Promise<void> {
   checkDatabaseName(name);
-  if ((await groups?.placement?.locate(name)) !== undefined) {
+  const placement = groups?.placement;
+  const isKnown = !databases.has(name) && placement?.cluster.systemGroup && placement.cluster.groupOf(name);
+  if (isKnown || (await placement?.locate(name)) !== undefined) {
     throw new QuorateError('DATABASE_EXISTS', `database ${name} already exists on other nodes of the cluster`, {
       hint: `Use another name. To get a copy of that database: quorate group join ${name}`,
     });

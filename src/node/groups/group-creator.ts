@@ -1,4 +1,4 @@
-import type { GroupConfig, Membership, PlacementRule } from '../../cluster/interface.ts';
+import type { GroupConfig, GroupStore, Membership, PlacementRule } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inheritedConfig, newGroupConfig } from '../group-config/group-changes.ts';
@@ -27,6 +27,7 @@ interface GroupCreatorOptions
   /** The group of a database, if this node is a member. */
   readonly config: (database: string) => GroupConfig | undefined;
   readonly startMembership: (database: string) => Membership;
+  readonly storeOf: (database: string) => GroupStore;
   readonly describe: (database: string) => wire.Group;
 }
 
@@ -128,6 +129,10 @@ export class GroupCreator {
     const name = config.database;
     const sinceMs = runtime.clock.monotonicMs();
     const acquiredRevision = await createGroup(this.#options, config, { isPlaced: placement?.isEnabled === true });
+    if (databases.creations.stateOf(name) === undefined) {
+      // The database is in use, and would count as a stray copy until the map has its group. After a failure, the watch delivers that.
+      await this.#options.storeOf(name).read().catch(() => {});
+    }
     const zoneRule = zoneRuleOf(config.placement);
     // From here on, the group decides who is primary: this node, in a term of the group.
     await databases

@@ -36,6 +36,7 @@ import type { RoleHooks } from '../membership/role-hooks.ts';
 import { WritePacer } from '../membership/write-pacer.ts';
 import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import { Placement, type PlacementReport, type PlacementResources } from '../placement/placement.ts';
+import { CopyGuard } from '../placement/stray-copies.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import type { RoleEvent } from '../settings/node-options.ts';
@@ -111,6 +112,7 @@ export class Groups implements AsyncDisposable {
   /** Spreads databases over the nodes of a cluster. */
   readonly placement: Placement | undefined;
   readonly policy: GroupPolicy;
+  readonly copyGuard: CopyGuard;
   /** Gives the backup targets of a database to the nodes to which it moves. */
   readonly backupSettings: SharedBackupSettings;
   /** Throttles the writes to all databases of groups, so that overload does not delay the renewal of leases. */
@@ -125,6 +127,7 @@ export class Groups implements AsyncDisposable {
     this.#coordination = this.#newCoordination();
     this.policy = options.createPolicy?.(this.#policyContext()) ?? new GroupPolicy();
     this.placement = options.placement && this.#newPlacement(options.placement);
+    this.copyGuard = this.#newCopyGuard();
     this.backupSettings = new SharedBackupSettings({ ...options, groups: this });
     this.#events = new GroupEvents(options);
     this.pacer = new WritePacer(runtime);
@@ -161,6 +164,7 @@ export class Groups implements AsyncDisposable {
       isAlive: (nodeId) => this.isAlive(nodeId),
       config,
       startMembership: (database) => this.#startMembership(database),
+      storeOf: (database) => this.storeOf(database),
       describe: (database) => this.#describeLoadedGroup(database),
     });
   }
@@ -206,6 +210,7 @@ export class Groups implements AsyncDisposable {
       coordination: this.#coordination,
       takesPart: (name) => [this.#memberships, this.#refusals, this.#groupsBeingLeft].some((names) => names.has(name)),
       isPlaced: () => this.placement?.isEnabled === true,
+      maySetAside: (copy) => this.placement !== undefined && this.copyGuard.governs(copy),
       addAsLearner: automaticMembership && ((name) => automaticMembership.addAsLearner(name)),
       awaitPromotion: (name) => this.#awaitPromotion(name),
       startMembership: (name) => void this.#startMembership(name),
@@ -213,6 +218,16 @@ export class Groups implements AsyncDisposable {
       deleteLocalCopy: (config) => deleteOwnCopy(options, config),
       setCopyAside: async (name) => await this.placement?.setStrayCopyAside(name),
       removeReleasedCopy: async (store, state) => await this.placement?.removeReleasedCopy(store, state),
+    });
+  }
+
+  #newCopyGuard(): CopyGuard {
+    return new CopyGuard({
+      ...this.#options,
+      nodeId: this.#options.identity.nodeId,
+      map: this.#coordination.map,
+      isPlaced: () => this.placement?.isEnabled === true,
+      joinsAll: this.policy.automaticMembership !== undefined,
     });
   }
 

@@ -57,6 +57,7 @@ import { type NodeAddress, resolveUpstream } from '../settings/follow-settings.t
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
 import { commit, version, versions } from '../settings/version.ts';
+import { isFormerMember } from '../placement/stray-copies.ts';
 import { findNodeProblems, type Problem } from '../status/assess/node-problems.ts';
 import { databaseStatus } from '../status/collect/database-status.ts';
 import { ProblemRecorder } from '../status/render/problem-recorder.ts';
@@ -419,9 +420,13 @@ export class Node implements AsyncDisposable {
     this.#isReady = true;
   }
 
-  /** Whether this node is starting in a cluster that may have moved or deleted its databases meanwhile. */
-  get mayHaveMovedCopies(): boolean {
-    return !this.#isReady && this.options.cluster !== undefined && this.#directory.isPlaced;
+  /** Whether this node is starting in a cluster that may have moved, replaced or deleted a database meanwhile. */
+  mayBeStray(copy: ManagedDatabase): boolean {
+    if (this.#isReady || this.options.cluster === undefined) {
+      return false;
+    }
+    const hasHadGroup = copy.specification.isInGroup || isFormerMember(copy);
+    return this.#directory.isPlaced || (hasHadGroup && this.#groups?.copyGuard.knowsGroups !== true);
   }
 
   #newWriterWatch(): WriterWatch {
@@ -691,7 +696,7 @@ function certificateNames({ cluster, tls }: NodeOptions): string[] {
   return [cluster?.advertiseAddress ?? '', ...extraNames].filter((name) => name !== '');
 }
 
-interface DatabaseLookup extends Pick<Node, 'groups' | 'mayHaveMovedCopies'> {
+interface DatabaseLookup extends Pick<Node, 'groups' | 'mayBeStray'> {
   readonly databases: DatabaseCatalog;
   readonly isReady: boolean;
   readonly follower: ServerFollower | undefined;
@@ -720,16 +725,15 @@ function throwGroupsUnavailable(isReady: boolean): never {
  * @throws QuorateError DATABASE_NOT_FOUND; UNAVAILABLE while the node does not know all of its databases
  */
 export function requestedDatabase(
-  { databases, isReady, follower, groups, mayHaveMovedCopies }: DatabaseLookup,
-  name: string,
-): ManagedDatabase {
+node: DatabaseLookup, name: string): ManagedDatabase {
+  const { databases, isReady, follower, groups } = node;
   if (!databases.has(name)) {
     requireReady(isReady);
     follower?.requireAllDatabasesKnown();
   }
-  requireReady(!mayHaveMovedCopies);
   const database = databases.get(name);
-  groups?.placement?.refuseStrayCopy(database);
+  requireReady(!node.mayBeStray(database));
+  groups?.copyGuard.refuseStrayCopy(database);
   return database;
 }
 

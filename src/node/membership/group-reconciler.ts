@@ -15,6 +15,7 @@ import { asQuorateError, isQuorateError, QuorateError } from '../../errors/inter
 import { type Runtime, Schedule } from '../../runtime/interface.ts';
 import type { NodeIdentity } from '../data-directory/node-directory.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { availableMemberName, hexDatabaseId } from '../group-config/group-changes.ts';
 import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import { detectDuplicateNodeId } from '../peers/group-peers.ts';
@@ -34,6 +35,8 @@ export interface GroupReconcilerOptions {
   readonly takesPart: (database: string) => boolean;
   /** Whether the cluster spreads its databases. */
   readonly isPlaced: () => boolean;
+  /** Whether a copy must make way if the group with its name has another database. */
+  readonly maySetAside: (copy: ManagedDatabase) => boolean;
   /** Adds this node to a group as a learner. Set if it belongs in every group, because its coordinator is a bucket. */
   readonly addAsLearner?: ((database: string) => Promise<void>) | undefined;
   /** Resolves when a new copy has become a full member, or after a time limit. */
@@ -223,6 +226,7 @@ export class GroupReconciler implements Disposable {
         databaseId: hexDatabaseId(local),
         isInGroup: local.specification.isInGroup,
         isDetached: local.specification.isDetached,
+        maySetAside: this.#options.maySetAside(local),
         // `idleSummary` exists while the database is closed as unused; `shown` is the last transaction that its readers could see.
         idleAt: local.idleSummary?.shown,
       },

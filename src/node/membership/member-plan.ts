@@ -36,6 +36,8 @@ export interface LocalCopy {
   readonly isInGroup: boolean;
   /** See `DatabaseSpecification`. Default: false. */
   readonly isDetached?: boolean | undefined;
+  /** Whether it must make way if the group with its name has another database. Default: only with placement. */
+  readonly maySetAside?: boolean | undefined;
   /** Last transaction while it is closed because nobody uses it. */
   readonly idleAt: Position | undefined;
 }
@@ -95,12 +97,12 @@ export function nextMemberStep(input: MemberPlanInput): MemberStep {
   return takesPart ? 'nothing' : stepToEnterGroup(input, ownMember);
 }
 
-/** Without placement, a name is local to its node. Each node begins with built-in databases of its own, which a join replaces. */
+/** Each node begins with built-in databases of its own, which a join replaces. */
 function hasStrayCopy(
   { nodeId, config, local, creation, isPlaced }: MemberPlanInput,
   ownMember: GroupMember | undefined,
 ): boolean {
-  if (!isPlaced || config === undefined || local === undefined || builtInDatabases.has(config.database)) {
+  if (!(local?.maySetAside ?? isPlaced) || config === undefined || local === undefined || builtInDatabases.has(config.database)) {
     return false;
   }
   if (local.isInGroup || creation !== undefined || releaseOf(config, nodeId) !== undefined) {

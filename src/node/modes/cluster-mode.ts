@@ -76,7 +76,7 @@ export class ClusterMode implements AsyncDisposable {
     this.generatedPassword = await security.start(options.adminPassword);
     await steps.followServer();
     steps.startGroups(await this.reachCoordinator(node, steps));
-    await node.groups?.placement?.awaitGroups();
+    await node.groups?.copyGuard.awaitGroups();
     if (this.isJoining) {
       const isFirstNode = await joinCluster(node, steps.signal);
       this.generatedPassword = isFirstNode ? this.generatedPassword : undefined;

@@ -17,12 +17,11 @@ import {
 import { replicaIdOf } from '../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
-import { holdsInTime, Schedule } from '../../runtime/interface.ts';
+import { Schedule } from '../../runtime/interface.ts';
 import type { NodeDirectory } from '../data-directory/node-directory.ts';
-import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { withChosenPrimary, withRule } from '../group-config/placement-rules.ts';
 import type { GrpcGroupPeers } from '../peers/group-peers.ts';
-import { builtInDatabases } from '../settings/database-names.ts';
+import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import { ClusterLayout } from './cluster-layout.ts';
 import { recordLinks, takesRowsFromOthers } from './database-links.ts';
 import { collectInventories, localInventory } from './inventories.ts';
@@ -32,7 +31,7 @@ import type { NodeCounts } from './placement-index.ts';
 import { Rebalancer } from './rebalancer.ts';
 import { type ReleaseContext, removeReleasedCopy, setCopyAside, strayReason } from './released-copies.ts';
 import { ReleasedFolders } from './released-folders.ts';
-import { isCompleteCopy, refuseStrayCopy } from './stray-copies.ts';
+import { isCompleteCopy } from './stray-copies.ts';
 import { refuseUngroupedName, ungroupedNames } from './ungrouped-names.ts';
 
 /** What placement needs to know about the disk and the limits of its node. */
@@ -65,9 +64,6 @@ const roundIntervalMs = { atRest: 1_000, afterChange: 50 } as const;
 
 /** Milliseconds between two comparisons of the links on this node with those in the groups. */
 const linkIntervalMs = 5_000;
-
-/** How long a start waits for the groups, and how often it checks, in milliseconds. */
-const mapPolling = { limitMs: 5_000, tickMs: 10 } as const;
 
 /** Placement keeps this many times `min-free-bytes` free on each disk, so that it acts before writes are refused. */
 const diskReserveFactor = 2;
@@ -115,7 +111,11 @@ export class Placement implements Disposable {
 
   /** What this node publishes about itself in the coordinator. */
   get announcement(): Pick<NodeEntry, 'placement' | 'isFull' | 'ungrouped'> {
-    const ungrouped = this.isEnabled ? ungroupedNames(this.#options.databases) : [];
+    const { databases, spreadsByDefault } = this.#options;
+    // The first announcement can precede the map, and must not withdraw the names from before the start.
+    const ungrouped = databases.isInGroup(systemDatabaseName)
+      ? ungroupedNames(databases, { includesOrdinary: this.isEnabled || spreadsByDefault })
+      : [];
     return { placement: true, ...(this.#isFull && { isFull: true }), ...(ungrouped.length > 0 && { ungrouped }) };
   }
 
@@ -160,21 +160,6 @@ export class Placement implements Disposable {
     return group.config.members.filter((member) => hasData(member) && !isOwn(member)).sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Call this before a node serves its copies, which may have been deleted or moved while it was away. It gives up after a while. */
-  async awaitGroups(): Promise<void> {
-    const { coordination, runtime } = this.#options;
-    await holdsInTime(runtime, mapPolling, () => !this.isEnabled || coordination.map.isLoaded);
-  }
-
-  /** @throws QuorateError as `refuseStrayCopy` does; DATABASE_CORRUPT if the group cannot be read */
-  refuseStrayCopy(copy: ManagedDatabase): void {
-    const { coordination, databases, nodeId } = this.#options;
-    const isKnown = coordination.map.isLoaded && databases.creations.stateOf(copy.name) === undefined;
-    if (this.isEnabled && isKnown && !builtInDatabases.has(copy.name)) {
-      refuseStrayCopy(coordination.map.group(copy.name).config, nodeId, copy);
-    }
-  }
-
   setStrayCopyAside(database: string): Promise<void> {
     return setCopyAside({ ...this.#options, folders: this.folders }, database, strayReason);
   }
@@ -182,7 +167,7 @@ export class Placement implements Disposable {
   /** Call this when a database was linked with another one. A failure is only logged, because this is repeated regularly. */
   async recordLinks(): Promise<void> {
     const { coordination, runtime } = this.#options;
-    if (!this.#isPlanning) {
+    if (this.cluster.systemGroup === undefined) {
       return;
     }
     this.#linksDueAtMs = runtime.clock.monotonicMs() + linkIntervalMs;
@@ -203,7 +188,7 @@ export class Placement implements Disposable {
   async refuseIfLinkedElsewhere(database: string): Promise<void> {
     const { coordination, databases, nodeId, peers } = this.#options;
     const specification = databases.find(database)?.specification;
-    if (!this.#isPlanning || specification === undefined || takesRowsFromOthers(specification)) {
+    if (this.cluster.systemGroup === undefined || specification === undefined || takesRowsFromOthers(specification)) {
       return;
     }
     const { members = [], linkedNodes = [] } = (await coordination.storeOf(database).read()).config ?? {};

@@ -1,6 +1,6 @@
 /**
  * A publication or collection is on one node and has no group, so the coordinator would let another node create a database with its name.
- * It would then be set aside as a stray copy. Each node therefore announces such names.
+ * One name would then have two contents. Each node therefore announces such names.
  */
 import type { NodeCoordination } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -12,11 +12,15 @@ import { collectInventories } from './inventories.ts';
 
 const maxAnnouncedNames = 1_000;
 
-/** The primaries of this node that have no group, and are not about to get one. */
-export function ungroupedNames(databases: DatabaseCatalog): string[] {
+/**
+ * The primaries of this node that have no group, and are not about to get one.
+ * @param includesOrdinary false where operators choose the members of groups, and a node may keep a database of its own under any name
+ */
+export function ungroupedNames(databases: DatabaseCatalog, { includesOrdinary }: { readonly includesOrdinary: boolean }): string[] {
   return databases
     .list()
     .filter(({ settings }) => settings?.role === 'primary' && settings.group === undefined)
+    .filter(({ specification }) => includesOrdinary || specification.part !== undefined)
     .map(({ name }) => name)
     .filter((name) => !builtInDatabases.has(name) && databases.creations.stateOf(name) === undefined)
     .slice(0, maxAnnouncedNames);

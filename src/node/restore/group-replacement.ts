@@ -5,7 +5,7 @@
 import type { GroupConfig } from '../../cluster/interface.ts';
 import { holdsInTime } from '../../runtime/interface.ts';
 import type { Node } from '../lifecycle/node.ts';
-import { awaitMajority } from '../membership/group-joining.ts';
+import { awaitMajority, awaitRunningMembers } from '../membership/group-joining.ts';
 
 /** How long this member may take to become primary, and how often that is checked, in milliseconds. */
 const takeOverPolling = { limitMs: 10_000, tickMs: 10 };
@@ -51,9 +51,12 @@ export async function replaceInGroup(
     await replaceContent();
     return config;
   });
-  await awaitMajority(runtime, before, () => {
+  const currentConfig = () => {
     const config = groups.find(name)?.config;
     // The membership can still have the configuration from before.
     return config?.databaseId === databaseId ? config : undefined;
-  });
+  };
+  await awaitMajority(runtime, before, currentConfig);
+  // A member refuses requests until it has the new content.
+  await awaitRunningMembers(runtime, currentConfig, (id) => groups.isAlive(id));
 }

@@ -185,6 +185,10 @@ async function runElsewhere(
   const placement = node.groups?.placement;
   const isPlaced =
     placement !== undefined && (placement.isEnabled || route.enablesPlacement?.(request, caller.identity) === true);
+  const copy = route.readsContent && !isPlaced ? node.databases.find(route.database(request)) : undefined;
+  if (copy !== undefined && isAllowed(operation, request, caller)) {
+    node.groups?.copyGuard.refuseOutdatedMember(copy);
+  }
   // A refusal is repeated and audited here, and reveals nothing about the database.
   if (!isPlaced || !isAllowed(operation, request, caller)) {
     return undefined;

@@ -209,7 +209,8 @@ function withoutReplacedNodes(nodes: readonly NodeView[], description: ClusterDe
 }
 
 function keptCopyProblems(survey: GroupSurvey | undefined): Finding[] {
-  const nodes = survey?.placement?.status?.nodes.filter(({ keptCopies }) => keptCopies.length > 0) ?? [];
+  const layout = survey?.placement?.status ?? survey?.layout;
+  const nodes = layout?.nodes.filter(({ keptCopies }) => keptCopies.length > 0) ?? [];
   return nodes.map(({ name, keptCopies }) =>
     finding(
       'at-risk',

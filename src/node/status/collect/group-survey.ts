@@ -76,19 +76,22 @@ export class GroupSurveyor {
       this.#surveyPlacement(),
     ]);
     const survey = { idleGroups, nodes, coordinatorLost: isUnreachable, transactions: this.#durableTransactionTotal };
-    return { groups: examined, survey: { ...survey, ...(placement && { placement }) } };
+    return { groups: examined, survey: { ...survey, ...placement } };
   }
 
-  /** What each node has, and the groups that this one is not in; undefined unless the cluster spreads its databases. */
-  async #surveyPlacement(): Promise<wire.PlacementSurvey | undefined> {
+  /** What each node has, and, if the cluster spreads its databases, the groups that this one is not in. */
+  async #surveyPlacement(): Promise<Pick<wire.GroupSurvey, 'placement' | 'layout'>> {
     const { groups } = this.#options;
     const { placement } = groups;
-    if (!placement?.isEnabled) {
-      return undefined;
+    if (placement === undefined || !(placement.isEnabled || placement.cluster.systemGroup)) {
+      return {};
+    }
+    const status = await this.#withTimeout(placement.commands.status({ plan: false })).catch(() => undefined);
+    if (!placement.isEnabled) {
+      return { layout: status };
     }
     const remote = summarizeRemoteGroups(placement.cluster.index, (name) => groups.find(name)?.config !== undefined);
-    const status = await this.#withTimeout(placement.commands.status({ plan: false })).catch(() => undefined);
-    return { ...remote, status };
+    return { placement: { ...remote, status } };
   }
 
   /** This node's part of the survey that another node collects. */
