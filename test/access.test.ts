@@ -83,6 +83,7 @@ const methods: Readonly<Record<string, Expected>> = {
   '/quorate.v1.Backups/List': forRoot(badRequest),
   '/quorate.v1.Backups/Log': forRoot(badRequest),
   '/quorate.v1.Backups/Verify': forRoot(badRequest),
+  '/quorate.v1.Backups/Delete': forRoot(badRequest),
   '/quorate.v1.Backups/Test': forRoot(missing),
   '/quorate.v1.Backups/Snapshot': forRoot(missing),
   '/quorate.v1.Backups/Reload': forRoot(missing),

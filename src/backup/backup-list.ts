@@ -1,5 +1,6 @@
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
 import { BackupReader, type ReaderOptions } from './backup-reader.ts';
+import { DeletionRecords, deletionsFolder } from './deletion-record.ts';
 import type { ObjectStore, RestorableRange, RestorePoint } from './types.ts';
 
 /** The backup of one database. */
@@ -15,6 +16,9 @@ export interface StoredBackup {
   readonly serverId: string | undefined;
   /** The highest term of its transactions. */
   readonly latestTerm: number;
+  /** Set if a user has deleted the database, in milliseconds since 1970. */
+  readonly deletedAtMs?: number;
+  readonly expiresAtMs?: number;
 }
 
 /** The place can also contain other folders. */
@@ -56,7 +60,12 @@ async function* backupsIn(
   store: ObjectStore,
   options: Omit<ReaderOptions, 'databaseId'> = {},
 ): AsyncGenerator<StoredBackup, void, undefined> {
-  for (const database of await store.folders('', options.signal)) {
+  const names = await store.folders('', options.signal);
+  const records = names.includes(deletionsFolder)
+    ? await new DeletionRecords(store, options, options.signal).list()
+    : [];
+  const deletions = new Map(records.map((record) => [`${record.database}/${record.databaseId}/`, record]));
+  for (const database of names.filter((name) => name !== deletionsFolder)) {
     const folders = await store.folders(`${database}/`, options.signal);
     for (const databaseId of folders.filter((name) => databaseIdPattern.test(name))) {
       const reader = await BackupReader.open(store, database, { ...options, databaseId });
@@ -65,7 +74,12 @@ async function* backupsIn(
         sizeBytes += object.sizeBytes;
       }
       const { serverId, latestTerm } = reader;
-      yield { database, databaseId, sizeBytes, restorable: reader.restorable(), serverId, latestTerm };
+      const record = deletions.get(reader.folder.path);
+      const deletion = record !== undefined && reader.newestMs <= record.deletedAtMs ? record : undefined;
+      // Some S3 servers still list the folder of a deleted backup.
+      if (sizeBytes > 0) {
+        yield { database, databaseId, sizeBytes, restorable: reader.restorable(), serverId, latestTerm, ...deletion };
+      }
     }
   }
 }

@@ -68,6 +68,10 @@ export class FolderStore implements ObjectStore {
     return this.#run(signal, () => this.#files.remove(fileOf(key)));
   }
 
+  deleteFolder(prefix: string, signal?: AbortSignal): Promise<void> {
+    return this.#run(signal, () => this.#files.removeFolder(fileOf(prefix.slice(0, -1))));
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {}
 
   async *#listFolder(folder: string, selection: Selection): AsyncGenerator<StoredObject> {

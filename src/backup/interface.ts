@@ -8,6 +8,7 @@ export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from '.
 export { withRestoreCommand } from './broken-chain.ts';
 export { catchUpWithBackup } from './catch-up.ts';
 export { uploadClosedLog } from './closed-log.ts';
+export { type BackupId, type Deletion, DeletionRecords, deletionSchema, deletionsFolder } from './deletion-record.ts';
 export type { LogRun, Manifest, NewestContent, PartRange, StoredLog, StoredSnapshot } from './objects.ts';
 export { padded } from './objects.ts';
 export { openObjectStore } from './open-store.ts';

@@ -25,6 +25,8 @@ export interface ObjectStore extends AsyncDisposable {
   folders(prefix: string, signal?: AbortSignal): Promise<string[]>;
   /** Also succeeds when the object does not exist. @throws QuorateError BACKUP_REFUSED when it must not be deleted */
   delete(key: string, signal?: AbortSignal): Promise<void>;
+  /** Removes what is left below a prefix, which ends with `/`, after its objects. Only for stores whose folders outlast their objects. */
+  deleteFolder?(prefix: string, signal?: AbortSignal): Promise<void>;
 }
 
 export interface ListOptions {

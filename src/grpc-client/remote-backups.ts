@@ -8,6 +8,8 @@ import type {
   BackupsClient,
   CompareRowsRequest,
   CompareRowsResponse,
+  DeleteBackupRequest,
+  DeleteBackupResponse,
   ListBackupsRequest,
   ListBackupsResponse,
   ReloadBackupRequest,
@@ -36,6 +38,10 @@ export class RemoteBackups implements BackupArchive, BackupRestorer {
 
   list(request: ListBackupsRequest): Promise<ListBackupsResponse> {
     return unary((callback) => this.#client.list(request, this.#metadata, callback));
+  }
+
+  delete(request: DeleteBackupRequest): Promise<DeleteBackupResponse> {
+    return unary((callback) => this.#client.delete(request, this.#metadata, callback));
   }
 
   log(request: BackupLogRequest, receive: Receiver<BackupLogResponse>, signal?: AbortSignal): Promise<void> {

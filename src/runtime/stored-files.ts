@@ -192,6 +192,17 @@ export class FileArchive {
     await ifExists(fs.unlink(path.join(this.#root, name)));
   }
 
+  /** Removes a folder with its content, and the folder above it if that becomes empty and is not the root. */
+  async removeFolder(name: string): Promise<void> {
+    const folder = path.join(this.#root, name);
+    await fs.rm(folder, { recursive: true, force: true });
+    this.#folders.clear();
+    if (path.dirname(folder) !== this.#root) {
+      // This fails if it has other content.
+      await fs.rmdir(path.dirname(folder)).catch(() => {});
+    }
+  }
+
   async #makeFolder(folder: string): Promise<void> {
     if (this.#folders.has(folder)) {
       return;

@@ -302,6 +302,7 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
   'Backups/ReportUploads': [{ nodeId: 'a', reports: [{ database, canUpload: true, savedTxId: 1 }] }],
   'Backups/List': [{ target: backup.target }],
   'Backups/Log': [{ ...backup, fromMs: 0, toMs: 5 }],
+  'Backups/Delete': [backup],
   'Backups/Verify': [backup],
   'Backups/Test': [{ database }],
   'Backups/Restore': [

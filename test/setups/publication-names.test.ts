@@ -13,7 +13,11 @@ testInEachSetup('publications', [], async (t, cluster) => {
 
   await t.test('no way of making a database takes the name of a publication', async () => {
     await cluster.run('one', 'backup status blog --wait');
-    for (const line of ['database create shop-all', 'database create shop-all --template blog', 'restore blog --as shop-all']) {
+    for (const line of [
+      'database create shop-all',
+      'database create shop-all --template blog',
+      'restore blog --as shop-all',
+    ]) {
       assert.match(await errorOf(line), /already exists|confirmation needs/, line);
     }
     assert.equal(await cluster.read('three', 'shop-all'), 'published');

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { backupOptions, defineOptions, type OptionValues, option } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { BackupArchive } from '../../grpc-client/interface.ts';
-import { databaseStatusJson, LocalArchive, NodeBackups } from '../../node/interface.ts';
+import { bytesText, databaseStatusJson, LocalArchive, NodeBackups } from '../../node/interface.ts';
 import type { BackupReport, TestBackupResponse, VerifyBackupRequest } from '../../proto/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { clientOptions } from '../client-options.ts';
@@ -10,6 +10,7 @@ import { type CommandContext, describe, onServer } from '../command-context.ts';
 import { parseMoment } from '../terminal/moment.ts';
 import { writeError, writeProblems } from '../terminal/output.ts';
 import { ProgressLine } from '../terminal/progress-line.ts';
+import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
 import { stopSignal } from '../terminal/stop-signal.ts';
 import { backupListText, backupStatusText, logHeading, logLine } from './backup-text.ts';
 import { statusOptions, untilBackedUp } from './backup-wait.ts';
@@ -50,6 +51,14 @@ const logOptions = {
 
 const verifyOptions = { ...databaseIdOption, ...archiveOptions } as const;
 
+const deleteOptions = {
+  ...defineOptions('Backups', {
+    databaseId: option.string({ placeholder: 'ID', default: '' }, 'Database ID from "quorate backup list". Required.'),
+  }),
+  ...confirmationOptions,
+  ...archiveOptions,
+} as const;
+
 type ArchiveValues = OptionValues<typeof archiveOptions>;
 
 export function addBackupCommands(program: Command, context: CommandContext): void {
@@ -62,6 +71,7 @@ export function addBackupCommands(program: Command, context: CommandContext): vo
   addVerify(group, context);
   addTest(group, context);
   addSnapshot(group, context);
+  addDelete(group, context);
 }
 
 function addStatus(group: Command, context: CommandContext): void {
@@ -92,6 +102,32 @@ function addList(group: Command, context: CommandContext): void {
     const { backups, problems } = await withArchive(context, values, (archive) => archive.list(request));
     writeProblems(context.streams, problems);
     context.print(values.json, backups, () => backupListText(backups));
+  });
+}
+
+function addDelete(group: Command, context: CommandContext): void {
+  const command = group
+    .command('delete <database>')
+    .description('Delete the backup of a deleted or replaced database. Asks for confirmation.');
+  const examples = ['backup delete shop --database-id 5f0c1e7a9b3d4c28a6e1f0b7d2c94a13'];
+  describe(command, deleteOptions, examples).action(async (database: string) => {
+    const { values } = context.parse(command, deleteOptions);
+    const { target = '', databaseId, yes, json } = values;
+    if (databaseId === '') {
+      throw new QuorateError('INVALID_ARGUMENT', '--database-id is required, because a name can have several backups', {
+        hint: 'Find it with: quorate backup list',
+      });
+    }
+    if (!yes) {
+      await confirmByName(
+        `This deletes the backup ${databaseId} of ${database}, which may be its only copy.`,
+        database,
+      );
+    }
+    const request = { target, database, databaseId };
+    const { sizeBytes } = await withArchive(context, values, (archive) => archive.delete(request));
+    const text = `deleted the backup ${databaseId} of ${database} (${bytesText(sizeBytes)})\n`;
+    context.print(json, { database, databaseId, sizeBytes }, () => text);
   });
 }
 

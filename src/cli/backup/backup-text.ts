@@ -117,7 +117,18 @@ export function backupListText(backups: readonly ListedBackup[]): string {
     ]),
   );
   const heading = ['database', 'restorable', 'transactions', 'size', 'id'];
-  return rows.length === 0 ? 'no backups\n' : renderTable(heading, rows);
+  return (rows.length === 0 ? 'no backups\n' : renderTable(heading, rows)) + unusedBackupsText(backups);
+}
+
+function unusedBackupsText(backups: readonly ListedBackup[]): string {
+  const lines = backups.flatMap(({ database, databaseId, deletedAtMs, expiresAtMs = 0, unused }) => {
+    if (deletedAtMs !== undefined) {
+      return `  ${database} ${databaseId}: deleted ${isoTime(deletedAtMs)}, expires ${isoTime(expiresAtMs)}\n`;
+    }
+    return unused ? `  ${database} ${databaseId}: replaced, lost or of another server; never expires\n` : [];
+  });
+  const advice = 'To delete one now: quorate backup delete NAME --database-id ID';
+  return lines.length === 0 ? '' : `\nBackups without a database:\n${lines.join('')}${advice}\n`;
 }
 
 /** One line for a transaction; the columns fit below each other without knowing the next ones. */

@@ -23,7 +23,10 @@ import { checkDatabaseName, firstTerm } from '../settings/follow-settings.ts';
 import { sourceDatabaseOf } from '../settings/specification.ts';
 
 /** A database with the name of one on other nodes would never be served, and be set aside. @throws QuorateError DATABASE_EXISTS */
-async function requireUnusedName({ groups, databases }: Pick<Node, 'groups' | 'databases'>, name: string): Promise<void> {
+async function requireUnusedName(
+  { groups, databases }: Pick<Node, 'groups' | 'databases'>,
+  name: string,
+): Promise<void> {
   checkDatabaseName(name);
   const placement = groups?.placement;
   const isKnown = !databases.has(name) && placement?.cluster.systemGroup && placement.cluster.groupOf(name);
@@ -154,9 +157,9 @@ function publicationOf({ source, tables }: PublicationRequest): Publication {
 
 /** Adds and removes the sources of databases that collect several. */
 export class CollectionAdministration {
-  readonly #node: Pick<Node, 'databases' | 'groups'>;
+  readonly #node: Pick<Node, 'databases' | 'groups' | 'backupExpiry'>;
 
-  constructor(node: Pick<Node, 'databases' | 'groups'>) {
+  constructor(node: Pick<Node, 'databases' | 'groups' | 'backupExpiry'>) {
     this.#node = node;
   }
 
@@ -206,7 +209,7 @@ export class CollectionAdministration {
       return sources.length === 1;
     });
     if (wasLastSource) {
-      await databases.delete(name);
+      await this.#node.backupExpiry.recordDeletion(name, () => databases.delete(name));
     }
     const replica = databases.find(sourceDatabaseOf(request));
     if (replica?.specification.kind === 'replica') {

@@ -1,5 +1,5 @@
 /** Notices that a node or a database begins anew although its data is in the backups, as after a move to another machine. */
-import type { ObjectStore } from '../../backup/interface.ts';
+import { deletionsFolder, type ObjectStore } from '../../backup/interface.ts';
 import { coordinatorFolder } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { answerInTime } from '../../runtime/interface.ts';
@@ -19,7 +19,7 @@ export function unrestoredNodeWarnings(backups: NodeBackups, databases: Database
     const names = await store.folders('', signal);
     // Nodes that are about to join a cluster upload users of their own.
     const missing = names.filter(
-      (name) => ![systemDatabaseName, coordinatorFolder].includes(name) && !databases.has(name),
+      (name) => ![systemDatabaseName, coordinatorFolder, deletionsFolder].includes(name) && !databases.has(name),
     );
     if (missing.length === 0) {
       return undefined;

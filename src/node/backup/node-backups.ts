@@ -45,7 +45,7 @@ export class NodeBackups implements AsyncDisposable {
   readonly #stopping = new AbortController();
   readonly #usersDatabase: () => Pick<Database, 'databaseId'> | undefined;
   readonly #settings: BackupSettings;
-  readonly #retentionClock: RetentionClock;
+  readonly retentionClock: RetentionClock;
 
   /** @param usersDatabase the database with the users of the node @throws QuorateError INVALID_ARGUMENT for an invalid key; IO_ERROR */
   constructor(
@@ -56,7 +56,7 @@ export class NodeBackups implements AsyncDisposable {
     const { backupTo, backupKeyFile, seedFrom, ...settings } = { ...limitValues(backupOptions, {}), ...options };
     this.runtime = runtime;
     this.#usersDatabase = usersDatabase;
-    this.#retentionClock = new RetentionClock(runtime);
+    this.retentionClock = new RetentionClock(runtime);
     this.targetStores = new BackupTargets(runtime, (target) => target === this.bucketTarget);
     this.defaultTargets = backupTo === undefined ? [] : parseTargetList(backupTo);
     this.seal = { key: backupKeyFile === undefined ? undefined : readKeyFile(backupKeyFile) };
@@ -66,6 +66,10 @@ export class NodeBackups implements AsyncDisposable {
       snapshotIntervalMs: settings.backupSnapshotIntervalMs,
       retentionMs: settings.backupRetentionMs,
     };
+  }
+
+  get retentionMs(): number {
+    return this.#settings.retentionMs;
   }
 
   /** Identifies this server among several that share a target. It is the id of `systemdb`, which all nodes of a cluster have in common. */
@@ -115,7 +119,7 @@ export class NodeBackups implements AsyncDisposable {
       runtime,
       serverId,
       settings: this.#settings,
-      retentionClock: this.#retentionClock,
+      retentionClock: this.retentionClock,
     };
   }
 

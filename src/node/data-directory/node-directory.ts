@@ -55,6 +55,7 @@ export interface NodeIdentity {
  *     events.json       what happened, for people who ask later
  *     audit.reserve     disk space reserved for the audit log
  *     backup-tests      time of the last scheduled test of all backups
+ *     deletions.json    deletions of databases that their backups have yet to record, and the locations that have such records
  *     databases/NAME/   one database
  *     databases/NAME/unloaded   marks a database that a user has unloaded
  *     databases/NAME/idle       what is known about a database that was closed cleanly
@@ -162,6 +163,10 @@ export class NodeDirectory implements Disposable {
 
   get historyPath(): string {
     return path.join(this.#root, 'events.json');
+  }
+
+  get deletionsPath(): string {
+    return path.join(this.#root, 'deletions.json');
   }
 
   get backupTestsPath(): string {

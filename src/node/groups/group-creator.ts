@@ -131,7 +131,10 @@ export class GroupCreator {
     const acquiredRevision = await createGroup(this.#options, config, { isPlaced: placement?.isEnabled === true });
     if (databases.creations.stateOf(name) === undefined) {
       // The database is in use, and would count as a stray copy until the map has its group. After a failure, the watch delivers that.
-      await this.#options.storeOf(name).read().catch(() => {});
+      await this.#options
+        .storeOf(name)
+        .read()
+        .catch(() => {});
     }
     const zoneRule = zoneRuleOf(config.placement);
     // From here on, the group decides who is primary: this node, in a term of the group.

@@ -36,8 +36,8 @@ import type { RoleHooks } from '../membership/role-hooks.ts';
 import { WritePacer } from '../membership/write-pacer.ts';
 import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import { Placement, type PlacementReport, type PlacementResources } from '../placement/placement.ts';
-import { CopyGuard } from '../placement/stray-copies.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
+import { CopyGuard } from '../placement/stray-copies.ts';
 import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import type { RoleEvent } from '../settings/node-options.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
@@ -366,6 +366,15 @@ export class Groups implements AsyncDisposable {
     const { leader } = map.group(database);
     const hasExpired = leader?.lease !== undefined && monitor.epochStatus(leader.nodeId, leader.lease) !== 'held';
     return leader?.resigned || hasExpired ? undefined : leader?.nodeId;
+  }
+
+  /** The group with a name according to the map, and whether another node may have a database of that name outside of it. */
+  holdersOf(database: string): { readonly group: GroupConfig | undefined; readonly mayBeElsewhere: boolean } {
+    const { map } = this.#coordination;
+    const isHolder = ({ nodeId }: GroupMember) =>
+      nodeId !== this.#options.identity.nodeId && map.node(nodeId)?.ungrouped?.includes(database);
+    const isAnnounced = map.group(systemDatabaseName).config?.members.some(isHolder) === true;
+    return { group: map.group(database).config, mayBeElsewhere: !map.isLoaded || isAnnounced };
   }
 
   /** Agrees not to replace the primaries of a node that cannot reach the coordinator, for one lease. */

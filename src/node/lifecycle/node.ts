@@ -25,6 +25,7 @@ import type { Authenticator } from '../auth/authenticator.ts';
 import { Security } from '../auth/security.ts';
 import { BackupPeers } from '../backup/backup-peers.ts';
 import { NodeBackups } from '../backup/node-backups.ts';
+import { BackupExpiry } from '../backup-checks/backup-expiry.ts';
 import { BackupTester } from '../backup-checks/backup-tester.ts';
 import { ChangeSubscriptions } from '../changes/change-subscriptions.ts';
 import type { FileRegistry } from '../data-directory/file-registry.ts';
@@ -46,6 +47,7 @@ import { openGroups } from '../modes/open-groups.ts';
 import { PastStates } from '../past-states/past-states.ts';
 import type { Placement } from '../placement/placement.ts';
 import { remoteGroups, remoteStatus } from '../placement/remote-databases.ts';
+import { isFormerMember } from '../placement/stray-copies.ts';
 import type { ClusterView } from '../routing/cluster-view.ts';
 import { GroupView, PlacedView, StandaloneView } from '../routing/cluster-view.ts';
 import { SqlProxy } from '../routing/sql-proxy.ts';
@@ -57,7 +59,6 @@ import { type NodeAddress, resolveUpstream } from '../settings/follow-settings.t
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ProcessExit } from '../settings/request-types.ts';
 import { commit, version, versions } from '../settings/version.ts';
-import { isFormerMember } from '../placement/stray-copies.ts';
 import { findNodeProblems, type Problem } from '../status/assess/node-problems.ts';
 import { databaseStatus } from '../status/collect/database-status.ts';
 import { ProblemRecorder } from '../status/render/problem-recorder.ts';
@@ -99,6 +100,7 @@ export class Node implements AsyncDisposable {
   readonly backups: NodeBackups;
   readonly backupPeers: BackupPeers;
   readonly backupTester: BackupTester;
+  readonly backupExpiry: BackupExpiry;
   /** Earlier states of the databases. */
   readonly pastStates: PastStates;
   readonly #transport: GrpcReplicationTransport;
@@ -176,11 +178,8 @@ export class Node implements AsyncDisposable {
     this.#scrubs = this.#newScrubScheduler();
     this.databases = new DatabaseCatalog(this.#newServices());
     this.backupTester = this.#newBackupTester();
-    this.pastStates = new PastStates({
-      runtime,
-      limits: options.databaseLimits,
-      newWorkPath: () => directory.newWorkPath(),
-    });
+    this.backupExpiry = this.#newBackupExpiry();
+    this.pastStates = this.#newPastStates();
     this.changeStreams = new ChangeSubscriptions(runtime, limits.maxChangeStreams);
     this.clusterView = this.#newClusterView();
     this.security = Security.open({
@@ -292,6 +291,21 @@ export class Node implements AsyncDisposable {
       lastRunPath: this.#directory.backupTestsPath,
       newWorkPath: () => this.#directory.newWorkPath(),
     });
+  }
+
+  #newBackupExpiry(): BackupExpiry {
+    const { backups, databases } = this;
+    return new BackupExpiry({
+      backups,
+      databases,
+      groups: () => this.#groups,
+      statePath: this.#directory.deletionsPath,
+    });
+  }
+
+  #newPastStates(): PastStates {
+    const { runtime, options } = this;
+    return new PastStates({ runtime, limits: options.databaseLimits, newWorkPath: () => this.newWorkPath() });
   }
 
   #newServices(): NodeServices {
@@ -416,6 +430,7 @@ export class Node implements AsyncDisposable {
       startGroups: (access) => this.#startGroups(access),
     });
     this.backupTester.start();
+    this.backupExpiry.start();
     this.#scrubs.start();
     this.#isReady = true;
   }
@@ -656,6 +671,7 @@ export class Node implements AsyncDisposable {
     this.timeSeries[Symbol.dispose]();
     this.#problemRecorder[Symbol.dispose]();
     this.#scrubs[Symbol.dispose]();
+    this.backupExpiry[Symbol.dispose]();
     this.openDatabases[Symbol.dispose]();
     this.#upstreamChanges[Symbol.dispose]();
     await this.#follower?.[Symbol.asyncDispose]();
@@ -724,8 +740,7 @@ function throwGroupsUnavailable(isReady: boolean): never {
  * A database that a client asks for.
  * @throws QuorateError DATABASE_NOT_FOUND; UNAVAILABLE while the node does not know all of its databases
  */
-export function requestedDatabase(
-node: DatabaseLookup, name: string): ManagedDatabase {
+export function requestedDatabase(node: DatabaseLookup, name: string): ManagedDatabase {
   const { databases, isReady, follower, groups } = node;
   if (!databases.has(name)) {
     requireReady(isReady);

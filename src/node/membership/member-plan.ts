@@ -102,7 +102,12 @@ function hasStrayCopy(
   { nodeId, config, local, creation, isPlaced }: MemberPlanInput,
   ownMember: GroupMember | undefined,
 ): boolean {
-  if (!(local?.maySetAside ?? isPlaced) || config === undefined || local === undefined || builtInDatabases.has(config.database)) {
+  if (
+    !(local?.maySetAside ?? isPlaced) ||
+    config === undefined ||
+    local === undefined ||
+    builtInDatabases.has(config.database)
+  ) {
     return false;
   }
   if (local.isInGroup || creation !== undefined || releaseOf(config, nodeId) !== undefined) {

@@ -126,7 +126,9 @@ export class CopyGuard {
     const { isInGroup, isDetached } = copy.specification;
     if (config === undefined) {
       // An unloaded copy has an error of its own.
-      return copy.state !== 'unloaded' && (isInGroup || isFormerMember(copy)) && this.#sharesNames ? 'no group' : undefined;
+      return copy.state !== 'unloaded' && (isInGroup || isFormerMember(copy)) && this.#sharesNames
+        ? 'no group'
+        : undefined;
     }
     if (config.deleted) {
       return isInGroup || isDetached ? 'deleted' : undefined;

@@ -16,7 +16,10 @@ const maxAnnouncedNames = 1_000;
  * The primaries of this node that have no group, and are not about to get one.
  * @param includesOrdinary false where operators choose the members of groups, and a node may keep a database of its own under any name
  */
-export function ungroupedNames(databases: DatabaseCatalog, { includesOrdinary }: { readonly includesOrdinary: boolean }): string[] {
+export function ungroupedNames(
+  databases: DatabaseCatalog,
+  { includesOrdinary }: { readonly includesOrdinary: boolean },
+): string[] {
   return databases
     .list()
     .filter(({ settings }) => settings?.role === 'primary' && settings.group === undefined)

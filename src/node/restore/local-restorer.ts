@@ -23,6 +23,8 @@ import type {
   BackupLogRequest,
   BackupLogResponse,
   DamagedObject,
+  DeleteBackupRequest,
+  DeleteBackupResponse,
   ListBackupsRequest,
   ListBackupsResponse,
   ListedBackup,
@@ -35,10 +37,12 @@ import { readMergedTransaction } from '../../sqlite/interface.ts';
 import { invalidateAllTokensStatements } from '../auth/user-administration.ts';
 import { uploadReplacement } from '../backup/bucket-backup.ts';
 import type { NodeBackups } from '../backup/node-backups.ts';
+import type { BackupExpiry } from '../backup-checks/backup-expiry.ts';
 import { requireGroupInZones, zoneRuleOf } from '../group-config/zone-rules.ts';
 import type { Node } from '../lifecycle/node.ts';
 import { systemDatabaseName } from '../settings/database-names.ts';
 import { ambiguousBackupWarning, requireOneServer } from './backup-choice.ts';
+import { deleteBackup } from './backup-deletion.ts';
 import { type NewContent, replaceInGroup } from './group-replacement.ts';
 import { checkRestoreZones, restoredRule } from './restored-zones.ts';
 
@@ -215,6 +219,8 @@ interface LocalArchiveOptions {
   readonly targetsOf?: (database: string) => readonly string[] | undefined;
   /** Id of the server whose backups are preferred if several servers share a target. Default: the id of this node's server. */
   readonly serverId?: string;
+  /** Knows which backups are in use. Absent without a running node. */
+  readonly expiry?: BackupExpiry;
 }
 
 /** Reads backups with the credentials of this process. */
@@ -244,7 +250,10 @@ export class LocalArchive implements BackupArchive {
   /** Opens the given target or, if that is empty, all targets to which this node backs up the database. */
   #openStores(target: string, database: string): Promise<ObjectStore[]> {
     const configuredTargets = this.#options.targetsOf?.(database) ?? this.#backups.defaultTargets;
-    const chosen = target === '' ? configuredTargets : [target];
+    return this.#openTargets(target === '' ? configuredTargets : [target]);
+  }
+
+  #openTargets(chosen: readonly string[]): Promise<ObjectStore[]> {
     if (chosen.length === 0) {
       throw new QuorateError('INVALID_ARGUMENT', 'this server has no backups', {
         hint: 'Name their place, such as s3://BUCKET/PREFIX, or start the server with --backup-to.',
@@ -263,7 +272,21 @@ export class LocalArchive implements BackupArchive {
 
   async list(request: ListBackupsRequest): Promise<ListBackupsResponse> {
     const { backups, problems } = await this.listWithTerms(request);
-    return { backups: backups.map(({ latestTerm: _, ...backup }) => backup), problems };
+    const listed = backups.map(({ latestTerm: _, ...backup }) => {
+      const use = this.#options.expiry?.knownUseOf({ ...backup, isDeleted: backup.deletedAtMs !== undefined });
+      return use === 'unused' ? { ...backup, unused: true } : backup;
+    });
+    return { backups: listed, problems };
+  }
+
+  /** @throws QuorateError as `deleteBackup` does */
+  async delete({ target, ...backup }: DeleteBackupRequest): Promise<DeleteBackupResponse> {
+    const { defaultTargets, seal } = this.#backups;
+    const { targetsOf, expiry } = this.#options;
+    // An earlier database of this name may have used the default targets, whatever the present one does.
+    const all = new Set([...defaultTargets, ...(targetsOf?.(backup.database) ?? [])]);
+    const stores = await this.#openTargets(target === '' ? [...all] : [target]);
+    return { sizeBytes: await deleteBackup({ stores, seal, expiry }, backup) };
   }
 
   /** @throws QuorateError BACKUP_NOT_FOUND if the target has no backups; BACKUP_UNAVAILABLE, BACKUP_REFUSED … */

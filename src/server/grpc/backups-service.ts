@@ -15,13 +15,12 @@ import { type Methods, type RpcContext, sysadminOnly } from './rpc.ts';
 
 /** The Backups service: what can be restored, and restores. */
 export function backupsService(context: RpcContext): Methods<BackupsServer> {
-  const { backups, backupTester, backupPeers, databases } = context.node;
-  const targetsOf = (name: string) =>
-    databases.find(name)?.settings?.backupTo ?? context.node.groups?.backupSettings.targetsOf(name);
-  const archive = new LocalArchive(backups, { targetsOf });
+  const { backupTester, backupPeers, databases } = context.node;
+  const archive = archiveOf(context);
   const may = sysadminOnly;
   return {
     list: { may, run: (request) => archive.list(request) },
+    delete: { may, audit: 'backup.delete', run: (request) => archive.delete(request) },
     log: { may, stream: (request, send, { signal }) => archive.log(request, send, signal) },
     verify: { may, stream: (request, send, { signal }) => archive.verify(request, send, signal) },
     test: {
@@ -73,6 +72,12 @@ export function backupsService(context: RpcContext): Methods<BackupsServer> {
       },
     },
   };
+}
+
+function archiveOf({ node }: RpcContext): LocalArchive {
+  const targetsOf = (name: string) =>
+    node.databases.find(name)?.settings?.backupTo ?? node.groups?.backupSettings.targetsOf(name);
+  return new LocalArchive(node.backups, { targetsOf, expiry: node.backupExpiry });
 }
 
 async function createRestored(

@@ -58,15 +58,16 @@ export async function includeInGroup({ node }: Context, name: string, rule?: Pla
  * @returns the names of members that are away, which delete it when they return
  */
 export async function deleteEverywhere({ node }: Context, name: string): Promise<readonly string[]> {
-  const { databases, groups, security } = node;
+  const { databases, groups, security, backupExpiry } = node;
   databases.creations.requireNotRunning(name);
   // A member may lack the database, but not the group.
   if (groups !== undefined && (!databases.has(name) || databases.isInGroup(name))) {
-    const pending = (await deleteUnreachableDatabase(node, name)) ?? (await groups.delete(name));
+    const deleteInGroup = async () => (await deleteUnreachableDatabase(node, name)) ?? (await groups.delete(name));
+    const pending = await backupExpiry.recordDeletion(name, deleteInGroup);
     await forgetGrantsInCluster(node, name);
     return pending;
   }
-  await databases.delete(name);
+  await backupExpiry.recordDeletion(name, () => databases.delete(name));
   await security.forgetDatabase(name);
   return [];
 }

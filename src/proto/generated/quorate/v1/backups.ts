@@ -46,6 +46,25 @@ export interface ListedBackup {
    * earlier version made it.
    */
   serverId: string;
+  /** Only if a user has deleted the database: when, and the earliest time at which the backup expires, in milliseconds since 1970. */
+  deletedAtMs?: number | undefined;
+  expiresAtMs?:
+    | number
+    | undefined;
+  /** True if no database of the node or its cluster continues the backup. Absent if one does, or if that is unknown. */
+  unused?: boolean | undefined;
+}
+
+export interface DeleteBackupRequest {
+  target: string;
+  database: string;
+  /** Required. */
+  databaseId: string;
+}
+
+export interface DeleteBackupResponse {
+  /** Of the deleted objects in all places. */
+  sizeBytes: number;
 }
 
 export interface BackupLogRequest {
@@ -421,7 +440,16 @@ export const ListBackupsResponse: MessageFns<ListBackupsResponse> = {
 };
 
 function createBaseListedBackup(): ListedBackup {
-  return { database: "", databaseId: "", sizeBytes: 0, restorable: [], serverId: "" };
+  return {
+    database: "",
+    databaseId: "",
+    sizeBytes: 0,
+    restorable: [],
+    serverId: "",
+    deletedAtMs: undefined,
+    expiresAtMs: undefined,
+    unused: undefined,
+  };
 }
 
 export const ListedBackup: MessageFns<ListedBackup> = {
@@ -440,6 +468,15 @@ export const ListedBackup: MessageFns<ListedBackup> = {
     }
     if (message.serverId !== "") {
       writer.uint32(42).string(message.serverId);
+    }
+    if (message.deletedAtMs !== undefined) {
+      writer.uint32(48).uint64(message.deletedAtMs);
+    }
+    if (message.expiresAtMs !== undefined) {
+      writer.uint32(56).uint64(message.expiresAtMs);
+    }
+    if (message.unused !== undefined) {
+      writer.uint32(64).bool(message.unused);
     }
     return writer;
   },
@@ -497,6 +534,30 @@ export const ListedBackup: MessageFns<ListedBackup> = {
             message.serverId = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.deletedAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.expiresAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.unused = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -530,6 +591,153 @@ export const ListedBackup: MessageFns<ListedBackup> = {
         : isSet(object.server_id)
         ? globalThis.String(object.server_id)
         : "",
+      deletedAtMs: isSet(object.deletedAtMs)
+        ? globalThis.Number(object.deletedAtMs)
+        : isSet(object.deleted_at_ms)
+        ? globalThis.Number(object.deleted_at_ms)
+        : undefined,
+      expiresAtMs: isSet(object.expiresAtMs)
+        ? globalThis.Number(object.expiresAtMs)
+        : isSet(object.expires_at_ms)
+        ? globalThis.Number(object.expires_at_ms)
+        : undefined,
+      unused: isSet(object.unused) ? globalThis.Boolean(object.unused) : undefined,
+    };
+  },
+};
+
+function createBaseDeleteBackupRequest(): DeleteBackupRequest {
+  return { target: "", database: "", databaseId: "" };
+}
+
+export const DeleteBackupRequest: MessageFns<DeleteBackupRequest> = {
+  encode(message: DeleteBackupRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.target !== "") {
+      writer.uint32(10).string(message.target);
+    }
+    if (message.database !== "") {
+      writer.uint32(18).string(message.database);
+    }
+    if (message.databaseId !== "") {
+      writer.uint32(26).string(message.databaseId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteBackupRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteBackupRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.target = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.database = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.databaseId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DeleteBackupRequest {
+    return {
+      target: isSet(object.target) ? globalThis.String(object.target) : "",
+      database: isSet(object.database) ? globalThis.String(object.database) : "",
+      databaseId: isSet(object.databaseId)
+        ? globalThis.String(object.databaseId)
+        : isSet(object.database_id)
+        ? globalThis.String(object.database_id)
+        : "",
+    };
+  },
+};
+
+function createBaseDeleteBackupResponse(): DeleteBackupResponse {
+  return { sizeBytes: 0 };
+}
+
+export const DeleteBackupResponse: MessageFns<DeleteBackupResponse> = {
+  encode(message: DeleteBackupResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sizeBytes !== 0) {
+      writer.uint32(8).uint64(message.sizeBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeleteBackupResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeleteBackupResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sizeBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): DeleteBackupResponse {
+    return {
+      sizeBytes: isSet(object.sizeBytes)
+        ? globalThis.Number(object.sizeBytes)
+        : isSet(object.size_bytes)
+        ? globalThis.Number(object.size_bytes)
+        : 0,
     };
   },
 };
@@ -3026,6 +3234,15 @@ export const BackupsDefinition = {
       responseStream: false,
       options: {},
     },
+    /** Deletes a backup that no database of the node or its cluster uses. */
+    delete: {
+      name: "Delete",
+      requestType: DeleteBackupRequest as typeof DeleteBackupRequest,
+      requestStream: false,
+      responseType: DeleteBackupResponse as typeof DeleteBackupResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Transactions in a backup, in their order. */
     log: {
       name: "Log",
@@ -3123,6 +3340,17 @@ export const BackupsService = {
     responseSerialize: (value: ListBackupsResponse): Buffer => Buffer.from(ListBackupsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListBackupsResponse => ListBackupsResponse.decode(value),
   },
+  /** Deletes a backup that no database of the node or its cluster uses. */
+  delete: {
+    path: "/quorate.v1.Backups/Delete" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DeleteBackupRequest): Buffer => Buffer.from(DeleteBackupRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DeleteBackupRequest => DeleteBackupRequest.decode(value),
+    responseSerialize: (value: DeleteBackupResponse): Buffer =>
+      Buffer.from(DeleteBackupResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): DeleteBackupResponse => DeleteBackupResponse.decode(value),
+  },
   /** Transactions in a backup, in their order. */
   log: {
     path: "/quorate.v1.Backups/Log" as const,
@@ -3219,6 +3447,8 @@ export const BackupsService = {
 export interface BackupsServer extends UntypedServiceImplementation {
   /** Databases that can be restored. */
   list: handleUnaryCall<ListBackupsRequest, ListBackupsResponse>;
+  /** Deletes a backup that no database of the node or its cluster uses. */
+  delete: handleUnaryCall<DeleteBackupRequest, DeleteBackupResponse>;
   /** Transactions in a backup, in their order. */
   log: handleServerStreamingCall<BackupLogRequest, BackupLogResponse>;
   /** Reads a whole backup and checks it. */
@@ -3259,6 +3489,22 @@ export interface BackupsClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListBackupsResponse) => void,
+  ): ClientUnaryCall;
+  /** Deletes a backup that no database of the node or its cluster uses. */
+  delete(
+    request: DeleteBackupRequest,
+    callback: (error: ServiceError | null, response: DeleteBackupResponse) => void,
+  ): ClientUnaryCall;
+  delete(
+    request: DeleteBackupRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: DeleteBackupResponse) => void,
+  ): ClientUnaryCall;
+  delete(
+    request: DeleteBackupRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: DeleteBackupResponse) => void,
   ): ClientUnaryCall;
   /** Transactions in a backup, in their order. */
   log(request: BackupLogRequest, options?: Partial<CallOptions>): ClientReadableStream<BackupLogResponse>;

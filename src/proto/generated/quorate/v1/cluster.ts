@@ -438,7 +438,11 @@ export interface GroupSurvey {
     | number
     | undefined;
   /** Only in a cluster that spreads its databases over its nodes. */
-  placement?: PlacementSurvey | undefined;
+  placement?:
+    | PlacementSurvey
+    | undefined;
+  /** What each node has, in a cluster with a copy of each database on every node. Without a plan; absent if it took too long. */
+  layout?: PlacementStatus | undefined;
 }
 
 export interface PlacementSurvey {
@@ -4336,7 +4340,14 @@ export const ListGroupsResponse: MessageFns<ListGroupsResponse> = {
 };
 
 function createBaseGroupSurvey(): GroupSurvey {
-  return { idleGroups: [], nodes: [], coordinatorLost: false, transactions: undefined, placement: undefined };
+  return {
+    idleGroups: [],
+    nodes: [],
+    coordinatorLost: false,
+    transactions: undefined,
+    placement: undefined,
+    layout: undefined,
+  };
 }
 
 export const GroupSurvey: MessageFns<GroupSurvey> = {
@@ -4355,6 +4366,9 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
     }
     if (message.placement !== undefined) {
       PlacementSurvey.encode(message.placement, writer.uint32(42).fork()).join();
+    }
+    if (message.layout !== undefined) {
+      PlacementStatus.encode(message.layout, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -4412,6 +4426,14 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
             message.placement = PlacementSurvey.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.layout = PlacementStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4439,6 +4461,7 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
         : false,
       transactions: isSet(object.transactions) ? globalThis.Number(object.transactions) : undefined,
       placement: isSet(object.placement) ? PlacementSurvey.fromJSON(object.placement) : undefined,
+      layout: isSet(object.layout) ? PlacementStatus.fromJSON(object.layout) : undefined,
     };
   },
 };
