@@ -14,7 +14,7 @@ testInEachSetup('backups', ['--backup-retention=3s'], async (t, cluster) => {
   }
 
   await t.test('any node waits for the uploads of the others', async () => {
-    await cluster.run('two', 'backup status --wait');
+    await cluster.run('two', 'backup status --wait --wait-timeout 1m');
     await cluster.run('one', 'restore tenant --as shop --yes');
     await cluster.untilRead('two', 'shop', 'tenant');
   });
@@ -30,7 +30,7 @@ testInEachSetup('backups', ['--backup-retention=3s'], async (t, cluster) => {
   });
 
   await t.test('that of a replaced database stays until a user deletes it', async () => {
-    await cluster.run('one', 'backup status shop --wait');
+    await cluster.run('one', 'backup status shop --wait --wait-timeout 1m');
     const both = await backupsOf('shop');
     const current = both.find(({ unused }) => !unused)?.databaseId;
     const replaced = both.find(({ unused }) => unused)?.databaseId;

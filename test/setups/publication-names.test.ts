@@ -11,11 +11,15 @@ testInEachSetup('publications', [], async (t, cluster) => {
     await cluster.run('three', `publication create ${name} all --table t`);
   }
 
+  await t.test('another node waits for the backup of a publication', async () => {
+    await cluster.untilEverywhere(cluster.setup === 'bucket' ? 'shop-all' : 'shop');
+    assert.match(await cluster.run('one', 'backup status --wait --wait-timeout 1m'), /shop-all/);
+  });
+
   await t.test('no way of making a database takes the name of a publication', async () => {
-    await cluster.run('one', 'backup status blog --wait');
     for (const line of [
       'database create shop-all',
-      'database create shop-all --template blog',
+      'database create shop-all --from-template blog',
       'restore blog --as shop-all',
     ]) {
       assert.match(await errorOf(line), /already exists|confirmation needs/, line);

@@ -19,7 +19,7 @@ async function reuseNames(cluster: Cluster, names: readonly string[]): Promise<v
       await cluster.leave('three', name);
     }
   }
-  await cluster.run('one', 'backup status other --wait');
+  await cluster.run('one', 'backup status other --wait --wait-timeout 1m');
   await cluster.server('three').stop();
   await cluster.run('one', 'restore other --as restored --yes');
   for (const name of names.filter((one) => one !== 'restored')) {

@@ -61,6 +61,7 @@ export class Cluster {
   readonly #launch: Launch;
   readonly #flags: readonly string[];
   readonly #servers = new Map<NodeName, ServerProcess>();
+  #token: string | undefined;
 
   constructor(setup: Setup, launch: Launch, flags: readonly string[]) {
     this.setup = setup;
@@ -79,6 +80,10 @@ export class Cluster {
       await this.run('one', 'group update systemdb --lease 6s');
     }
     await this.untilEverywhere('systemdb');
+    // All nodes accept the tokens of the primary of systemdb.
+    const { leader } = await untilGroup(this.server('one'), (group) => group.leader !== '', 'systemdb');
+    const primary = this.#servers.values().find(({ ready }) => ready.nodeId === leader) as ServerProcess;
+    this.#token = (await (await primary.client()).login('admin', adminPassword)).token;
     if (this.setup === '--copies') {
       // The planner is paused, so that it does not undo what a test has arranged.
       await (await this.server('one').client()).nodes.changePlacement({ copies: 3, paused: true });
@@ -98,7 +103,7 @@ export class Cluster {
   /** Runs a command on a node. */
   async attempt(name: NodeName, line: string): ReturnType<typeof runHere> {
     const server = this.server(name);
-    const { token } = await (await server.client()).login('admin', adminPassword);
+    const token = this.#token ?? (await (await server.client()).login('admin', adminPassword)).token;
     return await runHere([...line.split(' '), ...server.connectionFlags, `--token=${token}`]);
   }
 

@@ -1,5 +1,6 @@
 /** Judges from the statuses of several nodes whether backups have everything. Nothing here does I/O. */
 import { QuorateError } from '../../errors/interface.ts';
+import { systemDatabaseName } from '../../node/interface.ts';
 import type { DatabaseNodes, DatabaseStatus, StatusResponse } from '../../proto/interface.ts';
 
 /** How far the backups of one database are. */
@@ -28,10 +29,10 @@ export function backupProgress(asked: Answer, others: readonly Answer[]): Backup
   );
   const copiesByName = Map.groupBy(all, ({ status }) => status.database);
   const listed = new Set(asked.databases.map(({ database }) => database));
-  const isPlaced = asked.databases.some(({ nodes }) => nodes !== undefined);
+  const isCluster = asked.databases.some((status) => status.nodes !== undefined || isSystemGroup(status));
   // Only its own node knows of a database without a group, such as a publication.
   const ungrouped = all.filter(
-    ({ status }) => isPlaced && !listed.has(status.database) && !status.inGroup && status.backups.length > 0,
+    ({ status }) => isCluster && !listed.has(status.database) && !status.inGroup && status.backups.length > 0,
   );
   return [...asked.databases, ...ungrouped.map(({ status }) => status)].map((own) => {
     const copies = copiesByName.get(own.database) ?? [];
@@ -71,6 +72,11 @@ function placedProgress(
 
 function progressOf(status: DatabaseStatus): BackupProgress {
   return { status, state: isWaiting(status) ? 'waiting' : 'complete' };
+}
+
+/** Whether this is the users' database of a node in a cluster. */
+export function isSystemGroup({ database, inGroup }: DatabaseStatus): boolean {
+  return database === systemDatabaseName && inGroup;
 }
 
 /** Whether only other members of the group can upload the backups. */

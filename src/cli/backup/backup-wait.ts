@@ -4,7 +4,7 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import type { DatabaseStatus, StatusResponse } from '../../proto/interface.ts';
 import type { CommandContext, Given } from '../command-context.ts';
-import { type BackupProgress, backupProgress, isStandby } from './backup-progress.ts';
+import { type BackupProgress, backupProgress, isStandby, isSystemGroup } from './backup-progress.ts';
 import { backupErrorsText } from './backup-text.ts';
 
 /** The options of `quorate backup status`. */
@@ -41,11 +41,16 @@ export async function untilBackedUp(
   for (let reported = ''; ; ) {
     const beganMs = clock.monotonicMs();
     const own = await statusWithNodes(client, database);
-    let answers: readonly StatusResponse[] = [];
     const isPlaced = own.databases.some(({ nodes }) => nodes !== undefined);
-    if (isPlaced || own.databases.some(isStandby)) {
+    const needsAnswer = isPlaced || own.databases.some(isStandby);
+    // A replica may upload all databases that it knows, while another node has a publication.
+    const asksOthers = needsAnswer || own.databases.some((one) => isSystemGroup(one) && one.role === 'replica');
+    if (asksOthers) {
       others ??= (await otherMembers(context, values)).map((other) => members.use(other));
-      answers = await askAll(others, database);
+    }
+    const { answers, refusal } = await askAll(asksOthers ? (others ?? []) : [], database);
+    if (needsAnswer && refusal !== undefined && answers.length === 0) {
+      throw refusal;
     }
     const all = backupProgress(own, answers).map((one) => complete.get(one.status.database) ?? one);
     const late = all.filter(({ state }) => state !== 'complete');
@@ -63,7 +68,7 @@ export async function untilBackedUp(
     }
     reported = errors;
     if (clock.monotonicMs() >= endMs) {
-      throw waitedTooLong(late);
+      throw waitedTooLong(late, refusal);
     }
     await timers.sleep(Math.max(waitIntervalMs, clock.monotonicMs() - beganMs), signal).catch(() => {});
   }
@@ -114,14 +119,12 @@ async function otherMembers(
   return [...addresses.values()].map((address) => context.connectToMember(values, address));
 }
 
-/** @throws QuorateError UNAUTHENTICATED, UNAVAILABLE … if no member answers */
-async function askAll(others: readonly NodeClient[], database: string): Promise<StatusResponse[]> {
-  const answers = await Promise.allSettled(others.map((other) => other.status(database)));
-  const [refusal] = answers.filter((answer) => answer.status === 'rejected');
-  if (refusal !== undefined && answers.every((answer) => answer.status === 'rejected')) {
-    throw refusal.reason;
-  }
-  return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
+/** Returns the answers of the members, and the error of the first one that gave none. */
+async function askAll(others: readonly NodeClient[], database: string): Promise<{ answers: StatusResponse[]; refusal: QuorateError | undefined }> {
+  const results = await Promise.allSettled(others.map((other) => other.status(database)));
+  const rejected = results.find((result) => result.status === 'rejected');
+  const answers = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  return { answers, refusal: rejected && asQuorateError(rejected.reason) };
 }
 
 /** Empty if the state of all backups is known. */
@@ -132,7 +135,7 @@ function unknownText(late: readonly BackupProgress[]): string {
   return names && `cannot tell whether everything is in the backup of ${names}: no working copy answers on ${nodes}`;
 }
 
-function waitedTooLong(progress: readonly BackupProgress[]): QuorateError {
+function waitedTooLong(progress: readonly BackupProgress[], refusal: QuorateError | undefined): QuorateError {
   const unknown = unknownText(progress);
   if (unknown !== '') {
     return new QuorateError('WAIT_TIMEOUT', unknown, {
@@ -142,6 +145,12 @@ function waitedTooLong(progress: readonly BackupProgress[]): QuorateError {
   const late = progress.map(({ status }) => status);
   const [failure] = late.flatMap(({ backups }) => backups.flatMap(({ lastError }) => lastError ?? []));
   const names = late.map(({ database }) => database).join(', ');
+  if (failure === undefined && refusal !== undefined && late.some(isStandby)) {
+    const message = `cannot tell whether everything is in the backup of ${names}, because a member gives no status: ${refusal.message}`;
+    return new QuorateError('WAIT_TIMEOUT', message, {
+      hint: 'Check the nodes with quorate status. This command must reach them, with a login at the primary of systemdb.',
+    });
+  }
   const reason = failure === undefined ? '' : `: ${failure.message}`;
   return new QuorateError('WAIT_TIMEOUT', `not everything is in the backup of ${names} yet${reason}`, {
     hint: failure?.hint || 'The upload continues. To wait longer, use --wait-timeout.',
