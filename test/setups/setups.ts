@@ -40,7 +40,7 @@ export function testInEachSetup(
 async function launcherOf(t: TestContext, setup: Setup): Promise<Launch> {
   if (setup === 'bucket') {
     const bucket = await BucketFixture.open(t);
-    return (name, flags) => bucket.start(name, ...flags);
+    return (name, flags) => bucket.start(name, '--bucket-lease=6s', ...flags);
   }
   const fixture = await (setup === 'external etcd' ? withExternalEtcd(t) : startManagedGroup(t));
   const backups = mkdtempSync(path.join(tmpdir(), 'quorate-backups-'));

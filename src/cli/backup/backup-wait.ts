@@ -148,7 +148,7 @@ function waitedTooLong(progress: readonly BackupProgress[], refusal: QuorateErro
   if (failure === undefined && refusal !== undefined && late.some(isStandby)) {
     const message = `cannot tell whether everything is in the backup of ${names}, because a member gives no status: ${refusal.message}`;
     return new QuorateError('WAIT_TIMEOUT', message, {
-      hint: 'Check the nodes with quorate status. This command must reach them, with a login at the primary of systemdb.',
+      hint: 'Check the nodes with quorate status. This command must reach them, with a token that all accept: quorate token create',
     });
   }
   const reason = failure === undefined ? '' : `: ${failure.message}`;

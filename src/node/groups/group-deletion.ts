@@ -58,6 +58,22 @@ export async function deleteOnAllMembers(context: DeletionContext, deletion: Del
   }
 }
 
+/**
+ * Refuses to delete the source of a publication that has a group and is led by another node. With a bucket, every publication has a
+ * group, and no node records its links.
+ * @throws QuorateError WRONG_ROLE
+ */
+export function refuseIfPublishedElsewhere({ databases }: Pick<DeletionContext, 'databases'>, database: string): void {
+  for (const { name, specification, openDatabase } of databases.list()) {
+    const part = specification.isInGroup && specification.isPartial ? openDatabase?.merging.part() : undefined;
+    if (part?.kind === 'publication' && part.source === database && name !== database) {
+      throw new QuorateError('WRONG_ROLE', `${name} is a publication of ${database}`, {
+        hint: `Delete it first: quorate database delete ${name}`,
+      });
+    }
+  }
+}
+
 /** @throws QuorateError NOT_IMPLEMENTED if a member would keep the database, because its version does not know of such deletions */
 async function requireUpgraded({ database, health }: Deletion, config: GroupConfig | undefined): Promise<void> {
   const groups = await health.addHealth(config === undefined ? [] : [toWireGroup(config, undefined)]);

@@ -42,7 +42,7 @@ import { builtInDatabases, systemDatabaseName } from '../settings/database-names
 import type { RoleEvent } from '../settings/node-options.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
 import { GroupCreator } from './group-creator.ts';
-import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy } from './group-deletion.ts';
+import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy, refuseIfPublishedElsewhere } from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { GroupPolicy, type PolicyContext } from './group-policy.ts';
@@ -500,6 +500,7 @@ export class Groups implements AsyncDisposable {
     // The refusal for a link on this node goes first, because it names the other database.
     this.#options.databases.checkDeletion(database);
     await this.placement?.refuseIfLinkedElsewhere(database);
+    refuseIfPublishedElsewhere(this.#options, database);
     return await deleteOnAllMembers(this.#options, { database, change, hasPrimary, health });
   }
 
