@@ -120,7 +120,10 @@ async function otherMembers(
 }
 
 /** Returns the answers of the members, and the error of the first one that gave none. */
-async function askAll(others: readonly NodeClient[], database: string): Promise<{ answers: StatusResponse[]; refusal: QuorateError | undefined }> {
+async function askAll(
+  others: readonly NodeClient[],
+  database: string,
+): Promise<{ answers: StatusResponse[]; refusal: QuorateError | undefined }> {
   const results = await Promise.allSettled(others.map((other) => other.status(database)));
   const rejected = results.find((result) => result.status === 'rejected');
   const answers = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));

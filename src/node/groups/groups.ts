@@ -42,7 +42,12 @@ import { builtInDatabases, systemDatabaseName } from '../settings/database-names
 import type { RoleEvent } from '../settings/node-options.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
 import { GroupCreator } from './group-creator.ts';
-import { cleanUpAfterRemoval, deleteOnAllMembers, deleteOwnCopy, refuseIfPublishedElsewhere } from './group-deletion.ts';
+import {
+  cleanUpAfterRemoval,
+  deleteOnAllMembers,
+  deleteOwnCopy,
+  refuseIfPublishedElsewhere,
+} from './group-deletion.ts';
 import { enterGroup } from './group-entry.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { GroupPolicy, type PolicyContext } from './group-policy.ts';

@@ -435,13 +435,9 @@ export class Node implements AsyncDisposable {
     this.#isReady = true;
   }
 
-  /** Whether this node is starting in a cluster that may have moved, replaced or deleted a database meanwhile. */
-  mayBeStray(copy: ManagedDatabase): boolean {
-    if (this.#isReady || this.options.cluster === undefined) {
-      return false;
-    }
-    const hasHadGroup = copy.specification.isInGroup || isFormerMember(copy);
-    return this.#directory.isPlaced || (hasHadGroup && this.#groups?.copyGuard.knowsGroups !== true);
+  /** Whether this node is starting in a cluster that may have moved or deleted its databases meanwhile. */
+  get mayHaveMovedCopies(): boolean {
+    return !this.#isReady && this.options.cluster !== undefined && this.#directory.isPlaced;
   }
 
   #newWriterWatch(): WriterWatch {
@@ -712,7 +708,7 @@ function certificateNames({ cluster, tls }: NodeOptions): string[] {
   return [cluster?.advertiseAddress ?? '', ...extraNames].filter((name) => name !== '');
 }
 
-interface DatabaseLookup extends Pick<Node, 'groups' | 'mayBeStray'> {
+interface DatabaseLookup extends Pick<Node, 'groups' | 'mayHaveMovedCopies'> {
   readonly databases: DatabaseCatalog;
   readonly isReady: boolean;
   readonly follower: ServerFollower | undefined;
@@ -741,13 +737,17 @@ function throwGroupsUnavailable(isReady: boolean): never {
  * @throws QuorateError DATABASE_NOT_FOUND; UNAVAILABLE while the node does not know all of its databases
  */
 export function requestedDatabase(node: DatabaseLookup, name: string): ManagedDatabase {
-  const { databases, isReady, follower, groups } = node;
+  const { databases, isReady, follower, groups, mayHaveMovedCopies } = node;
   if (!databases.has(name)) {
     requireReady(isReady);
     follower?.requireAllDatabasesKnown();
   }
   const database = databases.get(name);
-  requireReady(!node.mayBeStray(database));
+  requireReady(!mayHaveMovedCopies);
+  if (!isReady && (database.specification.isInGroup || isFormerMember(database))) {
+    // The database may have been deleted or replaced while this node was away.
+    requireReady(groups?.copyGuard.knowsGroups === true);
+  }
   groups?.copyGuard.refuseStrayCopy(database);
   return database;
 }
