@@ -35,23 +35,17 @@ export async function untilBackedUp(
   const endMs = clock.monotonicMs() + values.waitTimeoutMs;
   using members = new DisposableStack();
   let others: readonly NodeClient[] | undefined;
+  const connect = async () => {
+    others ??= (await otherMembers(context, values)).map((other) => members.use(other));
+    return others;
+  };
   // Busy databases may never be complete at the same moment, so each has to be only once.
   const complete = new Map<string, BackupProgress>();
   await requireDatabasesKnown(client, database);
   for (let reported = ''; ; ) {
     const beganMs = clock.monotonicMs();
     const own = await statusWithNodes(client, database);
-    const isPlaced = own.databases.some(({ nodes }) => nodes !== undefined);
-    const needsAnswer = isPlaced || own.databases.some(isStandby);
-    // A replica may upload all databases that it knows, while another node has a publication.
-    const asksOthers = needsAnswer || own.databases.some((one) => isSystemGroup(one) && one.role === 'replica');
-    if (asksOthers) {
-      others ??= (await otherMembers(context, values)).map((other) => members.use(other));
-    }
-    const { answers, refusal } = await askAll(asksOthers ? (others ?? []) : [], database);
-    if (needsAnswer && refusal !== undefined && answers.length === 0) {
-      throw refusal;
-    }
+    const { answers, refusal } = await askOthers(own, connect, database);
     const all = backupProgress(own, answers).map((one) => complete.get(one.status.database) ?? one);
     const late = all.filter(({ state }) => state !== 'complete');
     const databases = all.map(({ status }) => status);
@@ -119,14 +113,25 @@ async function otherMembers(
   return [...addresses.values()].map((address) => context.connectToMember(values, address));
 }
 
-/** Returns the answers of the members, and the error of the first one that gave none. */
-async function askAll(
-  others: readonly NodeClient[],
+/**
+ * Asks the members if they may know more than `own`. Returns their answers, and the error of the first one that gave none.
+ * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE … if an answer is needed and none comes
+ */
+async function askOthers(
+  own: StatusResponse,
+  connect: () => Promise<readonly NodeClient[]>,
   database: string,
 ): Promise<{ answers: StatusResponse[]; refusal: QuorateError | undefined }> {
+  const needsAnswer = own.databases.some((one) => one.nodes !== undefined || isStandby(one));
+  // A replica may upload all databases that it knows, while another node has a publication.
+  const isReplica = own.databases.some((one) => isSystemGroup(one) && one.role === 'replica');
+  const others = needsAnswer || isReplica ? await connect() : [];
   const results = await Promise.allSettled(others.map((other) => other.status(database)));
   const rejected = results.find((result) => result.status === 'rejected');
   const answers = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  if (needsAnswer && rejected !== undefined && answers.length === 0) {
+    throw rejected.reason;
+  }
   return { answers, refusal: rejected && asQuorateError(rejected.reason) };
 }
 
