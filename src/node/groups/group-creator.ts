@@ -1,4 +1,4 @@
-import type { GroupConfig, GroupStore, Membership, PlacementRule } from '../../cluster/interface.ts';
+import type { GroupConfig, Membership, PlacementRule } from '../../cluster/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type * as wire from '../../proto/interface.ts';
 import { inheritedConfig, newGroupConfig } from '../group-config/group-changes.ts';
@@ -27,16 +27,21 @@ interface GroupCreatorOptions
   /** The group of a database, if this node is a member. */
   readonly config: (database: string) => GroupConfig | undefined;
   readonly startMembership: (database: string) => Membership;
-  readonly storeOf: (database: string) => GroupStore;
   readonly describe: (database: string) => wire.Group;
 }
 
 /** Gives databases their groups, with this node as the first primary. */
 export class GroupCreator {
   readonly #options: GroupCreatorOptions;
+  readonly #starting = new Set<string>();
 
   constructor(options: GroupCreatorOptions) {
     this.#options = options;
+  }
+
+  /** Whether this node has just created the group of a database, so that its map may still lack it. */
+  isStarting(name: string): boolean {
+    return this.#starting.has(name);
   }
 
   /** Creates a group for a primary of this node. @throws QuorateError WRONG_ROLE, GROUP_EXISTS, COORDINATOR_UNAVAILABLE … */
@@ -129,19 +134,17 @@ export class GroupCreator {
     const name = config.database;
     const sinceMs = runtime.clock.monotonicMs();
     const acquiredRevision = await createGroup(this.#options, config, { isPlaced: placement?.isEnabled === true });
-    if (databases.creations.stateOf(name) === undefined) {
-      // The database is in use, and would count as a stray copy until the map has its group. After a failure, the watch delivers that.
-      await this.#options
-        .storeOf(name)
-        .read()
-        .catch(() => {});
-    }
     const zoneRule = zoneRuleOf(config.placement);
-    // From here on, the group decides who is primary: this node, in a term of the group.
-    await databases
-      .get(name)
-      .update((current) => ({ ...current, role: 'replica', group: { id: name }, ...(zoneRule && { zoneRule }) }));
-    await this.#options.startMembership(name).startAsFirstPrimary(acquiredRevision, sinceMs);
+    this.#starting.add(name);
+    try {
+      // From here on, the group decides who is primary: this node, in a term of the group.
+      await databases
+        .get(name)
+        .update((current) => ({ ...current, role: 'replica', group: { id: name }, ...(zoneRule && { zoneRule }) }));
+      await this.#options.startMembership(name).startAsFirstPrimary(acquiredRevision, sinceMs);
+    } finally {
+      this.#starting.delete(name);
+    }
     return this.#options.describe(name);
   }
 }

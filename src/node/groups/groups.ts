@@ -169,7 +169,6 @@ export class Groups implements AsyncDisposable {
       isAlive: (nodeId) => this.isAlive(nodeId),
       config,
       startMembership: (database) => this.#startMembership(database),
-      storeOf: (database) => this.storeOf(database),
       describe: (database) => this.#describeLoadedGroup(database),
     });
   }
@@ -232,6 +231,7 @@ export class Groups implements AsyncDisposable {
       nodeId: this.#options.identity.nodeId,
       map: this.#coordination.map,
       isPlaced: () => this.placement?.isEnabled === true,
+      hasNewGroup: (name) => this.creator.isStarting(name),
       joinsAll: this.policy.automaticMembership !== undefined,
     });
   }

@@ -27,6 +27,8 @@ interface CopyGuardOptions {
   readonly runtime: Runtime;
   /** Whether the cluster spreads its databases. */
   readonly isPlaced: () => boolean;
+  /** Whether the map may still lack the group that this node has created for a database. */
+  readonly hasNewGroup: (name: string) => boolean;
   /** Whether this node adds itself to every group. */
   readonly joinsAll: boolean;
 }
@@ -107,8 +109,9 @@ export class CopyGuard {
 
   /** Why a copy is stray; undefined if it is not, or if that is unknown. */
   #findingOf(copy: ManagedDatabase): Finding | undefined {
-    const { databases, map, isPlaced } = this.#options;
-    if (!map.isLoaded || builtInDatabases.has(copy.name) || databases.creations.stateOf(copy.name) !== undefined) {
+    const { databases, map, isPlaced, hasNewGroup } = this.#options;
+    const isNew = databases.creations.stateOf(copy.name) !== undefined || hasNewGroup(copy.name);
+    if (!map.isLoaded || builtInDatabases.has(copy.name) || isNew) {
       return undefined;
     }
     try {
