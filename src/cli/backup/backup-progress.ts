@@ -76,7 +76,7 @@ function progressOf(status: DatabaseStatus): BackupProgress {
 
 /** Whether this is the users' database of a node in a cluster. */
 export function isSystemGroup({ database, inGroup }: DatabaseStatus): boolean {
-  return database === systemDatabaseName && inGroup;
+  return database === systemDatabaseName && inGroup === true;
 }
 
 /** Whether only other members of the group can upload the backups. */
