@@ -171,20 +171,16 @@ export function refuseSimilarNames(
   rows: readonly HistoryRow[],
   pending: readonly Migration[],
 ): void {
-  const { entries, unknown } = matchHistory(folder, rows);
-  const done = folder.migrations.filter((one) => !pending.includes(one));
-  // A squash takes the number of the first migration that it replaces, and the following numbers are then used again.
-  const isSquashed =
-    unknown[0] !== undefined &&
-    done[0] !== undefined &&
-    versionOf(unknown[0].name).join() === versionOf(done[0].name).join();
-  for (const { name } of unknown) {
+  const history = matchHistory(folder, rows);
+  const { entries, unknown } = history;
+  const squashed = squashedEntries(folder, rows, history, pending);
+  for (const { name } of unknown.filter((entry) => !squashed.includes(entry))) {
     const version = versionOf(name).join();
     const title = titleOf(name);
     const sameTitle = pending.find((one) => title !== '' && titleOf(one.name) === title);
     // A title that other applied migrations have too, such as "update", identifies none.
     const isCommon = sameTitle !== undefined && [...entries.keys()].some((one) => titleOf(one.name) === title);
-    const sameVersion = pending.find((one) => !isSquashed && version !== '' && versionOf(one.name).join() === version);
+    const sameVersion = pending.find((one) => version !== '' && versionOf(one.name).join() === version);
     const similar = isCommon ? sameVersion : (sameTitle ?? sameVersion);
     if (similar !== undefined) {
       throw new QuorateError(
@@ -196,6 +192,34 @@ export function refuseSimilarNames(
       );
     }
   }
+}
+
+/** The entries that the first file has replaced. Their numbers and titles can be used again. */
+function squashedEntries(
+  { migrations: [first, ...later], tool }: MigrationFolder,
+  rows: readonly HistoryRow[],
+  { entries, unknown }: MatchedHistory,
+  pending: readonly Migration[],
+): readonly HistoryEntry[] {
+  if (first === undefined || pending.includes(first)) {
+    return [];
+  }
+  const entry = entries.get(first);
+  if (entry === undefined) {
+    // This run records the squash as its baseline.
+    return unknown;
+  }
+  // The rows are in the order of their insertion.
+  const names = rows.map((row) => historyOf(tool, [row])[0]?.name);
+  const ranBefore = (a: HistoryEntry, b: HistoryEntry) => names.indexOf(a.name) < names.indexOf(b.name);
+  if (entry.checksum !== '' && !first.equivalentChecksums.has(entry.checksum)) {
+    // A squash that keeps the name of the first file is an edit of it.
+    const next = later.map((one) => entries.get(one)).find((one) => one !== undefined);
+    return unknown.filter((one) => next === undefined || ranBefore(one, next));
+  }
+  // A single missing file is more likely to have got a later number.
+  const earlier = unknown.filter((one) => ranBefore(one, entry));
+  return earlier.length > 1 ? earlier : [];
 }
 
 /** A name without its number, direction, case and punctuation. */

@@ -11,7 +11,7 @@ export interface Refusal {
 /**
  * What is known about a numbered file apart from its text.
  * - `forward`: its name is that of a tool which keeps undo statements in other files.
- * - `tool`: its folder belongs to a tool, for which `-- Down` is no marker.
+ * - `tool`: its folder belongs to a tool, for which `-- Down` is no marker. It counts only where it cannot be a remark.
  */
 export type FileOrigin = 'forward' | 'tool' | 'unknown';
 
@@ -45,6 +45,8 @@ const supportedDirectives = [
   /^--\s*atlas:(?:nolint|txmode)\b/,
 ];
 const unknownDbmateOption = /^--\s*migrate:up\b.*\s(?!transaction:(?:true|false)\b)\w+:\w/i;
+
+const removal = /^(?:DROP|DELETE|ALTER\b.*\sDROP)\b/is;
 
 /** The markers of node-sqlite and of files by hand, with or without decoration. */
 const bareDownMarker = /^--\W*(?:migrate )?down(?: migration)?\W*$/i;
@@ -165,20 +167,30 @@ function markedPartOf(sections: readonly Section[], ownMarker: string | undefine
   }
   // The tool would run a DROP after "-- Down". But the file may only imitate its style, and the loss would be permanent.
   const mayUndo = ({ marker, sql }: Section) =>
-    /^\W*(?:migrate )?down\b/i.test(marker) &&
-    splitStatements(sql).some((one) => /^(?:DROP|DELETE|ALTER\b.*\sDROP)\b/is.test(one));
+    /^\W*(?:migrate )?down\b/i.test(marker) && splitStatements(sql).some((one) => removal.test(one));
   const hasDownMarker = sections.some(({ marker }) => toolDownMarker.test(marker));
   return { forward, unclearComment: hasDownMarker ? undefined : forward.find(mayUndo)?.marker };
 }
 
+/** Whether `-- Down` is a marker. In a tool's folder, the file must begin with `-- Up`, or only remove things after it. */
+function isDownMeant(sections: readonly Section[], origin: FileOrigin): boolean {
+  const heading = sections.find(({ sql }) => firstKeyword(sql) !== '')?.marker ?? '';
+  if (origin === 'unknown' || bareUpMarker.test(heading) || possibleUpMarker.test(heading)) {
+    return true;
+  }
+  const down = sections.findIndex(({ marker }) => bareDownMarker.test(marker));
+  return down >= 0 && statementsOf(sections.slice(down)).every((one) => removal.test(one));
+}
+
 /** For a file without the markers of a tool. */
 function informalPartOf(sections: readonly Section[], origin: FileOrigin): ForwardPart {
-  const isDown = (marker: string) => origin === 'unknown' && bareDownMarker.test(marker);
+  const acceptsDown = isDownMeant(sections, origin);
+  const isDown = (marker: string) => acceptsDown && bareDownMarker.test(marker);
   const hasUp = sections.some(({ marker }) => bareUpMarker.test(marker) || possibleUpMarker.test(marker));
   const hasDownMarker = sections.some(({ marker }) => isDown(marker));
   const usesPossibleUp = possibleUpMarker.test(sections[1]?.marker ?? '');
   // Only "Down" is the counterpart of "Up". "Rollback: …" often says how to undo the next statement.
-  const answersUp = (marker: string) => origin === 'unknown' && hasUp && /^\W*down\b/i.test(marker);
+  const answersUp = (marker: string) => acceptsDown && hasUp && /^\W*down\b/i.test(marker);
   const forward: Section[] = [];
   const hasBegun = () => forward.some(({ sql }) => firstKeyword(sql) !== '');
   const isCertain = (marker: string) => isDown(marker) || bareUpMarker.test(marker);

@@ -36,6 +36,11 @@ const cases: Record<string, readonly [Files, string | RegExp]> = {
   'remarks for Postgrator': [{ '1.do.a.sql': remarks }, 'abc'],
   'remarks for Prisma': [{ '1_a/migration.sql': remarks }, 'abc'],
   'remarks for wrangler': [{ '1_a.sql': `-- Migration number: 1\n${remarks}` }, /"-- down" may undo/],
+  'an undo section for wrangler': [{ '1_a.sql': `-- Migration number: 1\n${table}${add('a')}-- Down\n${drop}` }, 'a'],
+  'Up and Down for wrangler': [
+    { '1_a.sql': `-- Migration number: 1\n-- Up\n${table}${add('a')}-- Down\n${add('b')}` },
+    'a',
+  ],
   'remarks before a final marker': [{ '1_a.sql': `-- Migration number: 1\n${remarks}-- migrate:down` }, 'abc'],
   'the marker of another tool': [goose(`${table}-- migrate:down\n${add('a')}`), /may undo/],
   'an undo section in a forward file': [{ '1_a.up.sql': `${table}-- Down\n${drop}` }, /may undo/],
@@ -110,3 +115,20 @@ test('a file that was renamed and edited after it ran does not run again', async
     assert.equal((await migrate(database, folder('2_fill', add('b')), { baseline: 'none' })).applied.length, 1);
   }
 });
+
+for (const [squash, options] of [
+  ['1_all', { baseline: '1_all' }],
+  ['3_all', { baseline: '3_all' }],
+  ['4_all', { baseline: '4_all' }],
+  ['1_a', { allowEdited: true }],
+] as const) {
+  test(`a title can be used again after a squash into ${squash}`, async (t) => {
+    const database = await newDatabase();
+    await migrate(database, folderWith(t, { '1_a.sql': table, '2_seed.sql': add('a'), '3_fix.sql': add('b') }));
+    const files = { [`${squash}.sql`]: table + add('a') + add('b'), '5_seed.sql': add('c') };
+    assert.deepEqual((await migrate(database, folderWith(t, files), options)).applied, ['5_seed']);
+    const next = (more: Files) => migrate(database, folderWith(t, { ...files, ...more }), { allowEdited: true });
+    assert.deepEqual((await next({ '6_fix.sql': add('d') })).applied, ['6_fix']);
+    await assert.rejects(next({ '7_fix.sql': add('e') }), /may have already run as 6_fix/);
+  });
+}
