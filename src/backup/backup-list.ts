@@ -1,6 +1,6 @@
 import { asQuorateError, type QuorateError } from '../errors/interface.ts';
 import { BackupReader, type ReaderOptions } from './backup-reader.ts';
-import { DeletionRecords, deletionsFolder } from './deletion-record.ts';
+import { coversBackup, DeletionRecords, deletionsFolder } from './deletion-record.ts';
 import type { ObjectStore, RestorableRange, RestorePoint } from './types.ts';
 
 /** The backup of one database. */
@@ -75,7 +75,8 @@ async function* backupsIn(
       }
       const { serverId, latestTerm } = reader;
       const record = deletions.get(reader.folder.path);
-      const deletion = record !== undefined && reader.newestMs <= record.deletedAtMs ? record : undefined;
+      const isDeleted = record !== undefined && coversBackup(record, reader);
+      const deletion = isDeleted && { deletedAtMs: record.deletedAtMs, expiresAtMs: record.expiresAtMs };
       // Some S3 servers still list the folder of a deleted backup.
       if (sizeBytes > 0) {
         yield { database, databaseId, sizeBytes, restorable: reader.restorable(), serverId, latestTerm, ...deletion };

@@ -24,15 +24,25 @@ export const deletionSchema = v.object({
   databaseId: v.string(),
   deletedAtMs: v.number(),
   expiresAtMs: v.number(),
+  /** How far the deleted copy had come. Absent for a group, all of whose copies are deleted. */
+  end: v.optional(v.object({ term: v.number(), txId: v.number() })),
 });
 
 /** The deletion of a database. */
 export type Deletion = v.InferOutput<typeof deletionSchema>;
 
-const keyPattern = /^[^/]+\/([\w-]+)\.([0-9a-f]{32})\.([1-9]\d{0,14})\.([1-9]\d{0,14})$/;
+const keyPattern = /^[^/]+\/([\w-]+)\.([0-9a-f]{32})\.([1-9]\d{0,14})\.([1-9]\d{0,14})(?:\.(\d+)\.(\d+))?$/;
 
-function keyOf({ database, databaseId, deletedAtMs, expiresAtMs }: Deletion): string {
-  return `${deletionsFolder}/${database}.${databaseId}.${deletedAtMs}.${expiresAtMs}`;
+function keyOf({ database, databaseId, deletedAtMs, expiresAtMs, end }: Deletion): string {
+  const suffix = end === undefined ? '' : `.${end.term}.${end.txId}`;
+  return `${deletionsFolder}/${database}.${databaseId}.${deletedAtMs}.${expiresAtMs}${suffix}`;
+}
+
+/** Whether a backup has only transactions that were deleted. A promoted replica has the id of its former primary, and continues that backup. */
+export function coversBackup({ deletedAtMs, end }: Deletion, { newestMs, latestTerm, content }: BackupReader): boolean {
+  const { logs, snapshots } = content;
+  const lastTxId = Math.max(snapshots.at(-1)?.position.txId ?? 0, logs.at(-1)?.runs.at(-1)?.end.txId ?? 0);
+  return newestMs <= deletedAtMs && (end === undefined || (latestTerm <= end.term && lastTxId <= end.txId));
 }
 
 /** The deletions in one store. The methods throw the errors of the store. */
@@ -56,10 +66,11 @@ export class DeletionRecords {
   async list(backup?: BackupId): Promise<Deletion[]> {
     const found: Deletion[] = [];
     for await (const { key } of this.#store.list(`${deletionsFolder}/`, { signal: this.#signal })) {
-      const [, database, databaseId = '', deletedAt, expiresAt] = keyPattern.exec(key) ?? [];
+      const [, database, databaseId = '', deletedAt, expiresAt, term, txId] = keyPattern.exec(key) ?? [];
       const isWanted = backup === undefined || (backup.database === database && backup.databaseId === databaseId);
       if (database !== undefined && isWanted) {
-        found.push({ database, databaseId, deletedAtMs: Number(deletedAt), expiresAtMs: Number(expiresAt) });
+        const end = term === undefined ? undefined : { term: Number(term), txId: Number(txId) };
+        found.push({ database, databaseId, deletedAtMs: Number(deletedAt), expiresAtMs: Number(expiresAt), end });
       }
     }
     return found;
@@ -70,20 +81,19 @@ export class DeletionRecords {
   }
 
   /**
-   * Whether a record still exists, and its backup has no later transaction. A promoted replica has the id of its deleted primary, and
-   * continues that backup.
+   * Whether a record still exists, and covers its backup.
    * @throws QuorateError BACKUP_CORRUPT, BACKUP_KEY_REQUIRED if the record was not made with the key of this node
    */
   async isFinal(deletion: Deletion): Promise<boolean> {
-    const { database, databaseId, deletedAtMs } = deletion;
+    const { database, databaseId } = deletion;
     const signal = this.#signal;
     const object = await this.#store.read(keyOf(deletion), signal);
     if (object === undefined) {
       return false;
     }
     await unseal(keyOf(deletion), object, this.#seal);
-    const { newestMs } = await BackupReader.open(this.#store, database, { ...this.#seal, databaseId, signal });
-    return newestMs <= deletedAtMs;
+    const reader = await BackupReader.open(this.#store, database, { ...this.#seal, databaseId, signal });
+    return coversBackup(deletion, reader);
   }
 
   /** Deletes all objects of a backup, and returns their size in bytes. It can be repeated after an interruption. */

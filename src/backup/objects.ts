@@ -12,7 +12,7 @@ import { QuorateError } from '../errors/interface.ts';
  *   DATABASE/ID/snapshot/SNAPSHOT/hashes     SHA-256 of each part
  *   DATABASE/ID/test/SEQ                     the result of the last test restore (`test-record.ts`)
  *   DATABASE/ID/zones/TIME                   the zones to which the database is restricted (`zone-record.ts`)
- *   quorate.deleted/DATABASE.ID.TIME.EXPIRY  a user has deleted the database (`deletion-record.ts`)
+ *   quorate.deleted/DATABASE.ID.TIME.EXPIRY  a user has deleted the database (`deletion-record.ts`); without a group, .TERM.TXID follows
  */
 
 /** Size of the parts of a SQLite file, except the last one. */

@@ -131,3 +131,39 @@ test('backup delete erases one backup, and none that may be in use', async (t) =
   assert.equal(has('shop'), false);
   assert.deepEqual(readdirSync(path.join(folder, 'quorate.deleted')), []);
 });
+
+test('deleting an outdated copy keeps the backup that another copy has continued', async (t) => {
+  const { root, start, has, outlastRetention } = setUp(t);
+  const original = await start('old');
+  await createWithBackup(original, 'shop');
+  await original.stop();
+  cpSync(original.directory, path.join(root, 'new'), { recursive: true });
+  const old = await start('old', brief);
+  await run(old, 'backup status shop --wait');
+  const successor = await start('new');
+  await successor.execute('shop', "INSERT INTO items VALUES (1, 'only here')");
+  await successor.stop();
+  await run(old, 'database delete shop --yes');
+  await outlastRetention(old);
+  assert.ok(has('shop'));
+});
+
+test('a replica that lacks the id of its primary does not delete its backup', async (t) => {
+  const { start } = setUp(t);
+  const id = await createWithBackup(await start('primary'), 'shop');
+  const replica = await start('replica');
+  await run(replica, 'database create shop --role replica');
+  assert.match((await attempt(replica, `backup delete shop --database-id ${id} --yes`)).stderr, /cannot tell/);
+});
+
+test('deleting a restored database expires its own backup, and not the one that it came from', async (t) => {
+  const { folder, start, has } = setUp(t);
+  const server = await start('one', brief);
+  const replaced = await createWithBackup(server, 'shop');
+  await run(server, 'restore shop --yes');
+  await run(server, 'backup status shop --wait');
+  assert.equal(readdirSync(path.join(folder, 'shop')).length, 2);
+  await run(server, 'database delete shop --yes');
+  await until('one backup has expired', () => readdirSync(path.join(folder, 'shop')).length === 1);
+  assert.ok(has('shop', replaced));
+});

@@ -6,11 +6,12 @@
  */
 import * as v from 'valibot';
 import { type BackupId, type Deletion, DeletionRecords, deletionSchema } from '../../backup/interface.ts';
-import type { GroupConfig, GroupStore } from '../../cluster/interface.ts';
+import type { GroupStore } from '../../cluster/interface.ts';
 import { asQuorateError } from '../../errors/interface.ts';
 import { answerInTime, OptionalFile, Schedule } from '../../runtime/interface.ts';
 import { type NodeBackups, parseBackupSetting } from '../backup/node-backups.ts';
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { hexDatabaseId } from '../group-config/group-changes.ts';
 import { type BackupUse, backupUse, type NameHolders } from './backup-use.ts';
 
@@ -31,6 +32,15 @@ const stateSchema = v.object({
 });
 
 type State = v.InferOutput<typeof stateSchema>;
+
+/** The backup of a database that is about to be deleted. */
+interface OwnBackup {
+  /** Empty for a replica, and if it is unknown. */
+  readonly databaseId: string;
+  readonly targets: readonly string[];
+  /** Call this after the deletion, because writes go on until then. */
+  readonly readEnd?: () => Deletion['end'];
+}
 
 interface ClusterNames {
   storeOf(database: string): GroupStore;
@@ -71,11 +81,12 @@ export class BackupExpiry implements Disposable {
   /** Runs a user's deletion of a database, and records it if it succeeds. Deleting a replica leaves the backup of its original alone. */
   async recordDeletion<Result>(database: string, run: () => Promise<Result>): Promise<Result> {
     const { runtime, retentionMs } = this.#options.backups;
-    const { databaseId, targets } = await this.#backupOf(database);
+    const { databaseId, targets, readEnd } = await this.#backupOf(database);
     const result = await run();
     if (databaseId !== '' && targets.length > 0) {
       const deletedAtMs = Math.ceil(runtime.clock.nowMs());
-      const deletion = { database, databaseId, deletedAtMs, expiresAtMs: Math.ceil(deletedAtMs + retentionMs) };
+      const expiresAtMs = Math.ceil(deletedAtMs + retentionMs);
+      const deletion = { database, databaseId, deletedAtMs, expiresAtMs, end: readEnd?.() };
       const records = targets.map((target) => ({ target, deletion }));
       this.#save({ unsent: [...this.#state.unsent, ...records] });
       const sending = Promise.all(records.map((record) => this.#send(record)));
@@ -86,21 +97,16 @@ export class BackupExpiry implements Disposable {
     return result;
   }
 
-  /** The id is empty for a replica, and if it is unknown. */
-  async #backupOf(database: string): Promise<{ databaseId: string; targets: string[] }> {
+  async #backupOf(database: string): Promise<OwnBackup> {
     const { databases, backups, groups } = this.#options;
     const copy = databases.find(database);
-    let group: GroupConfig | undefined;
-    let databaseId = '';
-    if (copy === undefined || copy.specification.isInGroup) {
-      // The copy and the map may still have the id from before a restore.
-      group = (await groups()?.storeOf(database).read())?.config;
-      databaseId = group?.databaseId ?? '';
-    } else if (copy.specification.isOriginal) {
-      databaseId = hexDatabaseId(copy);
+    if (copy !== undefined && !copy.specification.isInGroup) {
+      return backupOfSingleCopy(copy);
     }
+    // The copy and the map may still have the id from before a restore.
+    const group = (await groups()?.storeOf(database).read())?.config;
     const own = copy?.settings?.backupTo ?? parseBackupSetting(group?.backupTo ?? 'default') ?? [];
-    return { databaseId, targets: [...new Set([...own, ...backups.defaultTargets])] };
+    return { databaseId: group?.databaseId ?? '', targets: [...new Set([...own, ...backups.defaultTargets])] };
   }
 
   /** Whether a database uses a backup, according to the map. */
@@ -116,9 +122,25 @@ export class BackupExpiry implements Disposable {
     return this.knownUseOf(backup);
   }
 
+  /** Whether a target has a coordinator that this node does not use, so that it cannot know which backups there are needed. */
+  async #isForeign(target: string): Promise<boolean> {
+    try {
+      await this.#options.backups.guard.admit(target, this.#schedule.signal);
+      return false;
+    } catch (error) {
+      if (asQuorateError(error).code !== 'BACKUP_CONFLICT') {
+        throw error;
+      }
+      return true;
+    }
+  }
+
   async #send(record: State['unsent'][number]): Promise<void> {
     const { targetStores, seal } = this.#options.backups;
-    await new DeletionRecords(await targetStores.open(record.target), seal, this.#schedule.signal).add(record.deletion);
+    if (!(await this.#isForeign(record.target))) {
+      const store = await targetStores.open(record.target);
+      await new DeletionRecords(store, seal, this.#schedule.signal).add(record.deletion);
+    }
     const { unsent, targets } = this.#state;
     this.#save({ unsent: unsent.filter((one) => one !== record), targets: [...new Set([...targets, record.target])] });
   }
@@ -164,6 +186,9 @@ export class BackupExpiry implements Disposable {
     if (deletions.length === 0 && this.#state === before && before.targets.includes(target)) {
       this.#save({ targets: before.targets.filter((one) => one !== target) });
     }
+    if (deletions.length === 0 || (await this.#isForeign(target))) {
+      return;
+    }
     const nowMs = Math.min(retentionClock.nowMs(), store.clockMs ?? Infinity);
     let failure: unknown;
     for (const deletion of deletions) {
@@ -203,4 +228,18 @@ export class BackupExpiry implements Disposable {
   [Symbol.dispose](): void {
     this.#schedule[Symbol.dispose]();
   }
+}
+
+/** Other servers may have a database with the same id. A backup to which this copy does not upload may be theirs. */
+function backupOfSingleCopy(copy: ManagedDatabase): OwnBackup {
+  const { backup, openDatabase, idleSummary, settings, specification } = copy;
+  const isInConflict = (target: string) => backup.uploadersByTarget.get(target)?.status().state === 'conflict';
+  return {
+    databaseId: specification.isOriginal ? hexDatabaseId(copy) : '',
+    targets: backup.targets.filter((target) => !isInConflict(target)),
+    readEnd: () => ({
+      term: settings?.term ?? 0,
+      txId: openDatabase?.positions().commit ?? idleSummary?.shown.txId ?? 0,
+    }),
+  };
 }

@@ -31,6 +31,7 @@ export function backupUse(
   if (isSame && !copy.specification.isInGroup && (copy.specification.isOriginal || copy.backup.targets.length > 0)) {
     return 'used';
   }
-  // A replica does not know whether its original still exists.
-  return (isSame || mayBeElsewhere) && !isDeleted ? 'unknown' : 'unused';
+  // A replica does not know whether its original still exists, or has another id by now.
+  const onlyFollows = copy?.specification.isOriginal === false && copy.backup.targets.length === 0;
+  return (isSame || onlyFollows || mayBeElsewhere) && !isDeleted ? 'unknown' : 'unused';
 }

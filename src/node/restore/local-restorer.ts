@@ -279,13 +279,18 @@ export class LocalArchive implements BackupArchive {
     return { backups: listed, problems };
   }
 
-  /** @throws QuorateError as `deleteBackup` does */
+  /** @throws QuorateError as `deleteBackup` and `UploadGuard.admit` do */
   async delete({ target, ...backup }: DeleteBackupRequest): Promise<DeleteBackupResponse> {
-    const { defaultTargets, seal } = this.#backups;
+    const { defaultTargets, seal, guard } = this.#backups;
     const { targetsOf, expiry } = this.#options;
     // An earlier database of this name may have used the default targets, whatever the present one does.
     const all = new Set([...defaultTargets, ...(targetsOf?.(backup.database) ?? [])]);
-    const stores = await this.#openTargets(target === '' ? [...all] : [target]);
+    const targets = target === '' ? [...all] : [target];
+    const stores = await this.#openTargets(targets);
+    if (expiry !== undefined) {
+      // A node would mistake the current backups of another coordinator for unused ones.
+      await Promise.all(targets.map((one) => guard.admit(one)));
+    }
     return { sizeBytes: await deleteBackup({ stores, seal, expiry }, backup) };
   }
 
