@@ -90,6 +90,9 @@ test('a server with data restores from such a prefix, but backs up only to its o
     return backups.map(({ state }) => state).join() === 'conflict,current';
   });
   assert.match((await attempt(server, 'backup', 'snapshot', 'app')).stderr, refusal);
+  await command(server, 'database', 'delete', 'app', '--yes');
+  const deletion = await attempt(server, 'backup', 'delete', 'app', `--database-id=${'0'.repeat(32)}`, '--yes');
+  assert.match(deletion.stderr, refusal);
   await server.stop();
   assert.deepEqual(await writesOf(fixture, 'plain'), []);
 });
@@ -129,6 +132,16 @@ for (const restored of ['app', '--all']) {
     assert.deepEqual(await (await Container.start(t, fixture, 'next')).visit(), { number: 2 });
   });
 }
+
+test('a folder with a restored database joins a prefix that lacks its name', { skip }, async (t) => {
+  const fixture = await usedBucket(t);
+  const folder = path.join(fixture.root, 'next', 'app.db-quorate');
+  const { exitCode, stderr } = await quorate(['restore', 'app', '--from', fixture.url, '--data-dir', folder]);
+  assert.equal(exitCode, 0, stderr);
+  fixture.prefixSuffix = '-other';
+  await destroy(await fixture.start('founder'), 'SIGTERM');
+  assert.deepEqual(await (await Container.start(t, fixture, 'next')).visit(), { number: 2 });
+});
 
 test('refused starts leave no coordinator in a prefix with ordinary backups', { skip }, async (t) => {
   const fixture = await BucketFixture.open(t);

@@ -7,7 +7,10 @@ import { type Cluster, testInEachSetup } from './setups.ts';
 const outcomes = { recreated: /^new$/, restored: /^new$/, deleted: /DATABASE_NOT_FOUND|DATABASE_UNLOADED/ };
 
 /** The same for databases whose groups it has left. With a bucket, no node can leave one. */
-const outcomesAfterLeaving = { 'left-recreated': /^new$/, 'left-deleted': /UNAVAILABLE/ };
+function outcomesAfterLeaving({ setup }: Cluster): Record<string, RegExp> {
+  // Without placement, such a copy belongs to its node until the name is used again.
+  return { 'left-recreated': /^new$/, 'left-deleted': setup === '--copies' ? /UNAVAILABLE/ : /^old$/ };
+}
 
 async function reuseNames(cluster: Cluster, names: readonly string[]): Promise<void> {
   await cluster.create('other', 'new');
@@ -32,7 +35,7 @@ async function reuseNames(cluster: Cluster, names: readonly string[]): Promise<v
 
 testInEachSetup('a node that was away', [], async (t, cluster) => {
   const canLeave = cluster.setup !== 'bucket';
-  const expected = { ...outcomes, ...(canLeave && outcomesAfterLeaving) };
+  const expected = { ...outcomes, ...(canLeave && outcomesAfterLeaving(cluster)) };
   await reuseNames(cluster, Object.keys(expected));
   await cluster.start('three');
 

@@ -28,6 +28,7 @@ async function requireUnusedName(
   name: string,
 ): Promise<void> {
   checkDatabaseName(name);
+  groups?.refuseCollectionName(name);
   const placement = groups?.placement;
   const isKnown = !databases.has(name) && placement?.cluster.systemGroup && placement.cluster.groupOf(name);
   if (isKnown || (await placement?.locate(name)) !== undefined) {
@@ -179,6 +180,7 @@ export class CollectionAdministration {
         await database.writer.transact(collectionStatements(source));
       });
       await this.#node.groups?.placement?.recordLinks();
+      await this.#node.groups?.announceCollections();
       return;
     }
     const { part } = databases.get(name).specification;
@@ -210,6 +212,7 @@ export class CollectionAdministration {
     });
     if (wasLastSource) {
       await this.#node.backupExpiry.recordDeletion(name, () => databases.delete(name));
+      await this.#node.groups?.announceCollections();
     }
     const replica = databases.find(sourceDatabaseOf(request));
     if (replica?.specification.kind === 'replica') {

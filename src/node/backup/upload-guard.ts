@@ -150,6 +150,6 @@ function unlessAborted<Result>(work: Promise<Result>, signal: AbortSignal): Prom
 
 function foreignCoordinatorError({ name }: ObjectStore): QuorateError {
   return new QuorateError('BACKUP_CONFLICT', `${name} has a coordinator, which this node does not use`, {
-    hint: 'To continue its databases, set QUORATE_COORDINATOR=bucket, or check that the settings file was deployed. Otherwise back up to another prefix.',
+    hint: 'To continue its databases, set QUORATE_COORDINATOR=bucket, or check that the settings file was deployed. Otherwise back up to another prefix. A node that only follows needs seed-from instead of backup-to.',
   });
 }

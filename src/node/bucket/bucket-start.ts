@@ -121,7 +121,7 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
   ]);
   const known = new Set(names);
   if (config !== undefined) {
-    await checkMembership(node, config);
+    await checkMembership(node, config, known);
   }
   await findDatabaseOfFile(node, coordinator, known);
   const requiredDatabase = node.options.requiredDatabase && node.applicationFiles.ownName;
@@ -145,7 +145,11 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
   return known;
 }
 
-async function checkMembership(node: UngroupedNode, { databaseId, members, moved }: GroupConfig): Promise<void> {
+async function checkMembership(
+  node: UngroupedNode,
+  { databaseId, members, moved }: GroupConfig,
+  known: ReadonlySet<string>,
+): Promise<void> {
   const { databases, identity, backups } = node;
   const system = databases.find(systemDatabaseName);
   if (moved !== undefined) {
@@ -169,8 +173,9 @@ async function checkMembership(node: UngroupedNode, { databaseId, members, moved
       },
     );
   }
-  // This includes a folder without users, into which single databases were restored. Those of the bucket would tie it to this prefix.
-  if (!isSame) {
+  // A folder without users, into which single databases were restored, can add them to the bucket unless their names are taken.
+  const hasTakenName = databases.list().some(({ name }) => known.has(name));
+  if (!isSame && (system !== undefined || hasTakenName)) {
     const hint = `To continue with this data, set backup-to to an empty prefix. To get the databases of ${backups.bucketTarget}, start with an empty folder.`;
     await requireNoLocalData(node, hint);
   }

@@ -38,6 +38,7 @@ import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 import { Placement, type PlacementReport, type PlacementResources } from '../placement/placement.ts';
 import { SharedBackupSettings } from '../placement/shared-backup-settings.ts';
 import { CopyGuard } from '../placement/stray-copies.ts';
+import { collectionNames } from '../placement/ungrouped-names.ts';
 import { builtInDatabases, systemDatabaseName } from '../settings/database-names.ts';
 import type { RoleEvent } from '../settings/node-options.ts';
 import { changeGroup, changeThroughMembers, GroupAdministration } from './group-administration.ts';
@@ -181,7 +182,7 @@ export class Groups implements AsyncDisposable {
       describeNode: () => ({
         name: options.identity.nodeName,
         ...options.self(),
-        ...this.placement?.announcement,
+        ...(this.placement?.announcement ?? this.#describeCollections()),
         ...this.policy.announcement,
       }),
       hasBusyWriter: () => options.threads.hasBusyWriter,
@@ -193,6 +194,42 @@ export class Groups implements AsyncDisposable {
         this.policy.onGroupsChanged(change.databases);
       },
     });
+  }
+
+  #describeCollections(): { readonly ungrouped?: string[] } {
+    const ungrouped = collectionNames(this.#options.databases);
+    return ungrouped.length > 0 ? { ungrouped } : {};
+  }
+
+  /** Call this when a collection may have been created or deleted. `Placement` announces such names itself. */
+  async announceCollections(): Promise<void> {
+    if (this.placement === undefined) {
+      await this.#coordination.announce();
+    }
+  }
+
+  /**
+   * With a bucket, only running nodes reserve names, because a stopped one may have lost its disk.
+   * @throws QuorateError DATABASE_EXISTS if another node has a collection with this name
+   */
+  refuseCollectionName(name: string): void {
+    if (this.placement !== undefined) {
+      return;
+    }
+    const holder = this.#announcersOf(name).find(({ nodeId }) => this.isAlive(nodeId) !== false);
+    if (holder !== undefined) {
+      throw new QuorateError('DATABASE_EXISTS', `database ${name} already exists, on ${holder.name}`, {
+        hint: 'Use another name.',
+      });
+    }
+  }
+
+  /** The other nodes that have announced a database with this name and without a group. */
+  #announcersOf(database: string): GroupMember[] {
+    const { map } = this.#coordination;
+    const isHolder = ({ nodeId }: GroupMember) =>
+      nodeId !== this.#options.identity.nodeId && map.node(nodeId)?.ungrouped?.includes(database);
+    return map.group(systemDatabaseName).config?.members.filter(isHolder) ?? [];
   }
 
   #policyContext(): PolicyContext {
@@ -376,9 +413,7 @@ export class Groups implements AsyncDisposable {
   /** The group with a name according to the map, and whether another node may have a database of that name outside of it. */
   holdersOf(database: string): { readonly group: GroupConfig | undefined; readonly mayBeElsewhere: boolean } {
     const { map } = this.#coordination;
-    const isHolder = ({ nodeId }: GroupMember) =>
-      nodeId !== this.#options.identity.nodeId && map.node(nodeId)?.ungrouped?.includes(database);
-    const isAnnounced = map.group(systemDatabaseName).config?.members.some(isHolder) === true;
+    const isAnnounced = this.#announcersOf(database).length > 0;
     return { group: map.group(database).config, mayBeElsewhere: !map.isLoaded || isAnnounced };
   }
 

@@ -54,10 +54,17 @@ export class CopyGuard {
 
   /**
    * Whether the group with the name of a copy decides what the copy must contain. Without placement, a database that never was in a group
-   * belongs to its node alone.
+   * belongs to its node alone. So does a copy that has left its group, while no database of the cluster has its name.
    */
   governs(copy: ManagedDatabase): boolean {
-    return copy.specification.isInGroup || this.#options.isPlaced() || (isFormerMember(copy) && this.#sharesNames);
+    const { map, isPlaced } = this.#options;
+    if (copy.specification.isInGroup || isPlaced()) {
+      return true;
+    }
+    const config = isFormerMember(copy) && this.#sharesNames ? map.group(copy.name).config : undefined;
+    // A member also leaves a deleted group, just before it deletes its copy.
+    const isMember = config?.members.some(({ nodeId }) => nodeId === this.#options.nodeId) === true;
+    return config !== undefined && (!config.deleted || isMember);
   }
 
   /**

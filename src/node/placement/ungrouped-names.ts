@@ -52,3 +52,9 @@ export async function refuseUngroupedName(
     }
   }
 }
+
+/** What a node with a bucket announces: all its other primaries get groups. */
+export function collectionNames(databases: DatabaseCatalog): string[] {
+  const names = ungroupedNames(databases, { includesOrdinary: false });
+  return names.filter((name) => databases.get(name).specification.kind === 'collection');
+}

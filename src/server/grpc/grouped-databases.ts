@@ -25,6 +25,7 @@ export async function createInGroup(
   requireJoined(node);
   await node.groups?.creator.awaitOwnPromotion();
   await checkNewDatabase(node, name, rule);
+  node.groups?.refuseCollectionName(name);
   const createAll = async () => {
     await create();
     await includeInGroup(context, name, rule);
@@ -68,6 +69,7 @@ export async function deleteEverywhere({ node }: Context, name: string): Promise
     return pending;
   }
   await backupExpiry.recordDeletion(name, () => databases.delete(name));
+  await groups?.announceCollections();
   await security.forgetDatabase(name);
   return [];
 }
