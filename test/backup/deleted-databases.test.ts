@@ -160,7 +160,7 @@ test('deleting a restored database expires its own backup, and not the one that 
   const { folder, start, has } = setUp(t);
   const server = await start('one', brief);
   const replaced = await createWithBackup(server, 'shop');
-  await run(server, 'restore shop --yes');
+  await run(server, 'restore shop --as shop --yes');
   await run(server, 'backup status shop --wait');
   assert.equal(readdirSync(path.join(folder, 'shop')).length, 2);
   await run(server, 'database delete shop --yes');
