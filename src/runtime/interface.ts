@@ -13,6 +13,8 @@ export { inheritOwner, inheritOwnerRecursively, withInheritedOwner } from './fil
 export { hasHardLinks, isMountPoint, usersOfFile } from './file-users.ts';
 export { FoldingLogger } from './folding-logger.ts';
 export { HeldFile } from './held-file.ts';
+export type { Hold } from './held-output/hold.ts';
+export { holdNetworkOutput } from './held-output/network-hooks.ts';
 export { durationBounds, Histogram, type HistogramCounts } from './histogram.ts';
 export { allocateBuffer } from './large-buffers.ts';
 export {

@@ -1,0 +1,10 @@
+/** A condition for which network output waits. */
+export interface Hold {
+  /** After an error, the output must not be sent. Holds leave the state `held` in the order in which they were taken. */
+  readonly state: 'held' | 'released' | Error;
+  /** Each of these is called once when the state has changed, and must not throw. */
+  readonly listeners: Set<() => void>;
+}
+
+/** Returns what output of this moment must wait for, or undefined if it may leave. */
+export type TakeHold = () => Hold | undefined;
