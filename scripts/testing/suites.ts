@@ -77,6 +77,7 @@ const otherUnitTests = [
 /** Simulations and random tests. */
 const seededTests = [
   'test/simulation/simulation.test.ts',
+  'test/simulation/output-gate.test.ts',
   'test/simulation/bucket',
   'test/simulation/groups/groups.test.ts',
   'test/simulation/managed',

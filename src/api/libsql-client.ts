@@ -254,9 +254,12 @@ class OpenTransaction implements LibsqlTransaction {
   }
 
   async rollback(): Promise<void> {
+    const wasOpen = !this.closed;
     this.close();
-    // It has ended in any case.
-    await this.#finished.catch(() => {});
+    // Only the output gate fails a rollback. The error of an earlier commit has been reported already.
+    await converted(() =>
+      this.#finished.catch((error) => (wasOpen && error !== rolledBack ? Promise.reject(error) : undefined)),
+    );
   }
 
   close(): void {

@@ -127,6 +127,11 @@ export async function continuationOf(
   if (end === undefined) {
     return { kind: 'gap' };
   }
+  // After a restart with provisional transactions, the commit position is only a lower bound.
+  const { applied, commit } = source.positions();
+  if (commit < applied && commit < end.txId) {
+    return { kind: 'behind' };
+  }
   if (logEnd !== undefined && (await contains(source, logEnd))) {
     return await afterLogEnd(source, logEnd, end);
   }

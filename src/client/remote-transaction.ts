@@ -65,6 +65,7 @@ export class RemoteTransaction extends OpenTransaction {
   /** Id of its database, if known. */
   readonly databaseId: string | undefined;
   #hasEnded = false;
+  #hasOutputGate = false;
   /** Why it has ended, unless the program has ended it. */
   #loss: QuorateError | undefined;
 
@@ -80,8 +81,10 @@ export class RemoteTransaction extends OpenTransaction {
     const { deferred, limitMs, outlastsLongWork } = options;
     const stream = await link.stream(limitMs, { outlastsLongWork });
     try {
-      await sendInside(stream, { sql: deferred ? 'BEGIN' : 'BEGIN IMMEDIATE' }, limitMs);
-      return new RemoteTransaction(stream, options, link.databaseId);
+      const { result } = await sendInside(stream, { sql: deferred ? 'BEGIN' : 'BEGIN IMMEDIATE' }, limitMs);
+      const transaction = new RemoteTransaction(stream, options, link.databaseId);
+      transaction.#hasOutputGate = result.quorate?.output_gate === true;
+      return transaction;
     } catch (error) {
       stream.end(false);
       throw error;
@@ -124,10 +127,25 @@ export class RemoteTransaction extends OpenTransaction {
     }
   }
 
-  /** Closes the stream, which rolls back. If the server had done that by itself before, it would refuse all later requests on it. */
+  /**
+   * Closes the stream, which rolls back. If the server had done that by itself before, it would refuse all later requests on it.
+   * @throws QuorateError UNAVAILABLE with the output gate, unless the server confirms what the transaction has read
+   */
   async rollback(): Promise<void> {
-    if (!this.#hasEnded) {
-      this.#hasEnded = true;
+    if (this.#hasEnded) {
+      return;
+    }
+    this.#hasEnded = true;
+    try {
+      if (this.#hasOutputGate) {
+        await sendInside(this.#stream, { sql: 'ROLLBACK' }, this.#options.limits.attemptTimeoutMs);
+      }
+    } catch (cause) {
+      if (!isQuorateError(cause) || cause.code === 'UNAVAILABLE') {
+        const message = 'the transaction was rolled back, and has read writes that may not be acknowledged';
+        throw new QuorateError('UNAVAILABLE', message, { cause, hint: 'Retry the transaction.' });
+      }
+    } finally {
       this.#stream.end(false);
     }
   }

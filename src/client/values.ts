@@ -26,7 +26,14 @@ export interface WireResult {
   readonly rows: readonly (readonly WireValue[])[];
   readonly affected_row_count: number;
   readonly last_insert_rowid: string | null;
-  readonly quorate?: { readonly position: string; readonly acks: number; readonly repeated: boolean } | undefined;
+  readonly quorate?:
+    | {
+        readonly position?: string;
+        readonly acks?: number;
+        readonly repeated?: boolean;
+        readonly output_gate?: boolean;
+      }
+    | undefined;
 }
 
 /** The fields of a statement that carry its parameters. */

@@ -12,6 +12,10 @@ const maxSqliteValueBytes = 1_000_000_000;
 
 /** Limits of each database on a node: writer, log and replica. */
 export const databaseLimitOptions = defineOptions('Limits of a database', {
+  outputGate: option.boolean(
+    { default: false },
+    'Let writes continue while earlier ones wait for replicas or the bucket, and hold answers and reads instead. With quorate/better-sqlite3 and quorate/sqlite, hold the network output of the process.',
+  ),
   maxGroupTransactions: option.integer(
     { default: 512, min: 1, max: 100_000 },
     'Maximum number of client transactions in one group commit.',

@@ -15,6 +15,7 @@ import { runMaintenanceOn } from './file-work.ts';
 import { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 import { Lease } from './leadership/terms.ts';
 import { DatabaseMerging } from './merge/merging.ts';
+import { OutputGate } from './output-gate/output-gate.ts';
 import { AckRelay, type AckReport } from './primary/ack-relay.ts';
 import { longWorkMs, type TransactionProgress } from './primary/long-work.ts';
 import { AppliedWaiters, lookUpTransactionOutcome, type TransactionOutcome } from './replica/applied-waiters.ts';
@@ -22,7 +23,7 @@ import { DatabaseSink, Feeds } from './replica/feed.ts';
 import { isUnappliableRecord } from './replica/repair.ts';
 import { FileSnapshotInbox, SnapshotInstaller } from './snapshots/snapshot-inbox.ts';
 import { SnapshotStore } from './snapshots/snapshot-store.ts';
-import type { SnapshotInbox } from './snapshots/types.ts';
+import type { SnapshotHeader, SnapshotInbox } from './snapshots/types.ts';
 import type {
   DatabaseFailure,
   DatabasePositions,
@@ -79,6 +80,8 @@ export class Database implements AsyncDisposable {
   readonly gauges: DatabaseGauges;
   /** Inbound streams that run on the writer's thread. */
   readonly feeds = new Feeds(() => this.#client);
+  /** Whatever reads the file on this thread, or has it read, passes its result through this. */
+  readonly gate: OutputGate;
   /** Multi-primary replication. */
   readonly merging = new DatabaseMerging(
     this,
@@ -141,6 +144,7 @@ export class Database implements AsyncDisposable {
     this.#watchdog = new WriterWatchdog(this.#positions, context.runtime.clock);
     const client = () => this.#client;
     this.#appliedWaiters = new AppliedWaiters(context, this.#positions);
+    this.gate = this.#createGate();
     const lease = new Lease(this.#positions, context.runtime.clock);
     this.#source = new DatabaseSource({
       files: context.runtime.files,
@@ -183,7 +187,7 @@ export class Database implements AsyncDisposable {
       files: this.#files,
       sink: this.#sink,
       saveRecords: () => client().call('saveRecords', { commonTxId: undefined }),
-      changeContent: (content, txId) => this.#changeContent(content, txId),
+      changeContent: (content, header) => this.#changeContent(content, header),
     });
     this.#snapshotInbox = new FileSnapshotInbox(context, installer);
     this.leadership = this.#createLeadership();
@@ -196,6 +200,18 @@ export class Database implements AsyncDisposable {
     this.differences = new DifferenceReports({ ...context, isPrimary: () => this.settings.role === 'primary' });
     this.gauges = new DatabaseGauges(this.#components());
     this.#walLimit = new WalLimit(context, this.#components());
+  }
+
+  #createGate(): OutputGate {
+    const awaitChange = (_commitTxId: number, limitMs: number) => this.#appliedWaiters.awaitMove(limitMs);
+    return new OutputGate({ positions: this.#positions, clock: this.#context.runtime.clock, awaitChange });
+  }
+
+  /** Fails the readers that wait for provisional transactions, whose fate these positions will not show. */
+  #abandonProvisional(): void {
+    if (this.#positions.hasProvisional) {
+      this.#positions.add('undoCount', 1);
+    }
   }
 
   #components(): DatabaseComponents {
@@ -417,7 +433,19 @@ export class Database implements AsyncDisposable {
     return this.#snapshotInbox;
   }
 
-  async #changeContent(content: number, txId: number): Promise<void> {
+  /**
+   * Until the writer has opened a provisional snapshot, readers can get either file. Their tickets must be out of reach of the old commit
+   * position, and be lost if the snapshot does not continue the old provisional transactions.
+   */
+  #announceSnapshot({ txId, term }: Position): void {
+    const positions = this.#positions;
+    if (!positions.hasProvisional) {
+      positions.set('provisionalTerm', term);
+    }
+    positions.set('provisional', Math.max(txId, positions.get('tip') + 1));
+  }
+
+  async #changeContent(content: number, { position, isProvisional }: SnapshotHeader): Promise<void> {
     const oldPath = this.filePath;
     const mayHaveUniqueRows = !this.differences.isEmpty || this.#files.awaitedRepair !== undefined;
     if (mayHaveUniqueRows && this.#positions.get('applied') > 0) {
@@ -425,7 +453,10 @@ export class Database implements AsyncDisposable {
     }
     // Mark the content as partial until the writer has opened the new file, so that nobody mistakes a publication for a whole database.
     this.#positions.set('partial', 1);
-    this.#files.switchToContent(content, txId);
+    this.#files.switchToContent(content, position.txId);
+    if (isProvisional) {
+      this.#announceSnapshot(position);
+    }
     this.#snapshots.markFileReplaced();
     const { contentDirectory: directory, role } = this.#files;
     await this.#client.call('setContent', { directory, content, role });
@@ -711,6 +742,7 @@ export class Database implements AsyncDisposable {
     if (!this.#isDiscarded) {
       this.#files.saveReplacedContent();
     }
+    this.#abandonProvisional();
     this.#closed.resolve();
   }
 }

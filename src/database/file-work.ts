@@ -9,6 +9,7 @@ import { asQuorateError, QuorateError, type SerializedError } from '../errors/in
 import { backgroundWork, type FileHandle, siblingModule } from '../runtime/interface.ts';
 import { type AdoptedFile, checkSnapshot, copySnapshot, type InPlaceAdoption } from '../sqlite/interface.ts';
 import { BackgroundSession } from './background-sessions.ts';
+import type { OutputGate } from './output-gate/output-gate.ts';
 import type { LogBuild } from './snapshots/log-building.ts';
 
 /** SHA-256 of a file while others read or write it. */
@@ -215,6 +216,7 @@ function startMaintenanceThread(task: ThreadTask, job: Disposable): Worker {
 interface FileOwner {
   readonly name: string;
   readonly filePath: string;
+  readonly gate: OutputGate;
   /** @throws QuorateError DATABASE_UNLOADED */
   requireOpen(): void;
 }
@@ -225,7 +227,7 @@ interface FileOwner {
 export async function workOnFile<T>(owner: FileOwner, work: (file: string) => Promise<T>): Promise<T> {
   const file = owner.filePath;
   try {
-    return await work(file);
+    return await owner.gate.pass(() => work(file));
   } catch (error) {
     owner.requireOpen();
     if (file !== owner.filePath) {

@@ -52,6 +52,7 @@ export { Leadership, type UpdateOptions } from './leadership/leadership.ts';
 export { ResolverFunction } from './merge/resolver-functions.ts';
 export type { LocalRecords, MergeContext, Merging, PullOptions, PullReport } from './merge/types.ts';
 export { outdatedCopyError, unreachableInstancesHint } from './outdated-copy.ts';
+export { maxHoldMs, OutputGate, rethrowIfUnacknowledged, type Ticket } from './output-gate/output-gate.ts';
 export { ackRuleOf, checkAckSettings, defaultAckSettings } from './primary/acks.ts';
 export { DeferredTransaction } from './primary/deferred-transaction.ts';
 export { LockDeadline } from './primary/lock-deadline.ts';

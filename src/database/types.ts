@@ -142,6 +142,8 @@ export interface TransactOptions {
   readonly key?: string | undefined;
   /** Whether a repeated transaction gets the same results again, if they are small. They are logged with the key. Default false. */
   readonly keepsResults?: boolean | undefined;
+  /** Whether the client holds its own output behind the output gate, so that it may be answered while its transaction is provisional. Default false. */
+  readonly isGated?: boolean | undefined;
   /** Pragmas that the client has set on its connection. */
   readonly pragmas?: TransactionPragmas | undefined;
   /** Waiting transactions are served round-robin by user. Default: the application itself. */
@@ -177,6 +179,8 @@ export interface BeginOptions extends TransactionPragmas, Pick<TransactOptions, 
    * tells whether it has: see `leavesTransactionOpen`. Default false.
    */
   readonly staysOpen?: boolean | undefined;
+  /** See `TransactOptions`. */
+  readonly isGated?: boolean | undefined;
 }
 
 /** An open BEGIN … COMMIT. */

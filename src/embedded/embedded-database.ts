@@ -30,6 +30,7 @@ import {
   decodePosition,
   encodePosition,
   IdleLimitedSnapshot,
+  OutputGate,
   SharedPositions,
   type Writer,
 } from '../database/interface.ts';
@@ -78,6 +79,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   readonly #reader: LocalReader;
   readonly #settings: ConnectionSettings;
   readonly #positions: SharedPositions;
+  readonly #gate: OutputGate;
   readonly #isJoined: boolean;
   readonly #scope = new TransactionScope();
   readonly #transactions = new Set<EmbeddedTransaction>();
@@ -99,6 +101,11 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     this.#port = new CountingWriterPort(port, host.liveness, signals && createPostNotifier(signals));
     this.#port.onClose(() => this.#lose());
     this.#positions = new SharedPositions(positions);
+    this.#gate = new OutputGate({
+      positions: this.#positions,
+      clock: runtime.clock,
+      awaitChange: (txId, limitMs) => host.liveness.during(this.#positions.awaitCommitAfter(txId, limitMs)),
+    });
     this.#writer = new HandleWriter(
       attachWriter({ name, port: this.#port, limits, positions: this.#positions }),
       settings,
@@ -113,7 +120,9 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
    * WAIT_TIMEOUT, RESULT_TOO_LARGE, OVERLOADED …
    */
   async all<R extends object = Row>(sql: string, args?: SqlParameters, options: ReadOptions = {}): Promise<R[]> {
-    return isPlain(options) ? this.#reader.allSync<R>(sql, args, options) : await this.#readWith<R>(sql, args, options);
+    return await (isPlain(options)
+      ? this.#gate.pass(() => this.#reader.allSync<R>(sql, args, options))
+      : this.#readWith<R>(sql, args, options));
   }
 
   /** Returns the first row, or undefined if there is none. @throws as `all` does */
@@ -123,7 +132,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     options: ReadOptions = {},
   ): Promise<R | undefined> {
     return isPlain(options)
-      ? this.#reader.getSync<R>(sql, args, options)
+      ? await this.#gate.pass(() => this.#reader.getSync<R>(sql, args, options))
       : (await this.#readWith<R>(sql, args, options))[0];
   }
 
@@ -134,7 +143,9 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
     if (typeof consistency === 'object' && 'position' in consistency) {
       await this.waitFor(consistency.position, { timeoutMs });
       if (timeoutMs === undefined) {
-        return this.#reader.allSync<R>(sql, statement.parameters, { readBigInts, returnArrays });
+        return await this.#gate.pass(() =>
+          this.#reader.allSync<R>(sql, statement.parameters, { readBigInts, returnArrays }),
+        );
       }
     }
     const request = { name: this.name, statement, bigint: readBigInts, timeoutMs, consistency: nodeLevel(consistency) };
@@ -146,12 +157,12 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
    * @throws QuorateError SQL_ERROR, READ_ONLY_QUERY, INTEGER_OUT_OF_RANGE, INVALID_ARGUMENT, QUERY_TIMEOUT
    */
   allSync<R extends object = Row>(sql: string, args?: SqlParameters, options?: SyncReadOptions): R[] {
-    return this.#reader.allSync<R>(sql, args, options);
+    return this.#gate.passSync(() => this.#reader.allSync<R>(sql, args, options));
   }
 
   /** Returns the first row, or undefined if there is none. @throws as `allSync` does */
   getSync<R extends object = Row>(sql: string, args?: SqlParameters, options?: SyncReadOptions): R | undefined {
-    return this.#reader.getSync<R>(sql, args, options);
+    return this.#gate.passSync(() => this.#reader.getSync<R>(sql, args, options));
   }
 
   /**
@@ -160,7 +171,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
    * @throws QuorateError INVALID_ARGUMENT if `read` returns a promise; otherwise as `allSync` does
    */
   snapshot<T>(read: (snapshot: Snapshot) => T): T {
-    return this.#reader.snapshot(read);
+    return this.#reader.snapshot(read, this.#gate);
   }
 
   /**
@@ -170,7 +181,8 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
    */
   async run<R extends object = Row>(sql: string, args?: SqlParameters, options?: WriteOptions): Promise<RunResult<R>> {
     this.#requireWritable();
-    const rows = pragmaOf(sql) === undefined ? undefined : this.#reader.pragma<R>(sql, options);
+    const rows =
+      pragmaOf(sql) === undefined ? undefined : this.#gate.passSync(() => this.#reader.pragma<R>(sql, options));
     if (rows !== undefined) {
       return { rows, changes: 0, lastInsertRowid: 0, position: this.position(), acks: 0, repeated: false };
     }
@@ -240,7 +252,12 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   #deferred(): DeferredTransaction {
     const { transactionIdleTimeoutMs, transactionTotalTimeoutMs: totalTimeoutMs } = this.#limits;
     return new DeferredTransaction({
-      pin: async () => new IdleLimitedSnapshot(this.#reader.pin(), transactionIdleTimeoutMs, this.#runtime.timers),
+      pin: async () =>
+        new IdleLimitedSnapshot(
+          await this.#gate.passSnapshot(() => this.#reader.pin()),
+          transactionIdleTimeoutMs,
+          this.#runtime.timers,
+        ),
       begin: () => this.#writer.begin(),
       runtime: this.#runtime,
       totalTimeoutMs,
@@ -352,7 +369,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
 
   async #close(): Promise<void> {
     await Promise.all([...this.#feeds].map((feed) => feed[Symbol.asyncDispose]()));
-    await Promise.all([...this.#transactions].map((transaction) => transaction.rollback()));
+    await Promise.allSettled([...this.#transactions].map((transaction) => transaction.rollback()));
     await this.#port.drained();
     this.#port.close();
     this.#lose();

@@ -7,7 +7,7 @@ import {
   type SqlParameters,
   type StatementOutcome,
 } from '../api/interface.ts';
-import type { ClientTransaction } from '../database/interface.ts';
+import { type ClientTransaction, rethrowIfUnacknowledged } from '../database/interface.ts';
 import { QuorateError, withCaller } from '../errors/interface.ts';
 import { parametersNow } from './parameters-now.ts';
 
@@ -45,9 +45,13 @@ export class EmbeddedTransaction extends OpenTransaction {
     await withCaller(this.#session.commit(key));
   }
 
-  /** Rolls back. A transaction that already ended on its own needs no rollback, so errors are ignored. */
+  /**
+   * Rolls back. A transaction that already ended on its own needs no rollback, so most errors are ignored.
+   * @throws QuorateError UNAVAILABLE if what it has read was not acknowledged; never after a commit, whose own error counts
+   */
   async rollback(): Promise<void> {
+    const onError = this.#ended ? () => {} : rethrowIfUnacknowledged;
     this.#ended = true;
-    await this.#session.rollback().catch(() => {});
+    await this.#session.rollback().catch(onError);
   }
 }

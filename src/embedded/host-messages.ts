@@ -29,6 +29,8 @@ export interface Attachment {
   readonly positions: SharedArrayBuffer;
   /** Whether another process writes the database, so that reads may see a transaction before `positions` has it. */
   readonly isJoined?: boolean | undefined;
+  /** Whether writes can be provisional. Absent for another process, for which the node suspends the output gate. */
+  readonly isGated?: boolean;
 }
 
 /** An application file that a program opens. */
@@ -81,7 +83,14 @@ export interface HostCalls {
   };
   /** Moves the writer to the application's thread; see `Database.lendWriter`. */
   lend: {
-    readonly request: { readonly name: string; readonly to?: DataThreadStart | undefined; readonly limitMs: number };
+    readonly request: {
+      readonly name: string;
+      /** The application's thread, with the first request. */
+      readonly to?: DataThreadStart | undefined;
+      readonly limitMs: number;
+      /** Whether the write may call functions of the program. Otherwise the move would only make it faster. */
+      readonly isRequired?: boolean | undefined;
+    };
     readonly answer: WriterPlace;
   };
   /** Ends the use of an attachment: the database may then be closed while nothing else uses it. */

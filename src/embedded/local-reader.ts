@@ -1,6 +1,7 @@
 import { checkOptions, type Row, type SqlParameters } from '../api/interface.ts';
 import {
   contentPath,
+  type OutputGate,
   type Position,
   type ReadSnapshot,
   type SharedPositions,
@@ -103,7 +104,7 @@ export class LocalReader extends EarlierReader implements Snapshot {
   }
 
   /** Runs `read` in one read transaction. Nested snapshots share it. */
-  snapshot<T>(read: (snapshot: Snapshot) => T): T {
+  snapshot<T>(read: (snapshot: Snapshot) => T, gate: OutputGate): T {
     this.requireOpen();
     if (this.#inSnapshot) {
       return synchronous(read(this));
@@ -111,7 +112,11 @@ export class LocalReader extends EarlierReader implements Snapshot {
     const connection = this.#connection;
     this.#inSnapshot = true;
     try {
-      return connection.snapshot(() => synchronous(read(this)));
+      return connection.snapshot(() => {
+        // The first read fixes the state, which must be committed before the program sees any of it.
+        gate.passSync(() => connection.visiblePosition());
+        return synchronous(read(this));
+      });
     } finally {
       this.#inSnapshot = false;
     }

@@ -109,7 +109,7 @@ export class NodeHost {
     };
     this.#handlers = {
       attach: (request) => this.#attach(request),
-      lend: ({ name, to, limitMs }) => this.#lend(name, to, limitMs),
+      lend: (request) => this.#lend(request),
       detach: async ({ name }) => {
         this.#attached.get(name)?.pop()?.();
         return undefined;
@@ -179,7 +179,13 @@ export class NodeHost {
 
   /** Opens a database for another process. */
   async share(name: string): Promise<SharedDatabase> {
-    const { database, release } = await this.#hold(name);
+    const { database, release: releaseHold } = await this.#hold(name);
+    using holding = new DisposableStack();
+    holding.defer(releaseHold);
+    // Another process learns of positions too late to hold its output.
+    holding.use(await database.gate.suspend());
+    const held = holding.move();
+    const release = () => held.dispose();
     return {
       directory: database.directory,
       limits: this.#node.options.databaseLimits,
@@ -206,22 +212,37 @@ export class NodeHost {
       ...(await this.#connect(database, request)),
       limits: this.#node.options.databaseLimits,
       positions: database.sharedPositions,
+      isGated: this.#node.options.databaseLimits.outputGate,
     };
   }
 
-  /** @param to the application's thread, with the first request */
-  async #lend(name: string, to: DataThreadStart | undefined, limitMs: number): Promise<WriterPlace> {
+  async #lend({ name, to, limitMs, isRequired }: HostCalls['lend']['request']): Promise<WriterPlace> {
     this.#program = to ?? this.#program;
     assertInvariant(this.#program !== undefined, 'the first request says where the writer goes');
     const database = await this.#require(name);
     // Some databases write more than their own rows.
-    const isPlain =
+    const isPlain = () =>
       database.settings.role === 'primary' && writerOf(this.#node, database, 'client') === database.writer;
+    // The writer of a group gains little by a move, and would get its acknowledgements later.
+    const mayLend =
+      isRequired && this.#node.databases.isInGroup(name) ? await this.#leadsGroup(database, limitMs) : isPlain();
     // A degraded writer stays where it is until its replicas are back, so waiting for it would not help.
-    if (!isPlain || database.ackReport().status === 'degraded') {
+    if (!mayLend || database.ackReport().status === 'degraded') {
       return 'elsewhere';
     }
     return (await database.lendWriter(this.#program, limitMs)) ? 'here' : 'busy';
+  }
+
+  /** Whether this node is the primary of an ordinary database. During a failover, this waits and fails as a write does. */
+  async #leadsGroup(database: Database, lockTimeoutMs: number): Promise<boolean> {
+    if (this.#node.groups?.find(database.name)?.primary?.isSelf === false) {
+      return false;
+    }
+    const transaction = await this.#writerOf(database)().begin({ lockTimeoutMs, isGated: true });
+    await transaction.rollback();
+    return (
+      database.settings.role === 'primary' && this.#node.databases.get(database.name).specification.part === undefined
+    );
   }
 
   /** A channel to the writer of the database; to that of its primary for a replica that forwards writes, and in a cluster. */

@@ -435,7 +435,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     if (this.#endIfFenced()) {
       return;
     }
-    const { durable, applied } = this.#options.sink.positions();
+    const { durable, applied } = this.#positionsToAcknowledge;
     const hasNewDurable = durable !== this.#lastAcknowledged.durable;
     const hasNewApplied = applied !== this.#lastAcknowledged.applied;
     const isAcknowledgedDirectly = this.#directConnection?.acknowledge(durable) === durable;
@@ -451,7 +451,7 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
 
   /** Acknowledges each change of the positions once. Only fsynced records may be acknowledged (invariant I3). */
   #sendAcknowledgement(): void {
-    const { durable, applied } = this.#options.sink.positions();
+    const { durable, applied } = this.#positionsToAcknowledge;
     if (
       this.#endIfFenced() ||
       !this.#isWritable ||
@@ -461,6 +461,12 @@ export class ReplicaSession implements ChannelListener<ExportTxResponse> {
     }
     this.#lastAcknowledged = { durable, applied };
     this.#send({ $case: 'acknowledgement', value: { durableTxId: durable, appliedTxId: applied } });
+  }
+
+  /** A provisional transaction does not count as applied, because readers cannot get it yet. */
+  get #positionsToAcknowledge(): { readonly durable: number; readonly applied: number } {
+    const { durable, commit, applied } = this.#options.sink.positions();
+    return { durable, applied: Math.min(applied, commit) };
   }
 
   #send(message: Parameters<ExportStream['send']>[0]['message']): void {

@@ -129,6 +129,8 @@ export class Seeding {
       refresh: await refresh?.describeLocalFile(sink.positions().commit, signal),
       backups: [],
       withHistory: this.#options.withHistory,
+      // A replica with a schedule may not hear of the commit before its next refresh.
+      acceptsProvisional: refresh === undefined,
     };
   }
 
@@ -145,7 +147,11 @@ export class Seeding {
     }
     const header = headerOf(message);
     const containsLog = refresh?.snapshotContainsLog(header.position.term);
-    await inbox.begin({ ...header, containsLog }, message.offset, this.#promisedTerm);
+    await inbox.begin(
+      { ...header, containsLog, isProvisional: message.isProvisional },
+      message.offset,
+      this.#promisedTerm,
+    );
     this.#meter = new ProgressMeter(runtime.clock, message.sizeBytes, message.offset);
     this.#snapshotTxId = message.position?.txId ?? 0;
     this.#updateLag(message.sizeBytes - message.offset);

@@ -22,6 +22,7 @@ import type {
   SnapshotRefresh,
 } from '../proto/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
+import { holdsInTime } from '../runtime/interface.ts';
 import { hasPosition } from './common-position.ts';
 import { compress, estimateCompressionRatio, sampleBytes } from './compression.ts';
 import { checkPieceBytes, comparePieces, type FilePart } from './file-pieces.ts';
@@ -82,6 +83,7 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
   const { header } = lease;
   const durableTxId = header.position.txId;
   source.retainLogForReplica({ replicaId, replicaName, durableTxId, refreshes: refresh !== undefined }, user);
+  const isProvisional = await staysProvisional(header.position, request, options);
   const isResumed = header.snapshotId === request.snapshotId && request.offset <= header.sizeBytes;
   const offset = isResumed ? request.offset : 0;
   const pacing = newPacing(options);
@@ -98,7 +100,7 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
       return;
     }
   }
-  await send({ $case: 'header', value: headerMessage(header, offset) });
+  await send({ $case: 'header', value: { ...headerMessage(header, offset), isProvisional } });
   for (const part of parts) {
     if (part.isEqual) {
       await send({ $case: 'reuse', value: { offset: part.offset, sizeBytes: part.sizeBytes } });
@@ -111,6 +113,25 @@ export async function exportSnapshot(request: ExportSnapshotRequest, options: Sn
     await sendHistory(header.position.txId, pacing, options);
   }
   await send({ $case: 'end', value: { sha256: Buffer.from(await lease.sha256()) } });
+}
+
+/** How long a snapshot waits for its commit. That may need the acknowledgement of the very replica that asks for it. */
+const commitPolling = { limitMs: 1_000, tickMs: 10 } as const;
+
+/** Whether a snapshot has uncommitted transactions even after a short wait. @throws QuorateError UNAVAILABLE if it cannot be sent */
+async function staysProvisional(
+  { txId }: { readonly txId: number },
+  { acceptsProvisional }: ExportSnapshotRequest,
+  { source, runtime }: SnapshotExportOptions,
+): Promise<boolean> {
+  const truncationCount = source.truncationCount();
+  const isCommitted = await holdsInTime(runtime, commitPolling, () => source.positions().commit >= txId);
+  if (truncationCount !== source.truncationCount() || !(isCommitted || acceptsProvisional)) {
+    throw new QuorateError('UNAVAILABLE', `the snapshot has transaction ${txId}, which is not acknowledged`, {
+      hint: 'The replica tries again. If writes wait for this replica, it needs a version that supports output-gate.',
+    });
+  }
+  return !isCommitted;
 }
 
 /** Sends the log up to a snapshot. If its beginning is deleted meanwhile, this starts again; if it is damaged, the replica does without. */

@@ -96,7 +96,7 @@ export class AckWatch {
 
   #checkShown(node: SimulatedNode): void {
     const { archive, onDefect } = this.#options;
-    const { applied = 0 } = node.isHealthy ? (node.database?.positions() ?? {}) : {};
+    const applied = node.isHealthy ? (node.database?.visiblePosition().txId ?? 0) : 0;
     for (; this.#shown < applied; this.#shown += 1) {
       const record = archive.record(this.#shown + 1);
       const needed = record === undefined ? 0 : Math.max(0, ...namesIn(record).map((name) => this.#durableOf(name)));

@@ -2,9 +2,11 @@ import { createSeededRandom, type Random } from '../../src/runtime/interface.ts'
 
 /** Decisions of a simulation. Each part of it has its own, so that a change in one does not turn over the others. */
 export class Chance {
+  readonly seed: number;
   readonly random: Random;
 
   constructor(seed: number, part: string) {
+    this.seed = seed;
     let mixed = seed | 0;
     for (const character of part) {
       mixed = Math.imul(mixed ^ (character.codePointAt(0) ?? 0), 0x01000193);

@@ -87,11 +87,15 @@ export const keepsLog = {
   logRetentionMaxBytes: defaultDatabaseLimits.logRetentionMaxBytes,
 };
 
+/** From this seed on, every other hundred of seeds runs with the output gate. */
+export const firstGatedSeed = 100_000;
+
 /** Limits so small that a short run meets them all. */
 export function databaseLimits(chance: Chance): DatabaseLimits {
   const retained = chance.pick([1, 30_000, defaultDatabaseLimits.logRetentionBytes]);
   const limits = {
     ...defaultDatabaseLimits,
+    outputGate: chance.seed >= firstGatedSeed && chance.seed % 200 < 100,
     maxGroupTransactions: chance.pick([1, 4, 64]),
     maxGroupBytes: chance.pick([1_000, 100_000]),
     transactionIdleTimeoutMs: 500,

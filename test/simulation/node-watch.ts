@@ -16,6 +16,7 @@ import type { ReplicationTransport } from '../../src/replication/interface.ts';
  */
 export class NodeWatch {
   readonly #onDefect: (what: string) => void;
+  readonly #hasGate: () => boolean;
   #last: DatabasePositions | undefined;
   #durable = 0;
   #confirmed = 0;
@@ -35,7 +36,9 @@ export class NodeWatch {
   /** Where a cut that is under way will end. */
   #cutTo: number | undefined;
 
-  constructor(onDefect: (what: string) => void) {
+  /** @param hasGate whether SQLite may be ahead of the commit position */
+  constructor(onDefect: (what: string) => void, hasGate: () => boolean = () => false) {
+    this.#hasGate = hasGate;
     this.#onDefect = onDefect;
   }
 
@@ -99,7 +102,7 @@ export class NodeWatch {
     }
     const { tip, durable, commit, applied } = positions;
     const last = this.#last ?? positions;
-    const ordered = applied <= commit && commit <= durable && durable <= tip;
+    const ordered = applied <= (this.#hasGate() ? durable : commit) && commit <= durable && durable <= tip;
     this.#expect(ordered, `applied ${applied} <= commit ${commit} <= durable ${durable} <= tip ${tip} does not hold`);
     this.#expect(applied >= last.applied, `applied went back from ${last.applied} to ${applied}`);
     this.#expect(commit >= last.commit, `commit went back from ${last.commit} to ${commit}`);
@@ -110,7 +113,7 @@ export class NodeWatch {
     // While a cut is under way nobody can say whether a crash finds the log before or after it.
     this.#durable = this.#cutTo ?? (this.#isInstalling ? this.#kept : Math.max(this.#durable, durable));
     this.#committed = Math.max(this.#committed, commit);
-    this.#shown = Math.max(this.#shown, applied);
+    this.#shown = Math.max(this.#shown, Math.min(applied, commit));
   }
 
   /** The sink of a replica under watch: what may be cut from its log? */

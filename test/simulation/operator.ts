@@ -86,7 +86,11 @@ export class Operator {
     }
     for (const node of nodes) {
       node.become(node.settings);
-      if (plan.mayLose && node.isHealthy && node.replicator?.status().state === 'diverged') {
+      if (
+        (plan.mayLose || plan.databaseLimits.outputGate) &&
+        node.isHealthy &&
+        node.replicator?.status().state === 'diverged'
+      ) {
         this.#rejoin(node).catch(this.#options.onError);
       }
     }

@@ -1,7 +1,9 @@
 /** What a SimulationThread runs. */
+
 import { parentPort } from 'node:worker_threads';
 import { bucketMutations } from './bucket/bucket-mutations.ts';
 import { BucketSimulation } from './bucket/bucket-simulation.ts';
+import { gateMutations } from './gate-mutations.ts';
 import { falsePredictions } from './groups/false-predictions.ts';
 import { forgetful, groupMutations } from './groups/group-mutations.ts';
 import { GroupSimulation } from './groups/group-simulation.ts';
@@ -15,7 +17,7 @@ import { Simulation } from './simulation.ts';
 import type { SimulationOrder } from './simulation-thread.ts';
 
 const simulations = {
-  cluster: { run: Simulation.run, mutations },
+  cluster: { run: Simulation.run, mutations: [...mutations, ...gateMutations] },
   group: { run: GroupSimulation.run, mutations: [...groupMutations, forgetful] },
   prediction: { run: PredictionSimulation.run, mutations: falsePredictions },
   placement: { run: PlacementSimulation.run, mutations: placementMutations },

@@ -121,7 +121,10 @@ export class Simulation {
   }
 
   #node(name: string, settings: DatabaseSettings, nodeWorld: NodeWorld): SimulatedNode {
-    const watch = new NodeWatch((what) => this.#testbed.defect(`${name}: ${what}`));
+    const watch = new NodeWatch(
+      (what) => this.#testbed.defect(`${name}: ${what}`),
+      () => this.#plan.databaseLimits.outputGate,
+    );
     const node = new SimulatedNode(name, { directory: this.#testbed.directory, settings, watch }, nodeWorld);
     this.#network.add(node);
     return node;
@@ -242,9 +245,20 @@ export class Simulation {
   }
 
   #read(node: SimulatedNode): void {
-    const { txId, digest } = logicalDigest(node.database?.filePath ?? '');
+    const { database } = node;
+    const observe = (seen: ReturnType<typeof logicalDigest>) => this.#observe(node, seen);
+    const seen = logicalDigest(database?.filePath ?? '');
+    if (database?.gate.ticketSince(database.gate.undoCount) === undefined) {
+      observe(seen);
+    } else {
+      database.gate.pass(() => seen).then(observe, () => {});
+    }
+  }
+
+  #observe(node: SimulatedNode, { txId, digest }: ReturnType<typeof logicalDigest>): void {
     const hex = Buffer.from(digest).toString('hex');
     this.#testbed.trace.add(node.name, `shows ${txId} ${hex.slice(0, 12)}`);
+    this.#expect(txId <= (node.database?.positions().commit ?? txId), `${node.name} shows ${txId} before its commit`);
     this.#history.observe({ node: node.name, txId, digest: hex });
   }
 
@@ -254,7 +268,13 @@ export class Simulation {
     const tip = primary.database?.positions().tip;
     const isComplete = (node: SimulatedNode) => {
       const positions = node.database?.positions();
-      return node.isHealthy && node.isSettled && positions?.tip === tip && positions?.applied === tip;
+      return (
+        node.isHealthy &&
+        node.isSettled &&
+        positions?.tip === tip &&
+        positions?.applied === tip &&
+        positions?.commit === tip
+      );
     };
     const { status } = primary.database?.ackReport() ?? {};
     return !isVacant && this.#nodes.every(isComplete) && status === 'reached';

@@ -322,3 +322,29 @@ test('subscribers see each change of a publication in one step, unless it exceed
   await Promise.all(Array.from({ length: 1000 }, () => write('INSERT INTO other VALUES (1)')));
   assert.equal(await take(10), 1, 'after many other transactions, only the position');
 });
+
+test('a hub merges nothing after a transaction that it has refused', async () => {
+  using folder = new TestFolder();
+  await using hub = await Database.create(folder.context('hub', { maxGroupMs: 60_000 }), primarySettings);
+  await using member = await Database.create(folder.context('member'), primarySettings);
+  const databaseId = member.databaseId as Uint8Array;
+  for (const database of [hub, member]) {
+    await database.writer.transact([{ sql: 'CREATE TABLE item (name TEXT)' }]);
+  }
+  await hub.writer.transact([{ sql: membersTableSql }, { sql: conflictsTableSql }]);
+  await hub.leadership.reopen();
+  const sql = "INSERT INTO quorate_members VALUES (1, 'berlin', ?, '', NULL)";
+  await hub.writer.transact([{ sql, parameters: [databaseId] }]);
+  const before = member.visiblePosition();
+  // Transactions with keys are merged one at a time.
+  for (const key of ['first', 'second']) {
+    await member.writer.transact([{ sql: "INSERT INTO item VALUES ('Cup')" }], { key });
+  }
+  const { records, last } = (await member.merging.localRecords(before, 4096)) ?? assert.fail();
+  // The hub has never merged `last`, so it refuses the first transaction. Another write keeps the batch open.
+  await Promise.all([
+    hub.writer.transact([{ sql: 'SELECT 1' }]),
+    assert.rejects(hub.merging.merge(databaseId, records, { after: last }), hasCode('UNAVAILABLE')),
+  ]);
+  assert.equal(await scalar(hub, 'SELECT count(*) FROM item'), 0);
+});

@@ -139,12 +139,13 @@ export class DatabaseMerging implements Merging {
     requireOwnTransaction(merged, { txId, term }, isInLog ? await source.positionOf(merged.txId) : undefined);
   }
 
-  pullChanges(hub: FollowedHub, options: PullOptions = {}): Promise<PullReport> {
+  async pullChanges(hub: FollowedHub, options: PullOptions = {}): Promise<PullReport> {
+    using _suspension = await hub.gate.suspend();
     const databaseId = hub.databaseId ?? new Uint8Array(databaseIdBytes);
     const opening = this.#openingIds.get(hub) ?? ++this.#lastOpeningId;
     this.#openingIds.set(hub, opening);
     const logDirectory = logPath(path.dirname(hub.filePath));
-    return this.#writerClient().call('pullChanges', {
+    return await this.#writerClient().call('pullChanges', {
       databaseId,
       openingId: opening,
       file: hub.filePath,

@@ -2,6 +2,7 @@
  * The interface of a database for multi-primary replication. Members are writable copies of a hub: they push their transactions, the hub
  * merges them, and they pull the changed rows. A publication and a collection pull from their sources in the same way.
  */
+
 import type { Position } from '../../position/interface.ts';
 import type {
   AppliedHubPositions,
@@ -14,6 +15,7 @@ import type {
   Publication,
   SubscriberScope,
 } from '../../sqlite/interface.ts';
+import type { OutputGate } from '../output-gate/output-gate.ts';
 import type { DatabaseFailure } from '../types.ts';
 
 /** Merges the transactions of members on the hub, and pulls the hub's rows on members; see docs/multi-primary.md. */
@@ -65,6 +67,7 @@ export interface FollowedHub {
   readonly databaseId: Uint8Array | undefined;
   /** Its SQLite file. */
   readonly filePath: string;
+  readonly gate: OutputGate;
 }
 
 /** What the hub must know besides the records of a member. */

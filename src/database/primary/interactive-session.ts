@@ -59,6 +59,11 @@ export class InteractiveSession {
     this.#armIdleTimer(idleMs, idleMs);
   }
 
+  /** See `BeginOptions`. */
+  get isGated(): boolean | undefined {
+    return this.#options.begin?.isGated;
+  }
+
   #armTotalTimer(): void {
     const { timers, limits } = this.#options;
     const expire = () => this.abort(transactionTimeout('total', limits.transactionTotalTimeoutMs));
@@ -132,7 +137,9 @@ export class InteractiveSession {
     }
   }
 
-  commit(reply: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'trace'>): void {
+  commit(
+    reply: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'trace' | 'isOfClient' | 'isGated'>,
+  ): void {
     const { connection, pipeline } = this.#options;
     try {
       const keyed = this.#requireUnusedKey(reply.key);
@@ -149,7 +156,7 @@ export class InteractiveSession {
       if (!leavesTransactionOpen(failure)) {
         this.abort(failure);
       }
-      reply.fail(failure);
+      pipeline.holdAnswer(reply, () => reply.fail(failure));
     }
   }
 

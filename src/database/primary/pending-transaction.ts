@@ -44,6 +44,10 @@ export interface PendingTransaction {
   readonly functions?: readonly ProgramFunction[] | undefined;
   /** Deadline by the monotonic clock: if the transaction has not begun by then, it is withdrawn. Default: none. */
   readonly lockDeadlineMs?: number | undefined;
+  /** False for the node's own work, such as a marker or an import, which is never provisional. Default false. */
+  readonly isOfClient?: boolean | undefined;
+  /** See `TransactOptions`. */
+  readonly isGated?: boolean | undefined;
   /** Idempotency key, if any. */
   readonly key?: string | undefined;
   /** Whether the results are logged with the key, so that a retry gets them, too. Default false. */

@@ -19,11 +19,13 @@
  * After a crash, SQLite can therefore be behind the log but never ahead, and opening replays the missing records, so no acknowledged write
  * is lost (I10). The price is that this primary cannot take back a batch once it is logged. Its clients then get COMMIT_IN_DOUBT after a
  * timeout, the end of the lease or a failed fsync, and the batch may still commit later.
+ *
+ * With the output gate, SQLite commits after step 2, and only the answers wait for step 3: see ../output-gate/DESIGN.md.
  */
 import path from 'node:path';
 import { asQuorateError, assertInvariant, FatalError, QuorateError, rethrowIfFatal } from '../../errors/interface.ts';
-import { decodeRecords, type LogRecord, RecordEncoder, type TransactionLog } from '../../log/interface.ts';
-import type { Position, VisibleHistory } from '../../position/interface.ts';
+import { RecordEncoder, type TransactionLog } from '../../log/interface.ts';
+import type { VisibleHistory } from '../../position/interface.ts';
 import type { Timer } from '../../runtime/interface.ts';
 import {
   type CapturedTransaction,
@@ -38,21 +40,33 @@ import {
 } from '../../sqlite/interface.ts';
 import { requireFreeBytes } from '../free-space-guard.ts';
 import { type Lease, leaseLost, renewalGraceMs } from '../leadership/terms.ts';
+import { unacknowledgedReadError } from '../output-gate/output-gate.ts';
 import type { BeginOptions } from '../types.ts';
 import { openAtLogEnd } from '../writer/recovery.ts';
-import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { RecordTrace, WriteStep, WriteTrace } from '../writer/write-trace.ts';
 import type { CompactResult } from '../writer/writer-messages.ts';
 import type { PendingCall, WriterServices } from '../writer/writer-role.ts';
 import type { AckMonitor } from './ack-monitor.ts';
-import { type AckRule, type AckTarget, noAckGoal, weakerAckRule } from './acks.ts';
+import { type AckRule, type AckTarget, asyncRule, noAckGoal } from './acks.ts';
+import { ClientAnswers } from './client-answers.ts';
+import {
+  BatchHistory,
+  type CommitBatch,
+  countIdempotencyKeys,
+  type ExecutedTransaction,
+  failAll,
+  weakenBatch,
+} from './commit-batch.ts';
 import { abandonIncompleteTransaction } from './empty-records.ts';
 import { loggedResultsOf, type PendingTransaction, runTransaction } from './pending-transaction.ts';
 import { RunningWrite } from './running-write.ts';
-import { inDoubt, leaseEnded, notAcknowledgedError, notAppliedError, notUploadedError } from './write-errors.ts';
+import { inDoubt, leaseEnded, notAcknowledgedError, notUploadedError } from './write-errors.ts';
 
 /** Number of chunks in one write to the log. */
 const chunksPerFrame = 4;
+
+/** Maximum size of the provisional records, in bytes. */
+const maxProvisionalBytes = 64 * 1024 * 1024;
 
 /** How often a failed database tries to reopen, in milliseconds. */
 const reopenIntervalMs = 1000;
@@ -65,29 +79,10 @@ export interface PrimaryPipelineOptions {
   readonly lease: Lease;
 }
 
-interface CommitBatch {
-  readonly executed: readonly ExecutedTransaction[];
-  /** Whether the batch has written records. If not, it has changed nothing. */
-  readonly hasRecords: boolean;
-  /** The end of the log after this batch. */
-  readonly txId: number;
-  /** Number of replicas that must have the batch on disk before it commits. */
-  readonly requiredAcks: number;
-  /** Whether the bucket must have the batch before it commits. */
-  readonly needsUpload: boolean;
-  readonly sinceMs: number;
-}
-
 /** A transaction whose records are encoded only when they are logged, because they do not fit into memory. */
 interface ChunkedTransaction {
   readonly earlier: NonNullable<CapturedTransaction['earlier']>;
   readonly last: Parameters<RecordEncoder['add']>[0];
-}
-
-/** A committed transaction whose client waits until replicas have applied it. */
-interface AwaitingApply {
-  readonly transaction: ExecutedTransaction;
-  readonly sinceMs: number;
 }
 
 /** Commits batches, and owns the writing SQLite connection, which it opens again after a failure. */
@@ -105,8 +100,11 @@ export class PrimaryPipeline {
   #connection: PrimaryConnection | undefined;
   /** The batch that is in the log while its SQLite transaction is still open. It waits for replicas, or for a renewal of the lease. */
   #awaitingAcks: CommitBatch | undefined;
-  /** Committed transactions whose answer waits until replicas have applied them or the lease is renewed, oldest first. */
-  #awaitingApply: AwaitingApply[] = [];
+  /** The batches before it, which SQLite has committed ahead of their acknowledgements, oldest first. */
+  #provisional: CommitBatch[] = [];
+  /** The failed transactions of the current batch. With the output gate, their errors wait for the transactions that may have caused them. */
+  readonly #refusals: { readonly pending: PendingTransaction; readonly error: QuorateError }[] = [];
+  readonly #answers: ClientAnswers;
   /** The last transaction of the current batch, if it has chunks. */
   #chunked: ChunkedTransaction | undefined;
   /** Traced transactions of the current batch. */
@@ -125,6 +123,7 @@ export class PrimaryPipeline {
     this.#term = term;
     this.#acks = acks;
     this.#lease = lease;
+    this.#answers = new ClientAnswers({ services, term, acks, lease });
     this.#encoder = new RecordEncoder(log.tip);
     this.history = new BatchHistory(log, this.#encoder);
     this.running = new RunningWrite(services.positions, services.runtime.clock, services.start.limits.writeTimeoutMs);
@@ -149,6 +148,30 @@ export class PrimaryPipeline {
    * @throws QuorateError if a batch cannot begin, after all that were taken from `next` have failed with it; FatalError
    */
   runBatch(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
+    try {
+      return this.#runBatch(next, options);
+    } finally {
+      for (const { pending, error } of this.#refusals.splice(0)) {
+        this.holdAnswer(pending, () => pending.fail(error));
+      }
+    }
+  }
+
+  /** Gives an answer that may depend on uncommitted transactions when they have committed. */
+  holdAnswer(client: Pick<PendingTransaction, 'fail' | 'isGated'>, answer: () => void): void {
+    const batch = this.#awaitingAcks ?? (client.isGated ? undefined : this.#provisional.at(-1));
+    if (batch === undefined || !this.#holdsAnswers) {
+      return answer();
+    }
+    const fail = () => client.fail(unacknowledgedReadError());
+    batch.executed.push({ pending: { acks: asyncRule, succeed: answer, fail }, results: [], txId: batch.txId });
+  }
+
+  get #holdsAnswers(): boolean {
+    return this.#services.start.limits.outputGate || this.#provisional.length > 0;
+  }
+
+  #runBatch(next: () => PendingTransaction | undefined, options?: BeginOptions): readonly PendingTransaction[] {
     let rerun: PendingTransaction[] = [];
     let batch = this.#executeBatch(next, options);
     try {
@@ -237,7 +260,7 @@ export class PrimaryPipeline {
         executed.push(this.#executeTransaction(pending, { isFirst: ran.length === 0 }));
         ran.push(pending);
       } catch (error) {
-        pending.fail(asQuorateError(error));
+        this.#refuse(pending, asQuorateError(error));
         if (!connection.inTransaction) {
           return { executed: [], rolledBack: ran };
         }
@@ -251,6 +274,15 @@ export class PrimaryPipeline {
     this.#services.positions.set('request', 0);
     this.addWorkTime(clock.monotonicMs() - startMs);
     return { executed, rolledBack: undefined };
+  }
+
+  /** The node's own work learns of a failure at once: a merge must not run the transactions that follow a failed one. */
+  #refuse(pending: PendingTransaction, error: QuorateError): void {
+    if (pending.isOfClient && this.#holdsAnswers) {
+      this.#refusals.push({ pending, error });
+    } else {
+      pending.fail(error);
+    }
   }
 
   /** Reports the time of changes that the next commit has, and that were not made by `runBatch`. */
@@ -350,7 +382,7 @@ export class PrimaryPipeline {
   }
 
   /** Logs and fsyncs the open SQLite transaction, and commits it once enough replicas have it. */
-  #persist(executed: readonly ExecutedTransaction[]): void {
+  #persist(executed: ExecutedTransaction[]): void {
     const { clock } = this.#services.runtime;
     const chunked = this.#chunked;
     using _chunks = chunked?.earlier.chunks;
@@ -365,7 +397,7 @@ export class PrimaryPipeline {
       this.#openConnection.rollback();
       return failAll(executed, leaseLost());
     }
-    const tipBefore = this.#log.tip;
+    const { tip: tipBefore, recordBytes: startBytes } = this.#log;
     const hasRecords = this.#encoder.count > 0 || chunked !== undefined;
     const requiredAcks = hasRecords ? Math.max(0, ...executed.map(({ pending }) => pending.acks.durable)) : 0;
     try {
@@ -388,7 +420,21 @@ export class PrimaryPipeline {
       this.#acks.replay.begin(this.#log.tip.txId, workMs);
     }
     const needsUpload = hasRecords && executed.some(({ pending }) => pending.acks.needsUpload);
-    this.#awaitingAcks = { executed, hasRecords, txId: this.#log.tip.txId, requiredAcks, needsUpload, sinceMs };
+    const mayBeProvisional =
+      this.#services.start.limits.outputGate &&
+      chunked === undefined &&
+      executed.every(({ pending }) => pending.isOfClient);
+    const { txId } = this.#log.tip;
+    this.#awaitingAcks = {
+      executed,
+      hasRecords,
+      txId,
+      startBytes,
+      requiredAcks,
+      needsUpload,
+      sinceMs,
+      mayBeProvisional,
+    };
     this.commitAcknowledged();
   }
 
@@ -447,7 +493,7 @@ export class PrimaryPipeline {
     this.#appendFrame();
     const { txId } = log.tip;
     const ackTarget =
-      requiredAcks > 0 ? { durable: { count: requiredAcks, txId }, applied: this.#appliedGoal } : undefined;
+      requiredAcks > 0 ? { durable: { count: requiredAcks, txId }, applied: this.#answers.appliedGoal } : undefined;
     const traced = this.#tracedTransactions.map(({ txId: id, trace }): RecordTrace => [id, trace.traceparent]);
     outbox.queueAppendedRecords(this.#encoder.bytes, ackTarget, traced);
     // Do not keep a large record in memory until the next write.
@@ -464,7 +510,7 @@ export class PrimaryPipeline {
       this.#log.sync();
     } catch (error) {
       this.#openConnection.rollback();
-      this.#failInDoubt(executed, (position) => inDoubt(position, error));
+      this.#answers.failInDoubt(executed, (position) => inDoubt(position, error));
       this.#enterFailedState(error, { isFatal: true });
       return false;
     }
@@ -478,6 +524,7 @@ export class PrimaryPipeline {
 
   /** Commits and answers whatever has enough acknowledgements now. Call this when they arrive or the settings change. */
   commitAcknowledged(): void {
+    this.#commitProvisional();
     if (this.#tailAwaitsAcks && this.#isTailCommitted) {
       this.#tailAwaitsAcks = false;
       this.#acks.endWait();
@@ -485,25 +532,78 @@ export class PrimaryPipeline {
     }
     const batch = this.#awaitingAcks;
     if (batch !== undefined) {
-      if (batch.needsUpload) {
-        this.#acks.replay.onReceived(this.#services.positions.get('uploaded'));
-      }
-      if (batch.hasRecords && !this.#lease.isValid) {
-        return this.#awaitRenewal(batch);
-      }
-      if (!this.#acks.isDurable(batch.txId, batch.requiredAcks) || this.waitsForUpload) {
-        return this.#acks.beginWait();
+      if (this.#provisional.length > 0 || !this.#isAcknowledged(batch)) {
+        return this.#commitAhead(batch);
       }
       this.#assertCommittable(batch);
       this.#awaitingAcks = undefined;
-      this.#acks.endWait();
-      this.#acks.onCommitted(batch.txId);
-      this.#recordAckWaitTime(batch);
-      if (this.#commit(batch.executed)) {
-        this.#answerCommitted(batch);
+      this.#endAckWait(batch);
+      if (this.#commit(batch)) {
+        this.#answers.answerCommitted(batch);
       }
     }
-    this.#answerApplied();
+    this.#answers.answerApplied();
+  }
+
+  /** Whether the oldest waiting batch may count as committed. If not, this begins or continues its wait. */
+  #isAcknowledged({ txId, hasRecords, requiredAcks, needsUpload }: CommitBatch): boolean {
+    const uploadedTxId = needsUpload ? this.#services.positions.get('uploaded') : txId;
+    if (needsUpload) {
+      this.#acks.replay.onReceived(uploadedTxId);
+    }
+    if (hasRecords && !this.#lease.isValid) {
+      this.#awaitRenewal();
+      return false;
+    }
+    const isAcknowledged = this.#acks.isDurable(txId, requiredAcks) && uploadedTxId >= txId;
+    if (!isAcknowledged) {
+      this.#acks.beginWait();
+    }
+    return isAcknowledged;
+  }
+
+  /** Makes the open batch provisional if the output gate allows that, which frees the writer. */
+  #commitAhead(batch: CommitBatch): void {
+    if (!this.#mayCommitAhead(batch) || !this.#services.provisionalMark().announce(this.#log.tip)) {
+      return;
+    }
+    this.#assertCommittable(batch);
+    this.#awaitingAcks = undefined;
+    this.#provisional.push(batch);
+    this.#commit(batch);
+    const isAnsweredNow = ({ pending }: ExecutedTransaction) => pending.isGated && pending.acks.applied === 0;
+    const answered = batch.executed.filter(isAnsweredNow);
+    batch.executed = batch.executed.filter((transaction) => !isAnsweredNow(transaction));
+    if (!batch.hasRecords && batch.executed.length === 0) {
+      this.#provisional.pop();
+    }
+    for (const transaction of answered) {
+      this.#answers.answer(transaction, this.#services.runtime.clock.monotonicMs(), batch);
+    }
+    this.#answers.answerApplied();
+  }
+
+  #mayCommitAhead(batch: CommitBatch): boolean {
+    const oldest = this.#provisional[0] ?? batch;
+    return (
+      batch.mayBeProvisional &&
+      this.#services.positions.get('alone') === 1 &&
+      this.#lease.isValid &&
+      this.#log.recordBytes - oldest.startBytes <= maxProvisionalBytes &&
+      oldest.sinceMs > this.#acks.replay.overdueSinceMs(this.#acks.settings.timeoutMs)
+    );
+  }
+
+  /** Commits the provisional batches that have their acknowledgements, in order. */
+  #commitProvisional(): void {
+    const { positions, outbox } = this.#services;
+    for (let [batch] = this.#provisional; batch && this.#isAcknowledged(batch); [batch] = this.#provisional) {
+      this.#provisional.shift();
+      this.#endAckWait(batch);
+      positions.set('commit', batch.txId);
+      outbox.sendPositionsPromptly();
+      this.#answers.answerCommitted(batch);
+    }
   }
 
   #assertCommittable({ txId, hasRecords }: CommitBatch): void {
@@ -517,26 +617,32 @@ export class PrimaryPipeline {
   }
 
   /**
-   * Keeps a logged batch uncommitted after the lease has expired, until it is renewed or this node steps down. The clients of the batch get
+   * Keeps logged batches uncommitted after the lease has expired, until it is renewed or this node steps down. Their clients get
    * COMMIT_IN_DOUBT when the grace period is over.
    */
-  #awaitRenewal(batch: CommitBatch): void {
+  #awaitRenewal(): void {
     if (this.#lease.remainingGraceMs === 0 && !this.#lease.isValid) {
-      this.#failInDoubt(batch.executed, leaseEnded);
-      this.#awaitingAcks = { ...batch, executed: [] };
+      for (const batch of this.#waitingBatches) {
+        this.#answers.failInDoubt(batch.executed.splice(0), leaseEnded);
+      }
     }
     this.#acks.beginWait();
   }
 
-  #recordAckWaitTime({ requiredAcks, needsUpload, sinceMs }: CommitBatch): void {
+  #endAckWait({ executed, txId, requiredAcks, needsUpload, sinceMs }: CommitBatch): void {
+    this.#acks.endWait();
+    this.#acks.onCommitted(txId);
     if (requiredAcks > 0 || needsUpload) {
       const { positions, runtime } = this.#services;
       positions.timings.observeMs('ackWait', sinceMs, runtime.clock.monotonicMs());
-      this.#endTraceStep('acks');
+      for (const { pending } of executed) {
+        pending.trace?.endStep('acks');
+      }
     }
   }
 
-  #commit(executed: readonly ExecutedTransaction[]): boolean {
+  /** Commits the open SQLite transaction. Returns false, and answers the clients, if that is impossible. */
+  #commit({ executed }: CommitBatch): boolean {
     const { positions } = this.#services;
     const { tip } = this.#log;
     try {
@@ -545,103 +651,36 @@ export class PrimaryPipeline {
       try {
         this.#reopenAfter(asQuorateError(error));
       } catch (failure) {
-        this.#failInDoubt(executed, (position) => inDoubt(position, failure));
+        this.#answers.failInDoubt(executed.splice(0), (position) => inDoubt(position, failure));
         return false;
       }
     }
     positions.set('term', this.#term);
-    positions.set('commit', tip.txId);
+    if (this.#provisional.length === 0) {
+      positions.set('commit', tip.txId);
+    }
     positions.publishApplied(tip, this.#openConnection);
     countIdempotencyKeys(executed, positions);
     this.#endTraceStep('commit');
     return true;
   }
 
-  /** Answers the clients of a committed batch, at once, or when enough replicas have applied it and an expired lease is renewed. */
-  #answerCommitted({ executed, hasRecords }: CommitBatch): void {
-    const sinceMs = this.#services.runtime.clock.monotonicMs();
-    const awaitsRenewal = hasRecords && this.#lease.remainingGraceMs > 0;
-    for (const transaction of executed) {
-      if (awaitsRenewal || transaction.pending.acks.applied > 0) {
-        this.#awaitingApply.push({ transaction, sinceMs });
-      } else {
-        this.#answer(transaction, sinceMs, { hasRecords });
-      }
-    }
-  }
-
-  #answerApplied(): void {
-    for (let [first] = this.#awaitingApply; first !== undefined; [first] = this.#awaitingApply) {
-      const { transaction } = first;
-      if (
-        !this.#acks.isApplied(transaction.txId, transaction.pending.acks.applied) ||
-        this.#lease.remainingGraceMs > 0
-      ) {
-        return;
-      }
-      this.#awaitingApply.shift();
-      transaction.pending.trace?.endStep('applied');
-      this.#answer(transaction, this.#services.runtime.clock.monotonicMs(), { hasRecords: true });
-    }
-  }
-
-  /** Answers one client. It checks the lease again, because the process may have been suspended since the commit. */
-  #answer(transaction: ExecutedTransaction, nowMs: number, { hasRecords }: { readonly hasRecords: boolean }): void {
-    const { pending, results, txId, term = this.#term } = transaction;
-    // The id of a repeated transaction comes from the table of keys, and need not belong to this log.
-    const isRepeated = transaction.term !== undefined;
-    const commitTxId = this.#services.positions.get('commit');
-    assertInvariant(isRepeated || txId <= commitTxId, 'I1: a transaction is committed before its client is answered');
-    if (!this.#lease.isValid) {
-      return pending.fail(hasRecords ? leaseEnded({ txId, term }) : leaseLost());
-    }
-    if (pending.sinceMs !== undefined) {
-      this.#services.positions.timings.observeMs('write', pending.sinceMs, nowMs);
-    }
-    const durableReplicaCount = this.#acks.countDurableReplicas(txId);
-    if (pending.trace === undefined) {
-      pending.succeed(term, txId, results, durableReplicaCount);
-    } else {
-      pending.succeed(term, txId, results, durableReplicaCount, pending.trace.steps);
-    }
-  }
-
   /** Lowers the number of acknowledgements that waiting transactions need to this rule, after the settings have changed. */
   lowerAckRequirements(rule: AckRule): void {
-    const relaxed = (transaction: ExecutedTransaction): ExecutedTransaction => {
-      const { pending } = transaction;
-      return { ...transaction, pending: { ...pending, acks: weakerAckRule(pending.acks, rule) } };
-    };
-    if (this.#awaitingAcks !== undefined) {
-      const batch = this.#awaitingAcks;
-      const lower = weakerAckRule({ durable: batch.requiredAcks, applied: 0, needsUpload: batch.needsUpload }, rule);
-      this.#awaitingAcks = {
-        ...batch,
-        executed: batch.executed.map(relaxed),
-        requiredAcks: lower.durable,
-        needsUpload: lower.needsUpload === true,
-      };
+    for (const batch of this.#waitingBatches) {
+      weakenBatch(batch, rule);
     }
-    this.#awaitingApply = this.#awaitingApply.map(({ transaction, sinceMs }) => ({
-      transaction: relaxed(transaction),
-      sinceMs,
-    }));
+    this.#answers.lowerAckRequirements(rule);
   }
 
   /** Reports an unknown outcome to clients that have waited longer than `limitMs`. A logged batch keeps waiting, and may still commit. */
   failOverdueClients(limitMs: number): void {
     const endMs = this.#acks.replay.overdueSinceMs(limitMs);
-    if (this.#awaitingAcks !== undefined && this.#awaitingAcks.sinceMs <= endMs) {
+    for (const batch of this.#waitingBatches.filter(({ sinceMs }) => sinceMs <= endMs)) {
       const errorOf = this.waitsForUpload ? notUploadedError : notAcknowledgedError;
-      this.#failInDoubt(this.#awaitingAcks.executed, (position) => errorOf(position, limitMs));
-      this.#awaitingAcks = { ...this.#awaitingAcks, executed: [] };
+      this.#answers.failInDoubt(batch.executed.splice(0), (position) => errorOf(position, limitMs));
     }
-    const late = this.#awaitingApply.filter(({ sinceMs }) => sinceMs <= endMs);
-    this.#awaitingApply = this.#awaitingApply.filter(({ sinceMs }) => sinceMs > endMs);
-    for (const { transaction } of late) {
-      const { pending, txId, term = this.#term } = transaction;
-      pending.fail(notAppliedError({ txId, term }, limitMs));
-    }
+    this.#answers.failOverdue(endMs, limitMs);
   }
 
   /** What replicas and the bucket must have before writes can continue. */
@@ -650,27 +689,33 @@ export class PrimaryPipeline {
   }
 
   get #replicaTarget(): AckTarget {
-    if (this.#tailAwaitsAcks) {
+    if (this.#tailAwaitsAcks && this.#provisional.length === 0) {
       return { durable: { count: this.#acks.rule(undefined).durable, txId: this.#log.tip.txId }, applied: noAckGoal };
     }
-    const batch = this.#awaitingAcks;
+    const batch = this.#provisional[0] ?? this.#awaitingAcks;
     const durable = batch === undefined ? noAckGoal : { count: batch.requiredAcks, txId: batch.txId };
-    return { durable, applied: this.#appliedGoal };
-  }
-
-  /** What replicas must have applied for the first waiting client. */
-  get #appliedGoal(): AckTarget['applied'] {
-    const first = this.#awaitingApply[0]?.transaction;
-    return first === undefined ? noAckGoal : { count: first.pending.acks.applied, txId: first.txId };
+    return { durable, applied: this.#answers.appliedGoal };
   }
 
   get waitsForReplicas(): boolean {
-    return this.isBlocked || this.#awaitingApply.length > 0;
+    return this.isBlocked || this.#provisional.length > 0 || this.#answers.hasWaiting;
   }
 
-  /** Whether nothing can run until the bucket has the end of the log. */
+  /** Whether a client or the next write waits for replicas. */
+  get owesAnswers(): boolean {
+    return this.isBlocked || this.#answers.hasWaiting || this.#provisional.some(({ executed }) => executed.length > 0);
+  }
+
+  /** The logged batches that are not committed, oldest first. */
+  get #waitingBatches(): readonly CommitBatch[] {
+    return this.#awaitingAcks === undefined ? this.#provisional : [...this.#provisional, this.#awaitingAcks];
+  }
+
+  /** Whether something waits until the bucket has the end of the log. */
   get waitsForUpload(): boolean {
-    const needsUpload = this.#tailAwaitsAcks ? this.#acks.settings.hasBucket : this.#awaitingAcks?.needsUpload;
+    const needsUpload = this.#tailAwaitsAcks
+      ? this.#acks.settings.hasBucket
+      : this.#waitingBatches.some((batch) => batch.needsUpload);
     return needsUpload === true && !this.#isUploaded;
   }
 
@@ -734,8 +779,38 @@ export class PrimaryPipeline {
     this.#connection = connection;
     this.#services.fileGuard?.()?.watch(connection);
     positions.set('term', this.#term);
-    positions.set('commit', log.tip.txId);
+    const commitTxId = this.#knownCommitOf({ appliedTxId: log.tip.txId, termStarts: connection.termStarts() });
+    if (this.#provisional.length === 0) {
+      positions.set('commit', isTailCommitted ? log.tip.txId : commitTxId);
+      this.#inheritProvisional();
+    }
     positions.publishOpened(log.tip.txId, connection);
+  }
+
+  /** The commit position of content that was just opened. As a replica, this node may have known of more commits than it had applied. */
+  #knownCommitOf(content: VisibleHistory): number {
+    const { positions, provisionalMark } = this.#services;
+    const inFileTxId = provisionalMark().onOpened(content, this.#log);
+    return Math.max(inFileTxId, Math.min(positions.get('commit'), this.#log.tip.txId));
+  }
+
+  /** Waits for the acknowledgements of the provisional transactions that an earlier writer has left in the file. */
+  #inheritProvisional(): void {
+    const { positions, runtime } = this.#services;
+    if (positions.hasProvisional) {
+      const { durable, needsUpload = false } = this.#acks.rule(undefined);
+      this.#provisional.push({
+        executed: [],
+        hasRecords: true,
+        txId: this.#log.tip.txId,
+        startBytes: this.#log.recordBytes,
+        requiredAcks: durable,
+        needsUpload,
+        sinceMs: runtime.clock.monotonicMs(),
+        mayBeProvisional: true,
+      });
+      this.#acks.beginWait();
+    }
   }
 
   /**
@@ -748,7 +823,10 @@ export class PrimaryPipeline {
   get #isTailCommitted(): boolean {
     const isFenced = !this.#acks.settings.hasBucket || this.#isUploaded;
     return (
-      this.#lease.isValid && isFenced && this.#acks.isDurable(this.#log.tip.txId, this.#acks.rule(undefined).durable)
+      this.#provisional.length === 0 &&
+      this.#lease.isValid &&
+      isFenced &&
+      this.#acks.isDurable(this.#log.tip.txId, this.#acks.rule(undefined).durable)
     );
   }
 
@@ -756,8 +834,7 @@ export class PrimaryPipeline {
     const { positions } = this.#services;
     this.#tailAwaitsAcks = true;
     positions.set('term', this.#term);
-    // As a replica, it may have known that more was committed than it had applied.
-    positions.set('commit', Math.max(appliedTxId, Math.min(positions.get('commit'), this.#log.tip.txId)));
+    positions.set('commit', this.#knownCommitOf({ appliedTxId, termStarts }));
     positions.publishOpened(appliedTxId, { termStarts: () => termStarts });
     this.#acks.beginWait();
   }
@@ -858,76 +935,15 @@ export class PrimaryPipeline {
 
   /** Fails transactions that wait for acknowledgements with an unknown outcome, because the database is closing. */
   failWaitingAsInDoubt(cause: QuorateError): void {
-    const waiting = [
-      ...(this.#awaitingAcks?.executed ?? []),
-      ...this.#awaitingApply.map(({ transaction }) => transaction),
-    ];
+    const waiting = [...this.#waitingBatches.flatMap(({ executed }) => executed), ...this.#answers.takeWaiting()];
     this.#awaitingAcks = undefined;
-    this.#awaitingApply = [];
-    this.#failInDoubt(waiting, (position) => inDoubt(position, cause));
-  }
-
-  /** Each client learns its own position, because a failover can keep the first records of a batch without the later ones. */
-  #failInDoubt(executed: readonly ExecutedTransaction[], errorAt: (position: Position) => QuorateError): void {
-    for (const { pending, txId, term = this.#term } of executed) {
-      pending.fail(errorAt({ txId, term }));
-    }
+    this.#provisional = [];
+    this.#answers.failInDoubt(waiting, (position) => inDoubt(position, cause));
   }
 
   close(): void {
     this.#reopenTimer?.cancel();
     this.#services.positions.set('alone', 0);
     this.closeConnection();
-  }
-}
-
-/** A transaction that has run inside the open batch and waits for the log. */
-interface ExecutedTransaction {
-  readonly pending: Pick<PendingTransaction, 'succeed' | 'fail' | 'acks' | 'key' | 'sinceMs' | 'trace'>;
-  readonly results: readonly CompactResult[];
-  /** Its own id; if it changed nothing, that of the last one before it; if it repeats an earlier one, that one's id. */
-  readonly txId: number;
-  /** Term of the earlier transaction that it repeats. */
-  readonly term?: number | undefined;
-}
-
-function failAll(executed: readonly ExecutedTransaction[], error: QuorateError): void {
-  for (const { pending } of executed) {
-    pending.fail(error);
-  }
-}
-
-/** Counts the idempotency keys of committed transactions. */
-function countIdempotencyKeys(executed: readonly ExecutedTransaction[], positions: Pick<SharedPositions, 'add'>): void {
-  for (const { pending, term } of executed) {
-    if (pending.key !== undefined) {
-      positions.add(term === undefined ? 'keysTaken' : 'keysRepeated', 1);
-    }
-  }
-}
-
-/** The log of a primary, followed by the transactions of the open batch. */
-class BatchHistory implements RecordHistory {
-  readonly #log: TransactionLog;
-  readonly #batch: RecordEncoder;
-
-  constructor(log: TransactionLog, batch: RecordEncoder) {
-    this.#log = log;
-    this.#batch = batch;
-  }
-
-  get firstTxId(): number {
-    return this.#log.firstTxId;
-  }
-
-  get lastTxId(): number {
-    return this.#log.tip.txId + this.#batch.count;
-  }
-
-  *records(fromTxId: number): Generator<LogRecord, void, undefined> {
-    if (fromTxId <= this.#log.tip.txId) {
-      yield* this.#log.records(fromTxId);
-    }
-    yield* decodeRecords(this.#batch.bytesFrom(fromTxId));
   }
 }

@@ -223,16 +223,27 @@ export class PrimaryRole implements WriterRole {
       }
       case 'commit': {
         const [, , transaction, extras] = request;
-        return this.#requireSession(transaction).commit(
-          this.#createPending(call, { statements: [], bigint: false }, extras),
-        );
+        return this.#endTransaction(transaction, call, (session) => {
+          const options = { ...extras, isGated: session.isGated };
+          session.commit(this.#createPending(call, { statements: [], bigint: false }, options));
+        });
       }
-      case 'rollback': {
-        const [, , transaction] = request;
-        this.#requireSession(transaction).abort(undefined);
-        return call.succeed(undefined);
-      }
+      case 'rollback':
+        return this.#endTransaction(request[2], call, (session) => {
+          session.abort(undefined);
+          const client = { isGated: session.isGated, fail: (error: QuorateError) => call.fail(error) };
+          this.#pipeline.holdAnswer(client, () => call.succeed(undefined));
+        });
     }
+  }
+
+  /** The results inside a transaction may be provisional, so the answer to its end waits, also if an error has ended it already. */
+  #endTransaction(id: number, call: PendingCall, end: (session: InteractiveSession) => void): void {
+    if (this.#session?.id === id) {
+      return end(this.#session);
+    }
+    const reason = this.#endReasons.consume(id);
+    this.#pipeline.holdAnswer(call, () => call.fail(reason));
   }
 
   /** Queues a request with `enqueue`, and withdraws it if it is still in the queue after `limitMs`. */
@@ -492,15 +503,21 @@ export class PrimaryRole implements WriterRole {
     this.#services.wake();
   }
 
-  /** Whether nothing is unfinished, so that another thread could continue as the writer. `reached`: enough replicas acknowledge. */
+  get hasLease(): boolean {
+    return this.#lease.isValid;
+  }
+
+  /** Whether another thread could continue as the writer. It inherits provisional transactions, but no other unfinished work. */
   get mayMove(): boolean {
-    const isIdle = this.#session === undefined && this.#runningImport === undefined && !this.#hasWaiters;
-    return isIdle && this.#pipeline.isHealthy && this.#acks.status === 'reached';
+    const isWorking = this.#session !== undefined || this.#runningImport !== undefined;
+    const isAwaited = this.#pipeline.owesAnswers || this.#pause.isPaused || this.#queue.hasParkedRequests;
+    return !isWorking && !isAwaited && this.#pipeline.isHealthy && this.#acks.status !== 'degraded';
   }
 
   /** Whether no work needs the connection. */
   get mayCloseConnection(): boolean {
-    return this.mayMove && this.#queue.first === undefined && this.idleConnection?.multiPrimaryRole === undefined;
+    const isIdle = this.mayMove && !this.#hasWaiters && this.#queue.first === undefined;
+    return isIdle && this.idleConnection?.multiPrimaryRole === undefined;
   }
 
   /** Closes the connection to an application file until the next write. */
@@ -535,7 +552,7 @@ export class PrimaryRole implements WriterRole {
   #createPending(
     call: PendingCall,
     { statements, bigint, user }: ClientStatements,
-    { acks, key, keepsResults = false, pragmas, trace: traceparent }: TransactionExtras = {},
+    { acks, key, keepsResults = false, isGated, pragmas, trace: traceparent }: TransactionExtras = {},
   ): PendingTransaction & { readonly sinceMs: number; request: number; lockDeadlineMs: number | undefined } {
     if (key !== undefined) {
       validateIdempotencyKey(key);
@@ -556,6 +573,8 @@ export class PrimaryRole implements WriterRole {
       lockDeadlineMs: undefined,
       key,
       keepsResults,
+      isOfClient: true,
+      isGated,
       acks: rule,
       trace,
       user,

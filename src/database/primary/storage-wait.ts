@@ -10,7 +10,10 @@ const minRetryDelayMs = 1000;
 /** The pause after an attempt is this many times its duration, because an attempt may read the whole log. */
 const backoffFactor = 10;
 
-type StorageWaitServices = Pick<WriterServices, 'runtime' | 'start' | 'positions' | 'file' | 'onFailure'>;
+type StorageWaitServices = Pick<
+  WriterServices,
+  'runtime' | 'start' | 'positions' | 'file' | 'provisionalMark' | 'onFailure'
+>;
 
 /**
  * Handles a database that cannot be opened for writing because its disk is full or read-only. Reads work, everything else is
@@ -66,14 +69,16 @@ export class StorageWait {
 
   /** Publishes the position of the readable content; false if it cannot be read. */
   #publishReadablePosition(): boolean {
-    const { positions, file } = this.#services;
+    const { positions, file, provisionalMark } = this.#services;
     try {
       using connection = ReadConnection.open(file());
       const { txId, term } = connection.readPosition();
       positions.set('term', Math.max(term, positions.get('term')));
-      for (const name of ['tip', 'durable', 'commit'] as const) {
+      for (const name of ['tip', 'durable'] as const) {
         positions.set(name, Math.max(txId, positions.get(name)));
       }
+      const content = { appliedTxId: txId, termStarts: connection.termStarts() };
+      positions.set('commit', Math.max(provisionalMark().onOpened(content, undefined), positions.get('commit')));
       // Tells readers on other threads which transaction is applied, and where each term starts.
       positions.publishOpened(txId, connection);
       return true;

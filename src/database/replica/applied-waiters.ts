@@ -62,7 +62,20 @@ export class AppliedWaiters {
     }
   }
 
-  /** Call this when the applied position has moved. */
+  /** Resolves at the next `recheckAll`, or after a time limit. */
+  awaitMove(limitMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const end = () => {
+        timer.cancel();
+        this.#waiters.delete(end);
+        resolve();
+      };
+      const timer = this.#timers.after(limitMs, end);
+      this.#waiters.add(end);
+    });
+  }
+
+  /** Call this when the applied or the commit position has moved. */
   recheckAll(): void {
     for (const check of this.#waiters) {
       check();

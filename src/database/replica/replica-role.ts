@@ -100,11 +100,13 @@ export class ReplicaRole implements WriterRole {
     checkAgainstLog(applied, log);
     this.#log = log;
     this.#traces.clear();
+    const content = { appliedTxId: applied.txId, termStarts: this.#connection.termStarts() };
+    const inFileTxId = this.#services.provisionalMark().onOpened(content, log);
     positions.publishOpened(applied.txId, this.#connection);
     positions.set('appliedBytes', log.recordBytesAt(applied.txId));
     // What was known to be committed stays committed under any upstream.
     const knownCommitTxId = isCommitted ? log.tip.txId : Math.min(positions.get('commit'), log.tip.txId);
-    positions.set('commit', Math.max(applied.txId, knownCommitTxId, this.#commitPositionFile.read(log)));
+    positions.set('commit', Math.max(inFileTxId, knownCommitTxId, this.#commitPositionFile.read(log)));
     assertInvariant(positions.get('commit') <= log.tip.txId, 'I2: the commit position of a replica is in its log');
     if (isCommitted) {
       // Persist this, so that after a restart these records are not taken for uncommitted ones, which are truncated without being
@@ -320,7 +322,9 @@ export class ReplicaRole implements WriterRole {
       const zeroPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
       return { durable: zeroPosition, committed: zeroPosition, between: [] };
     }
-    return logEnds(this.#log, this.#services.positions.get('commit'));
+    const commitTxId = this.#services.positions.get('commit');
+    // After a provisional snapshot, the log has no record that is known to be committed.
+    return logEnds(this.#log, commitTxId + 1 < this.#log.firstTxId ? 0 : commitTxId);
   }
 
   /** Does a limited part of the waiting work; returns whether there is more. */

@@ -7,10 +7,11 @@ import type { Term } from '../../log/interface.ts';
 import type { FileHandle, FileSystem } from '../../runtime/interface.ts';
 import type { AppliedPosition } from '../../sqlite/interface.ts';
 import type { DatabaseContext } from '../database-context.ts';
-import { buildContent, type DatabaseFiles, type NewContent } from '../database-files.ts';
+import { buildContent, contentPath, type DatabaseFiles, type NewContent } from '../database-files.ts';
 import { type FileWork, type Hasher, threadedFileWork } from '../file-work.ts';
 import { requireFreeBytes } from '../free-space-guard.ts';
 import { staleTerm } from '../leadership/terms.ts';
+import { markProvisional } from '../output-gate/provisional-mark.ts';
 import type { SavedRecords } from '../replica/repair.ts';
 import type { ReplicationSink } from '../types.ts';
 import { ReceivedHistory } from './received-history.ts';
@@ -309,7 +310,7 @@ interface SnapshotInstallerOptions {
   /** Saves all records of the log in a readable form. */
   readonly saveRecords: () => Promise<SavedRecords>;
   /** Switches to a complete new content with one atomic write. `content` is its number; each replacement takes the next one. */
-  readonly changeContent: (content: number, txId: number) => Promise<void>;
+  readonly changeContent: (content: number, header: SnapshotHeader) => Promise<void>;
 }
 
 /** Replaces the content of a replica with a received snapshot. */
@@ -370,8 +371,12 @@ export class SnapshotInstaller implements SnapshotTarget {
     await this.#saveRecordsSnapshotMayLack(header);
     const content = this.#options.files.content + 1;
     buildContent(this.#options.context, content, { ...header, filePath });
+    if (header.isProvisional) {
+      const { runtime, directory } = this.#options.context;
+      markProvisional(runtime.files, contentPath(directory, content));
+    }
     checkStillAllowed();
-    await this.#options.changeContent(content, header.position.txId);
+    await this.#options.changeContent(content, header);
   }
 
   /**

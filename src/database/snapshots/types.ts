@@ -10,6 +10,8 @@ export interface SnapshotHeader {
   readonly position: LogPosition;
   /** Whether the sender has confirmed that it has everything that is committed in the log of the receiver. */
   readonly containsLog?: boolean | undefined;
+  /** Whether its last transactions may not be committed; see ../output-gate/DESIGN.md. */
+  readonly isProvisional?: boolean | undefined;
 }
 
 /** A sender's use of a snapshot, which is kept while it is in use and for a while afterwards. */

@@ -52,7 +52,10 @@ export class BlockingWriter {
   }
 
   /** Runs a statement in its own transaction. @throws QuorateError DATABASE_LOCKED; COMMIT_IN_DOUBT without an answer */
-  transact(statement: Statement, extras: Pick<TransactOptions, 'pragmas' | 'lockTimeoutMs'>): StatementResult {
+  transact(
+    statement: Statement,
+    extras: Pick<TransactOptions, 'pragmas' | 'lockTimeoutMs' | 'isGated'>,
+  ): StatementResult {
     const [, , results] = this.#request<TransactReplyValue>(
       (id) => ['transact', id, [statement], integersAsBigint, extras],
       inDoubtError,
@@ -84,7 +87,7 @@ export class BlockingWriter {
     return this.#request((id) => ['describe', id, transaction, sql], rolledBackError);
   }
 
-  /** Returns when the transaction is durable. @throws QuorateError COMMIT_IN_DOUBT without an answer */
+  /** Returns when the transaction is committed, or with `isGated` provisional. @throws QuorateError COMMIT_IN_DOUBT without an answer */
   commit(transaction: number): void {
     this.#request((id) => ['commit', id, transaction], inDoubtError);
   }

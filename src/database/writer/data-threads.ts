@@ -286,14 +286,15 @@ export class DataThreads implements AsyncDisposable {
     return hasChanged || isBusy;
   }
 
-  /** Takes a writer back from the thread of a program when other clients have waited too long for it. Returns whether to check again. */
+  /** Takes a writer back from the thread of a program when it is no primary, or others have waited too long for it. Returns whether to check again. */
   #reclaimFromPrograms(): boolean {
     const writers = [...this.#programThreads.values()].flatMap((thread) => [...thread.writers]);
     let isBusy = false;
     for (const writer of writers) {
       const isPolling = writer.pollProgram();
-      isBusy ||= isPolling || writer.client.hasUnansweredRequests;
-      if (writer.unansweredMs > this.#stallThresholdMs) {
+      const isReplica = writer.start.role.role !== 'primary';
+      isBusy ||= isPolling || isReplica || writer.isAwaited;
+      if (isReplica || writer.unansweredMs > this.#stallThresholdMs) {
         writer.move(() => this.#chooseThread());
       }
     }
@@ -431,9 +432,14 @@ class PlacedWriter {
     return this.#positions.isWriterBusy;
   }
 
+  /** The last record that is committed or provisional. */
+  get #settledTxId(): number {
+    return Math.max(this.#positions.get('commit'), this.#positions.get('applied'));
+  }
+
   /** Whether a busy writer is opening the database or committing, as opposed to running a statement. */
   get isDoingDiskIo(): boolean {
-    return !this.#isOpen || this.#positions.get('tip') !== this.#positions.get('commit');
+    return !this.#isOpen || this.#positions.get('tip') !== this.#settledTxId;
   }
 
   /** Opens the database on its first thread. Resolves when it is open. @throws QuorateError why it cannot be opened */
@@ -465,10 +471,14 @@ class PlacedWriter {
     return this.#thread === thread;
   }
 
+  /** Whether it owes an answer, or must take in the acknowledgements of provisional transactions. */
+  get isAwaited(): boolean {
+    return this.client.hasUnansweredRequests || this.#positions.hasProvisional;
+  }
+
   /** How long requests have waited without a message from the writer, in milliseconds; 0 while it is busy itself. */
   get unansweredMs(): number {
-    const isAwaited = this.client.hasUnansweredRequests && !this.isBusy;
-    return isAwaited && this.#firstRequestAtMs !== undefined
+    return this.isAwaited && !this.isBusy && this.#firstRequestAtMs !== undefined
       ? this.#options.clock.monotonicMs() - this.#firstRequestAtMs
       : 0;
   }
@@ -537,7 +547,7 @@ class PlacedWriter {
     const hasChanged = this.#isOpen && txId > this.#reportedTxId;
     if (hasChanged) {
       this.#reportedTxId = txId;
-      this.#options.onEvent(['moved', txId, txId, byProgram]);
+      this.#options.onEvent(['moved', this.#settledTxId, txId, byProgram]);
     }
     return hasChanged;
   }

@@ -210,12 +210,21 @@ const slot = {
   slowestReplayUntilMs: 40,
   /** 1 while the writer has closed its application file until the next write. */
   isFileReleased: 41,
+  /** The last transaction that entered SQLite before its commit, and its term; 0 if none. See `output-gate/DESIGN.md`. */
+  provisional: 42,
+  provisionalTerm: 43,
+  /** How often provisional transactions were undone, or left undecided by a close. */
+  undoCount: 44,
+  /** Number of readers for which no transaction may be provisional. */
+  gateSuspensions: 45,
   /** 1 once the database begins to close. It opens again with other shared memory. */
-  isClosed: 42,
+  isClosed: 46,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =
   | 'attachedClients'
+  | 'gateSuspensions'
+  | 'undoCount'
   | 'streamedBytes'
   | 'receivedBytes'
   | 'keysTaken'
@@ -290,7 +299,30 @@ export class SharedPositions {
     }
     if (name === 'applied' || name === 'outdated') {
       Atomics.notify(this.#slots, slot.applied);
+    } else if (name === 'commit' && this.get('provisional') !== 0) {
+      Atomics.notify(this.#slots, slot.commit);
     }
+  }
+
+  /** Whether SQLite has, or is about to have, transactions that are not committed. */
+  get hasProvisional(): boolean {
+    return this.get('provisional') > this.get('commit');
+  }
+
+  /** The last transaction that is both applied and committed. */
+  get visibleTxId(): number {
+    const applied = this.get('applied');
+    return this.hasProvisional ? Math.min(applied, this.get('commit')) : applied;
+  }
+
+  /** Resolves when the commit position is not `txId`, or after `timeoutMs`. Call this only while something is provisional. */
+  async awaitCommitAfter(txId: number, timeoutMs: number): Promise<void> {
+    await Atomics.waitAsync(this.#slots, slot.commit, BigInt(txId), timeoutMs).value;
+  }
+
+  /** Like `awaitCommitAfter`, but blocks this thread. */
+  awaitCommitAfterSync(txId: number, timeoutMs: number): void {
+    Atomics.wait(this.#slots, slot.commit, BigInt(txId), timeoutMs);
   }
 
   /** Publishes the last applied transaction. A new term is stored before its first transaction. */
@@ -325,11 +357,11 @@ export class SharedPositions {
 
   /** The history that readers see. */
   get history(): VisibleHistory {
-    return { appliedTxId: this.get('applied'), termStarts: this.#terms.read() };
+    return { appliedTxId: this.visibleTxId, termStarts: this.#terms.read() };
   }
 
   /** Position of an applied transaction, by default the last one, with its term. */
-  visiblePosition(txId = this.get('applied')): Position {
+  visiblePosition(txId = this.visibleTxId): Position {
     return { txId, term: termAt(txId, this.#terms.read()) };
   }
 
@@ -434,13 +466,17 @@ export class SharedPositions {
   async waitForPresence(position: Position, timeoutMs: number, monotonicMs: () => number): Promise<Presence> {
     const deadline = monotonicMs() + timeoutMs;
     for (;;) {
-      const seen = Atomics.load(this.#slots, slot.applied);
+      const applied = Atomics.load(this.#slots, slot.applied);
+      const commit = Atomics.load(this.#slots, slot.commit);
+      const awaitsCommit = this.hasProvisional && commit < applied;
       const presence = this.presenceOf(position);
       const remainingMs = deadline - monotonicMs();
       if (presence !== 'ahead' || remainingMs <= 0) {
         return presence;
       }
-      const wait = Atomics.waitAsync(this.#slots, slot.applied, seen, remainingMs);
+      const wait = awaitsCommit
+        ? Atomics.waitAsync(this.#slots, slot.commit, commit, remainingMs)
+        : Atomics.waitAsync(this.#slots, slot.applied, applied, remainingMs);
       if (wait.async) {
         await wait.value;
       }

@@ -197,7 +197,18 @@ export class WriterClient implements Writer {
 
   async #transact(
     statements: readonly Statement[],
-    { bigint = false, acks: level, key, keepsResults, pragmas, user, lockTimeoutMs, onQueued, signal }: TransactOptions,
+    {
+      bigint = false,
+      acks: level,
+      key,
+      keepsResults,
+      isGated,
+      pragmas,
+      user,
+      lockTimeoutMs,
+      onQueued,
+      signal,
+    }: TransactOptions,
     span: Span | undefined,
   ): Promise<TransactResult> {
     let size = 0;
@@ -205,8 +216,8 @@ export class WriterClient implements Writer {
       size += statementBytes(statement);
     }
     const trace = traceOf(span);
-    const hasNoExtras = (level ?? key ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
-    const extras = hasNoExtras ? undefined : { acks: level, key, keepsResults, pragmas, lockTimeoutMs, trace };
+    const hasNoExtras = (level ?? key ?? isGated ?? pragmas ?? lockTimeoutMs ?? trace) === undefined;
+    const extras = hasNoExtras ? undefined : { acks: level, key, keepsResults, isGated, pragmas, lockTimeoutMs, trace };
     // `parts` are the timed steps of a traced transaction.
     const [term, txId, results, acks, parts = []] = await this.#request<TransactReplyValue>(
       (id) =>

@@ -202,7 +202,6 @@ export class WriterCore {
     this.#scheduleWork = schedule;
     this.#handover = new Handover(start, host);
     const { clock, files, logger } = runtime;
-    const { limits } = start;
     const positions = new SharedPositions(start.positions);
     this.#lock = new WriterLock(positions, start.lockSequence, () => this.#prepareHandover(), host.onLock);
     const timers = this.#lock.guardTimers(runtime.timers);
@@ -212,21 +211,21 @@ export class WriterCore {
       host,
       positions,
       timers,
-      streamLimitBytes: limits.tailCacheBytes,
+      streamLimitBytes: start.limits.tailCacheBytes,
       sendDirectly: (...records) => this.#directReplicas.send(...records),
     });
     this.#freeSpace = new FreeSpaceGuard({
       files,
       clock,
       directory: () => this.#handover.directory,
-      minFreeBytes: limits.minFreeBytes,
+      minFreeBytes: start.limits.minFreeBytes,
       onFull: () => this.#requestWork(),
     });
     this.#retention = new LogRetention({
       database: start.name,
       clock,
       logger,
-      limits,
+      limits: start.limits,
       neededFrom: start.neededFrom,
       isDiskShort: () => this.#freeSpace.isNearMinimum,
       onConsumers: (consumers) => this.#emit(['consumers', consumers]),
@@ -243,6 +242,7 @@ export class WriterCore {
       start,
       file: () => this.#file.path,
       fileGuard: () => this.#file.guard,
+      provisionalMark: () => this.#file.provisionalMark,
       positions,
       hybridClock: new HybridClock(clock),
       markers: new MarkerWatch({
@@ -341,6 +341,11 @@ export class WriterCore {
     return !this.#isStopped && isIdle && this.#role?.mayMove === true && this.#handover.publishState(this.#log);
   }
 
+  /** Whether this is a primary whose lease, if it needs one, is valid. */
+  get isLeading(): boolean {
+    return this.#role instanceof PrimaryRole && this.#role.hasLease;
+  }
+
   #openContent(role: RoleSettings): void {
     this.#handover.role = role;
     this.#storageWait.openOrRetry(role, () => {
@@ -364,6 +369,10 @@ export class WriterCore {
     this.#file.guard?.close();
     this.#handover.directory = directory;
     this.#file = this.#locateFile();
+    if (this.#file.provisionalMark.exists) {
+      // The commit position may belong to another history, and says nothing about a provisional snapshot.
+      this.#services.positions.set('commit', 0);
+    }
     // Before the positions change: a reader that sees the new ones must read the new file.
     this.#services.positions.set('content', content);
     this.#openContent(role);
@@ -373,7 +382,9 @@ export class WriterCore {
     const log = this.#log;
     const role = this.#role;
     if (log !== undefined && role !== undefined) {
-      this.#retention.runIfDue(log, role, () => this.#checkpoints.checkpoint());
+      // Provisional records must stay in the log, because they may have to be saved and undone.
+      const checkpoint = () => Math.min(this.#checkpoints.checkpoint() ?? 0, this.#services.positions.visibleTxId);
+      this.#retention.runIfDue(log, role, checkpoint);
       publishLogState(this.#services.positions, log);
       if (this.#retention.hasOutdatedConsumers(log)) {
         // Sets the timer named 'consumers' unless it is pending, so that the positions of change stream consumers are read again soon.
@@ -660,6 +671,9 @@ export class WriterCore {
     this.#checkpoints.checkpointIfDue();
     const hasMoreWork = this.#role?.work() ?? false;
     this.#outbox.flushClientReplies();
+    if (this.#role instanceof ReplicaRole || (this.#role !== undefined && !this.#services.start.limits.outputGate)) {
+      this.#file.provisionalMark.removeIfCommitted();
+    }
     this.#fileFreeze.attemptPendingFreeze();
     this.#isWorking = false;
     this.#enforceRetention();
@@ -685,7 +699,8 @@ export class WriterCore {
    */
   #blockForAcks(): void {
     const txId = this.#outbox.awaitingAcksTxId;
-    if (txId === undefined || txId === this.#blockedForTxId || this.#directReplicas.expectsAckFor(txId)) {
+    const isFree = txId === undefined || this.#services.positions.hasProvisional;
+    if (isFree || txId === this.#blockedForTxId || this.#directReplicas.expectsAckFor(txId)) {
       return;
     }
     this.#blockedForTxId = txId;

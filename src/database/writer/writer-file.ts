@@ -3,6 +3,7 @@ import type { TransactionLog } from '../../log/interface.ts';
 import { ReplicaConnection, removeWal, type WritingConnection } from '../../sqlite/interface.ts';
 import { type CloseOutcome, FileGuard } from '../application-file/file-guard.ts';
 import { innerFilePath, linkedFile } from '../application-file/file-link.ts';
+import { ProvisionalMark } from '../output-gate/provisional-mark.ts';
 import { PrimaryRole } from '../primary/primary-role.ts';
 import type { WalCheckpoints } from './wal-checkpoints.ts';
 import type { RoleSettings } from './writer-messages.ts';
@@ -20,6 +21,7 @@ export class WriterFile {
   readonly path: string;
   /** Present for an application file. */
   readonly guard: FileGuard | undefined;
+  readonly provisionalMark: ProvisionalMark;
   readonly #options: WriterFileOptions;
 
   constructor(options: WriterFileOptions) {
@@ -27,6 +29,7 @@ export class WriterFile {
     const file = linkedFile(contentDirectory);
     this.#options = options;
     this.path = file ?? innerFilePath(contentDirectory);
+    this.provisionalMark = new ProvisionalMark(services.runtime.files, contentDirectory, services.positions);
     this.guard =
       file === undefined ? undefined : new FileGuard({ file, contentDirectory, positions: services.positions, log });
   }
@@ -80,6 +83,9 @@ export class WriterFile {
         removeWal(this.path);
       }
     });
+    if (role !== undefined) {
+      this.provisionalMark.removeIfCommitted();
+    }
     role?.close();
     this.#logErrors(() => this.guard?.release({ isFinal: true }));
   }

@@ -50,6 +50,7 @@ export interface TransactionExtras {
   readonly acks?: AckLevel | undefined;
   readonly key?: string | undefined;
   readonly keepsResults?: boolean | undefined;
+  readonly isGated?: boolean | undefined;
   readonly pragmas?: TransactionPragmas | undefined;
   readonly lockTimeoutMs?: number | undefined;
   /** Trace context, in the format of `traceparent`. */

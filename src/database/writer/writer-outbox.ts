@@ -44,6 +44,7 @@ export class WriterOutbox {
   #events: WriterEvent[] = [];
   /** The last positions sent to the node. */
   #sentPositions: readonly number[] = [];
+  #arePositionsAwaited = false;
   #batchingTimer: Timer | undefined;
   /** Appended records that are not among the events yet, and the last transaction in them. */
   #bufferedRecords: Uint8Array[] = [];
@@ -151,9 +152,15 @@ export class WriterOutbox {
     return this.#events.length === 0 && this.#replies.size === 0;
   }
 
+  /** Keeps `flushOrDefer` from deferring the next positions, because readers on the node's thread wait for them. */
+  sendPositionsPromptly(): void {
+    this.#arePositionsAwaited = true;
+  }
+
   /** Sends everything. */
   flush(): void {
     const { host, positions } = this.#options;
+    this.#arePositionsAwaited = false;
     const nodeReplies = this.#replies.get(host) ?? [];
     this.#replies.delete(host);
     this.flushClientReplies();
@@ -174,7 +181,7 @@ export class WriterOutbox {
 
   /** Sends at once what clients wait for. Other updates are coalesced, because waking the node's thread costs a third of a write. */
   flushOrDefer(): void {
-    if (this.#events.length > 0 || this.#replies.has(this.#options.host)) {
+    if (this.#events.length > 0 || this.#arePositionsAwaited || this.#replies.has(this.#options.host)) {
       this.flush();
       return;
     }

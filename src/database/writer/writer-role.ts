@@ -13,6 +13,7 @@ import type {
 } from '../../sqlite/interface.ts';
 import type { FileGuard } from '../application-file/file-guard.ts';
 import type { FreeSpaceGuard } from '../free-space-guard.ts';
+import type { ProvisionalMark } from '../output-gate/provisional-mark.ts';
 import type { DirectReplicas } from '../primary/direct-replicas.ts';
 import type { Role } from '../types.ts';
 import type { MarkerWatch } from '../verify/marker-watch.ts';
@@ -29,6 +30,7 @@ export interface WriterServices {
   readonly file: () => string;
   /** Present if that is an application file. */
   readonly fileGuard?: () => FileGuard | undefined;
+  readonly provisionalMark: () => ProvisionalMark;
   readonly positions: SharedPositions;
   readonly hybridClock: HybridClock;
   /** Stops the writer at a marker, an empty record at which copies are compared. */

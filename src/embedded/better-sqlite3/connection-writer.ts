@@ -23,6 +23,8 @@ export interface ConnectionWriterOptions {
   readonly ownWriter: OwnWriter;
   readonly positions: SharedPositions;
   readonly clock: Clock;
+  /** Whether writes may return while they are provisional. */
+  readonly isGated: boolean;
   /** How long a write waits for the lock now, in milliseconds. */
   readonly timeoutMs: () => number;
   /** The functions that a statement calls, in lower case. */
@@ -66,9 +68,9 @@ export class ConnectionWriter {
 
   /** Runs a statement in a transaction of its own. */
   transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
-    const { ownWriter } = this.#options;
+    const { ownWriter, isGated } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
-    const options = { pragmas, lockTimeoutMs: timeoutMs };
+    const options = { pragmas, lockTimeoutMs: timeoutMs, isGated };
     const called = ownWriter.isHere ? undefined : this.#calledIn(statement.sql);
     if (called === undefined) {
       return this.#fastest().transact(statement, options);
@@ -85,11 +87,17 @@ export class ConnectionWriter {
     const { ownWriter } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
     if (!this.hasFunctions) {
-      return begin(this.#fastest(), pragmas, timeoutMs);
+      return this.#beginOn(this.#fastest(), pragmas, timeoutMs);
     }
     const place = ownWriter.fetch(timeoutMs);
     // A writer that is busy has used up the time already. It may still be free for a transaction that calls no function.
-    return begin(place === 'here' ? this.#here() : this.#served, pragmas, place === 'busy' ? 0 : timeoutMs);
+    return this.#beginOn(place === 'here' ? this.#here() : this.#served, pragmas, place === 'busy' ? 0 : timeoutMs);
+  }
+
+  #beginOn(writer: BlockingWriter, pragmas: TransactionPragmas | undefined, lockTimeoutMs: number): WriteTransaction {
+    const { isGated } = this.#options;
+    const { transaction: number, position } = writer.begin({ ...pragmas, lockTimeoutMs, staysOpen: true, isGated });
+    return { writer, number, position };
   }
 
   run({ writer, number }: WriteTransaction, statement: Statement): StatementResult {
@@ -138,15 +146,6 @@ export class ConnectionWriter {
     const { positions, clock, timeoutMs } = this.#options;
     return new BlockingWriter({ port, positions, clock, timeoutMs });
   }
-}
-
-function begin(
-  writer: BlockingWriter,
-  pragmas: TransactionPragmas | undefined,
-  lockTimeoutMs: number,
-): WriteTransaction {
-  const { transaction: number, position } = writer.begin({ ...pragmas, lockTimeoutMs, staysOpen: true });
-  return { writer, number, position };
 }
 
 function writerIsElsewhere(name: string): Error {

@@ -16,6 +16,7 @@ import {
 } from './functions.ts';
 import { MemoryEngine } from './memory-engine.ts';
 import { usualTimeoutMs } from './node-settings.ts';
+import { processGate } from './process-gate.ts';
 import { converted, SqliteError, sqliteError } from './sqlite-error.ts';
 import { type BindParameters, isOn, Statement } from './statement.ts';
 import { makeTransaction, type TransactionFunction } from './transaction.ts';
@@ -214,6 +215,14 @@ export class Database {
   health(): Health {
     this.#connection.requireOpen();
     return converted(() => this.#connection.engine.health());
+  }
+
+  /**
+   * With `output-gate`, resolves when all that this process has written or read is acknowledged; otherwise at once. Call it before output
+   * that the gate cannot hold, such as a file. Rejects after 30 s.
+   */
+  durable(): Promise<void> {
+    return processGate().durable();
   }
 
   /** Rolls back an open transaction. After the last connection to a file, other programs can copy or change it. */

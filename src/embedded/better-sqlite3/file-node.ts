@@ -17,6 +17,7 @@ import { type NodeSettings, readNodeSettings } from './node-settings.ts';
 import { OpenFile } from './open-file.ts';
 import { ProgramWriters } from './own-writer.ts';
 import { PlainReader, plainReadersOf } from './plain-reader.ts';
+import { processGate } from './process-gate.ts';
 
 /** How often it is tried to open a folder that a server has open, in milliseconds. */
 const retryMs = 50;
@@ -258,6 +259,7 @@ class OpenFiles {
         opened,
         writers: this.#writers,
         clock,
+        liveness: this.#host.client.liveness,
         awaitContent,
         afterWrite,
         onClosed,
@@ -276,7 +278,11 @@ class OpenFiles {
   /** Completes the files and their backups. Later listeners of the event `exit` can still write, and this then runs after each commit. */
   #saveIfExiting(): void {
     const exit = this.#exit;
-    if (exit === undefined || !this.#hasNodes) {
+    if (exit === undefined) {
+      return;
+    }
+    const hasFailed = !processGate().beforeExit() || exit.hasFailed;
+    if (!this.#hasNodes) {
       return;
     }
     for (const file of [...this.#nodes.values()].flatMap(({ files }) => [...files.values()])) {
@@ -285,7 +291,7 @@ class OpenFiles {
       }
       file.closeReaders();
     }
-    for (const warning of this.#host.request('prepareExit', exit)) {
+    for (const warning of this.#host.request('prepareExit', { ...exit, hasFailed })) {
       warnOnce(warning);
     }
   }

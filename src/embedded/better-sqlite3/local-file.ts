@@ -13,6 +13,8 @@ export interface LocalFileOptions {
   readonly positions: SharedPositions;
   /** Whether the writer itself stores the positions. Another process gets them some milliseconds later. */
   readonly hasCurrentPositions: boolean;
+  /** Called before a content is first read, which may have provisional transactions. */
+  readonly beforeOpen: () => void;
   /** Functions of each connection. */
   readonly functions: readonly ProgramFunction[];
 }
@@ -53,11 +55,12 @@ export class LocalFile {
   }
 
   get #opened(): ReadConnection {
-    const { positions, directory, functions } = this.#options;
+    const { positions, directory, functions, beforeOpen } = this.#options;
     const content = positions.get('content');
     const isOutdated = content !== this.#content || this.#connection?.isSingleUse === true;
     if (this.#connection === undefined || (isOutdated && !this.#isPinned && this.#holds === 0)) {
       this.close();
+      beforeOpen();
       this.#content = content;
       this.#connection = ReadConnection.open(sqlitePath(contentPath(directory, content)));
       this.#connection.define(functions);

@@ -1,15 +1,17 @@
 import process from 'node:process';
-import { BlockingPort, contentPath, SharedPositions, ThreadSignals } from '../../database/interface.ts';
+import { BlockingPort, contentPath, OutputGate, SharedPositions, ThreadSignals } from '../../database/interface.ts';
 import { type Clock, warn, warnOnce } from '../../runtime/interface.ts';
 import { ConnectionSettings } from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
 import { AdoptedFile } from '../files/adopted-file.ts';
 import type { FileRequest, OpenedFile } from '../host-messages.ts';
+import type { Liveness } from '../liveness.ts';
 import { ConnectionPragmas } from './connection-pragmas.ts';
 import type { Engine } from './engine.ts';
 import { FilePragmas } from './file-pragmas.ts';
 import { JournalMode } from './journal-mode.ts';
 import { OwnWriter, type ProgramWriters } from './own-writer.ts';
+import { type GatedFile, processGate, unacknowledgedWritesError } from './process-gate.ts';
 import { type EngineAttachment, ReplicatedEngine } from './replicated-engine.ts';
 
 interface OpenFileOptions {
@@ -18,6 +20,7 @@ interface OpenFileOptions {
   readonly opened: OpenedFile;
   readonly writers: ProgramWriters;
   readonly clock: Clock;
+  readonly liveness: Liveness;
   /** Waits until a replica whose file was set aside has its content again. @throws QuorateError UNAVAILABLE */
   readonly awaitContent: (formerTxId: number) => void;
   readonly afterWrite: () => void;
@@ -37,6 +40,8 @@ export class OpenFile {
   #hasWritten = false;
   /** The positions of the newest attachment. */
   #positions: SharedPositions | undefined;
+  /** Present with the output gate. Attachments share their positions until the database is closed. */
+  #gated: (GatedFile & { readonly positions: SharedPositions }) | undefined;
 
   constructor(options: OpenFileOptions) {
     const { opened, request, node, clock } = options;
@@ -88,21 +93,53 @@ export class OpenFile {
     }
     const signals = new ThreadSignals();
     const attachment = node.request('attach', { name, signals: signals.buffer, isMovable: true });
-    const { directory } = attachment;
+    const { directory, isGated = false } = attachment;
     const positions = new SharedPositions(attachment.positions);
     this.#positions = positions;
     const contentDirectory = contentPath(directory, positions.get('content'));
     this.#journalMode ??= new JournalMode(contentDirectory);
     this.#journalMode.follow(contentDirectory);
     this.#ownWriter ??= new OwnWriter({ node, name, directory, writers, clock });
+    const gate = this.#gateOf(positions);
+    if (isGated && this.#gated?.positions.get('isClosed') !== 0) {
+      this.#holdOutputFor(gate, positions);
+    }
+    const channel = new BlockingPort(attachment.port, signals);
     return {
       directory,
       positions,
+      beforeOpen: () => (isGated && processGate().holdsOutput ? undefined : gate.passSync(() => {})),
       hasCurrentPositions: attachment.isJoined !== true,
-      writing: { channel: new BlockingPort(attachment.port, signals), ownWriter: this.#ownWriter, positions, clock },
+      writing: { channel, ownWriter: this.#ownWriter, positions, clock, isGated },
       // The node of another process learns of it from the end of the channel, which must arrive before a close.
       detach: () => (attachment.isJoined ? node.request('detach', { name }) : node.notify('detach', { name })),
     };
+  }
+
+  #gateOf(positions: SharedPositions): OutputGate {
+    const { clock, liveness } = this.#options;
+    return new OutputGate({
+      positions,
+      clock,
+      awaitChange: (txId, limitMs) => liveness.during(positions.awaitCommitAfter(txId, limitMs)),
+      whileBlocked: () => this.#ownWriter?.runPendingWork(),
+    });
+  }
+
+  #holdOutputFor(gate: OutputGate, positions: SharedPositions): void {
+    this.#leaveGate();
+    // What an earlier process has left may be undone, which would end this process if it had seen any of it.
+    const inherited = gate.ticketSince(gate.undoCount);
+    if (inherited !== undefined) {
+      gate.waitSync(inherited);
+    }
+    this.#gated = { file: this.#options.request.file, gate, positions, undoCount: gate.undoCount };
+    processGate().add(this.#gated);
+  }
+
+  /** Blocks until the writes that the program has seen are acknowledged. Returns false after the time limit. */
+  #leaveGate(): boolean {
+    return this.#gated === undefined || processGate().remove(this.#gated);
   }
 
   #afterWrite(): void {
@@ -157,12 +194,16 @@ export class OpenFile {
   #closeIfUnused(): void {
     const { node, opened, onClosed } = this.#options;
     if (this.#engines.size === 0) {
+      const isAcknowledged = this.#leaveGate();
       try {
         for (const warning of node.request('closeFile', { name: opened.name, hasWritten: this.#hasWritten }) ?? []) {
           warnOnce(warning);
         }
       } finally {
         onClosed();
+      }
+      if (!isAcknowledged) {
+        throw unacknowledgedWritesError(this.#options.request.file);
       }
     }
   }

@@ -68,8 +68,19 @@ export class OwnWriter {
     this.#options = options;
   }
 
+  /** False during a failover, so that writes go through the node, which waits for the next primary. */
   get isHere(): boolean {
-    return this.#options.writers.find(this.#options.directory) !== undefined;
+    return this.#options.writers.find(this.#options.directory)?.core?.isLeading === true;
+  }
+
+  /** Lets the writer work while this thread blocks for something else. */
+  runPendingWork(): void {
+    const writer = this.#options.writers.find(this.#options.directory);
+    if (writer !== undefined && !this.isBusy) {
+      this.#started.receiveMessages();
+      writer.runScheduledWork();
+      writer.runDueTimers();
+    }
   }
 
   /** Whether it is here, and in the middle of a statement. */
@@ -83,17 +94,17 @@ export class OwnWriter {
       return true;
     }
     const mayAsk = this.#isPreferred && this.#options.clock.monotonicMs() >= this.#restsUntilMs;
-    return mayAsk && this.fetch(patienceMs) === 'here';
+    return mayAsk && this.fetch(patienceMs, { isRequired: false }) === 'here';
   }
 
   /** Brings the writer here, and waits for that while others use it. Only here can it call functions of the program. */
-  fetch(timeoutMs: number): WriterPlace {
+  fetch(timeoutMs: number, { isRequired = true } = {}): WriterPlace {
     const host = this.#started;
     if (this.isHere) {
       return 'here';
     }
     const { node, name } = this.#options;
-    const place = node.request('lend', { name, limitMs: Math.max(timeoutMs, patienceMs) });
+    const place = node.request('lend', { name, limitMs: Math.max(timeoutMs, patienceMs), isRequired });
     host.receiveMessages();
     if (this.isHere) {
       return 'here';

@@ -1,6 +1,7 @@
 import native from 'node:sqlite';
 import { hasVectorSyntax, readStatements, registerVectorFunctions, withVectorSyntax } from '../../sqlite/interface.ts';
 import { PendingCopy, requireReplaceable } from '../better-sqlite3/database-copies.ts';
+import { processGate } from '../better-sqlite3/process-gate.ts';
 import type { Health } from '../types.ts';
 import { engineError, nodeError, requireType, resultError, unsupported } from './errors.ts';
 import { FileConnection, type FileLocation, locate, requireFolderOf } from './file-connection.ts';
@@ -176,6 +177,10 @@ export class DatabaseSync {
   health(): Health {
     this.#requireOpen();
     return this.#file?.use((engine) => engine.health()) ?? { isHealthy: true, problems: [] };
+  }
+
+  durable(): Promise<void> {
+    return processGate().durable();
   }
 
   enableDefensive(active: boolean): void {

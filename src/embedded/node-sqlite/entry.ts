@@ -10,6 +10,11 @@ export type * from 'node:sqlite';
 export interface DatabaseSync extends native.DatabaseSync {
   /** What is wrong with the node of this file now, for a health check. `node:sqlite` has no such method. */
   health(): Health;
+  /**
+   * With `output-gate`, resolves when all that this process has written or read is acknowledged; otherwise at once. Call it before output
+   * that the gate cannot hold, such as a file. Rejects after 30 s.
+   */
+  durable(): Promise<void>;
 }
 export const DatabaseSync = Database as unknown as new (
   ...args: ConstructorParameters<typeof native.DatabaseSync>

@@ -232,7 +232,7 @@ class ServedDatabase implements WriterPort {
   async #watch(): Promise<void> {
     while (!this.#schedule.hasEnded) {
       this.#sendPositions();
-      await this.#shared.positions.waitWhileAt(this.#sent.applied, idleMs);
+      await this.#shared.positions.waitWhileAt(this.#sent.applied, this.#sent.outdated === 1 ? busyMs : idleMs);
       // A process that writes gets them with its answer. Waking it for each write of others would slow all down.
       await this.#schedule.pause(collectMs);
     }
@@ -242,7 +242,8 @@ class ServedDatabase implements WriterPort {
     const { positions } = this.#shared;
     const content = positions.get('content');
     const applied = positions.get('applied');
-    const outdated = positions.get('outdated');
+    // While the gate is suspended, only a provisional snapshot can put uncommitted transactions into the file.
+    const outdated = positions.visibleTxId < applied ? 1 : positions.get('outdated');
     const { seqlockVersion } = positions;
     const { termStarts } = positions.history;
     const isBusy = seqlockVersion % 2 === 1;

@@ -288,7 +288,7 @@ export class DatabaseAccess {
           // `require` throws if the database was closed meanwhile: a reader must not open its file again.
           const writer = node.databases.require(this.name);
           const options = { ...limits, timeoutMs, bigint, signal, writer, onQueued };
-          return node.readers.query(writer.filePath, statements, options);
+          return writer.gate.pass(() => node.readers.query(writer.filePath, statements, options));
         }),
       );
       node.activity.counts.reads += 1;
@@ -471,7 +471,10 @@ export class DatabaseAccess {
     const { transactionIdleTimeoutMs: idleTimeoutMs } = node.options.databaseLimits;
     const limits = this.#readLimits;
     tracked.snapshot = await this.#routeRead<ReadSnapshot>({
-      local: async () => await node.readers.pin((await this.#localCopy.wake()).filePath, { ...limits, idleTimeoutMs }),
+      local: async () => {
+        const { gate, filePath } = await this.#localCopy.wake();
+        return await gate.passSnapshot(() => node.readers.pin(filePath, { ...limits, idleTimeoutMs }));
+      },
       remote: ({ database }) => database.pin({ user: this.identity.user, maxResultBytes: limits.maxBytes }),
     });
     return tracked.snapshot;
@@ -609,7 +612,8 @@ export class DatabaseAccess {
   async describe(sql: string): Promise<StatementDescription> {
     const { readers } = this.#endpoint.node;
     return await this.#routeRead({
-      local: () => this.#localCopy.use(({ filePath }) => readers.describe(filePath, sql, this.#readLimits)),
+      local: () =>
+        this.#localCopy.use(({ gate, filePath }) => gate.pass(() => readers.describe(filePath, sql, this.#readLimits))),
       remote: ({ database }) => database.describe(sql, this.identity.user),
     });
   }
@@ -645,6 +649,11 @@ export class DatabaseAccess {
     } else if (!this.#localCopy.openDatabase?.isVisible(position)) {
       await this.#localCopy.use((database) => database.waitFor(position, timeoutMs, signal));
     }
+  }
+
+  /** Whether the results inside a write transaction can be provisional. */
+  get hasOutputGate(): boolean {
+    return this.#endpoint.node.options.databaseLimits.outputGate;
   }
 
   get #readLimits(): Pick<ReadOptions, 'timeoutMs' | 'maxBytes' | 'maxValueBytes' | 'user'> {

@@ -12,7 +12,7 @@ import {
   positionOf,
   withCopyMark,
 } from '../../changes/interface.ts';
-import { type Database, encodePosition, type Position } from '../../database/interface.ts';
+import { type Database, encodePosition, type OutputGate, type Position } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { countUsers, exceedsShare, type Runtime } from '../../runtime/interface.ts';
 import { version } from '../settings/version.ts';
@@ -20,6 +20,9 @@ import type { ConsumerPosition } from './consumer-position.ts';
 
 interface SubscriptionOptions {
   readonly stream: ChangeStream;
+  readonly gate: OutputGate;
+  /** That of the gate when the stream was opened, because a stream reads ahead. */
+  readonly undoCount: number;
   /** Undefined without a name: the consumer keeps its position itself. */
   readonly position: ConsumerPosition | undefined;
   /** Token at which the stream starts; empty if it starts with the existing rows. */
@@ -44,19 +47,21 @@ export class ChangeSubscription implements AsyncDisposable {
    * @throws QuorateError CHANGES_EXPIRED, CONSUMER_REPLACED, PERMISSION_DENIED, UNAVAILABLE … The stream has then ended.
    */
   async next(): Promise<readonly ChangeMessage[]> {
-    const { stream, position, start } = this.#options;
+    const { stream, gate, undoCount, position, start } = this.#options;
     if (!this.#hasStarted && this.#closing === undefined) {
       this.#hasStarted = true;
       const json = Buffer.from(JSON.stringify({ token: start, changes: [] }));
       return [{ kind: 'heartbeat', token: start, id: `heartbeat-${start}`, json }];
     }
-    const messages = await stream.next().catch((error: unknown) => {
-      if (this.#closing === undefined || this.#failure !== undefined) {
-        position?.recordFailure(error);
-        throw this.#failure ?? position?.explainLostPosition(error) ?? error;
-      }
-      return [];
-    });
+    const messages = await gate
+      .pass(() => stream.next(), undoCount)
+      .catch((error: unknown) => {
+        if (this.#closing === undefined || this.#failure !== undefined) {
+          position?.recordFailure(error);
+          throw this.#failure ?? position?.explainLostPosition(error) ?? error;
+        }
+        return [];
+      });
     if (messages.length > 0) {
       position?.clearFailure();
     }
@@ -142,6 +147,9 @@ export class ChangeSubscriptions implements AsyncDisposable {
   }
 
   async #subscribe({ database, request, position }: Subscriber, onClose: () => void): Promise<ChangeSubscription> {
+    const { gate } = database;
+    const { undoCount } = gate;
+    await gate.awaitCommitted();
     const visible = database.visiblePosition();
     const currentToken = encodePosition(visible);
     if (request.after === '' && request.rows !== true && position === undefined) {
@@ -169,7 +177,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
       });
     // The mark in the token says that its consumer keeps a copy.
     const token = rows && after !== '' ? withCopyMark(after) : after;
-    subscription = new ChangeSubscription({ stream, position, start: token, onClose });
+    subscription = new ChangeSubscription({ stream, gate, undoCount, position, start: token, onClose });
     return subscription;
   }
 

@@ -545,8 +545,8 @@ export class ManagedDatabase {
       return true;
     }
     const { gauges, differences } = this.openDatabase;
-    const { tip, applied } = this.openDatabase.positions();
-    const isWorking = gauges.consumers.length > 0 || gauges.isBusy || applied < tip;
+    const { tip, commit, applied } = this.openDatabase.positions();
+    const isWorking = gauges.consumers.length > 0 || gauges.isBusy || Math.min(applied, commit) < tip;
     // `isKnownUpstream`: the upstream may still have reports that this copy differs, and must be told when they have ended.
     const hasReports =
       !differences.isEmpty || (differences.isKnownUpstream && this.specification.upstream !== undefined);

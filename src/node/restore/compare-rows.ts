@@ -56,11 +56,13 @@ export async function compareRows(
   // The files are chosen after the wait, in which a database may be deleted, and another one may get its name and thereby its path.
   using _slot = await processSlots.acquire(signal);
   await database.use((live) =>
-    restored.use((copy) => {
+    restored.use(async (copy) => {
       // Refuses a replica that has not received its content yet.
       live.requireContent();
       copy.requireContent();
-      return compareFiles(runtime, { live: live.filePath, copy: copy.filePath, request }, receive, signal);
+      using _live = await live.gate.suspend();
+      using _copy = await copy.gate.suspend();
+      return await compareFiles(runtime, { live: live.filePath, copy: copy.filePath, request }, receive, signal);
     }),
   );
 }

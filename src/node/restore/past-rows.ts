@@ -144,13 +144,14 @@ export class RowRecovery {
     action: (source: PastSource, database: Database, managedDatabase: ManagedDatabase) => Promise<Answer>,
   ): Promise<Answer> {
     const managedDatabase = requestedDatabase(this.#node, name);
-    return managedDatabase.use((database) => {
+    return managedDatabase.use(async (database) => {
+      using _suspension = await database.gate.suspend();
       // `requireContent` returns the id of the database, and throws for a replica that has not received its content yet.
       const databaseId = Buffer.from(database.requireContent()).toString('hex');
       // `targets` are the URLs of the backups, and `seal.key` is their encryption key, if they have one.
       const { targets } = managedDatabase.backup;
       const source = { database: name, databaseId, file: database.filePath, targets, key: this.#node.backups.seal.key };
-      return action(source, database, managedDatabase);
+      return await action(source, database, managedDatabase);
     });
   }
 }

@@ -2,6 +2,7 @@
  * What the databases of a node get from the node: shared pools, limits and lookups. They depend on these interfaces instead of on `Node`,
  * which contains them.
  */
+
 import type { CloseRule } from '../../cluster/interface.ts';
 import type {
   Database,
@@ -26,6 +27,7 @@ import type { NodeBackups } from '../backup/node-backups.ts';
 import type { NodeDirectory, NodeIdentity } from '../data-directory/node-directory.ts';
 import type { OpenDatabases } from '../idle/open-databases.ts';
 import type { WaitingReplicas } from '../idle/waiting-replicas.ts';
+import { systemDatabaseName } from '../settings/database-names.ts';
 import type { NodeAddress } from '../settings/follow-settings.ts';
 import type { NodeOptions } from '../settings/node-options.ts';
 import type { ScrubScheduler } from '../upstream/scrub-scheduler.ts';
@@ -121,7 +123,8 @@ export function databaseContext(services: NodeServices, name: string): DatabaseC
     directory: directory.databasePath(name),
     name,
     origin: BigInt(`0x${identity.nodeId}`),
-    limits: options.databaseLimits,
+    // Logins and permissions are read from the file, and cannot wait at the output gate.
+    limits: name === systemDatabaseName ? { ...options.databaseLimits, outputGate: false } : options.databaseLimits,
     startWriter: threads.start,
     // The URL of the module that runs inbound replication streams on the thread of the writer.
     feedModule: sessionFeedModule,

@@ -36,3 +36,13 @@ test('a transaction whose commit was refused is rolled back', async () => {
   });
   await run('ROLLBACK');
 });
+
+test('a rollback fails, and still ends its transaction, if the output gate has not released what that has read', async () => {
+  const error = new QuorateError('UNAVAILABLE', 'not acknowledged', { details: { isUnacknowledged: true } });
+  const access = { begin: async () => ({ rollback: () => Promise.reject(error) }) } as unknown as DatabaseAccess;
+  const session = new SqlSession(access);
+  const run = (sql: string) => session.execute({ text: readStatement(sql), statement: { sql } });
+  await run('BEGIN IMMEDIATE');
+  await assert.rejects(run('ROLLBACK'), error);
+  assert.ok(session.isAutocommit);
+});

@@ -1,4 +1,4 @@
-import type { Position } from '../../database/interface.ts';
+import { type Position, rethrowIfUnacknowledged } from '../../database/interface.ts';
 import { asQuorateError, assertInvariant, errorCodes, QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess, ExecutionReceipt, OpenTransaction, SqlResults } from '../../node/interface.ts';
 import {
@@ -283,7 +283,7 @@ export class SqlSession {
     } else {
       this.#defer(mode === 'readonly');
     }
-    return empty;
+    return this.#access.hasOutputGate ? { ...empty, hasOutputGate: true } : empty;
   }
 
   /** Starts a transaction that takes the write lock at its first write. */
@@ -327,17 +327,17 @@ export class SqlSession {
 
   /**
    * Also succeeds for a transaction that the server has rolled back, which stays lost.
-   * @throws QuorateError COMMIT_IN_DOUBT if it may have been committed
+   * @throws QuorateError COMMIT_IN_DOUBT if it may have been committed; UNAVAILABLE if what it has read was not acknowledged
    */
   async #rollBack(): Promise<Execution> {
     const state = this.#state;
     if (state.kind === 'autocommit') {
       throw sqlError('cannot rollback - no transaction is active');
     }
-    if (state.kind === 'open') {
-      await rollBackQuietly(state.transaction);
-    }
     this.#state = state.kind === 'lost' ? { ...state, isKnown: true } : autocommit;
+    if (state.kind === 'open') {
+      await state.transaction.rollback().catch(rethrowIfUnacknowledged);
+    }
     if (state.kind === 'lost' && state.error.code === 'COMMIT_IN_DOUBT') {
       throw state.error;
     }

@@ -10,6 +10,8 @@ export interface Execution {
   readonly txId: number | undefined;
   /** Only for clients that request it. */
   readonly receipt?: ExecutionReceipt | undefined;
+  /** For BEGIN: whether the results of the transaction are provisional until its end is answered. */
+  readonly hasOutputGate?: boolean;
 }
 
 const integerDigits = /^[+-]?\d{1,19}$/;
@@ -174,7 +176,8 @@ export function encodeResult(
   const { result } = execution;
   const rows = `"cols":${encodeColumns(result)},"rows":${wantRows ? encodeRows(result.rows, budget) : '[]'}`;
   const counts = `"rows_read":0,"rows_written":${result.changes},"query_duration_ms":0`;
-  return `{${rows},${encodeChanges(execution, text)},${counts},"replication_index":${encodeIndex(execution)}${encodeReceipt(execution.receipt)}}`;
+  const extension = execution.hasOutputGate ? ',"quorate":{"output_gate":true}' : encodeReceipt(execution.receipt);
+  return `{${rows},${encodeChanges(execution, text)},${counts},"replication_index":${encodeIndex(execution)}${extension}}`;
 }
 
 export function encodeDescription(description: StatementDescription, text: StatementText): string {

@@ -28,7 +28,10 @@ export class MemberCopy {
   /** How often it was closed as primary, and continued in the same term. */
   keptTerms = 0;
   readonly #world: NodeWorld;
-  readonly #watch = new NodeWatch((what) => this.#defect(what));
+  readonly #watch = new NodeWatch(
+    (what) => this.#defect(what),
+    () => this.#world.databaseLimits.outputGate,
+  );
   /** On a full disk, a database opens without its log, and shows the position of its SQLite file until there is room. */
   #lacksLog = false;
   /** The highest term that this member was heard to promise. */

@@ -349,7 +349,11 @@ export interface ExportSnapshotRequest {
    */
   backups: Position[];
   /** Whether the replica also wants the log before the snapshot. Earlier versions ignore this. */
-  withHistory?: boolean | undefined;
+  withHistory?:
+    | boolean
+    | undefined;
+  /** Whether the replica understands `SnapshotHeader.is_provisional`. */
+  acceptsProvisional?: boolean | undefined;
 }
 
 /** Lets a replica receive only what differs from its own file. An upstream that does not know this sends the whole file. */
@@ -397,6 +401,8 @@ export interface SnapshotHeader {
   format: number;
   /** Start of the first chunk: the requested offset, or 0. */
   offset: number;
+  /** The last transactions of the snapshot are not committed yet. The replica serves no read until its upstream has committed them. */
+  isProvisional?: boolean | undefined;
 }
 
 export interface SnapshotChunk {
@@ -2759,6 +2765,7 @@ function createBaseExportSnapshotRequest(): ExportSnapshotRequest {
     refresh: undefined,
     backups: [],
     withHistory: undefined,
+    acceptsProvisional: undefined,
   };
 }
 
@@ -2799,6 +2806,9 @@ export const ExportSnapshotRequest: MessageFns<ExportSnapshotRequest> = {
     }
     if (message.withHistory !== undefined) {
       writer.uint32(96).bool(message.withHistory);
+    }
+    if (message.acceptsProvisional !== undefined) {
+      writer.uint32(104).bool(message.acceptsProvisional);
     }
     return writer;
   },
@@ -2912,6 +2922,14 @@ export const ExportSnapshotRequest: MessageFns<ExportSnapshotRequest> = {
             message.withHistory = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.acceptsProvisional = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2971,6 +2989,11 @@ export const ExportSnapshotRequest: MessageFns<ExportSnapshotRequest> = {
         ? globalThis.Boolean(object.withHistory)
         : isSet(object.with_history)
         ? globalThis.Boolean(object.with_history)
+        : undefined,
+      acceptsProvisional: isSet(object.acceptsProvisional)
+        ? globalThis.Boolean(object.acceptsProvisional)
+        : isSet(object.accepts_provisional)
+        ? globalThis.Boolean(object.accepts_provisional)
         : undefined,
     };
   },
@@ -3241,7 +3264,15 @@ export const ExportSnapshotResponse: MessageFns<ExportSnapshotResponse> = {
 };
 
 function createBaseSnapshotHeader(): SnapshotHeader {
-  return { snapshotId: "", sizeBytes: 0, databaseId: Buffer.alloc(0), position: undefined, format: 0, offset: 0 };
+  return {
+    snapshotId: "",
+    sizeBytes: 0,
+    databaseId: Buffer.alloc(0),
+    position: undefined,
+    format: 0,
+    offset: 0,
+    isProvisional: undefined,
+  };
 }
 
 export const SnapshotHeader: MessageFns<SnapshotHeader> = {
@@ -3263,6 +3294,9 @@ export const SnapshotHeader: MessageFns<SnapshotHeader> = {
     }
     if (message.offset !== 0) {
       writer.uint32(48).uint64(message.offset);
+    }
+    if (message.isProvisional !== undefined) {
+      writer.uint32(56).bool(message.isProvisional);
     }
     return writer;
   },
@@ -3328,6 +3362,14 @@ export const SnapshotHeader: MessageFns<SnapshotHeader> = {
             message.offset = longToNumber(reader.uint64());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isProvisional = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3360,6 +3402,11 @@ export const SnapshotHeader: MessageFns<SnapshotHeader> = {
       position: isSet(object.position) ? Position.fromJSON(object.position) : undefined,
       format: isSet(object.format) ? globalThis.Number(object.format) : 0,
       offset: isSet(object.offset) ? globalThis.Number(object.offset) : 0,
+      isProvisional: isSet(object.isProvisional)
+        ? globalThis.Boolean(object.isProvisional)
+        : isSet(object.is_provisional)
+        ? globalThis.Boolean(object.is_provisional)
+        : undefined,
     };
   },
 };

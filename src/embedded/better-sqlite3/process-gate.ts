@@ -1,0 +1,239 @@
+/**
+ * The output gate of a program: its writes return while they are provisional, and its network output waits instead. A program can keep
+ * what it has read in memory, so all output waits for all open files. src/database/output-gate/DESIGN.md has the argument.
+ */
+import process from 'node:process';
+import { isMainThread } from 'node:worker_threads';
+import { maxHoldMs, type OutputGate, type Ticket } from '../../database/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
+import { createNodeRuntime, type Hold, holdNetworkOutput, Schedule, warnOnce } from '../../runtime/interface.ts';
+
+/** How often a program that sends nothing is checked for undone transactions, in milliseconds. */
+const undoCheckMs = 1_000;
+
+/** A database whose provisional transactions the program can see. */
+export interface GatedFile {
+  readonly file: string;
+  readonly gate: OutputGate;
+  /** That of the gate before the program's first read. */
+  readonly undoCount: number;
+}
+
+interface FileTicket {
+  readonly of: GatedFile;
+  readonly ticket: Ticket;
+}
+
+interface PendingHold extends Hold {
+  state: Hold['state'];
+  readonly tickets: readonly FileTicket[];
+  /** By the monotonic clock. */
+  readonly deadlineMs: number;
+}
+
+/** Shared by all copies of this module, which bundlers and hot reload make. */
+const registry = Symbol.for('quorate.process-gate');
+const holder = globalThis as { [registry]?: ProcessGate };
+
+const { clock, timers } = createNodeRuntime();
+
+export function processGate(): ProcessGate {
+  holder[registry] ??= new ProcessGate();
+  return holder[registry];
+}
+
+export class ProcessGate {
+  /** Each file has a suspension of its gate if output cannot be held. */
+  readonly #files = new Map<GatedFile, Disposable | undefined>();
+  /** Oldest first. Output with the same tickets shares a hold, so there are no more of them than provisional transactions. */
+  readonly #holds: PendingHold[] = [];
+  readonly #schedule = new Schedule(timers);
+  #mode: 'unused' | 'holding' | 'blocking' = 'unused';
+  #isWaiting = false;
+  #isExiting = false;
+
+  /** Whether the program may see provisional transactions. */
+  get holdsOutput(): boolean {
+    return this.#mode === 'holding';
+  }
+
+  add(file: GatedFile): void {
+    if (this.#mode === 'unused') {
+      this.#install();
+    }
+    this.#files.set(file, this.holdsOutput ? undefined : file.gate.beginSuspension());
+    this.#schedule.every(undoCheckMs, () => {
+      this.#exitIfUndone();
+      return this.#files.size > 0;
+    });
+  }
+
+  /** Blocks until what the program has seen of a file is committed. Returns false after the time limit; the file then keeps holding output. */
+  remove(file: GatedFile): boolean {
+    const isCommitted = this.#waitSync(this.#tickets().filter(({ of }) => of === file));
+    if (isCommitted) {
+      this.#files.get(file)?.[Symbol.dispose]();
+      this.#files.delete(file);
+    }
+    return isCommitted;
+  }
+
+  /** Resolves when output of this moment may leave. @throws QuorateError COMMIT_IN_DOUBT after the time limit */
+  async durable(): Promise<void> {
+    const hold = this.#takeHold();
+    if (hold !== undefined) {
+      await new Promise<void>((resolve) => hold.listeners.add(resolve));
+      if (typeof hold.state !== 'string') {
+        throw hold.state;
+      }
+    }
+  }
+
+  /** An exit code is output too, so this blocks until all writes are committed. Returns false, and sets the code, if they are not. */
+  beforeExit(): boolean {
+    const tickets = this.#tickets();
+    this.#isExiting = true;
+    if (this.#waitSync(tickets)) {
+      return true;
+    }
+    const { message, hint } = unacknowledgedError(tickets);
+    warnOnce(`${message}. ${hint}`);
+    process.exitCode ||= 1;
+    return false;
+  }
+
+  #install(): void {
+    this.#mode = 'holding';
+    if (!isMainThread) {
+      this.#fallBack('a worker thread has opened the file, and cannot hold the output of other threads');
+      return;
+    }
+    try {
+      holdNetworkOutput(
+        () => this.#takeHold(),
+        () => {
+          if (!this.#fallBack('an HTTP/2 session is older than the first open file; open the file earlier')) {
+            // Nothing else keeps that session from sending its pending frames.
+            process.exit(1);
+          }
+        },
+      );
+    } catch (error) {
+      this.#fallBack(`output cannot be held on Node.js ${process.version}: ${asQuorateError(error).message}`);
+    }
+  }
+
+  /** Makes all later writes block, and waits for the earlier ones. Returns whether these are committed. */
+  #fallBack(reason: string): boolean {
+    this.#mode = 'blocking';
+    warnOnce(`Writes block in spite of output-gate, because ${reason}.`);
+    for (const [file, suspension] of this.#files) {
+      this.#files.set(file, suspension ?? file.gate.beginSuspension());
+    }
+    return this.#waitSync(this.#tickets());
+  }
+
+  #tickets(): FileTicket[] {
+    const tickets: FileTicket[] = [];
+    for (const of of this.#files.keys()) {
+      const ticket = of.gate.ticketSince(of.undoCount);
+      if (ticket !== undefined) {
+        tickets.push({ of, ticket });
+      }
+    }
+    return tickets;
+  }
+
+  #takeHold(): Hold | undefined {
+    const tickets = this.#tickets();
+    const last = this.#holds.at(-1);
+    // Output without tickets must not overtake earlier output either.
+    if (tickets.every((wanted) => last?.tickets.some((held) => isSameTicket(held, wanted)))) {
+      return last;
+    }
+    const deadlineMs = clock.monotonicMs() + maxHoldMs;
+    this.#holds.push({ state: 'held', listeners: new Set(), tickets, deadlineMs });
+    if (!this.#isWaiting) {
+      void this.#awaitHolds();
+    }
+    return this.#holds.at(-1);
+  }
+
+  async #awaitHolds(): Promise<void> {
+    this.#isWaiting = true;
+    for (let [first] = this.#holds; first !== undefined; [first] = this.#holds) {
+      for (const { of, ticket } of first.tickets) {
+        await of.gate.wait(ticket, first.deadlineMs - clock.monotonicMs());
+      }
+      this.#settleHolds();
+    }
+    this.#isWaiting = false;
+  }
+
+  /** Returns whether the tickets were released in time. */
+  #waitSync(tickets: readonly FileTicket[]): boolean {
+    const deadlineMs = clock.monotonicMs() + maxHoldMs;
+    const areReleased = tickets.every(
+      ({ of, ticket }) => of.gate.waitSync(ticket, deadlineMs - clock.monotonicMs()) === 'released',
+    );
+    this.#settleHolds();
+    return areReleased;
+  }
+
+  /** Changes all states before it calls a listener, so that a socket can send several writes together. */
+  #settleHolds(): void {
+    this.#exitIfUndone();
+    for (const hold of this.#holds) {
+      hold.state = currentStateOf(hold);
+      if (hold.state === 'held') {
+        break;
+      }
+    }
+    const settledCount = this.#holds.findLastIndex(({ state }) => state !== 'held') + 1;
+    for (const listener of this.#holds.splice(0, settledCount).flatMap(({ listeners }) => [...listeners])) {
+      listener();
+    }
+  }
+
+  /** `beforeExit` prints the reason. The file is never removed, so no later output is released either. */
+  #exitIfUndone(): void {
+    if (!this.#isExiting && this.#tickets().some(isLost)) {
+      this.#isExiting = true;
+      process.exit(1);
+    }
+  }
+}
+
+function isSameTicket(one: FileTicket, other: FileTicket): boolean {
+  return one.of === other.of && one.ticket.txId === other.ticket.txId;
+}
+
+function isLost({ of, ticket }: FileTicket): boolean {
+  return of.gate.stateOf(ticket) === 'lost';
+}
+
+function currentStateOf({ tickets, deadlineMs }: PendingHold): Hold['state'] {
+  const open = tickets.filter(({ of, ticket }) => of.gate.stateOf(ticket) !== 'released');
+  if (open.length === 0) {
+    return 'released';
+  }
+  return clock.monotonicMs() < deadlineMs && !open.some(isLost) ? 'held' : unacknowledgedError(open);
+}
+
+function unacknowledgedError(tickets: readonly FileTicket[]): QuorateError {
+  const lost = tickets.find(isLost);
+  if (lost === undefined) {
+    return unacknowledgedWritesError(tickets.map(({ of }) => of.file).join(', '));
+  }
+  const message = `${lost.of.file} was closed or replaced before its last writes were acknowledged. This process exits, because it may have their values in memory`;
+  return new QuorateError('COMMIT_IN_DOUBT', message, {
+    hint: 'The output gate has sent nothing that depends on them. Start the program again.',
+  });
+}
+
+export function unacknowledgedWritesError(file: string): QuorateError {
+  const message = `the last writes to ${file} were not acknowledged within ${maxHoldMs / 1000} s, and may be lost`;
+  return new QuorateError('COMMIT_IN_DOUBT', message, {
+    hint: 'The output gate has sent nothing that depends on them. Check the bucket or the replicas.',
+  });
+}
