@@ -11,9 +11,12 @@ import { median } from './measuring/median.ts';
 import { formatNumber, settlingSeconds } from './measuring/rounds.ts';
 import { insertItem, itemTableStatements, itemValues } from './nodes/item-table.ts';
 import { BenchServer } from './nodes/server.ts';
+import { startWebServer } from './nodes/web-server.ts';
 
 const delayMs = 50;
 const writers = 64;
+const webWriters = 16;
+const webReaders = 4;
 const creators = 16;
 const database = 'shop';
 const bucket = 'bench';
@@ -71,6 +74,7 @@ async function run(options: BenchmarkOptions): Promise<void> {
   await using proxy = await S3Proxy.listen(s3.port);
   proxy.set({ delayMs: [delayMs, delayMs] });
   const url = s3.address(bucket, proxy.port);
+  await measureWebServers(url, options);
   const machines = new Machines(proxy, url, options);
   await using servers = new AsyncDisposableStack();
   const start = async () => servers.use(await machines.start());
@@ -84,14 +88,57 @@ async function run(options: BenchmarkOptions): Promise<void> {
   await measureIdle(machines, await measureSuccessions(machines, first, start, options), options);
 }
 
-async function medianLatencyMs(seconds: number, ask: (index: number) => Promise<unknown>): Promise<number> {
+async function medianLatencyMs(
+  seconds: number,
+  ask: (index: number) => Promise<unknown>,
+  clients = 1,
+): Promise<number> {
   const latencies: number[] = [];
-  await closedLoopRate(1, seconds, async (index) => {
+  await closedLoopRate(clients, seconds, async (index) => {
     const startMs = performance.now();
     await ask(index);
     latencies.push(performance.now() - startMs);
   });
   return median(latencies);
+}
+
+/** Alternates between a web server with the output gate and one without it. */
+async function measureWebServers(url: string, { directory, rounds, seconds, report }: BenchmarkOptions): Promise<void> {
+  const start = (name: string, settings: object) =>
+    startWebServer(path.join(directory, name), {
+      'backup-to': url.replace('/backups', `/${name}`),
+      coordinator: 'bucket',
+      ...settings,
+    });
+  await using store = await openObjectStore(url.replace('/backups', '/web-plain'), createNodeRuntime());
+  await using gated = await start('gated', { 'output-gate': true });
+  await using blocking = await start('blocking', {});
+  const measure = async (name: string, { read, write }: typeof gated) => {
+    await closedLoopRate(webReaders, settlingSeconds(2, seconds), read);
+    const idleRate = await closedLoopRate(webReaders, seconds, read);
+    const [rate, readMs] = await Promise.all([
+      closedLoopRate(webWriters, seconds, write),
+      medianLatencyMs(seconds, read, webReaders),
+    ]);
+    report.print(
+      `${name}: ${formatNumber(rate)} writes/s, read ${formatNumber(readMs)} ms; alone ${formatNumber(idleRate)} reads/s`,
+    );
+    return { idleRate, rate, readMs };
+  };
+  const figures: Record<string, number>[] = [];
+  for (let round = 0; round < rounds; round += 1) {
+    const putMs = await medianLatencyMs(seconds, (index) => store.create(`${round}/${index}`, Buffer.alloc(putBytes)));
+    const without = await measure('web server without the gate', blocking);
+    const { idleRate, rate, readMs } = await measure('web server with the gate', gated);
+    figures.push({
+      'bucket.web_writes_per_put': (rate * putMs) / 1000,
+      'bucket.web_read_vs_put': readMs / putMs,
+      'bucket.web_idle_reads_vs_no_gate': idleRate / without.idleRate,
+    });
+  }
+  for (const name of Object.keys(figures[0] ?? {})) {
+    report.figure(name, median(figures.map((ofRound) => ofRound[name] ?? Number.NaN)));
+  }
 }
 
 async function measureWrites(

@@ -14,13 +14,13 @@ const answers = 10;
 /** Two machines, their clients, and the faults. Each fault begins when both machines have a vote, and lasts until one continues alone. */
 class Trial {
   readonly #fixture: BucketFixture;
-  readonly #level: string;
+  readonly #flags: readonly string[];
   readonly #servers = new Map<string, ServerProcess>();
   #workload: HistoryWorkload | undefined;
 
-  constructor(fixture: BucketFixture, level: string) {
+  constructor(fixture: BucketFixture, flags: readonly string[]) {
     this.#fixture = fixture;
-    this.#level = level;
+    this.#flags = flags;
   }
 
   async begin(recorder: HistoryRecorder): Promise<void> {
@@ -33,7 +33,7 @@ class Trial {
   }
 
   async #start(name: string): Promise<void> {
-    const server = await this.#fixture.start(name, `--bucket-acks=${this.#level}`, '--group-write-wait=2s');
+    const server = await this.#fixture.start(name, ...this.#flags, '--group-write-wait=2s');
     await server.client();
     this.#servers.set(name, server);
   }
@@ -96,13 +96,15 @@ class Trial {
   }
 }
 
-for (const level of ['bucket', 'quorum']) {
+const levels = ['--bucket-acks=bucket', '--bucket-acks=quorum'];
+
+for (const flags of levels.flatMap((level) => [[level], [level, '--output-gate']])) {
   test(
-    `at the level ${level}, one order explains what the clients of two instances saw`,
+    `with ${flags.join(' ')}, one order explains what the clients of two instances saw`,
     { skip: s3ServerMissing },
     (t) =>
       withHistory({ capacity: 20_000 }, async (recorder) => {
-        const trial = new Trial(await BucketFixture.open(t, unreliable), level);
+        const trial = new Trial(await BucketFixture.open(t, unreliable), flags);
         t.after(() => trial.stop());
         await trial.begin(recorder);
         await trial.replacePrimary('SIGTERM');

@@ -143,6 +143,17 @@ class Trial {
   }
 }
 
+test('with the output gate, what clients saw while a primary was killed and stopped is explained by one order', (t) =>
+  withHistory({ capacity }, async (recorder) => {
+    const fixture = new GroupFixture(t, undefined, () => ({ args: [shortWait, '--output-gate'] }));
+    const trial = await Trial.start(fixture, recorder);
+    for (let round = 0; round < 2; round += 1) {
+      await trial.kill();
+      await trial.stop();
+    }
+    await trial.judge();
+  }));
+
 test('what clients of open and idle databases saw while a primary was killed and stopped is explained by one order', (t) =>
   withHistory({ capacity }, async (recorder) => {
     const fixture = new GroupFixture(t, undefined, () => ({ args: [shortWait, ...fewOpen] }));

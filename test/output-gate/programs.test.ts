@@ -1,0 +1,180 @@
+/** Programs on a bucket whose uploads of the log are stopped at chosen moments. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import http from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import { Application } from '../application-files/outside-world/application.ts';
+import { createTable, selectNotes, usePlain, Workplace } from '../application-files/workplace.ts';
+import { s3ServerMissing } from '../backup/s3-server.ts';
+import { BucketFixture } from '../bucket/bucket-fixture.ts';
+import { adapter, nodeSqlite } from '../program.ts';
+import { until } from '../until.ts';
+
+const options = { skip: s3ServerMissing };
+const read = `db.prepare("${selectNotes}").get().notes`;
+const write = (value: string) => `db.exec("INSERT INTO note VALUES (${value})"); 0;`;
+const define = "db.function('twice', (n) => String(2 * n));";
+const builtin = (name: string) => `process.getBuiltinModule('node:${name}')`;
+
+/** Serves the notes of the last read from memory. Returns its URL. */
+const serve = `new Promise((resolve) => {
+  globalThis.server = ${builtin('http')}.createServer((request, response) => {
+    globalThis.answered = true;
+    response.write('notes ');
+    response.end(globalThis.notes);
+  });
+  server.listen(0, '127.0.0.1', () => resolve('http://127.0.0.1:' + server.address().port));
+})`;
+
+async function machines(t: TestContext) {
+  const apps: Application[] = [];
+  t.after(() => Promise.all(apps.map((app) => app.kill())));
+  const fixture = await BucketFixture.open(t);
+  const place = new Workplace(t);
+  return async (name: string, { hasGate = true, prelude = '', driver = 'Database' } = {}) => {
+    const { toBucket } = await fixture.links(name);
+    const settings = { 'backup-to': await fixture.urlFor(name), coordinator: 'bucket', 'output-gate': hasGate };
+    const file = place.file(`${name}/app.db`, settings);
+    const app = new Application({ cwd: place.root, env: process.env });
+    apps.push(app);
+    const open = `db = new ${driver}('${file}'); db.exec('${createTable}'); await db.durable();`;
+    await app.run(`(async () => { ${prelude}; ${open} })()`);
+    const isUpload = (request: string) => /^PUT .*\/app\/.*\/log\//.test(request);
+    const stopUploads = () => {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      toBucket.beforeRequest = async (request) => (isUpload(request) ? await promise : undefined);
+      return resolve;
+    };
+    const untilUploading = () => until('an upload waits', () => toBucket.heldRequests.some(isUpload));
+    return { app, file, toBucket, stopUploads, untilUploading };
+  };
+}
+
+/** Returns when the program has given its answer to the socket. */
+async function ask(app: Application) {
+  const url = `${await app.run(`globalThis.answered = false; globalThis.notes = ${read}; ${serve}`)}`;
+  const answer = fetch(url)
+    .then((response) => response.text())
+    .catch(() => 'failed');
+  await until('the program has answered', async () => (await app.run('answered')) === true);
+  assert.equal(await Promise.race([answer, app.run('"held"')]), 'held');
+  return { answer, url };
+}
+
+const drivers = {
+  'better-sqlite3': 'Database',
+  'node:sqlite': `(await import('${import.meta.resolve(nodeSqlite)}')).DatabaseSync`,
+};
+
+for (const [name, driver] of Object.entries(drivers)) {
+  test(`with ${name}, writes return, and answers, requests and durable() wait for the upload`, options, async (t) => {
+    const { app, stopUploads } = await (await machines(t))('one', { driver });
+    await using receiver = http.createServer((_request, response) => response.end()).listen(0, '127.0.0.1');
+    await once(receiver, 'listening');
+    const called = once(receiver, 'request');
+    const resume = stopUploads();
+    await app.run(`${write('1')} db.durable().then(() => { globalThis.isDurable = true });
+      fetch('http://127.0.0.1:${(receiver.address() as AddressInfo).port}'); 0`);
+    const { answer, url } = await ask(app);
+    assert.equal(await Promise.race([called, app.run('globalThis.isDurable')]), undefined);
+    await app.run(`db.exec('BEGIN'); ${write('2')}`);
+    resume();
+    assert.equal(await app.run(`fetch('${url}').then((response) => response.text())`), 'notes 1');
+    assert.deepEqual([await answer, await app.run('isDurable')], ['notes 1', true]);
+    await called;
+  });
+}
+
+test('close() and the end of the process let held answers leave', options, async (t) => {
+  const start = await machines(t);
+  const endings = { '2': 'db.close(); process.exit()', '2,2': 'process.exit()' };
+  for (const [notes, ending] of Object.entries(endings)) {
+    const { app, stopUploads } = await start(`disk-${notes.length}`);
+    const resume = stopUploads();
+    await app.run(define + write('twice(1)'));
+    const { answer } = await ask(app);
+    const ended = app.run(`console.error('ending'); ${ending}`);
+    await until('the program is ending', () => app.takePrinted().includes('ending'));
+    resume();
+    await ended;
+    assert.equal(await answer, `notes ${notes}`);
+  }
+});
+
+test('a held connection fails after the time limit, and the program continues with its bucket', options, async (t) => {
+  const { app, toBucket } = await (await machines(t))('one');
+  toBucket.set({ outage: 'refusing' });
+  await app.run(write('1'));
+  const { answer, url } = await ask(app);
+  await assert.rejects(app.run('db.durable()'), /COMMIT_IN_DOUBT/);
+  assert.equal(await answer, 'failed');
+  toBucket.set({ outage: 'none' });
+  assert.equal(await (await fetch(url)).text(), 'notes 1');
+});
+
+test('a program exits, and has sent nothing, if a transaction that it has seen is undone', options, async (t) => {
+  const start = await machines(t);
+  const { app, toBucket } = await start('one');
+  toBucket.set({ outage: 'refusing' });
+  await app.run(write("'lost'"));
+  const { answer } = await ask(app);
+  await (await start('two')).app.run(`${write("'kept'")} db.close(); process.exit()`);
+  toBucket.set({ outage: 'none' });
+  await assert.rejects(app.run('new Promise(() => {})'), /exit 1: .*values in memory/s);
+  assert.equal(await answer, 'failed');
+  assert.equal(await (await start('one')).app.run(read), 'kept');
+});
+
+test(
+  'a restart without the gate serves no provisional transaction that a successor has replaced',
+  options,
+  async (t) => {
+    const start = await machines(t);
+    const { app, toBucket } = await start('one');
+    toBucket.set({ outage: 'refusing' });
+    await app.run(write("'lost'"));
+    await app.kill();
+    await (await start('two')).app.run(`${write("'kept'")} db.close(); process.exit()`);
+    toBucket.set({ outage: 'none' });
+    assert.equal(await (await start('one', { hasGate: false })).app.run(read), 'kept');
+  },
+);
+
+for (const hasGate of [false, true]) {
+  test(`writes call functions of the program, also after a failover; output-gate is ${hasGate}`, options, async (t) => {
+    const start = await machines(t);
+    const { app, file } = await start('one', { hasGate });
+    const child = `import Database from '${import.meta.resolve(adapter)}'; const db = new Database('${file}'); ${write('3')}`;
+    // The program's thread blocks while it has the writer, and a provisional transaction.
+    const runChild = `${builtin('child_process')}.execFileSync(process.execPath, ['--conditions=quorate-source', '--input-type=module', '-e', ${JSON.stringify(child)}]);`;
+    await app.run(`${define} ${write('twice(1)')} ${runChild} db.transaction(() => { ${write('twice(2)')} })()`);
+    await (await start('two', { hasGate })).app.run(`${define} ${write('twice(3)')} db.close(); process.exit()`);
+    await until('the first instance is back', async () => (await app.run(read).catch(String)) === '2,3,4,6');
+    assert.equal(await app.run(write('twice(4)') + read), '2,3,4,6,8');
+  });
+}
+
+const obstacles = {
+  'TLS bypasses the hook': `${builtin('tls')}.TLSSocket.prototype._write = ${builtin('net')}.Socket.prototype._write`,
+  'an HTTP/2 session is older': `await new Promise((resolve) => {
+    const server = ${builtin('http2')}.createServer();
+    server.listen(0, '127.0.0.1', () => ${builtin('http2')}.connect('http://127.0.0.1:' + server.address().port, resolve));
+  })`,
+  'another process has the file open': '',
+};
+
+for (const [reason, prelude] of Object.entries(obstacles)) {
+  test(`writes block if ${reason}`, options, async (t) => {
+    const start = await machines(t);
+    const { app, file, stopUploads, untilUploading } = await start('one', { prelude });
+    const other = prelude === '' ? await start('one') : undefined;
+    const resume = stopUploads();
+    const written = app.run(write('1') + read);
+    await untilUploading();
+    assert.equal(await (other?.app.run(read) ?? usePlain(file)), '');
+    resume();
+    assert.equal(await written, '1');
+    assert.equal(app.takePrinted().includes(reason), other === undefined);
+  });
+}
