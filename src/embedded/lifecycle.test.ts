@@ -140,14 +140,14 @@ test('what the node has to say reaches the logger of the application', async () 
   await using own = await temporaryNode({ logger: { debug: log, info: log, warn: log, error: log } });
   const upstream = { host: '127.0.0.1', port: 1, username: 'admin', password: 'none' };
   const replica = await own.node.replica('far', upstream);
-  await assert.rejects(replica.waitFor('q1-1-1', { timeoutMs: 600 }), {
-    code: 'WAIT_TIMEOUT',
-    message: /Its upstream 127\.0\.0\.1:1\/far: .*ECONNREFUSED/,
-  });
   await until(
     () => `the application is told that the replica has no upstream: ${messages}`,
     () => messages.some((message) => message.includes('backing-off')),
   );
+  await assert.rejects(replica.waitFor('q1-1-1', { timeoutMs: 600 }), {
+    code: 'WAIT_TIMEOUT',
+    message: /Its upstream 127\.0\.0\.1:1\/far: .*ECONNREFUSED/,
+  });
 });
 
 test('a node that was closed leaves no thread and no process behind', {
