@@ -4,12 +4,13 @@ import { once } from 'node:events';
 import http from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { maxHoldMs } from '../../src/database/interface.ts';
 import { Application } from '../application-files/outside-world/application.ts';
 import { createTable, selectNotes, usePlain, Workplace } from '../application-files/workplace.ts';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import { BucketFixture } from '../bucket/bucket-fixture.ts';
 import { adapter, nodeSqlite } from '../program.ts';
-import { until } from '../until.ts';
+import { until, within } from '../until.ts';
 
 const options = { skip: s3ServerMissing };
 const read = `db.prepare("${selectNotes}").get().notes`;
@@ -109,7 +110,9 @@ test('a held connection fails after the time limit, and the program continues wi
   const { answer, url } = await ask(app);
   await assert.rejects(app.run('db.durable()'), /COMMIT_IN_DOUBT/);
   assert.equal(await answer, 'failed');
+  await within(maxHoldMs / 2, assert.rejects(fetch(url)));
   toBucket.set({ outage: 'none' });
+  await until('the write is durable', async () => (await app.run('db.durable()').catch(String)) === undefined);
   assert.equal(await (await fetch(url)).text(), 'notes 1');
 });
 

@@ -11,6 +11,9 @@ import { createNodeRuntime, type Hold, holdNetworkOutput, Schedule, warnOnce } f
 /** How often a program that sends nothing is checked for undone transactions, in milliseconds. */
 const undoCheckMs = 1_000;
 
+/** The time limit of output while earlier writes have already missed theirs, in milliseconds. */
+const overdueHoldMs = 1_000;
+
 /** A database whose provisional transactions the program can see. */
 export interface GatedFile {
   readonly file: string;
@@ -49,6 +52,8 @@ export class ProcessGate {
   readonly #holds: PendingHold[] = [];
   readonly #schedule = new Schedule(timers);
   #mode: 'unused' | 'holding' | 'blocking' = 'unused';
+  /** The tickets of the last wait that has timed out. */
+  #overdue: readonly FileTicket[] = [];
   #isWaiting = false;
   #isExiting = false;
 
@@ -151,12 +156,17 @@ export class ProcessGate {
     if (tickets.every((wanted) => last?.tickets.some((held) => isSameTicket(held, wanted)))) {
       return last;
     }
-    const deadlineMs = clock.monotonicMs() + maxHoldMs;
+    const deadlineMs = this.#newDeadlineMs();
     this.#holds.push({ state: 'held', listeners: new Set(), tickets, deadlineMs });
     if (!this.#isWaiting) {
       void this.#awaitHolds();
     }
     return this.#holds.at(-1);
+  }
+
+  #newDeadlineMs(): number {
+    const isOverdue = this.#overdue.some(({ of, ticket }) => of.gate.stateOf(ticket) === 'held');
+    return clock.monotonicMs() + (isOverdue ? overdueHoldMs : maxHoldMs);
   }
 
   async #awaitHolds(): Promise<void> {
@@ -172,10 +182,13 @@ export class ProcessGate {
 
   /** Returns whether the tickets were released in time. */
   #waitSync(tickets: readonly FileTicket[]): boolean {
-    const deadlineMs = clock.monotonicMs() + maxHoldMs;
+    const deadlineMs = this.#newDeadlineMs();
     const areReleased = tickets.every(
       ({ of, ticket }) => of.gate.waitSync(ticket, deadlineMs - clock.monotonicMs()) === 'released',
     );
+    if (!areReleased) {
+      this.#overdue = tickets;
+    }
     this.#settleHolds();
     return areReleased;
   }
@@ -187,6 +200,9 @@ export class ProcessGate {
       hold.state = currentStateOf(hold);
       if (hold.state === 'held') {
         break;
+      }
+      if (hold.state !== 'released') {
+        this.#overdue = hold.tickets;
       }
     }
     const settledCount = this.#holds.findLastIndex(({ state }) => state !== 'held') + 1;
