@@ -6,6 +6,7 @@ import { BackupChain } from './backup-chain.ts';
 import { endOf, restorableRange } from './backup-content.ts';
 import { folderFor } from './backup-folder.ts';
 import { BackupUpkeep } from './backup-upkeep.ts';
+import { CommitDelay } from './commit-delay.ts';
 import { committedTxId, contains, wholeLogOf } from './committed-log.ts';
 import { LogUploader } from './log-uploader.ts';
 import type { BackupSource, BackupStatus, BackupUploaderOptions } from './types.ts';
@@ -45,6 +46,7 @@ export class BackupUploader implements AsyncDisposable {
   readonly #log: LogUploader;
   readonly #upkeep: BackupUpkeep;
   readonly #unsubscribe: () => void;
+  readonly #commitDelay = new CommitDelay();
   readonly #flushes = new Set<Flush>();
   readonly #running: Promise<void>;
   /** The last transaction that can be restored from the backup. */
@@ -197,6 +199,10 @@ export class BackupUploader implements AsyncDisposable {
     }
     const nowMs = runtime.clock.monotonicMs();
     this.#pendingSinceMs ??= nowMs;
+    const commitDelayMs = this.#commitDelay.remainingMs(this.#positions().durable, nowMs);
+    if (commitDelayMs > 0 && this.#flushes.size === 0) {
+      return commitDelayMs;
+    }
     const isUrgent = this.#flushes.size > 0 || this.#isAwaited || this.#log.chain === undefined;
     const delayMs = isUrgent ? 0 : settings.intervalMs;
     return (this.#retryAtMs ?? this.#pendingSinceMs + delayMs) - nowMs;
@@ -228,10 +234,21 @@ export class BackupUploader implements AsyncDisposable {
     }
     this.#backoff.reset();
     this.#retryAtMs = undefined;
+    this.#delayIfProvisional(begunMs);
     this.#moved();
     this.#checkConflict();
     const isComplete = (this.#log.end?.txId ?? committed) >= committed;
     this.#pendingSinceMs = isComplete ? begunMs : this.#lastUploadedMs();
+  }
+
+  #delayIfProvisional(begunMs: number): void {
+    const { acks, runtime } = this.#options;
+    const { durable, applied, commit } = this.#positions();
+    if (acks !== undefined && applied > commit) {
+      const nowMs = runtime.clock.monotonicMs();
+      const transactions = (this.#log.end?.txId ?? commit) - commit;
+      this.#commitDelay.onUploaded({ transactions, durationMs: nowMs - begunMs }, durable, nowMs);
+    }
   }
 
   /** Time of the last uploaded transaction, by the monotonic clock: the next one may be older than this process. */
