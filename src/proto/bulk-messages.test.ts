@@ -27,6 +27,7 @@ const others: ExportSnapshotResponse[] = [
         position: { txId: 9, term: 2, hash: Buffer.alloc(32, 2) },
         format: 1,
         offset: 0,
+        isProvisional: true,
       },
     },
   },
