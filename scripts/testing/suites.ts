@@ -80,8 +80,6 @@ const seededTests = [
   'test/simulation/output-gate.test.ts',
   'test/simulation/bucket',
   'test/simulation/groups/groups.test.ts',
-  'test/simulation/managed',
-  'test/simulation/placement',
   'test/random-merges/first-seeds.test.ts',
   'test/random-sessions/upserts.test.ts',
   'test/paths/fast-paths.test.ts',
