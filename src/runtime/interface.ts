@@ -97,6 +97,6 @@ export {
   type Timer,
   type Timers,
 } from './types.ts';
-export { noteClosedDatabase } from './unused-memory.ts';
+export { freeUnusedMemory, noteClosedDatabase } from './unused-memory.ts';
 export { mayUserRead, mayUserWrite } from './user-access.ts';
 export { WebSocketFrames } from './web-socket-frames.ts';

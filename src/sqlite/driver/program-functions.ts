@@ -3,6 +3,7 @@
 import type { AggregateOptions, DatabaseSync, FunctionOptions, SQLInputValue, SQLOutputValue } from 'node:sqlite';
 import { foldCase, identifierOf, type Token, tokenize, topLevelTokenIndexes } from '../../sql-text/interface.ts';
 import { forgettingError, rethrowingError } from './built-in-errors.ts';
+import { releasingValues } from './function-memory.ts';
 
 /** A scalar function or an aggregate of the program. SQLite identifies it by its name and the number of its arguments. */
 export interface ProgramFunction {
@@ -36,7 +37,7 @@ export interface AggregateFunction<State> extends Pick<AggregateOptions, 'direct
 }
 
 export function scalarFunction({ name, length, call, ...options }: ScalarFunction): ProgramFunction {
-  const callWithArity = withArity(forgettingError(call), length ?? 0);
+  const callWithArity = withArity(releasingValues(forgettingError(call), { keepsBlobs: true }), length ?? 0);
   const functionOptions = { ...options, varargs: length === undefined, useBigIntArguments: true };
   return {
     name: foldCase(name),
@@ -47,16 +48,29 @@ export function scalarFunction({ name, length, call, ...options }: ScalarFunctio
   };
 }
 
+/** node:sqlite holds what each step returns until the statement ends, so it gets the same object every time. */
+interface Accumulator<State> {
+  state: State;
+}
+
 export function aggregateFunction<State>(definition: AggregateFunction<State>): ProgramFunction {
   const { name, length, start, step, inverse, result, directOnly } = definition;
+  const stepping = (action: typeof step) => {
+    const advance = (accumulator: Accumulator<State>, ...values: Values) => {
+      accumulator.state = action(accumulator.state, ...values);
+      return accumulator;
+    };
+    return withArity(releasingValues(forgettingError(advance), { keepsBlobs: true }), (length ?? 0) + 1);
+  };
+  const finish = rethrowingError(({ state }: Accumulator<State>) => result(state));
   const options = {
-    start: forgettingError(start),
-    result: rethrowingError(result),
+    start: forgettingError((): Accumulator<State> => ({ state: start() })),
+    result: releasingValues(finish, { keepsBlobs: true }),
     directOnly,
     varargs: length === undefined,
     useBigIntArguments: true,
-    step: withArity(forgettingError(step), (length ?? 0) + 1),
-    ...(inverse === undefined ? {} : { inverse: withArity(forgettingError(inverse), (length ?? 0) + 1) }),
+    step: stepping(step),
+    ...(inverse === undefined ? {} : { inverse: stepping(inverse) }),
   };
   return {
     name: foldCase(name),

@@ -5,6 +5,7 @@
 import { DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
+import { releasingValues } from '../driver/function-memory.ts';
 import { isValueError, mapSqliteError } from '../driver/sqlite-errors.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
@@ -190,9 +191,9 @@ function statementNumber(db: DatabaseSync, sql: string): number {
 
 function registerMatchFunction(db: DatabaseSync): StatementSync[] {
   const statements: StatementSync[] = [];
-  db.function(matchFunctionName, { varargs: true, useBigIntArguments: true }, (number, ...key) =>
-    isMatch(statements[Number(number)], key as SqlValue[]),
-  );
+  const matches = (number: SqlValue, ...key: SqlValue[]) => isMatch(statements[Number(number)], key);
+  const options = { varargs: true, useBigIntArguments: true };
+  db.function(matchFunctionName, options, releasingValues(matches, { keepsBlobs: false }));
   matchStatementsByConnection.set(db, statements);
   return statements;
 }

@@ -2,6 +2,7 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { recordingError } from '../driver/built-in-errors.ts';
+import { releasingValues } from '../driver/function-memory.ts';
 import { sqlError } from '../driver/sqlite-errors.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { distancesTo, type Metric } from './distances.ts';
@@ -78,9 +79,13 @@ const options = { varargs: true, useBigIntArguments: true } as const;
 
 export function registerVectorFunctions(db: DatabaseSync): void {
   for (const [name, call] of Object.entries(pureFunctions)) {
-    db.function(name, { ...options, deterministic: true }, recordingError(withCheckedCount(name, call)));
+    db.function(name, { ...options, deterministic: true }, asCallback(withCheckedCount(name, call)));
   }
-  db.function(searchFunction, options, recordingError(searchOn(new WeakRef(db))));
+  db.function(searchFunction, options, asCallback(searchOn(new WeakRef(db))));
+}
+
+function asCallback(call: (...values: SqlValue[]) => SqlValue): (...values: SqlValue[]) => SqlValue {
+  return releasingValues(recordingError(call), { keepsBlobs: false });
 }
 
 function withCheckedCount(
