@@ -4,6 +4,7 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, describe, test } from 'node:test';
+import Libsql from 'libsql';
 import { exitCodeOf } from '../src/errors/interface.ts';
 import { type CommandResult, type LoggedInCommands, loggedIn } from './command-line.ts';
 import { linkTo } from './faults/tcp-proxy.ts';
@@ -71,6 +72,53 @@ describe('SQL dumps', () => {
       assert.equal(await digest(name), await digest('original'), name);
     }
     assert.deepEqual(readdirSync(temporary), []);
+  });
+
+  /** Checks the rows of a query in a database, in an import of its export, and in a load of its dump. */
+  async function assertCopiesHave(name: string, query: string, rows: unknown): Promise<void> {
+    const file = path.join(fixture.root, `${name}.sqlite`);
+    succeeded(await run(['database', 'export', name, file]));
+    succeeded(await run(['database', 'import', `${name}-imported`, file]));
+    const input = succeeded(await run(['shell', name, '-c', '.dump']));
+    succeeded(await run(['shell', await database(`${name}-loaded`)], { input }));
+    for (const copy of [name, `${name}-imported`, `${name}-loaded`]) {
+      assert.deepEqual(await server.query(copy, query), rows, copy);
+    }
+  }
+
+  test('vectors from a file or a dump of libSQL can be exported and imported again', { skip }, async () => {
+    const file = path.join(fixture.root, 'libsql.db');
+    const db = new Libsql(file);
+    db.exec(`CREATE TABLE note (text, v F32_BLOB(2)); CREATE INDEX near ON note (libsql_vector_idx(v));
+      INSERT INTO note VALUES ('east', vector('[1,0]')), ('north', vector('[0,1]'));
+      CREATE VIEW found AS SELECT text FROM note WHERE rowid IN vector_top_k('near', '[0,1]', 1);
+      CREATE TRIGGER kept INSTEAD OF DELETE ON found BEGIN SELECT 1; END`);
+    db.close();
+    const input = spawnSync('sqlite3', [file, '.dump'], { encoding: 'utf8' }).stdout;
+    succeeded(await run(['database', 'import', 'libsql-file', file]));
+    succeeded(await run(['shell', await database('libsql-dump')], { input }));
+    const query = 'SELECT text, (SELECT group_concat(name ORDER BY name) FROM sqlite_schema) FROM found';
+    for (const name of ['libsql-file', 'libsql-dump']) {
+      await assertCopiesHave(name, query, [['north', 'found,kept,near,note']]);
+    }
+    // A database with content keeps the tables of libSQL. Its own table only has the name of one.
+    const own = ['CREATE TABLE own_shadow (v F32_BLOB(1))', 'CREATE INDEX own ON own_shadow (libsql_vector_idx(v))'];
+    succeeded(await run(['shell', await database('libsql-added', ...own)], { input }));
+    await assertCopiesHave('libsql-added', 'SELECT text FROM found LEFT JOIN own_shadow', [['north']]);
+  });
+
+  test('a dump loads with comments after definitions, an indexed view, and rows that violate a CHECK', async () => {
+    const file = path.join(fixture.root, 'odd.db');
+    const db = new DatabaseSync(file);
+    db.exec(`PRAGMA ignore_check_constraints = ON;
+      CREATE TABLE t (id INTEGER PRIMARY KEY, body CHECK (body <> 'old')); INSERT INTO t VALUES (1, 'old');
+      CREATE VIEW v AS SELECT * FROM t -- all rows
+      ;
+      CREATE VIRTUAL TABLE f USING fts5(body, content = v, content_rowid = id); INSERT INTO f (f) VALUES ('rebuild');
+      CREATE INDEX i ON t (body) /* not closed`);
+    db.close();
+    succeeded(await run(['database', 'import', 'odd', file]));
+    await assertCopiesHave('odd', "SELECT body FROM f('old')", [['old']]);
   });
 
   test('a script of any length is loaded, also into a database that is not empty', async () => {

@@ -138,7 +138,7 @@ export {
   streamFileForImport,
   tableInsertStatements,
 } from './import/dump.ts';
-export { DumpDetector } from './import/dump-statements.ts';
+export { DumpDetector, needsLocalLoad } from './import/dump-statements.ts';
 export {
   type AdoptedFile,
   adoptFile,

@@ -24,10 +24,11 @@ export interface Failure {
 }
 
 export function runSeed(seed: number): Promise<SessionResult> {
-  return runSession(randomLimits(seed), (session) => {
+  return runSession(randomLimits(seed), async (session) => {
     new RandomApplication(seed, session).run();
     session.take({ kind: 'compare' });
-    return session.restore();
+    await session.restore();
+    await session.exportAndImport();
   });
 }
 
@@ -78,6 +79,8 @@ export async function shrink(failure: Failure): Promise<Failure> {
       }
       if (failure.difference.check === 'restore') {
         await session.restore();
+      } else if (failure.difference.check === 'export') {
+        await session.exportAndImport();
       }
     });
     if (result.failure?.difference.check !== failure.difference.check) {

@@ -3,6 +3,7 @@ import type { Statement } from '../../src/sqlite/driver/types.ts';
 import type { PrimaryOptions } from '../../src/sqlite/files/primary-options.ts';
 import { noChanges, type Outcome } from '../../src/sqlite/testing/plain-sqlite.ts';
 import { type ClientOptions, Difference, SqliteComparison } from '../../src/sqlite/testing/sqlite-comparison.ts';
+import { assertRoundTrips } from './round-trips.ts';
 import { SessionBackup } from './session-backup.ts';
 
 /** One thing that happens to a primary. Any list of steps can run, so a failing one can be shrunk by leaving steps out. */
@@ -49,6 +50,13 @@ export class Session implements Disposable {
   async restore(): Promise<void> {
     await this.#backup.assertRestorable().catch((error) => {
       throw new Difference('restore', error);
+    });
+  }
+
+  /** Call this after a step `compare`. */
+  async exportAndImport(): Promise<void> {
+    await assertRoundTrips(this.comparison.pair).catch((error) => {
+      throw new Difference('export', error);
     });
   }
 

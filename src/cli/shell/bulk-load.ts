@@ -6,6 +6,7 @@ import {
   DumpLoader,
   firstKeyword,
   isDatabaseEmptySql,
+  needsLocalLoad,
   type Statement,
   type StatementResult,
   type TransactionPragmas,
@@ -17,9 +18,6 @@ const maxLength = 16 * 1024 * 1024;
 
 /** Maximum length of a statement that is sent before those before it are answered. Longer ones gain little, and the server holds them. */
 const maxAheadLength = 64 * 1024;
-
-/** Begins the part of a dump that only a local SQLite connection can run. */
-const schemaWriting = /^\s*PRAGMA\s+writable_schema\b/i;
 
 /** Statements around the content of a dump. */
 const frame = /^(?:PRAGMA foreign_keys|BEGIN|COMMIT)\b/;
@@ -121,7 +119,7 @@ export class BulkLoad implements Disposable {
   }
 
   #isBulk(ran: readonly Statement[], { sql }: Statement): boolean {
-    return ran.length >= maxStatements || this.#ranLength >= maxLength || schemaWriting.test(sql);
+    return ran.length >= maxStatements || this.#ranLength >= maxLength || needsLocalLoad(sql);
   }
 
   /** Continues in a file, unless the database has content. */

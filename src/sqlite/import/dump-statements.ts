@@ -1,6 +1,7 @@
 /** Recognizes SQL dumps by their statements, because most programs that write them leave no mark. */
 import { QuorateError } from '../../errors/interface.ts';
 import { foldCase, identifierOf, keywordsOf, nextToken, parsePragma, type Token } from '../../sql-text/interface.ts';
+import { libsqlIndexTable } from '../vectors/libsql-file.ts';
 
 /** A statement of a kind that dumps consist of. */
 export interface DumpStatement {
@@ -70,6 +71,14 @@ function isUpsert(sql: string): boolean {
 /** Whether a name in lower case is that of one of SQLite's own tables. */
 export function isSqliteTable(table: string): boolean {
   return table.startsWith('sqlite_');
+}
+
+/** Whether a statement begins a part of a dump that only a local SQLite connection can run, or that only an import converts. */
+export function needsLocalLoad(sql: string): boolean {
+  return (
+    /^\s*PRAGMA\s+(writable_schema\b|ignore_check_constraints=ON)/i.test(sql) ||
+    (sql.includes(libsqlIndexTable) && parseDumpStatement(sql)?.table === libsqlIndexTable)
+  );
 }
 
 /** Errors that a statement causes itself, unlike those of the server or the connection. */

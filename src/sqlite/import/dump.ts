@@ -47,20 +47,44 @@ export function* dumpStatements(filePath: string): Generator<string> {
   using source = ImportSource.open(filePath);
   yield 'PRAGMA foreign_keys=OFF;';
   yield 'BEGIN TRANSACTION;';
-  for (const { sql } of [...source.ordinaryTables, ...source.virtualTables, ...source.schemaRows('index')]) {
-    yield `${sql};`;
+  // A full-text table can take its columns and its text from a view.
+  yield* [
+    ...source.ordinaryTables,
+    ...source.schemaRows('view'),
+    ...source.virtualTables,
+    ...source.schemaRows('index'),
+  ].map(definitionStatement);
+  const ignoresChecks = source.ordinaryTables.some(({ sql }) => /\bCHECK\b/i.test(sql)) && violatesChecks(filePath);
+  if (ignoresChecks) {
+    yield 'PRAGMA ignore_check_constraints=ON;';
   }
   for (const table of source.ordinaryTables) {
     yield* insertStatements(table.name, tableRows(source, table));
+  }
+  if (ignoresChecks) {
+    yield 'PRAGMA ignore_check_constraints=OFF;';
   }
   for (const table of source.virtualTables) {
     yield* virtualTableStatements(source, table);
   }
   yield* sequencesAndVersions(source);
-  for (const { sql } of [...source.schemaRows('view'), ...source.schemaRows('trigger')]) {
-    yield `${sql};`;
-  }
+  yield* source.schemaRows('trigger').map(definitionStatement);
   yield 'COMMIT;';
+}
+
+/** SQLite keeps a comment at the end of an index or a view, which must not swallow the semicolon. */
+function definitionStatement({ sql }: { readonly sql: string | null }): string {
+  const ending = [';', '\n;'].find((one) => tokenize(`${sql}${one}`).at(-1)?.text === ';');
+  return `${sql}${ending ?? '*/;'}`;
+}
+
+/** Whether imported rows are older than a CHECK constraint. SQLite ignores these constraints on a read-only connection. */
+function violatesChecks(filePath: string): boolean {
+  return withErrorsOf([filePath], () => {
+    using db = openDatabaseFile(filePath);
+    const select = "SELECT 1 FROM pragma_quick_check WHERE quick_check GLOB 'CHECK constraint failed *'";
+    return db.prepare(select).get() !== undefined;
+  });
 }
 
 /**

@@ -20,7 +20,7 @@ import { statisticsSql } from '../tables/sqlite-tables.ts';
 import { readRows, type StoredRow } from '../tables/stored-rows.ts';
 import { TableCatalogue } from '../tables/table-catalogue.ts';
 import type { TableShape } from '../tables/table-shape.ts';
-import { convertLibsqlIndexes, hasLibsqlIndexes } from '../vectors/vector-index.ts';
+import { convertLibsqlIndexes, hasLibsqlIndexes } from '../vectors/libsql-file.ts';
 
 interface VirtualTableRow {
   readonly columns: readonly string[];
@@ -275,6 +275,8 @@ class SourceFile implements Disposable {
         const isConverted = hasLibsqlIndexes(db);
         if (isConverted) {
           convertLibsqlIndexes(db);
+          // SQLite cannot copy a database through a connection that has uncommitted changes.
+          db.exec('COMMIT; BEGIN');
         }
         return new SourceFile(db, { scratch, isConverted });
       });

@@ -21,7 +21,7 @@ import { StateTable } from '../tables/internal-schema.ts';
 import { sqlLiteral } from '../tables/sql-literal.ts';
 import type { StoredRow } from '../tables/stored-rows.ts';
 import type { TableShape } from '../tables/table-shape.ts';
-import { ImportSource } from './import-source.ts';
+import { ImportSource, virtualTableModule } from './import-source.ts';
 
 /** Progress of an import. */
 export interface ImportProgress {
@@ -153,21 +153,30 @@ function insertRow(importer: RowImporter, table: string, row: StoredRow): void {
   }
 }
 
-/** Indexes, views and triggers come last: rows load faster without them, and triggers have fired already. */
+/** Indexes and triggers come last: rows load faster without them, and triggers have fired already. */
 function* importSteps(source: ImportSource): Generator<ImportStep> {
   for (const table of source.ordinaryTables) {
     yield { sql: table.sql };
     yield* rowSteps(source, table);
   }
+  // A full-text table can take its columns from a view.
+  for (const { sql } of source.schemaRows('view')) {
+    yield { sql: sql as string };
+  }
   for (const table of source.virtualTables) {
     yield { sql: table.sql };
+    if (virtualTableModule(table) === 'fts3' && source.shadowTables.some(({ name }) => name === `${table.name}_stat`)) {
+      // FTS3 creates this shadow table only for a command that needs it.
+      const name = quoteIdentifier(table.name);
+      yield { sql: `INSERT INTO ${name} (${name}) VALUES ('automerge=0')` };
+    }
   }
   for (const table of source.shadowTables) {
     yield { clear: table.name };
     yield* rowSteps(source, table);
   }
   yield* sequenceAndVersionSteps(source);
-  for (const type of ['index', 'view', 'trigger'] as const) {
+  for (const type of ['index', 'trigger'] as const) {
     for (const { sql } of source.schemaRows(type)) {
       yield { sql: sql as string };
     }

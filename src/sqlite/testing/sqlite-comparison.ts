@@ -14,7 +14,7 @@ import { contentOf, foreignKeyErrorMessage, noChanges, type Outcome, PlainSqlite
 import { ReplicatedPair, recordsOf } from './replicated-pair.ts';
 
 /** What was compared when a difference was found. */
-export type Check = 'primary' | 'outcome' | 'content' | 'logged values' | 'replay' | 'replica' | 'restore';
+export type Check = 'primary' | 'outcome' | 'content' | 'logged values' | 'replay' | 'replica' | 'restore' | 'export';
 
 export class Difference extends Error {
   readonly check: Check;

@@ -15,7 +15,6 @@ import {
   topLevelTokenIndexes,
 } from '../../sql-text/interface.ts';
 import { sqlError } from '../driver/sqlite-errors.ts';
-import { hasTable } from '../tables/internal-schema.ts';
 import type { Metric } from './distances.ts';
 import { blobSize, type ElementType, elementTypes, maxDimensions, unsupportedTypeError } from './vector-format.ts';
 
@@ -174,28 +173,4 @@ export function readVectorIndex(db: DatabaseSync, name: string): VectorIndex {
     table: `main.${quoteIdentifier(table)}`,
     column: quoteIdentifier(identifierOf(sql, columnToken)),
   };
-}
-
-/** libSQL creates this table with its first vector index. */
-const libsqlIndexTable = 'libsql_vector_meta_shadow';
-
-/** SQLite takes such a file for damaged, and can miscount its rows, because libSQL leaves the b-trees of these indexes empty. */
-export function hasLibsqlIndexes(db: DatabaseSync): boolean {
-  return hasTable(db, libsqlIndexTable);
-}
-
-/** Replaces the vector indexes in a copy of a file of libSQL, and drops their graphs. @throws as `withPlainVectorIndex` does */
-export function convertLibsqlIndexes(db: DatabaseSync): void {
-  const indexes = db
-    .prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'index' AND sql LIKE '%libsql_vector_idx%'", rowOptions)
-    .all();
-  for (const { name, sql } of indexes) {
-    const plain = withPlainVectorIndex(db, String(sql), tokenize(String(sql)));
-    if (isVectorIndex(plain)) {
-      db.exec(`DROP INDEX ${quoteIdentifier(String(name))}; DROP TABLE IF EXISTS ${quoteIdentifier(`${name}_shadow`)}`);
-      // Only the first statement of a stored definition counts.
-      db.prepare(plain).run();
-    }
-  }
-  db.exec(`DROP TABLE ${libsqlIndexTable}`);
 }
