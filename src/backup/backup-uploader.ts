@@ -59,6 +59,7 @@ export class BackupUploader implements AsyncDisposable {
   #retryAtMs: number | undefined;
   #lastError: DatabaseFailure | undefined;
   #isInConflict = false;
+  #keptFromTxId: TxId | undefined;
   #wake: (() => void) | undefined;
   #isIdle = false;
   #notedState: BackupRelation | undefined;
@@ -230,6 +231,7 @@ export class BackupUploader implements AsyncDisposable {
     } catch (thrown) {
       const error = asQuorateError(thrown);
       this.#retryAtMs = runtime.clock.monotonicMs() + this.#backoff.nextDelayMs();
+      this.#keepLog(this.#keptFromTxId, { isFailing: true });
       return error.code === 'BACKUP_CONFLICT' ? this.#enterConflict(error) : this.#note(error);
     }
     this.#backoff.reset();
@@ -338,9 +340,10 @@ export class BackupUploader implements AsyncDisposable {
     this.#lastError = failure;
   }
 
-  #keepLog(fromTxId: TxId | undefined): void {
+  #keepLog(fromTxId: TxId | undefined, { isFailing = false } = {}): void {
     const { source, store } = this.#options;
-    source.keep(`backup to ${store.name}`, fromTxId, { isUpload: true });
+    this.#keptFromTxId = fromTxId;
+    source.keep(`backup to ${store.name}`, fromTxId, { isUpload: true, isFailing });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -91,7 +91,7 @@ export const databaseLimitOptions = defineOptions('Limits of a database', {
   ),
   logRetentionMaxBytes: option.bytes(
     { default: 8 * 1024 * mebibyte, min: 64 * kibibyte },
-    'How much log to keep for replicas that are behind. One that is further behind needs a new snapshot.',
+    'How much log to keep for replicas and change streams that are behind, besides one large transaction. A replica that is further behind needs a new snapshot.',
   ),
   replicaRetentionAgeMs: option.duration(
     { default: 7 * 24 * 60 * minute, min: second },

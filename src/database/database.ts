@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { MessageChannel } from 'node:worker_threads';
 import { QuorateError } from '../errors/interface.ts';
-import type { Statement } from '../sqlite/interface.ts';
+import type { ReplicaCapabilities, Statement } from '../sqlite/interface.ts';
 import { tracing } from '../tracing/interface.ts';
 import { FileControl } from './application-file/file-control.ts';
 import { prepareFile } from './application-file/file-opening.ts';
@@ -170,7 +170,7 @@ export class Database implements AsyncDisposable {
       source: this.#source,
       retentionAgeMs: context.limits.replicaRetentionAgeMs,
       longLogBytes: context.limits.logSegmentBytes,
-      onNeeded: (...needs) => this.#send('retainLog', ...needs),
+      onNeeded: (...needs) => this.#publishNeeds(...needs),
     });
     this.#snapshots = new SnapshotStore({
       ...context,
@@ -204,6 +204,12 @@ export class Database implements AsyncDisposable {
     this.gauges = new DatabaseGauges(this.#components());
     this.log = new LogControl(context.runtime, this.#components(), () => this.#send('shortenLog'));
     this.#walLimit = new WalLimit(context, this.#components());
+  }
+
+  #publishNeeds(neededFrom: number, restrictingReplicas: readonly ReplicaCapabilities[]): void {
+    this.#positions.set('firstNeeded', neededFrom);
+    this.#positions.set('firstUploading', this.#replicaHolds.firstUploadingTxId);
+    this.#send('retainLog', neededFrom, restrictingReplicas);
   }
 
   #createGate(): OutputGate {

@@ -503,5 +503,9 @@ export interface ZoneRule {
 /** Why a reader keeps the log. */
 export interface KeepOptions {
   /** Whether it uploads the records to a backup, so that the log budget of the node must not delete them. */
-  readonly isUpload: boolean;
+  readonly isUpload?: boolean;
+  /** Whether its last attempt to upload has failed. Only then does `log-retention-max-bytes` apply to an upload. */
+  readonly isFailing?: boolean;
+  /** Whether it is a connected change stream, which needs the log only on this node. */
+  readonly isStream?: boolean;
 }

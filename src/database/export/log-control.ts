@@ -35,6 +35,11 @@ export class LogControl {
     return Math.min(positions.visibleTxId + 1, replicaHolds.firstTxIdToUpload, firstUnmergedTxId);
   }
 
+  /** The oldest record that an active replica, change stream or other reader needs. */
+  get firstActiveTxId(): TxId {
+    return this.#components.replicaHolds.firstActiveTxId;
+  }
+
   /** Whether the writer has closed its application file, so that it drops nothing until the next write. */
   get dropsOnlyAfterWrite(): boolean {
     return this.#components.positions.get('isFileReleased') === 1;
@@ -67,6 +72,7 @@ export class LogControl {
    * replaces the previous request; 0 asks for nothing.
    */
   dropThrough(txId: TxId): void {
+    this.#components.replicaHolds.saveIfPassed(txId);
     this.#components.positions.set('dropThrough', txId);
     if (txId > 0) {
       this.#wakeWriter();

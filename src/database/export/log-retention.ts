@@ -1,6 +1,6 @@
 /**
- * Decides which old segments (files) of a database's log are deleted. The log is kept for replicas that are behind and for named
- * consumers of change streams, within the configured size and age, unless the node asks for more (`log-control.ts`).
+ * Decides which old segments (files) of a database's log are deleted. The log is kept for replicas that are behind, for backups
+ * and for change streams, within the configured size and age, unless the node asks for more (`log-control.ts`).
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { DatabaseLimits } from '../../config/interface.ts';
@@ -15,6 +15,7 @@ import {
 import type { ConsumerHold } from '../types.ts';
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { WriterRole } from '../writer/writer-role.ts';
+import { ChunkedSegments } from './chunked-segments.ts';
 
 /** How often old segments are looked for, in milliseconds. */
 export const retentionIntervalMs = 1000;
@@ -99,6 +100,7 @@ export interface LogRetentionOptions {
 /** Drops old segments of the log, on the writer thread and between commits. */
 export class LogRetention {
   readonly #options: LogRetentionOptions;
+  readonly #chunkedSegments = new ChunkedSegments();
   #neededFromTxId: TxId;
   /** Replicas that run an earlier version. The log must contain nothing that they cannot apply. */
   earlierVersionReplicas: readonly ReplicaCapabilities[] = [];
@@ -211,13 +213,28 @@ export class LogRetention {
   }
 
   #firstTxIdToKeep(log: TransactionLog, segments: readonly SegmentInfo[]): TxId {
-    const { clock, limits, isDiskShort } = this.#options;
+    const { clock, limits, positions, isDiskShort } = this.#options;
     const beganAtMs = ({ firstTxId }: SegmentInfo) => recordTimeMs(log, firstTxId);
     // A consumer whose next record is already deleted retains nothing.
     const next = this.#consumers.map(({ txId }) => txId + 1).filter((txId) => txId >= log.firstTxId);
-    const neededFrom = Math.min(this.#neededFromTxId, ...next);
-    const state = { segments, neededFrom, limits, isDiskShort: isDiskShort() };
-    return firstRetainedTxId({ ...state, nowMs: clock.nowMs(), beganAtMs });
+    const neededFrom = Math.min(
+      this.#neededFromTxId,
+      positions.get('firstNeeded') || Number.POSITIVE_INFINITY,
+      ...next,
+    );
+    const state = { segments, neededFrom, limits, isDiskShort: isDiskShort(), nowMs: clock.nowMs(), beganAtMs };
+    const keepFromTxId = firstRetainedTxId(state);
+    if (keepFromTxId <= Math.max(neededFrom, log.firstTxId) || state.isDiskShort) {
+      return keepFromTxId;
+    }
+    // Even a reader that is up to date falls behind by a whole transaction at once, so the largest one does not count.
+    const logRetentionMaxBytes = limits.logRetentionMaxBytes + this.#chunkedSegments.largestBytes(log, neededFrom);
+    const uploadingTxId = positions.get('firstUploading') || Number.POSITIVE_INFINITY;
+    const uploading = segments.findLast(({ firstTxId }) => firstTxId <= uploadingTxId);
+    return Math.min(
+      firstRetainedTxId({ ...state, limits: { ...limits, logRetentionMaxBytes } }),
+      uploading?.firstTxId ?? Number.POSITIVE_INFINITY,
+    );
   }
 
   #dropSegmentsBefore(log: TransactionLog, keepFromTxId: TxId): void {

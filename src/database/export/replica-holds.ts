@@ -26,6 +26,9 @@ const savesPerRetentionPeriod = 100;
 /** Maximum number of known replicas. Beyond it, the user with the most replicas loses the one that was silent the longest. */
 const maxReplicas = 1000;
 
+/** How long a replica or reader counts as active after it has reported its position, in milliseconds. */
+const activePeriodMs = 10 * 60_000;
+
 const fileSchema = v.array(
   v.object({
     replicaId: v.string(),
@@ -52,6 +55,11 @@ interface StoredReplica extends KnownReplica {
   readonly seenAtMs: number;
 }
 
+interface ReaderHold extends KeepOptions {
+  readonly nextTxId: TxId;
+  readonly seenAtMs: number;
+}
+
 export interface ReplicaHoldsOptions {
   readonly runtime: Runtime;
   /** Folder of the database. */
@@ -71,7 +79,7 @@ export interface ReplicaHoldsOptions {
 /**
  * Remembers the positions of replicas while they are disconnected and across restarts, so that the log keeps the records they lack; such
  * a claim on the log is a "hold". A replica whose next record was deleted no longer holds log: it needs a snapshot first. Other readers,
- * such as a backup, can hold log too.
+ * such as a backup or a change stream, can hold log too.
  */
 export class ReplicaHolds {
   readonly #options: ReplicaHoldsOptions;
@@ -85,15 +93,14 @@ export class ReplicaHolds {
   #savedTxIds: ReadonlyMap<string, TxId> = new Map();
   /** Ids of the replicas whose next record was deleted, so that each is warned about once. */
   readonly #idsNeedingSnapshot = new Set<string>();
-  /** The next record of each reader that is no replica. */
-  readonly #nextTxIdByReader = new Map<string, TxId>();
-  /** The readers that upload the log to a backup. */
-  readonly #uploaders = new Set<string>();
+  /** The readers that are no replicas, by name. */
+  readonly #readers = new Map<string, ReaderHold>();
   #awaitsReader: boolean;
   #timer: Timer | undefined;
   /** Runs instead of `#timer` while nothing changes, so that an unused database seldom wakes its writer. */
   #slowTimer: Timer | undefined;
   #hasUnsavedChanges = false;
+  #isClosed = false;
   #savedAtMs = 0;
   #onChange: (() => void) | undefined;
 
@@ -116,12 +123,21 @@ export class ReplicaHolds {
 
   /** The oldest record that a known replica or another reader needs; beyond the end of any log if none is needed. */
   get neededFromTxId(): TxId {
-    if (this.#awaitsReader) {
-      return 0;
-    }
+    return this.#awaitsReader ? 0 : this.#oldestInLog(this.#nextNeededTxIds());
+  }
+
+  /** Like `neededFromTxId`, for the active replicas and readers only. */
+  get firstActiveTxId(): TxId {
+    const earliestMs = this.#options.runtime.clock.nowMs() - activePeriodMs;
+    const isActive = ({ seenAtMs }: StoredReplica | ReaderHold) => seenAtMs >= earliestMs;
+    const ofReplicas = [...this.#replicas.values()].filter(isActive).map(({ durableTxId }) => durableTxId + 1);
+    return this.#oldestInLog([...ofReplicas, ...this.#nextTxIdsOfReaders(isActive)]);
+  }
+
+  #oldestInLog(nextTxIds: Iterable<TxId>): TxId {
     const firstLoggedTxId = this.#options.source.firstTxId();
     let neededTxId = Number.MAX_SAFE_INTEGER;
-    for (const next of this.#nextNeededTxIds()) {
+    for (const next of nextTxIds) {
       if (next >= firstLoggedTxId) {
         neededTxId = Math.min(neededTxId, next);
       }
@@ -129,15 +145,26 @@ export class ReplicaHolds {
     return neededTxId;
   }
 
-  /** The next record of each reader that is no replica, such as a backup. */
+  /** The next record of each reader that would continue on another primary, such as a backup. */
   get readerTxIds(): readonly TxId[] {
-    return this.#awaitsReader ? [this.#options.source.firstTxId()] : [...this.#nextTxIdByReader.values()];
+    return this.#awaitsReader
+      ? [this.#options.source.firstTxId()]
+      : this.#nextTxIdsOfReaders(({ isStream }) => !isStream);
+  }
+
+  #nextTxIdsOfReaders(isWanted: (hold: ReaderHold) => boolean): TxId[] {
+    return [...this.#readers.values()].filter(isWanted).map(({ nextTxId }) => nextTxId);
+  }
+
+  /** Like `neededFromTxId`, for the uploads that are not failing. */
+  get firstUploadingTxId(): TxId {
+    return this.#oldestInLog(this.#nextTxIdsOfReaders(({ isUpload = false, isFailing }) => isUpload && !isFailing));
   }
 
   /** The oldest record in the log that this node has yet to upload; infinite if there is none. */
   get firstTxIdToUpload(): TxId {
     const firstLoggedTxId = this.#options.source.firstTxId();
-    const nextTxIds = [...this.#uploaders].map((reader) => this.#nextTxIdByReader.get(reader) ?? 0);
+    const nextTxIds = this.#nextTxIdsOfReaders(({ isUpload = false }) => isUpload);
     return this.#awaitsReader ? firstLoggedTxId : Math.min(...nextTxIds.filter((txId) => txId >= firstLoggedTxId));
   }
 
@@ -145,7 +172,7 @@ export class ReplicaHolds {
     for (const { replicaId, durableTxId } of this.#replicas.values()) {
       yield Math.min(durableTxId, this.#savedTxIds.get(replicaId) ?? durableTxId) + 1;
     }
-    yield* this.#nextTxIdByReader.values();
+    yield* this.#readers.values().map(({ nextTxId }) => nextTxId);
   }
 
   /**
@@ -212,16 +239,17 @@ export class ReplicaHolds {
 
   /** Keeps the log from a record on for a reader that is no replica, until this is called with undefined or the database is closed. */
   keep(reader: string, fromTxId: TxId | undefined, options?: KeepOptions): void {
-    if (options?.isUpload) {
-      this.#uploaders.add(reader);
+    if (this.#isClosed) {
+      return;
     }
-    this.#awaitsReader = false;
-    const previousTxId = this.#nextTxIdByReader.get(reader) ?? Number.POSITIVE_INFINITY;
+    if (!options?.isStream) {
+      this.#awaitsReader = false;
+    }
+    const previousTxId = this.#readers.get(reader)?.nextTxId ?? Number.POSITIVE_INFINITY;
     if (fromTxId === undefined) {
-      this.#nextTxIdByReader.delete(reader);
-      this.#uploaders.delete(reader);
+      this.#readers.delete(reader);
     } else {
-      this.#nextTxIdByReader.set(reader, fromTxId);
+      this.#readers.set(reader, { ...options, nextTxId: fromTxId, seenAtMs: this.#options.runtime.clock.nowMs() });
     }
     if (fromTxId !== undefined && fromTxId < previousTxId) {
       this.#publish();
@@ -302,9 +330,23 @@ export class ReplicaHolds {
     }
   }
 
+  /**
+   * Saves the positions if a replica has passed this record since they were saved. Without the log up to there, it would otherwise count as
+   * lost after a crash.
+   */
+  saveIfPassed(txId: TxId): void {
+    const hasPassed = ({ replicaId, durableTxId }: StoredReplica) =>
+      durableTxId >= txId && (this.#savedTxIds.get(replicaId) ?? durableTxId) < txId;
+    if (!this.#isClosed && this.#replicas.values().some(hasPassed)) {
+      this.#hasUnsavedChanges = true;
+      this.#publish();
+    }
+  }
+
   /** Call this after records were dropped from the log: warns about replicas that now need a snapshot. */
   warnOfLostReplicas(): void {
     const firstLoggedTxId = this.#options.source.firstTxId();
+    this.saveIfPassed(firstLoggedTxId - 1);
     for (const { replicaId, replicaName, durableTxId } of this.#replicas.values()) {
       if (durableTxId + 1 >= firstLoggedTxId) {
         this.#idsNeedingSnapshot.delete(replicaId);
@@ -330,6 +372,7 @@ export class ReplicaHolds {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#timer?.cancel();
     this.#slowTimer?.cancel();
     if (this.#hasUnsavedChanges || this.#hasAdvanced()) {

@@ -380,3 +380,36 @@ test('an import stops at the floor and leaves nothing of itself', async () => {
   await assert.rejects(target.importFrom(exported), { code: 'DISK_FULL' });
   assert.equal(target.positions().tip, 0);
 });
+
+test('a stream counts as active for ten minutes, and does not stand in for the expected backup', () => {
+  using folder = new TestFolder();
+  const { directory } = folder.context('shop');
+  let nowMs = 0;
+  const clock = { nowMs: () => nowMs, monotonicMs: () => nowMs };
+  const runtime = { ...createNodeRuntime(), timers: new ManualTimers(), clock };
+  const options = { runtime, directory, database: 'shop', longLogBytes, retentionAgeMs: 60_000, source };
+  const holds = new ReplicaHolds({ ...options, awaitsReader: true, onNeeded: () => {} });
+  holds.keep('stream', 5, { isStream: true });
+  assert.deepEqual([holds.neededFromTxId, holds.firstActiveTxId], [0, 5]);
+  nowMs += 11 * 60_000;
+  holds.keep('standby', 8);
+  assert.deepEqual([holds.neededFromTxId, holds.firstActiveTxId, holds.readerTxIds], [5, 8, [8]]);
+});
+
+test('a replica does not count as lost after a crash because the budget has deleted log that it has', async () => {
+  using folder = new TestFolder();
+  await using database = await open(folder);
+  await fill(database, 3);
+  const { txId } = database.visiblePosition();
+  for (const durableTxId of [1, txId]) {
+    database.source.retainLogForReplica({ replicaId: 'r1', replicaName: 'berlin', durableTxId }, ada);
+  }
+  database.log.dropThrough(txId);
+  const options = { ...folder.context('shop'), database: 'shop', longLogBytes, retentionAgeMs: 60_000 };
+  const afterCrash = new ReplicaHolds({
+    ...options,
+    source: { ...source, firstTxId: () => txId + 1 },
+    onNeeded: () => {},
+  });
+  assert.equal(afterCrash.list()[0]?.lost, false);
+});

@@ -226,6 +226,12 @@ const slot = {
   dropThrough: 49,
   maxSegmentBytes: 50,
   isOverLogBudget: 51,
+  /**
+   * From `ReplicaHolds`: the oldest record that anybody needs, and that a working upload needs (0 for none). The message `retainLog` reaches a writer
+   * only after its long transaction, and after it has shortened the log.
+   */
+  firstNeeded: 52,
+  firstUploading: 53,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =

@@ -27,6 +27,8 @@ interface SubscriptionOptions {
   readonly position: ConsumerPosition | undefined;
   /** Token at which the stream starts; empty if it starts with the existing rows. */
   readonly start: string;
+  /** Keeps the log after a token for this stream. */
+  readonly holdLog: (token: string) => void;
   readonly onClose: () => void;
 }
 
@@ -47,7 +49,7 @@ export class ChangeSubscription implements AsyncDisposable {
    * @throws QuorateError CHANGES_EXPIRED, CONSUMER_REPLACED, PERMISSION_DENIED, UNAVAILABLE … The stream has then ended.
    */
   async next(): Promise<readonly ChangeMessage[]> {
-    const { stream, gate, undoCount, position, start } = this.#options;
+    const { stream, gate, undoCount, position, start, holdLog } = this.#options;
     if (!this.#hasStarted && this.#closing === undefined) {
       this.#hasStarted = true;
       const json = Buffer.from(JSON.stringify({ token: start, changes: [] }));
@@ -64,6 +66,10 @@ export class ChangeSubscription implements AsyncDisposable {
       });
     if (messages.length > 0) {
       position?.clearFailure();
+    }
+    const newest = messages.at(-1);
+    if (newest !== undefined && this.#closing === undefined) {
+      holdLog(newest.token);
     }
     const last = messages.findLast(({ kind }) => kind === 'transaction');
     if (last !== undefined) {
@@ -112,6 +118,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
   readonly #streams: ChangeStreams;
   /** The stream of each subscriber; undefined while it is being opened. */
   readonly #subscriptions = new Map<Subscriber, ChangeSubscription | undefined>();
+  #lastStreamId = 0;
 
   /** @param limit maximum number of streams */
   constructor(runtime: Runtime, limit: number) {
@@ -132,7 +139,7 @@ export class ChangeSubscriptions implements AsyncDisposable {
     const stack = new DisposableStack();
     stack.defer(() => this.#subscriptions.delete(subscriber));
     try {
-      const subscription = await this.#subscribe(subscriber, () => stack.dispose());
+      const subscription = await this.#subscribe(subscriber, stack);
       if (!this.#subscriptions.has(subscriber)) {
         await subscription[Symbol.asyncDispose]();
         throw new QuorateError('UNAVAILABLE', `database ${subscriber.database.name} was closed on this server`);
@@ -146,7 +153,18 @@ export class ChangeSubscriptions implements AsyncDisposable {
     }
   }
 
-  async #subscribe({ database, request, position }: Subscriber, onClose: () => void): Promise<ChangeSubscription> {
+  /** Returns a function that moves the hold of a new stream on the log. The hold ends with `resources`. */
+  #newLogHold({ source }: Database, resources: DisposableStack): (token: string) => void {
+    this.#lastStreamId += 1;
+    const reader = `change stream ${this.#lastStreamId}`;
+    resources.defer(() => source.keep(reader, undefined, { isStream: true }));
+    return (token) => source.keep(reader, positionOf(token).txId + 1, { isStream: true });
+  }
+
+  async #subscribe(
+    { database, request, position }: Subscriber,
+    resources: DisposableStack,
+  ): Promise<ChangeSubscription> {
     const { gate } = database;
     const { undoCount } = gate;
     await gate.awaitCommitted();
@@ -175,9 +193,12 @@ export class ChangeSubscriptions implements AsyncDisposable {
         await position?.[Symbol.asyncDispose]();
         throw requestedToken === undefined && position !== undefined ? position.explainLostPosition(error) : error;
       });
+    const holdLog = this.#newLogHold(database, resources);
+    holdLog(after || currentToken);
+    const onClose = () => resources.dispose();
     // The mark in the token says that its consumer keeps a copy.
     const token = rows && after !== '' ? withCopyMark(after) : after;
-    subscription = new ChangeSubscription({ stream, gate, undoCount, position, start: token, onClose });
+    subscription = new ChangeSubscription({ stream, gate, undoCount, position, start: token, holdLog, onClose });
     return subscription;
   }
 

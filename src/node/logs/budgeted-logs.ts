@@ -9,6 +9,7 @@ export function budgetedOpenLog({ log, gauges, source, settings }: Database): Bu
     sizeBytes: gauges.logBytes,
     firstTxId: source.firstTxId(),
     firstRequiredTxId: log.firstRequiredTxId,
+    firstActiveTxId: log.firstActiveTxId,
     isReplica: settings.role === 'replica',
     control: log,
     removableSegments: () => log.removableSegments(),

@@ -17,6 +17,7 @@ class FakeDatabase {
   };
   firstTxId = 1;
   firstRequiredTxId = Number.POSITIVE_INFINITY;
+  firstActiveTxId = Number.POSITIVE_INFINITY;
   canCheckpoint = true;
   isReplica = false;
   readonly #budget: LogBudget;
@@ -36,6 +37,7 @@ class FakeDatabase {
       firstTxId,
       firstRequiredTxId,
       control,
+      firstActiveTxId: this.firstActiveTxId,
       isReplica: this.isReplica,
       sizeBytes: 100 * segments.length,
       removableSegments: () => segments,
@@ -91,6 +93,15 @@ test('newer log makes room for required records, and no write is refused while t
   const other = new FakeDatabase(budget, [4, 5, 6]);
   await advance();
   assert.deepEqual([held.firstTxId, other.firstTxId, held.control.refusesWrites], [2, 2, false]);
+});
+
+test('log that an active reader needs goes last, and never causes a refusal of writes', async (t) => {
+  const { budget, advance } = setUp(t, 200);
+  const read = new FakeDatabase(budget, [1, 2, 3]);
+  read.firstActiveTxId = 1;
+  const other = new FakeDatabase(budget, [4, 5]);
+  await advance();
+  assert.deepEqual([read.firstTxId, other.firstTxId, read.control.refusesWrites], [2, 3, false]);
 });
 
 for (const obstacle of [{ firstRequiredTxId: 1 }, { canCheckpoint: false }]) {

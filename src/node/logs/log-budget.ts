@@ -33,6 +33,8 @@ export interface BudgetedLog {
   readonly firstTxId: TxId;
   /** This record and later ones must stay. */
   readonly firstRequiredTxId: TxId;
+  /** This record and later ones are being read, so other log goes first. Default: none. */
+  readonly firstActiveTxId?: TxId;
   /** A replica accepts records even beyond the budget. Default: false. */
   readonly isReplica?: boolean;
   /** Present while the database is open. */
@@ -186,15 +188,30 @@ export class LogBudget implements Disposable {
     }
   }
 
-  /** Chooses the oldest segments that add up to the excess. `keptBytes` is the size of those that were passed over because they must stay. */
+  /** The oldest segments come first, but those that active readers need come after all others. */
+  #segmentsInDeletionOrder() {
+    return [...this.#accounts]
+      .flatMap(([database, account]) => {
+        const { firstActiveTxId = Number.POSITIVE_INFINITY } = database.budgetedLog ?? {};
+        const { segments = [] } = account;
+        return segments.map((segment) => ({
+          database,
+          account,
+          segment,
+          isInUse: segment.lastTxId >= firstActiveTxId,
+        }));
+      })
+      .sort(
+        (one, other) => Number(one.isInUse) - Number(other.isInUse) || one.segment.endedAtMs - other.segment.endedAtMs,
+      );
+  }
+
+  /** Chooses segments that add up to the excess. `keptBytes` is the size of those that were passed over because they must stay. */
   #plan(): { readonly demands: ReadonlyMap<BudgetedDatabase, Demand>; readonly keptBytes: number } {
-    const oldestFirst = [...this.#accounts]
-      .flatMap(([database, account]) => (account.segments ?? []).map((segment) => ({ database, account, segment })))
-      .sort((one, other) => one.segment.endedAtMs - other.segment.endedAtMs);
     const demands = new Map<BudgetedDatabase, Demand>();
     let excessBytes = this.#totalBytes - this.#options.limitBytes;
     let keptBytes = 0;
-    for (const { database, account, segment } of oldestFirst) {
+    for (const { database, account, segment } of this.#segmentsInDeletionOrder()) {
       if (excessBytes <= 0) {
         break;
       }
