@@ -5,7 +5,15 @@ import { Grid } from './grid.tsx';
 import { rememberStatement, statementHistory } from './history.ts';
 import { Failure } from './parts.tsx';
 import type { ServerError } from './server.ts';
-import { plainText, query, runScript, type ScriptOutcome, type SqlResult, type SqlValue } from './sql.ts';
+import {
+  plainText,
+  query,
+  runScript,
+  runStoppableScript,
+  type ScriptOutcome,
+  type SqlResult,
+  type SqlValue,
+} from './sql.ts';
 import type { ListedTable } from './tables.ts';
 import { countText, durationText } from './texts.ts';
 
@@ -24,6 +32,8 @@ interface Run extends ScriptOutcome {
 
 const explain = 'EXPLAIN QUERY PLAN ';
 
+const writeKeyword = /\b(insert|update|delete|replace\s+into|create|drop|alter|vacuum|reindex|analyze)\b/i;
+
 /** Runs SQL, as much of it as is selected. */
 export function Console(props: ConsoleProps) {
   const { place, editor, outcome, error, isRunning, run, stop } = useConsole(props);
@@ -39,7 +49,7 @@ export function Console(props: ConsoleProps) {
           Explain
         </button>
         {isRunning && (
-          <button type="button" onClick={stop} title="A statement that writes runs to completion">
+          <button type="button" onClick={stop} title="A statement that writes is rolled back">
             Stop
           </button>
         )}
@@ -69,7 +79,7 @@ export function Console(props: ConsoleProps) {
 function useConsole({ database, tables, onSchemaChange }: ConsoleProps) {
   const place = useRef<HTMLDivElement>(null);
   const editor = useRef<SqlEditor>(null);
-  const running = useRef<AbortController>(null);
+  const running = useRef<{ readonly abort: AbortController; readonly mayWrite: boolean }>(null);
   const [outcome, setOutcome] = useState<Run>();
   const [error, setError] = useState<ServerError>();
   const [isRunning, setRunning] = useState(false);
@@ -81,20 +91,21 @@ function useConsole({ database, tables, onSchemaChange }: ConsoleProps) {
     }
     rememberStatement(database, editor.current?.text() ?? '');
     const abort = new AbortController();
-    running.current = abort;
+    const mayWrite = statements.some((text) => writeKeyword.test(text));
+    running.current = { abort, mayWrite };
     setRunning(true);
     setError(undefined);
     const startMs = performance.now();
     try {
       const script = statements.map((text) => ({ sql: prefix + text }));
-      const done = await runScript(database, script, abort.signal);
+      const done = await (mayWrite ? runStoppableScript : runScript)(database, script, abort.signal);
       setOutcome({ ...done, tookMs: performance.now() - startMs, isPlan: prefix === explain });
       if (statements.some((text) => /\b(create|drop|alter)\b/i.test(text))) {
         onSchemaChange();
       }
     } catch (thrown) {
       setOutcome(undefined);
-      setError(abort.signal.aborted ? undefined : (thrown as ServerError));
+      setError(abort.signal.aborted && !mayWrite ? undefined : (thrown as ServerError));
     }
     running.current = null;
     setRunning(false);
@@ -112,7 +123,10 @@ function useConsole({ database, tables, onSchemaChange }: ConsoleProps) {
     }, setError);
     return () => {
       isGone = true;
-      running.current?.abort();
+      // A write continues, so that its user can watch it on another screen.
+      if (running.current?.mayWrite === false) {
+        running.current.abort.abort();
+      }
       editor.current?.close();
     };
   }, [database]);
@@ -121,7 +135,7 @@ function useConsole({ database, tables, onSchemaChange }: ConsoleProps) {
       void complete(database, editor.current);
     }
   }, [database, tables]);
-  return { place, editor, outcome, error, isRunning, run, stop: () => running.current?.abort() };
+  return { place, editor, outcome, error, isRunning, run, stop: () => running.current?.abort.abort() };
 }
 
 /** Names of tables and columns. */

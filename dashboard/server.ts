@@ -82,8 +82,13 @@ export async function call<Method extends AdminMethod, Fields extends object>(
 }
 
 /** Sends a request with the token. @throws ServerError */
-export async function request(path: string, body: object, signal?: AbortSignal): Promise<unknown> {
-  return await withToken((authorization) => send(path, body, { authorization }, signal));
+export async function request(
+  path: string,
+  body: object,
+  signal?: AbortSignal,
+  headers: Readonly<Record<string, string>> = {},
+): Promise<unknown> {
+  return await withToken((authorization) => send(path, body, { ...headers, authorization }, signal));
 }
 
 /** Milliseconds for an upload and for what the server does with the file. */

@@ -1,6 +1,6 @@
 import { withDashboardComment } from '../src/admin/interface.ts';
 import { base64Of, bytesOfBase64, type CellValue, hexOf as hexOfBytes, quoteString } from '../src/formats/interface.ts';
-import { request, ServerError } from './server.ts';
+import { call, request, ServerError } from './server.ts';
 
 /** A value as Hrana sends it: integers have 64 bits, so they are texts. */
 export type SqlValue =
@@ -46,10 +46,43 @@ export async function runScript(
   database: string,
   statements: readonly SqlStatement[],
   signal?: AbortSignal,
+  headers?: Readonly<Record<string, string>>,
 ): Promise<ScriptOutcome> {
   const requests = [batchOf(statements), { type: 'close' }];
   const path = `${encodeURIComponent(database)}/v2/pipeline`;
-  return outcomeOf(firstResult((await request(path, { requests }, signal)) as PipelineAnswer<BatchResult>));
+  return outcomeOf(firstResult((await request(path, { requests }, signal, headers)) as PipelineAnswer<BatchResult>));
+}
+
+/** How often the server is asked to stop a script, and how long the outcome may take, in milliseconds. */
+const stopIntervalMs = 500;
+const outcomeWaitMs = 5_000;
+
+/**
+ * Like `runScript`, but the signal asks the server to stop the script, whose answer then tells what was written.
+ * @throws ServerError COMMIT_IN_DOUBT if that answer is late
+ */
+export async function runStoppableScript(
+  database: string,
+  statements: readonly SqlStatement[],
+  signal: AbortSignal,
+): Promise<ScriptOutcome> {
+  const stopToken = hexOfBytes(crypto.getRandomValues(new Uint8Array(12)));
+  const connection = new AbortController();
+  let waitedMs = 0;
+  const timer = setInterval(() => {
+    if (waitedMs >= outcomeWaitMs) {
+      const message = 'the server has not confirmed the stop; the write may still be committed';
+      connection.abort(new ServerError('COMMIT_IN_DOUBT', message, 'Check the data before you retry.'));
+    } else if (signal.aborted) {
+      waitedMs += stopIntervalMs;
+      call('activity/stop', { stopToken }).catch(() => {});
+    }
+  }, stopIntervalMs);
+  try {
+    return await runScript(database, statements, connection.signal, { 'quorate-stop-token': stopToken });
+  } finally {
+    clearInterval(timer);
+  }
 }
 
 /** Each step runs only if the one before it has succeeded. */

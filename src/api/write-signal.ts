@@ -2,8 +2,15 @@
 import { QuorateError } from '../errors/interface.ts';
 import { Schedule, type Timers } from '../runtime/interface.ts';
 
-/** Milliseconds after which the request to stop is repeated, because the write may not have reached the writer the first time. */
-const repeatMs = 100;
+const defaultRepeatMs = 100;
+
+interface StopOptions {
+  readonly signal: AbortSignal;
+  readonly timers: Timers;
+  readonly stop: () => void;
+  /** Milliseconds after which the request to stop is repeated, because the write may not have reached the writer the first time. */
+  readonly repeatMs?: number;
+}
 
 /** @throws QuorateError QUERY_STOPPED if the signal has aborted */
 export function requireNotStopped(signal: AbortSignal | undefined): void {
@@ -17,7 +24,7 @@ export function requireNotStopped(signal: AbortSignal | undefined): void {
 /** Waits for the answer to a write, and asks to stop it once the signal has aborted. Only the answer tells whether it has committed. */
 export async function stoppedBySignal<Answer>(
   answer: Promise<Answer>,
-  { signal, timers, stop }: { readonly signal: AbortSignal; readonly timers: Timers; readonly stop: () => void },
+  { signal, timers, stop, repeatMs = defaultRepeatMs }: StopOptions,
 ): Promise<Answer> {
   using schedule = new Schedule(timers);
   const onAbort = () => {

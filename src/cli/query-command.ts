@@ -9,6 +9,7 @@ import { DumpDetector, splitStatements } from '../sqlite/interface.ts';
 import { type CommandContext, collect, type Given, onServer } from './command-context.ts';
 import { type ManyQueries, queryDatabases, rowFormats } from './migrations/query-databases.ts';
 import { addSelectionFlags, type SelectionFlags } from './migrations/server-databases.ts';
+import { executeCancellably, tooLateWarning } from './shell/cancellable-sql.ts';
 import { LoadProgress, loadScript } from './shell/script-load.ts';
 import { linesOf } from './shell/script-runner.ts';
 import { shellCommand } from './shell/shell-transaction.ts';
@@ -119,7 +120,9 @@ async function queryOne(
     return await load(context, client, { database, lines: input.lines, json });
   }
   const statements = [{ sql: input.text, parameters: parseParameters(param), exactNumbers: true }];
-  const request = client.execute(database, statements, {
+  using stop = stopSignal();
+  const request = executeCancellably(client, database, statements, {
+    signal: stop.signal,
     waitFor: waitFor === undefined ? undefined : parsePosition(waitFor),
     timeoutMs,
     key,
@@ -129,6 +132,9 @@ async function queryOne(
   const answer = await (mayLoad ? unlessDump(input.text, request) : request);
   if (answer === undefined) {
     return await load(context, client, { database, lines: input.text.split('\n'), json });
+  }
+  if (stop.signal.aborted) {
+    context.streams.err(tooLateWarning);
   }
   const { results, txId, term, acks: held } = answer;
   const position = encodePosition({ txId, term });

@@ -22,7 +22,7 @@ export interface Stream {
   opening: Promise<void> | undefined;
   /** Why the stream takes no requests: the node has refused to open it, or it was lost. */
   failure: QuorateError | undefined;
-  /** Whether the client has stopped waiting for an answer. The node should then drop the request, unless it has begun. */
+  /** Whether the client has stopped waiting for an answer. The node should then drop or interrupt the request. */
   isAbandoned?: true;
 }
 

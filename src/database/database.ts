@@ -267,6 +267,7 @@ export class Database implements AsyncDisposable {
     };
     this.#writer = await startWriter(start, runtime.logger, (event) => this.#onEvent(event), signal);
     this.#isOpen = true;
+    this.#writer.client.interruptAbandonedWrites(runtime.timers);
     this.leadership.attachWriter(this.#writer.client);
     this.#checkLogExtent();
     this.#replicaHolds.resume();
@@ -581,6 +582,17 @@ export class Database implements AsyncDisposable {
     const changedBytes = isReplica ? 0 : this.#positions.get('writtenBytes');
     const appliedPercent = this.#positions.get('appliedPercent');
     return durationMs < longWorkMs ? undefined : { isReplica, durationMs, changedRows, changedBytes, appliedPercent };
+  }
+
+  /** If the writer runs a client's statement, returns a function that tells whether that request has been answered since. */
+  watchRunningWrite(): (() => boolean) | undefined {
+    const request = this.#positions.get('request');
+    return this.#positions.get('isInterruptible') === 1 ? () => !this.#writer?.client.awaits(request) : undefined;
+  }
+
+  /** Asks the writer to end the client's statement that it runs, if any, and to roll back its transaction. */
+  stopRunningWrite(): void {
+    this.#positions.stopRequest(this.#positions.get('request'));
   }
 
   /** Treats the writer as hung, also while it is closing: pending requests fail, and closing does not wait for it. */

@@ -160,7 +160,8 @@ export interface TransactOptions {
   readonly onQueued?: ((stop: () => void) => void) | undefined;
   /**
    * Aborts when the client has given up. A write that has not begun then never does, and fails with QUERY_STOPPED. One that has begun
-   * continues. If another node has the write, the call to it is cancelled, so the outcome is in doubt on this one.
+   * is interrupted soon (`abandoned-writes.ts`). If another node has the write, the call to it is cancelled, so
+   * the outcome is in doubt on this one.
    */
   readonly signal?: AbortSignal | undefined;
 }

@@ -12,7 +12,13 @@ export {
   differingParts,
   type RowDifference,
 } from './comparison.ts';
-export { type ExecuteOptions, forwardedUserHeader, NodeClient, type NodeClientOptions } from './node-client.ts';
+export {
+  type ExecuteAnswer,
+  type ExecuteOptions,
+  forwardedUserHeader,
+  NodeClient,
+  type NodeClientOptions,
+} from './node-client.ts';
 export type { RemoteBackups } from './remote-backups.ts';
 export { RemoteDatabase } from './remote-database.ts';
 export type { MemberRequest } from './remote-multi.ts';
@@ -28,3 +34,4 @@ export {
   toWireResult,
   toWireStatement,
 } from './value-codec.ts';
+export { sqlMayWrite } from './write-errors.ts';

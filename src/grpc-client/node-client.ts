@@ -110,6 +110,8 @@ export interface ExecuteOptions {
   /** Pragmas that the client has set on its connection. */
   readonly pragmas?: TransactionPragmas | undefined;
   readonly signal?: AbortSignal | undefined;
+  /** For `RemoteActivity.stop`. */
+  readonly stopToken?: string | undefined;
 }
 
 /** For whom a request is sent, and what cancels it. */
@@ -364,6 +366,7 @@ export class NodeClient implements Disposable {
       acks: options.acks,
       idempotencyKey: options.key ?? '',
       keepResults: false,
+      stopToken: options.stopToken,
       ...toWirePragmas(options.pragmas),
     };
     const response = await this.#execute(request, { signal: options.signal });

@@ -1,3 +1,4 @@
+import { addAbortListener } from 'node:events';
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import {
   type BeginOptions,
@@ -111,10 +112,12 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
     }
   }
 
-  /** Integers of the result are bigint, unless the option `bigint` is false. */
-  async run(statement: Statement, { bigint = true }: TransactOptions = {}): Promise<StatementResult> {
+  /** Integers of the result are bigint, unless the option `bigint` is false. The signal cancels the whole transaction. */
+  async run(statement: Statement, { bigint = true, signal }: TransactOptions = {}): Promise<StatementResult> {
     const request = { $case: 'run', value: toWireStatement(statement) } as const;
-    return await this.#result({ request, integersAsReals: !bigint });
+    const result = this.#result({ request, integersAsReals: !bigint });
+    using _listener = signal && addAbortListener(signal, () => this.#call.cancel());
+    return await result;
   }
 
   async describe(sql: string): Promise<StatementDescription> {
@@ -130,7 +133,7 @@ export class RemoteTransaction implements InteractiveTransaction, Disposable {
     await this.#askLast({ $case: 'rollback', value: true });
   }
 
-  /** Cancels without waiting; the server rolls back once the running statement has ended. */
+  /** Cancels without waiting; the server interrupts the running statement and rolls back. */
   [Symbol.dispose](): void {
     this.#call.cancel();
   }

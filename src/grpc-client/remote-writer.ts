@@ -172,9 +172,9 @@ export class RemoteWriter implements Writer {
 function withRunOptions(transaction: RemoteTransaction, stop: () => void): InteractiveTransaction {
   return {
     position: transaction.position,
-    run: async (statement, { bigint = false, onQueued } = {}) => {
+    run: async (statement, { bigint = false, onQueued, signal } = {}) => {
       onQueued?.(stop);
-      const result = await transaction.run(statement, { bigint });
+      const result = await transaction.run(statement, { bigint, signal });
       return bigint ? result : withNumbers(result);
     },
     describe: (sql) => transaction.describe(sql),

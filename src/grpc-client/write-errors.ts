@@ -8,9 +8,14 @@ const readOnly = /^\s*(SELECT|VALUES|EXPLAIN|WITH(?!.*\b(INSERT|REPLACE|UPDATE|D
 
 type SentRequest = Pick<ExecuteRequest, 'statements' | 'idempotencyKey' | 'read'>;
 
+/** Whether SQL may write, judging by its text. */
+export function sqlMayWrite({ sql }: { readonly sql: string }): boolean {
+  return !readOnly.test(sql);
+}
+
 /** Whether a request may write, judging by its text. */
 export function mayWrite({ statements, idempotencyKey, read }: SentRequest): boolean {
-  return read === undefined && (idempotencyKey !== '' || statements.some(({ sql }) => !readOnly.test(sql)));
+  return read === undefined && (idempotencyKey !== '' || statements.some(sqlMayWrite));
 }
 
 /**

@@ -26,6 +26,9 @@ export interface ServerOptions extends NodeOptions {
  */
 export type ServeBeside = (node: Node) => Promise<AsyncDisposable>;
 
+/** Milliseconds that the endpoints get to send their last answers if a write has used up the time for requests. */
+const minCloseMs = 500;
+
 interface ServerParts {
   readonly beside: AsyncDisposable | undefined;
   readonly node: Node;
@@ -112,8 +115,11 @@ export class Server implements AsyncDisposable {
     const databases = [...this.node.openDatabases];
     using hung = new HungWriters({ runtime, databases, drainTimeoutMs: drainTimeoutMs });
     await this.node.handOverEarly();
+    const endMs = runtime.clock.monotonicMs() + drainTimeoutMs;
+    await hung.awaitRunningWrites();
     this.node.stopStreams();
-    await Promise.all([this.#grpc.close(drainTimeoutMs), this.#http.close(drainTimeoutMs)]);
+    const remainingMs = Math.max(Math.ceil(endMs - runtime.clock.monotonicMs()), Math.min(drainTimeoutMs, minCloseMs));
+    await Promise.all([this.#grpc.close(remainingMs), this.#http.close(remainingMs)]);
     this.#eventLoop[Symbol.dispose]();
     await this.#beside?.[Symbol.asyncDispose]();
     await this.node[Symbol.asyncDispose]();

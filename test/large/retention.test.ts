@@ -55,8 +55,8 @@ test('streams on a primary and its replica get a transaction above both retentio
   for (const server of [primary, replica]) {
     await until('the log is short again', async () => {
       await db.run(insertRows(1));
-      const { storage } = await server.database(database);
-      return storage !== undefined && storage.logSizeBytes < limits.logRetentionMaxBytes;
+      const { logSizeBytes } = await server.database(database);
+      return logSizeBytes < limits.logRetentionMaxBytes;
     });
   }
   await stream.return?.();

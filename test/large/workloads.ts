@@ -16,6 +16,9 @@ export const runawayUpdate = `UPDATE items SET name = ${slowValue}`;
 
 export const manyRows = 50_000;
 
+/** Inserts rows slowly, without an end. */
+export const endlessInsert = `${numbers} INSERT INTO items (name) SELECT ${slowValue} FROM n`;
+
 /** Never gets to its first row. */
 export const endlessCount = `${numbers} INSERT INTO items (name) SELECT count(*) FROM n`;
 

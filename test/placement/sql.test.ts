@@ -7,6 +7,7 @@ import { WebSocket } from 'ws';
 import { connect } from '../../src/client/interface.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
 import { shortLease } from '../failover/group-fixture.ts';
+import { endlessInsert } from '../large/workloads.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';
@@ -113,6 +114,21 @@ for (const scheme of ['http', 'ws']) {
     assert.equal(await count(client, scheme), 4);
   });
 }
+
+test('a running write is stopped through a node without a copy, on request and when its client goes away', async () => {
+  const client = await (await nodeWithoutCopy()).client();
+  const { activity } = await cluster.server(await primaryName()).client();
+  for (const code of ['QUERY_STOPPED', 'COMMIT_IN_DOUBT']) {
+    const patience = new AbortController();
+    const options = { signal: patience.signal, stopToken: 'mine' };
+    const stopped = assert.rejects(client.execute(database, [{ sql: endlessInsert }], options), { code });
+    await until('the write runs', async () => (await activity.progress(database)).length > 0);
+    await (code === 'QUERY_STOPPED' ? client.activity.stop('mine') : patience.abort());
+    await stopped;
+    await until('the write has ended', async () => (await activity.list(database)).statements.length === 0);
+  }
+  assert.deepEqual(await cluster.server(await primaryName()).query(database, 'SELECT count(*) FROM items'), [[0n]]);
+});
 
 test('a node without a copy describes statements, and keeps positions and consistency levels', async () => {
   const entry = await nodeWithoutCopy();

@@ -1,5 +1,6 @@
 /** `quorate query --databases`: runs one statement on each database, and prints the rows with the name of their database. */
 import { createHash, randomUUID } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
 import type { SelectedDatabase } from '../../admin/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { TableWriter } from '../../formats/interface.ts';
@@ -13,6 +14,7 @@ import {
 } from '../../migrations/interface.ts';
 import { readStatements, type SqlValue, type Statement } from '../../sqlite/interface.ts';
 import type { CommandContext } from '../command-context.ts';
+import { executeCancellably } from '../shell/cancellable-sql.ts';
 import { type Streams, toJson } from '../terminal/output.ts';
 import { confirmByName } from '../terminal/prompts.ts';
 import { valuesTable } from '../terminal/sql-values.ts';
@@ -48,6 +50,8 @@ export async function queryDatabases({ streams }: CommandContext, request: ManyQ
   const key = isWrite ? statementKey(runKey, statement) : undefined;
   const breaker = new NodeCircuitBreaker();
   using stop = stopSignal();
+  // Each running statement listens to the signal.
+  setMaxListeners(0, stop.signal);
   const output = new RowOutput(streams, request.format);
   const errors: [string, unknown][] = [];
   for (const part of partsOf(databases, concurrency)) {
@@ -55,8 +59,11 @@ export async function queryDatabases({ streams }: CommandContext, request: ManyQ
     await forEachDatabase(part, request, async ({ name, node }) => {
       try {
         refuseIfStopped(stop.signal);
-        const options = { acks, key, timeoutMs, signal: isWrite ? undefined : stop.signal };
-        results.set(name, (await breaker.run(node, () => client.execute(name, [statement], options))).results[0]);
+        const options = { acks, key, timeoutMs, signal: stop.signal };
+        results.set(
+          name,
+          (await breaker.run(node, () => executeCancellably(client, name, [statement], options))).results[0],
+        );
       } catch (error) {
         errors.push([name, error]);
       }

@@ -113,11 +113,14 @@ class ScriptLoad {
 
   async #runContent(sql: string, line?: number): Promise<void> {
     const { client, database, signal } = this.#options;
-    if (signal.aborted) {
-      throw new QuorateError('CANCELLED', 'the script was cancelled');
-    }
+    this.#requireNotCancelled();
     if (this.#transaction.state === 'none') {
-      await this.#transaction.begin(client, database, { settings: this.#settings, deferred: false, loads: true });
+      await this.#transaction.begin(client, database, {
+        settings: this.#settings,
+        deferred: false,
+        loads: true,
+        signal,
+      });
     }
     const run = async () => {
       const { changes } = await this.#transaction.run({ sql }, signal);
@@ -130,10 +133,19 @@ class ScriptLoad {
   async commit(): Promise<LoadedScript> {
     await this.#runPragmas();
     await this.#sent.settle();
+    this.#requireNotCancelled();
     if (this.#transaction.state !== 'none') {
       await this.#transaction.commit();
     }
     return { statements: this.#statements, changes: this.#changes };
+  }
+
+  #requireNotCancelled(): void {
+    if (this.#options.signal.aborted) {
+      throw new QuorateError('CANCELLED', 'the script was cancelled', {
+        hint: 'It was rolled back and has no effect.',
+      });
+    }
   }
 
   abandon(): void {

@@ -10,9 +10,10 @@ import {
   type Statement,
 } from '../../sqlite/interface.ts';
 import type { Streams } from '../terminal/output.ts';
+import { executeCancellably, requireNotCancelled, tooLateWarning } from './cancellable-sql.ts';
 import type { SchemaNames } from './completion.ts';
 import { type ResultMode, resultText } from './result-text.ts';
-import { type ShellCommand, ShellTransaction, shellCommand } from './shell-transaction.ts';
+import { type ShellBeginOptions, type ShellCommand, ShellTransaction, shellCommand } from './shell-transaction.ts';
 
 /** Maximum number of columns for completion. */
 const maxNames = 20_000;
@@ -83,7 +84,7 @@ export class ShellSession implements Disposable {
   async run(sql: string, signal: AbortSignal): Promise<void> {
     const command = shellCommand(sql);
     if (command !== undefined) {
-      return await this.#runCommand(command);
+      return await this.#runCommand(command, signal);
     }
     const { columns, rows, changes } = await this.query(sql, signal);
     if (columns.length > 0) {
@@ -124,12 +125,11 @@ export class ShellSession implements Disposable {
     if (statements.some(({ sql }) => classifyStatement(sql) === 'schema')) {
       this.#names = undefined;
     }
-    try {
-      const { results } = await this.client.execute(this.#database, statements, { signal, pragmas });
-      return results;
-    } catch (error) {
-      throw signal.aborted ? cancelled(statements, error) : error;
+    const { results } = await executeCancellably(this.client, this.#database, statements, { signal, pragmas });
+    if (signal.aborted) {
+      this.streams.err(tooLateWarning);
     }
+    return results;
   }
 
   /** Runs statements in a transaction that has no effect. @returns their error */
@@ -185,16 +185,20 @@ export class ShellSession implements Disposable {
     }
   }
 
-  async #runCommand(command: ShellCommand): Promise<void> {
+  async #runCommand(command: ShellCommand, signal: AbortSignal): Promise<void> {
+    requireNotCancelled(signal);
     if (command.action === 'begin') {
-      await this.#begin({ deferred: command.mode !== 'immediate', loads: !this.#isInteractive });
+      await this.#begin({ deferred: command.mode !== 'immediate', loads: !this.#isInteractive, signal });
     } else {
       await this.transaction[command.action]();
+    }
+    if (signal.aborted && command.action === 'commit') {
+      this.streams.err(tooLateWarning);
     }
     this.inform('ok\n');
   }
 
-  async #begin(options: { readonly deferred: boolean; readonly loads: boolean }): Promise<void> {
+  async #begin(options: Omit<ShellBeginOptions, 'settings'>): Promise<void> {
     await this.transaction.begin(this.client, this.#database, { settings: this.#settings, ...options });
     this.#settings.transactionEnded();
   }
@@ -209,13 +213,4 @@ export class ShellSession implements Disposable {
     }
     return names;
   }
-}
-
-function cancelled(statements: readonly Statement[], cause: unknown): QuorateError {
-  return new QuorateError('CANCELLED', 'the statement was cancelled', {
-    cause,
-    hint: statements.every(({ sql }) => classifyStatement(sql) === 'read')
-      ? undefined
-      : 'It may still have been committed. Check before you retry.',
-  });
 }

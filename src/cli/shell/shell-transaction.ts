@@ -28,10 +28,12 @@ export function shellCommand(sql: string): ShellCommand | undefined {
   return command === undefined || 'name' in command ? undefined : command;
 }
 
-interface ShellBeginOptions {
+export interface ShellBeginOptions {
   readonly settings: ConnectionSettings;
   readonly deferred: boolean;
   readonly loads: boolean;
+  /** Ends the wait for the write lock. */
+  readonly signal?: AbortSignal;
 }
 
 /**
@@ -60,8 +62,8 @@ export class ShellTransaction {
         hint: 'End it with COMMIT; or ROLLBACK; first, or use SAVEPOINT.',
       });
     }
-    const { settings, deferred, loads } = options;
-    const begin = { ...settings.pragmas, deferred };
+    const { settings, deferred, loads, signal } = options;
+    const begin = { ...settings.pragmas, deferred, signal };
     this.#open = loads
       ? await BulkLoad.begin(client, database, begin)
       : await RemoteTransaction.begin({ client }, database, begin);
@@ -93,13 +95,16 @@ export class ShellTransaction {
     return this.#open instanceof BulkLoad && this.#open.sendsAhead(sql);
   }
 
-  /** Runs a statement. An abort rolls back the whole transaction, because the server cannot stop a running write. */
+  /** Runs a statement. An abort interrupts it, and rolls back the whole transaction. */
   async run(statement: Statement, signal: AbortSignal): Promise<StatementResult> {
     const transaction = this.#require('this statement');
     if (this.#lost !== undefined) {
       throw wasLost(this.#lost, 'Type ROLLBACK; to continue.');
     }
     try {
+      if (signal.aborted) {
+        throw cancelledError();
+      }
       const result = transaction.run(statement);
       return result instanceof Promise ? await orCancelled(result, signal) : result;
     } catch (thrown) {
@@ -133,9 +138,13 @@ function wasLost(cause: QuorateError, hint: string): QuorateError {
   return new QuorateError('TRANSACTION_CLOSED', `the transaction was rolled back: ${cause.message}`, { cause, hint });
 }
 
+function cancelledError(): QuorateError {
+  return new QuorateError('CANCELLED', 'cancelled; the transaction was rolled back');
+}
+
 async function orCancelled<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result> {
   const { promise, reject } = Promise.withResolvers<never>();
-  const cancel = () => reject(new QuorateError('CANCELLED', 'cancelled; the transaction was rolled back'));
+  const cancel = () => reject(cancelledError());
   signal.addEventListener('abort', cancel, { once: true });
   try {
     return await Promise.race([work, promise]);

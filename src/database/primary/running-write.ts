@@ -1,7 +1,8 @@
 /**
  * Shows other threads what the writer of a primary runs for a client, and lets them end it. The capture of changed rows and the progress
  * handler (`progress-handler.ts`) call back into JavaScript, and an error that is thrown there ends the statement. If neither is reached, the
- * statement is only rolled back when it has finished. Until then, its writer counts as stalled (`writer-watchdog.ts`).
+ * statement is only rolled back when it has finished. Until then, its writer counts as stalled (`writer-watchdog.ts`),
+ * unless its client has merely gone away (`abandoned-writes.ts`).
  */
 import { QuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
@@ -11,7 +12,7 @@ import type { SharedPositions } from '../writer/shared-positions.ts';
 /** The error for a write that was rolled back, or not begun, on request. */
 export function writeStoppedError(): QuorateError {
   return new QuorateError('QUERY_STOPPED', 'the write was stopped on request; its transaction has no effect', {
-    hint: 'Its signal, its user or an administrator has stopped it. Run it again if it is still needed.',
+    hint: 'Its signal, its user, an administrator or a shutdown has stopped it. Run it again if it is still needed.',
   });
 }
 
@@ -90,8 +91,11 @@ export class RunningWrite {
     if (this.#isRunning && this.#interruption !== undefined) {
       throw this.#interruption;
     }
-    if (this.#positions.mustEndWrite(this.#limitMs > 0 ? this.#clock.monotonicMs() : 0)) {
-      this.#interruption = this.#positions.isRequestStopped ? writeStoppedError() : writeTimeoutError(this.#limitMs);
+    const abandoned = this.#positions.get('abandonedRequest');
+    const isAbandoned = this.#isRunning && abandoned !== 0 && abandoned === this.#positions.get('request');
+    if (isAbandoned || this.#positions.mustEndWrite(this.#limitMs > 0 ? this.#clock.monotonicMs() : 0)) {
+      this.#interruption =
+        isAbandoned || this.#positions.isRequestStopped ? writeStoppedError() : writeTimeoutError(this.#limitMs);
       // The rollback can take long, and is no reason for a failover.
       this.#positions.set('isInterruptible', 0);
       throw this.#interruption;

@@ -232,6 +232,8 @@ const slot = {
    */
   firstNeeded: 52,
   firstUploading: 53,
+  /** Like `stoppedRequest`, but the writer does not count as stalled if it cannot end it: a lost connection is no reason for a failover. */
+  abandonedRequest: 54,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =

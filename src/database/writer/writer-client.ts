@@ -1,7 +1,7 @@
 import type { MessagePort, Transferable } from 'node:worker_threads';
 import type { DatabaseLimits } from '../../config/interface.ts';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
-import { exceedsShare } from '../../runtime/interface.ts';
+import { exceedsShare, type Timers } from '../../runtime/interface.ts';
 import type { SqlValue, Statement, StatementResult } from '../../sqlite/interface.ts';
 import { inSpan, type Span } from '../../tracing/interface.ts';
 import type { AnswerLease } from '../leadership/answer-lease.ts';
@@ -14,6 +14,7 @@ import type {
   TransactResult,
   Writer,
 } from '../types.ts';
+import { AbandonedWrites } from './abandoned-writes.ts';
 import type { SharedPositions } from './shared-positions.ts';
 import { describeWrite, traceOf, writeSpan } from './write-trace.ts';
 import {
@@ -130,6 +131,7 @@ export class WriterClient implements Writer {
   readonly #stickyRequests = new Map<string, WriterRequest>();
   #failure: QuorateError | undefined;
   #lease: AnswerLease | undefined;
+  #abandonedWrites: AbandonedWrites | undefined;
 
   /**
    * @param database its name, for spans
@@ -150,6 +152,16 @@ export class WriterClient implements Writer {
    */
   answerOnlyUnder(lease: AnswerLease): void {
     this.#lease = lease;
+  }
+
+  /** From now on, a write that has begun is interrupted when its signal aborts. */
+  interruptAbandonedWrites(timers: Timers): void {
+    this.#abandonedWrites = this.#positions && new AbandonedWrites(this.#unanswered, this.#positions, timers);
+  }
+
+  /** Whether this client waits for the answer to a request. */
+  awaits(id: number): boolean {
+    return this.#unanswered.has(id);
   }
 
   /** Number of requests that wait for an answer. */
@@ -251,7 +263,7 @@ export class WriterClient implements Writer {
   async #run(transaction: number, statement: Statement, options: TransactOptions): Promise<StatementResult> {
     const compact = await this.#request<CompactResult>(
       (id) => ['run', id, transaction, statement, options.bigint ?? false],
-      { sizeBytes: statementBytes(statement), user: options.user, onQueued: options.onQueued },
+      { sizeBytes: statementBytes(statement), user: options.user, onQueued: options.onQueued, signal: options.signal },
     );
     return expandResult(compact);
   }
@@ -300,12 +312,13 @@ export class WriterClient implements Writer {
     buildRequest: (id: number) => WriterRequest,
     { sizeBytes = 0, user = '', onQueued, signal }: RequestOptions = {},
   ): Promise<T> {
-    if (signal?.aborted) {
-      return Promise.reject(writeAbandonedError());
-    }
     const id = this.#nextId;
     this.#nextId += 1;
     const request = buildRequest(id);
+    // Skipping a statement would let a commit that is already on its way store the rest of the transaction. An interruption ends all of it.
+    if (signal?.aborted && request[0] !== 'run') {
+      return Promise.reject(writeAbandonedError());
+    }
     const refusal = this.#failure ?? (relievesQueue(request) ? undefined : this.#overloadError(user, sizeBytes));
     if (refusal !== undefined) {
       return Promise.reject(refusal);
@@ -325,6 +338,9 @@ export class WriterClient implements Writer {
       };
       this.#unanswered.set(id, waiting);
       onQueued?.(() => this.#stop(id));
+      if (signal?.aborted) {
+        this.#withdraw(id);
+      }
       if (!isLarge) {
         this.#enqueue(request);
         return;
@@ -362,6 +378,7 @@ export class WriterClient implements Writer {
       return;
     }
     waiting.isWithdrawn = true;
+    this.#abandonedWrites?.watch();
     if (waiting.isSent) {
       this.#sendWithdrawal(id);
     }

@@ -307,7 +307,7 @@ export class DatabaseAccess {
     }
   }
 
-  /** Runs statements as one transaction. @throws QuorateError READ_ONLY_REPLICA; QUERY_STOPPED if the signal aborts before they begin … */
+  /** Runs statements as one transaction. @throws QuorateError READ_ONLY_REPLICA; QUERY_STOPPED if the signal has ended them … */
   async transact(statements: readonly Statement[], options: SqlWriteOptions = {}): Promise<SqlResults> {
     if (options.signal?.aborted) {
       throw writeAbandonedError();
@@ -415,7 +415,7 @@ export class DatabaseAccess {
     };
     const transaction: InteractiveTransaction = {
       position: locked.position,
-      run: (statement, runOptions) => locked.run(statement, { ...runOptions, onQueued }),
+      run: (statement, runOptions) => locked.run(statement, { ...runOptions, onQueued, signal }),
       describe: (sql) => locked.describe(sql),
       commit: async (key) => {
         const position = await locked.commit(keyWithOwner(key, idempotencyKeyOwner));

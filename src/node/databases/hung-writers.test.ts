@@ -8,7 +8,7 @@ const program = `
   import { HungWriters } from ${JSON.stringify(new URL('../services/writer-watch.ts', import.meta.url))};
   import { createNodeRuntime } from ${JSON.stringify(new URL('../../runtime/interface.ts', import.meta.url))};
   const abandonWriter = () => { console.log('abandoned'); hung[Symbol.dispose](); };
-  const databases = [{ name: 'shop', writerBusyMs: () => 60_000, abandonWriter }];
+  const databases = [{ name: 'shop', writerBusyMs: () => 60_000, stopRunningWrite() {}, abandonWriter }];
   const hung = new HungWriters({ runtime: createNodeRuntime(), databases, drainTimeoutMs: 10 });
 `;
 

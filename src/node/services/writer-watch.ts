@@ -1,7 +1,7 @@
 /** Watchdogs of a node: for stalled writers while it runs, for hung writers while it shuts down, and for delays of its own event loop. */
 import { type Database, type DatabaseFailure, type DataThreads, toDatabaseFailure } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { durationBounds, Histogram, type Runtime, Schedule } from '../../runtime/interface.ts';
+import { durationBounds, Histogram, holdsInTime, type Runtime, Schedule } from '../../runtime/interface.ts';
 
 /** Interval of the checks, in milliseconds. */
 const stallCheckIntervalMs = 250;
@@ -84,6 +84,11 @@ const hangCheckIntervalMs = 100;
 /** Minimum time in milliseconds after which a writer counts as hung: any writer may be busy for a moment. */
 const minHangMs = 1_000;
 
+/** Milliseconds that a stopped write has for its rollback. */
+const rollbackGraceMs = 2_000;
+
+const answerPollMs = 10;
+
 export interface HungWritersOptions {
   readonly runtime: Runtime;
   readonly databases: readonly Database[];
@@ -92,13 +97,14 @@ export interface HungWritersOptions {
 }
 
 /**
- * During shutdown, abandons writers that are still stuck when the time for running requests is over, so that everything else
- * can close.
+ * During shutdown, stops the writes that still run when the time for requests is over. It abandons writers that stay stuck, so that
+ * everything else can close.
  */
 export class HungWriters implements Disposable {
   readonly #options: HungWritersOptions;
   readonly #abandoned = new Set<Database>();
   readonly #schedule: Schedule;
+  #abandonFromMs: number | undefined;
 
   constructor(options: HungWritersOptions) {
     this.#options = options;
@@ -109,6 +115,14 @@ export class HungWriters implements Disposable {
   /** Databases whose writers were abandoned. Their threads keep the process from exiting until it is killed. */
   get abandonedDatabases(): readonly string[] {
     return [...this.#abandoned].map(({ name }) => name);
+  }
+
+  /** Waits until the writes that run now have finished or were stopped, so that their clients and replicas learn the outcome. */
+  async awaitRunningWrites(): Promise<void> {
+    const { runtime, databases, drainTimeoutMs } = this.#options;
+    const writes = databases.flatMap((database) => database.watchRunningWrite() ?? []);
+    const polling = { limitMs: drainTimeoutMs + rollbackGraceMs, tickMs: answerPollMs };
+    await holdsInTime(runtime, polling, () => writes.every((isAnswered) => isAnswered()));
   }
 
   /**
@@ -126,9 +140,16 @@ export class HungWriters implements Disposable {
   }
 
   #check(): void {
-    const { databases, drainTimeoutMs } = this.#options;
-    for (const database of databases) {
-      if (!this.#abandoned.has(database) && database.writerBusyMs() >= Math.max(drainTimeoutMs, minHangMs)) {
+    const { runtime, databases, drainTimeoutMs } = this.#options;
+    const nowMs = runtime.clock.monotonicMs();
+    this.#abandonFromMs ??= nowMs + rollbackGraceMs;
+    for (const database of databases.filter((one) => !this.#abandoned.has(one))) {
+      const busyMs = database.writerBusyMs();
+      // The node's own last writes are short, and must succeed.
+      if (busyMs >= hangCheckIntervalMs) {
+        database.stopRunningWrite();
+      }
+      if (nowMs >= this.#abandonFromMs && busyMs >= Math.max(drainTimeoutMs, minHangMs)) {
         this.#abandoned.add(database);
         database.abandonWriter();
       }

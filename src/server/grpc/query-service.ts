@@ -70,7 +70,7 @@ class TransactionStream {
   #waiting = 0;
   /** Whether a commit has arrived. */
   #hasCommit = false;
-  /** Ends the wait for the write lock. */
+  /** Ends the wait for the write lock, and a running write. */
   readonly #abandoned = new AbortController();
 
   /** @param span of the whole transaction */

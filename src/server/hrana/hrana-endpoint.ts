@@ -111,6 +111,7 @@ export class HranaEndpoint {
     try {
       const database = route.database ?? unnamedDatabase(this.#context.node, request.headers.host);
       const access = new DatabaseAccess(this.#context.sql, database, identity, request.socket);
+      access.stopToken = request.headers['quorate-stop-token']?.toString();
       await access.checkAccess('read');
       const body = await this.#read(request, received);
       await this.#run(route, access, body, response);
