@@ -77,6 +77,7 @@ export class ClusterMap implements Disposable {
   #revision = 0;
   /** Number of complete loads so far. */
   #fullLoadCount = 0;
+  #groupChangeCount = 0;
 
   constructor(
     coordinator: Pick<Coordinator, 'mirror' | 'list' | 'commit'>,
@@ -102,6 +103,11 @@ export class ClusterMap implements Disposable {
   /** The map has all changes up to this revision. */
   get revision(): number {
     return this.#revision;
+  }
+
+  /** Grows whenever a group changes. Unlike `revision`, it ignores the beats of nodes. */
+  get groupChangeCount(): number {
+    return this.#groupChangeCount;
   }
 
   /** Names of all databases with a group. */
@@ -181,6 +187,7 @@ export class ClusterMap implements Disposable {
     if (!haveSameRevisions(this.#groups.get(database)?.entries ?? new Map(), entries)) {
       this.#groups.set(database, { entries, state: undefined });
       this.#dropIfEmpty(database);
+      this.#groupChangeCount += 1;
       this.#onChange({ isFullReload: false, databases: new Set([database]), leases: [], nodeIds: [] });
     }
   }
@@ -215,6 +222,7 @@ export class ClusterMap implements Disposable {
         databases.add(database);
       }
     }
+    this.#groupChangeCount += databases.size;
     this.#onChange({ isFullReload: isComplete, databases, ...this.#parseNodes(nodeKeys) });
   }
 

@@ -57,6 +57,7 @@ export class DatabaseCatalog {
   /** The size of each idle database, and their sum. */
   readonly #idleSizes = new Map<string, number>();
   #idleBytes = 0;
+  #changeCount = 0;
 
   constructor(services: NodeServices) {
     this.#services = services;
@@ -90,6 +91,11 @@ export class DatabaseCatalog {
     return this.active.list().reduce((sum, { sizeBytes }) => sum + sizeBytes, this.#idleBytes);
   }
 
+  /** Counts the changes that `watch` reports. While it stays the same, only the `active` databases can have changed. */
+  get changeCount(): number {
+    return this.#changeCount;
+  }
+
   /** Calls a listener with each database now, and after each change for as long as the node runs. */
   watch(listener: CatalogListener): void {
     this.#listeners.push(listener);
@@ -100,6 +106,7 @@ export class DatabaseCatalog {
 
   #onChanged(name: string): void {
     const database = this.find(name);
+    this.#changeCount += 1;
     this.#idleBytes -= this.#idleSizes.get(name) ?? 0;
     this.#idleSizes.delete(name);
     if (database?.state === 'idle') {

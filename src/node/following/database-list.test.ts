@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import { type DatabaseSummary, databaseList } from './database-list.ts';
+import { mock, test } from 'node:test';
+import { catalogVersion, DatabaseListCache, type DatabaseSummary, databaseList } from './database-list.ts';
 
 const shop: DatabaseSummary = {
   name: 'shop',
@@ -34,4 +34,19 @@ test('the databases of a node are listed again only when one was added, removed,
     assert.equal(answer.databases.length, changed.length);
     assert.notDeepEqual(answer.digest, digest);
   }
+});
+
+test('the list is built only for a follower that lacks it, or after a change of the catalog or of an open database', () => {
+  const cache = new DatabaseListCache();
+  const isBuilt = (changeCount: number, open: DatabaseSummary, knownDigest: Uint8Array) => {
+    const build = mock.fn(() => list([open], knownDigest));
+    cache.answer(catalogVersion({ changeCount, active: { list: () => [open] } }), knownDigest, build);
+    return build.mock.callCount() > 0;
+  };
+  const { digest } = list([shop]);
+  assert.equal(isBuilt(1, shop, digest), true);
+  assert.equal(isBuilt(1, shop, digest), false);
+  assert.equal(isBuilt(1, shop, new Uint8Array()), true);
+  assert.equal(isBuilt(2, shop, digest), true);
+  assert.equal(isBuilt(2, { ...shop, settings: { role: 'primary' } }, digest), true);
 });

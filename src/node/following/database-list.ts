@@ -11,6 +11,36 @@ export interface DatabaseSummary extends Pick<ManagedDatabase, 'name' | 'databas
   readonly settings?: Pick<DatabaseSettings, 'role'> | undefined;
 }
 
+/** What `catalogVersion` needs of a `DatabaseCatalog`. */
+export interface VersionedCatalog {
+  readonly changeCount: number;
+  readonly active: { list(): readonly DatabaseSummary[] };
+}
+
+/** A text that changes whenever the summary or the settings of a database do. It is computed without visiting idle databases. */
+export function catalogVersion({ changeCount, active }: VersionedCatalog): string {
+  const hash = createHash('sha256');
+  for (const { state, databaseId, replicationPath, settings } of active.list()) {
+    hash.update(JSON.stringify([state, replicationPath, settings])).update(databaseId ?? '');
+  }
+  return `${changeCount} ${hash.digest('hex')}`;
+}
+
+/** Answers the polls of followers without building the list again while nothing has changed. */
+export class DatabaseListCache {
+  #last: { readonly version: string; readonly unchanged: ListDatabasesResponse } | undefined;
+
+  /** @param version differs whenever the result of `build` may */
+  answer(version: string, knownDigest: Uint8Array, build: () => ListDatabasesResponse): ListDatabasesResponse {
+    if (this.#last?.version === version && this.#last.unchanged.digest.equals(knownDigest)) {
+      return this.#last.unchanged;
+    }
+    const list = build();
+    this.#last = { version, unchanged: { ...list, databases: [] } };
+    return list;
+  }
+}
+
 /**
  * Lists the databases of a node for servers that follow it. A list of thousands costs both sides a tenth of a second, so it is left out if
  * the caller already has its digest, as with an ETag.

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
 import { until } from '../../../test/until.ts';
 import type { DatabaseSettings } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
@@ -22,6 +22,8 @@ function followed(name: string): ManagedDatabase {
   };
   return { name, settings, specification: new DatabaseSpecification({ name, settings }) } as ManagedDatabase;
 }
+
+const allIdle = { changeCount: 0, active: { list: () => [] } };
 
 type Answer = readonly string[] | QuorateError;
 
@@ -56,6 +58,7 @@ async function rounds(here: readonly string[], answers: readonly Answer[]) {
     ...options,
     directory: { listDatabases: () => answerOf(answers[done.length] as Answer) },
     databases: {
+      ...allIdle,
       list: () => [...databases.values()],
       changeSettings: refuse,
       create: async (name) => {
@@ -111,6 +114,7 @@ test('of many new databases, the next is created when one has its content', asyn
     runtime: createNodeRuntime(nullLogger),
     directory: { listDatabases: () => answerOf(names) },
     databases: {
+      ...allIdle,
       list: () => [],
       changeSettings: refuse,
       delete: refuse,
@@ -130,4 +134,34 @@ test('of many new databases, the next is created when one has its content', asyn
     created[done]?.resolve();
     await until('the next is created', () => created.length > first + done);
   }
+});
+
+test('a poll visits the databases only after a change on either server', async () => {
+  let answer = await answerOf(['a']);
+  let polls = 0;
+  const list = mock.fn(() => [followed('a')]);
+  const databases = { ...allIdle, list, changeSettings: refuse, delete: refuse, create: refuse };
+  const listDatabases = async () => {
+    polls += 1;
+    return answer;
+  };
+  await using follower = new ServerFollower({
+    ...options,
+    intervalMs: 1,
+    runtime: createNodeRuntime(nullLogger),
+    directory: { listDatabases },
+    databases,
+  });
+  const isVisitedSoon = async () => {
+    polls = 0;
+    list.mock.resetCalls();
+    await until('several polls', () => polls > 3);
+    return list.mock.callCount() > 0;
+  };
+  follower.start();
+  assert.deepEqual([await isVisitedSoon(), await isVisitedSoon()], [true, false]);
+  databases.changeCount += 1;
+  assert.deepEqual([await isVisitedSoon(), await isVisitedSoon()], [true, false]);
+  answer = await answerOf(['a', 'b']);
+  assert.deepEqual([await isVisitedSoon(), await isVisitedSoon()], [true, true], 'a failed creation is repeated');
 });

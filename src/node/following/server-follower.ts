@@ -7,6 +7,7 @@ import { type Backoff, createBackoff, mapConcurrently, type Runtime, Schedule } 
 import type { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
 import { builtInDatabases } from '../settings/database-names.ts';
+import { catalogVersion, type VersionedCatalog } from './database-list.ts';
 import { type FollowPlan, type LocalDatabase, planFollowing } from './follow-plan.ts';
 
 /** Minimum time between two polls for each database of the server, in milliseconds: long lists cost both nodes time. */
@@ -22,7 +23,7 @@ const firstContentTimeoutMs = 5_000;
 const answersBeforeDeletion = 2;
 
 export interface ServerFollowerOptions {
-  readonly databases: Pick<DatabaseCatalog, 'list' | 'create' | 'changeSettings' | 'delete'>;
+  readonly databases: Pick<DatabaseCatalog, 'list' | 'create' | 'changeSettings' | 'delete'> & VersionedCatalog;
   /** Lists the databases of the followed server. */
   readonly directory: UpstreamDirectory;
   readonly runtime: Runtime;
@@ -57,6 +58,8 @@ export class ServerFollower implements AsyncDisposable {
   #splitBrainNames: ReadonlySet<string> = new Set();
   /** The last list from the server; it is reused while its digest is unchanged. */
   #lastAnswer: ListDatabasesResponse | undefined;
+  /** The upstream and the version of the catalog for which `#lastAnswer` has left nothing to do. */
+  #settledVersion: string | undefined;
   #state = 'asking';
   /** Whether this node once had all databases of the upstream. */
   #hasHadAllDatabases = false;
@@ -127,12 +130,17 @@ export class ServerFollower implements AsyncDisposable {
       this.#reportUnreachable(asQuorateError(error));
       return this.#backoff.nextDelayMs();
     }
+    const version = JSON.stringify([upstream, catalogVersion(this.#options.databases)]);
+    const isUnchanged = this.#state === 'following' && answer === this.#lastAnswer && version === this.#settledVersion;
     this.#lastAnswer = answer;
     this.#backoff.reset();
     this.#state = 'following';
     this.#lastError = undefined;
-    this.#detectSplitBrain(answer);
-    await this.#planAndExecute(answer, upstream);
+    if (!isUnchanged) {
+      this.#detectSplitBrain(answer);
+      const { create, redirect, missing } = await this.#planAndExecute(answer, upstream);
+      this.#settledVersion = create.length + redirect.length + missing.length === 0 ? version : undefined;
+    }
     this.#hasHadAllDatabases = true;
     return Math.max(intervalMs, answer.databases.length * intervalPerDatabaseMs);
   }
@@ -169,7 +177,7 @@ export class ServerFollower implements AsyncDisposable {
     this.#splitBrainNames = new Set(split.map(({ name }) => name));
   }
 
-  async #planAndExecute(answer: ListDatabasesResponse, upstream: Upstream): Promise<void> {
+  async #planAndExecute(answer: ListDatabasesResponse, upstream: Upstream): Promise<FollowPlan> {
     const { nodeId, databases, isWanted } = this.#options;
     const plan = planFollowing({
       nodeId,
@@ -188,6 +196,7 @@ export class ServerFollower implements AsyncDisposable {
     };
     await this.#execute(plan, { id: answer.nodeId, upstream }, tryOrSkip);
     this.#reportSkipped(leftAlone);
+    return plan;
   }
 
   async #execute(

@@ -178,6 +178,11 @@ export class Groups implements AsyncDisposable {
     });
   }
 
+  /** Grows whenever a group changes in the cluster map. */
+  get changeCount(): number {
+    return this.#coordination.map.groupChangeCount;
+  }
+
   #newCoordination(): NodeCoordination {
     const options = this.#options;
     return new NodeCoordination({

@@ -33,7 +33,7 @@ import { NodeDirectory, type NodeIdentity } from '../data-directory/node-directo
 import { lockAfterUnusedNode } from '../data-directory/unused-mark.ts';
 import { DatabaseCatalog } from '../databases/database-catalog.ts';
 import type { ManagedDatabase } from '../databases/managed-database.ts';
-import { databaseList, remoteListEntry } from '../following/database-list.ts';
+import { catalogVersion, DatabaseListCache, databaseList, remoteListEntry } from '../following/database-list.ts';
 import { checkReplicationFlags, warnOfUnusedFlags } from '../following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from '../following/server-follower.ts';
 import type { Groups } from '../groups/groups.ts';
@@ -132,6 +132,7 @@ export class Node implements AsyncDisposable {
   /** Whether a database of the followed server matches the patterns of those to replicate. */
   readonly #shouldFollow: (name: string) => boolean;
   #follower: ServerFollower | undefined;
+  readonly #databaseLists = new DatabaseListCache();
   #address: NodeAddress | undefined;
   readonly #signal: AbortSignal | undefined;
   #httpAddress: NodeAddress | undefined;
@@ -645,6 +646,11 @@ export class Node implements AsyncDisposable {
     const cluster = this.databases.isInGroup(systemDatabaseName) ? this.#groups?.placement?.cluster : undefined;
     // Until its map is loaded, a node of a cluster does not know which databases the others have.
     requireReady(cluster === undefined || cluster.groupOf(systemDatabaseName) !== undefined);
+    const version = [catalogVersion(this.databases), this.#groups?.changeCount, this.#groups?.placement?.isEnabled];
+    return this.#databaseLists.answer(version.join(), knownDigest, () => this.#buildDatabaseList(knownDigest));
+  }
+
+  #buildDatabaseList(knownDigest: Uint8Array): ListDatabasesResponse {
     const unrestored = this.#groups?.policy.automaticMembership?.missingGroups() ?? [];
     const remote = [...remoteGroups(this).map(({ config }) => config), ...unrestored].map(remoteListEntry);
     return databaseList(this.identity.nodeId, [...this.databases.list(), ...remote], knownDigest);
