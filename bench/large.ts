@@ -1,5 +1,5 @@
 /** What people do to a table that has grown, on three nodes with a backup and a change stream, beside plain SQLite. */
-import { rmSync } from 'node:fs';
+import { rmSync, statfsSync } from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,12 +11,18 @@ import type { ServerProcess } from '../test/server-process.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
 import { formatNumber } from './measuring/rounds.ts';
 import { ChangeTail } from './nodes/change-tail.ts';
-import { takePeakMemoryMb } from './nodes/process-memory.ts';
+import { processorSeconds, takePeakMemoryMb, threadSeconds } from './nodes/process-memory.ts';
 
 /** Size of a row in the file, in bytes. */
 const rowBytes = 315;
 
-const pollMs = 100;
+const pollMs = 200;
+
+/** The primary comes first. */
+type Servers = readonly [ServerProcess, ...ServerProcess[]];
+
+/** Seconds by the name of a step, a consumer or a kind of thread. */
+type Seconds = Record<string, number>;
 
 /** The statements of each step, which are one transaction. */
 function stepsFor(rows: number): Record<string, readonly string[]> {
@@ -68,43 +74,145 @@ async function untilStatuses(
   }
 }
 
-/** Writes a row, and waits until the replicas, the backup and the change stream have it. */
-async function untilSettled(servers: readonly [ServerProcess, ...ServerProcess[]], tail: ChangeTail): Promise<void> {
+/** Writes a row, and returns how long each consumer of the log takes to get it. */
+async function measureConsumers(servers: Servers, tail: ChangeTail): Promise<Seconds> {
   const marker = crypto.randomUUID();
-  await Promise.all([tail.waitFor(marker), writeEverywhere(servers, marker)]);
+  const streamed = tail.waitFor(marker);
+  const written = servers[0].execute(database, `INSERT INTO items (name) VALUES ('${marker}')`);
+  const secondsUntil = (positionOf: (statuses: DatabaseStatus[]) => number) =>
+    secondsOf(async () => {
+      const txId = await written;
+      await untilStatuses(servers, (all) => positionOf(all) >= txId);
+    });
+  const [replicas, backup, stream] = await Promise.all([
+    secondsUntil((all) => Math.min(...all.map(({ appliedTxId }) => appliedTxId))),
+    secondsUntil((all) => Math.max(...all.map(({ backups }) => backups[0]?.restorable?.lastTxId ?? 0))),
+    secondsOf(() => streamed),
+  ]);
+  return { replicas, backup, stream };
 }
 
-async function writeEverywhere(servers: readonly [ServerProcess, ...ServerProcess[]], marker: string): Promise<void> {
-  const txId = await servers[0].execute(database, `INSERT INTO items (name) VALUES ('${marker}')`);
-  const isApplied = ({ appliedTxId }: DatabaseStatus) => appliedTxId >= txId;
-  const isUploaded = ({ backups: [backup] }: DatabaseStatus) => (backup?.restorable?.lastTxId ?? 0) >= txId;
-  await untilStatuses(servers, (all) => all.every(isApplied) && all.some(isUploaded));
+/** The processor time so far. The consumers compete for the cores, so only this shows which of them is expensive. */
+function processorTimes([primary, ...replicas]: Servers): Seconds {
+  const pids = [primary, ...replicas].map(({ processId }) => processId);
+  const sum = (seconds: readonly number[]) => seconds.reduce((total, one) => total + one, 0);
+  const known = {
+    writer: threadSeconds(primary.processId, 'quorate data'),
+    replicas: sum(replicas.map(({ processId }) => threadSeconds(processId, 'quorate data'))),
+    stream: threadSeconds(primary.processId, 'quorate changes'),
+    // Backups are compressed on the threads of libuv, which also read files.
+    backup: sum(pids.map((pid) => threadSeconds(pid, 'libuv-worker'))),
+  };
+  return { ...known, other: sum(pids.map(processorSeconds)) - sum(Object.values(known)) };
 }
 
-async function run({ megabytes, directory, phases, report }: BenchmarkOptions): Promise<void> {
+function listSeconds(seconds: Seconds, before: Seconds = {}): string {
+  return Object.entries(seconds)
+    .map(([name, value]) => `${name} ${(value - (before[name] ?? 0)).toFixed(1)}`)
+    .join(', ');
+}
+
+/** Follows the free space of a disk, which also shows temporary files that have no name. */
+class DiskGrowth implements Disposable {
+  readonly #timer: NodeJS.Timeout;
+  peakMb = 0;
+
+  constructor(directory: string) {
+    const freeMb = () => {
+      const { bavail, bsize } = statfsSync(directory);
+      return (bavail * bsize) / 1e6;
+    };
+    const atStartMb = freeMb();
+    this.#timer = setInterval(() => {
+      this.peakMb = Math.max(this.peakMb, atStartMb - freeMb());
+    }, pollMs);
+  }
+
+  [Symbol.dispose](): void {
+    clearInterval(this.#timer);
+  }
+}
+
+interface Step {
+  readonly name: string;
+  readonly statements: readonly string[];
+  readonly sqliteSeconds: number;
+}
+
+/** Runs the chosen steps on plain SQLite. */
+async function measureSqlite({ megabytes, directory, phases, report }: BenchmarkOptions): Promise<Step[]> {
   const file = path.join(directory, 'plain.db');
-  const steps = Object.entries(stepsFor(Math.ceil((megabytes * 1e6) / rowBytes))).filter(
-    ([name]) => name === 'load' || phases === undefined || phases.includes(name),
-  );
-  const plainSeconds = new Map<string, number>();
-  {
-    using plain = new DatabaseSync(file);
-    plain.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');
-    for (const [name, statements] of steps) {
-      plainSeconds.set(name, await secondsOf(() => runInSqlite(plain, statements)));
-      if (name === 'load') {
-        const size = plain
-          .prepare('SELECT page_count * page_size / 1e6 AS mb FROM pragma_page_count, pragma_page_size')
-          .get();
-        report.print(`the table has ${formatNumber(Number(size?.['mb']))} MB`);
-      }
+  using closing = new DisposableStack();
+  closing.defer(() => rmSync(file));
+  const plain = closing.use(new DatabaseSync(file));
+  plain.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');
+  const steps: Step[] = [];
+  for (const [name, statements] of Object.entries(stepsFor(Math.ceil((megabytes * 1e6) / rowBytes)))) {
+    if (name === 'load' || phases === undefined || phases.includes(name)) {
+      steps.push({ name, statements, sqliteSeconds: await secondsOf(() => runInSqlite(plain, statements)) });
+    }
+    if (name === 'load') {
+      const size = plain.prepare('SELECT page_count * page_size / 1e6 AS mb FROM pragma_page_count, pragma_page_size');
+      report.print(`the table has ${formatNumber(Number(size.get()?.['mb']))} MB`);
     }
   }
-  rmSync(file);
+  return steps;
+}
 
+interface MeasuredStep extends Step {
+  /** Until the primary has answered. */
+  readonly seconds: number;
+  /** Until all consumers have the transaction, from its start. */
+  readonly everywhereSeconds: number;
+  readonly peakMb: number;
+}
+
+async function measureStep(
+  step: Step,
+  servers: Servers,
+  tail: ChangeTail,
+  { directory, report }: BenchmarkOptions,
+): Promise<MeasuredStep> {
+  using disk = new DiskGrowth(directory);
+  const before = processorTimes(servers);
+  const seconds = await secondsOf(() => servers[0].execute(database, ...step.statements));
+  const consumers = await measureConsumers(servers, tail);
+  const peaksMb = servers.map(({ processId }) => takePeakMemoryMb(processId));
+  report.print(`${step.name}: ${formatNumber(seconds)} s, SQLite ${formatNumber(step.sqliteSeconds)} s`);
+  report.print(`  further seconds: ${listSeconds(consumers)}`);
+  report.print(`  processor seconds: ${listSeconds(processorTimes(servers), before)}`);
+  report.print(`  highest memory ${peaksMb.map(Math.round).join(', ')} MB; further disk ${Math.round(disk.peakMb)} MB`);
+  report.figure(`large.vs_sqlite.${step.name}`, seconds / step.sqliteSeconds);
+  const everywhereSeconds = seconds + Math.max(...Object.values(consumers));
+  return { ...step, seconds, everywhereSeconds, peakMb: Math.max(...peaksMb) };
+}
+
+async function requireEqualDigests(servers: Servers): Promise<void> {
+  const digests = await Promise.all(servers.map((server) => server.digest(database)));
+  if (new Set(digests).size > 1) {
+    throw new Error(`the copies differ: ${digests.join(', ')}`);
+  }
+}
+
+function reportFigures(steps: readonly MeasuredStep[], { megabytes, report }: BenchmarkOptions): void {
+  const highest = (figureOf: (step: MeasuredStep) => number) => Math.max(...steps.map(figureOf));
+  const totalSeconds = steps.reduce((sum, step) => sum + step.everywhereSeconds, 0);
+  const figures = {
+    worst_vs_sqlite: highest((step) => step.seconds / step.sqliteSeconds),
+    everywhere_vs_sqlite: highest((step) => step.everywhereSeconds / step.sqliteSeconds),
+    peak_rss_mb: highest((step) => step.peakMb),
+    ms_per_mb: (1_000 * totalSeconds) / megabytes,
+  };
+  for (const [name, value] of Object.entries(figures)) {
+    report.figure(`large.${name}`, value);
+  }
+}
+
+async function run(options: BenchmarkOptions): Promise<void> {
+  const steps = await measureSqlite(options);
   await using closing = new AsyncDisposableStack();
   const scope = { after: (action: () => unknown) => closing.defer(async () => void (await action())) };
-  const args = [`--backup-to=${pathToFileURL(path.join(directory, 'backups'))}`];
+  const args = [`--backup-to=${pathToFileURL(path.join(options.directory, 'backups'))}`];
   // A lease of 0 is the default of the server, instead of the long one of tests.
   const servers = await new GroupFixture(scope, undefined, () => ({ args })).group(['one', 'two', 'three'], {
     leaseMs: 0,
@@ -117,24 +225,21 @@ async function run({ megabytes, directory, phases, report }: BenchmarkOptions): 
       throw new Error(`there was an election during the step ${step}: ${servers.map(({ log }) => log).join('')}`);
     }
   };
-  let peakMb = 0;
-  for (const [name, statements] of steps) {
-    const seconds = await secondsOf(() => primary.execute(database, ...statements));
-    let settling: number;
+  const measured: MeasuredStep[] = [];
+  for (const step of steps) {
     try {
-      settling = await secondsOf(() => untilSettled(servers, tail));
+      if (step.name === 'drop_table') {
+        await requireEqualDigests(servers);
+      }
+      measured.push(await measureStep(step, servers, tail, options));
     } finally {
       // An election also ends the change stream, whose error would hide the cause.
-      await requireSameTerm(name);
+      await requireSameTerm(step.name);
     }
-    const peaksMb = servers.map(({ processId }) => takePeakMemoryMb(processId));
-    peakMb = Math.max(peakMb, ...peaksMb);
-    const inSqlite = plainSeconds.get(name) as number;
-    const times = `${formatNumber(seconds)} s, SQLite ${formatNumber(inSqlite)} s; everywhere after ${formatNumber(settling)} s more`;
-    report.print(`${name}: ${times}; highest memory ${peaksMb.map(Math.round).join(', ')} MB`);
-    report.figure(`large.vs_sqlite.${name}`, seconds / inSqlite);
   }
-  report.figure('large.peak_rss_mb', peakMb);
+  reportFigures(measured, options);
+  await requireEqualDigests(servers);
+  options.report.print('there was no election, and the digests of all copies are equal');
 }
 
 export const benchmark: Benchmark = {

@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import http from 'node:http';
 
+const keptBytes = 2_000;
+
 /** A consumer of a change stream that only looks for a text in it, so that transactions of any size need no memory here. */
 export class ChangeTail implements Disposable {
   readonly #response: http.IncomingMessage;
@@ -25,14 +27,13 @@ export class ChangeTail implements Disposable {
   }
 
   #onData(bytes: Buffer): void {
-    const searched = Buffer.concat([this.#latest, bytes]);
-    if (this.#wanted !== undefined && searched.includes(this.#wanted.text)) {
+    this.#latest = Buffer.concat([this.#latest, bytes.subarray(-keptBytes)]).subarray(-keptBytes);
+    if (this.#wanted !== undefined && this.#latest.includes(this.#wanted.text)) {
       this.#wanted.found.resolve();
     }
-    this.#latest = searched.subarray(-500);
   }
 
-  /** Resolves when a short text arrives. */
+  /** Resolves when a short text arrives in the last change of the stream. */
   waitFor(text: string): Promise<void> {
     this.#wanted = { text, found: Promise.withResolvers() };
     return this.#response.closed ? Promise.reject(this.#endError) : this.#wanted.found.promise;

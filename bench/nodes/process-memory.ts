@@ -53,12 +53,23 @@ export function writtenBytes(rootPid: number): number {
   return processTree(rootPid).reduce((sum, pid) => sum + bytesOf(pid), 0);
 }
 
+/** Seconds of processor time that the running threads whose names begin like this have used in a process. */
+export function threadSeconds(pid: number, name: string): number {
+  const tasks = readdirSync(`/proc/${pid}/task`).filter((task) => programName(Number(task)).startsWith(name));
+  const ticks = tasks.flatMap((task) => readTicks(`/proc/${pid}/task/${task}/stat`).slice(0, 2));
+  return ticks.reduce((sum, count) => sum + count, 0) / ticksPerSecond;
+}
+
 function ticksOf(pid: number): number {
-  const stat = unlessEnded(() => readFileSync(`/proc/${pid}/stat`, 'utf8'), '');
+  return readTicks(`/proc/${pid}/stat`).reduce((sum, count) => sum + count, 0);
+}
+
+/** The time in user mode and in the kernel, first of a process or thread itself, then of its children that have ended. */
+function readTicks(statFile: string): number[] {
+  const stat = unlessEnded(() => readFileSync(statFile, 'utf8'), '');
   // The name of the program, in parentheses, may hold blanks.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  // In user mode and in the kernel, first of the process itself, then of its children that have ended.
-  return fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0);
+  return fields.slice(11, 15).map(Number);
 }
 
 /** What is read about a process, or `otherwise` if it has ended meanwhile. */
