@@ -29,6 +29,9 @@ const contentOffset = preambleBytes + 4;
 /** Limit for the content of an object, so that a forged one cannot exhaust memory: the largest transaction, and a header. */
 const maxContentBytes = 1024 ** 3 + 1024 ** 2;
 
+/** The default level takes up to four times as long, while replicas and change streams need the processor for the same transaction. */
+const zstdParameters = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
+
 const decompress = promisify(zlib.zstdDecompress);
 
 /**
@@ -68,7 +71,7 @@ export async function seal(path: string, header: object, body: Uint8Array, { key
 async function compress(head: Uint8Array, body: Uint8Array): Promise<Buffer[]> {
   const size = head.length + body.length;
   const pieces: Buffer[] = [];
-  const stream = zlib.createZstdCompress({ chunkSize: size + 64, pledgedSrcSize: size });
+  const stream = zlib.createZstdCompress({ chunkSize: size + 64, pledgedSrcSize: size, params: zstdParameters });
   stream.on('data', (piece: Buffer) => pieces.push(piece));
   stream.write(head);
   await finished(stream.end(body));
