@@ -321,7 +321,7 @@ export class ChangeCursor implements Disposable {
         sizeBytes += record.sizeBytes;
         const chunked = chunks.add(record, () => this.#isAbandoned(record, throughTxId, content));
         kept = sizeBytes > rangeBytes || chunked !== undefined ? undefined : kept;
-        const changes = chunked?.isAbandoned ? [] : consume(reader.lookAhead(record), { keeps: kept !== undefined });
+        const changes = chunked?.isAbandoned ? [] : reader.lookAhead(record, { keeps: kept !== undefined });
         kept?.push(decoded(record, changes));
       }
     };
@@ -402,17 +402,6 @@ export class ChangeCursor implements Disposable {
   [Symbol.dispose](): void {
     this.#close();
   }
-}
-
-/** Reads all changes, and returns them if they are to be kept. */
-function consume(changes: Iterable<RecordChange>, { keeps }: { readonly keeps: boolean }): RecordChange[] {
-  const kept: RecordChange[] = [];
-  for (const change of changes) {
-    if (keeps) {
-      kept.push(change);
-    }
-  }
-  return kept;
 }
 
 function decoded({ txId, term, timeMs }: LogRecord, changes: Iterable<RecordChange>): DecodedRecord {

@@ -1,5 +1,5 @@
 import type { SerializedError } from '../errors/interface.ts';
-import { type RowEvent, rowJson, type StreamedTable } from '../sqlite/interface.ts';
+import { imagesJson, type RowEvent, rowJson, type StreamedTable } from '../sqlite/interface.ts';
 import { withoutCopyMark } from './change-token.ts';
 import type { ChangeMessage, ChangeRequest, DatabaseFiles } from './types.ts';
 
@@ -53,6 +53,8 @@ export class EventEncoder {
     const { token, previousToken } = record;
     const nowMs = this.#options.nowMs();
     let changes = '';
+    let table: StreamedTable | undefined;
+    let origin = '';
     let { part, order } = sent ?? { part: 0, order: 0 };
     for (const event of events) {
       if (event.order <= order) {
@@ -67,7 +69,11 @@ export class EventEncoder {
         changes = '';
       }
       order = event.order;
-      changes += `${changes === '' ? '' : ','}${this.#event(record, event, nowMs)}`;
+      if (event.table !== table) {
+        table = event.table;
+        origin = this.#origin(record, table, nowMs);
+      }
+      changes += `${changes === '' ? '' : ','}${eventJson(event, origin)}`;
     }
     if (changes !== '') {
       const parts = part === 0 ? '' : `"part":${part + 1},"isLast":true,`;
@@ -92,12 +98,12 @@ export class EventEncoder {
     return { kind: 'heartbeat', txId, token, id: `heartbeat-${token}`, text: `{"token":"${token}","changes":[]}` };
   }
 
-  #event(record: EncodedTransaction, { table, before, after, order, tableOrder }: RowEvent, nowMs: number): string {
-    const op = before === undefined ? 'c' : after === undefined ? 'd' : 'u';
-    const images = `"before":${before ? rowJson(table, before) : null},"after":${after ? rowJson(table, after) : null}`;
+  /** What all changes of a table in a transaction have between their rows and their numbers. */
+  #origin(record: EncodedTransaction, table: StreamedTable, nowMs: number): string {
     const source = `${this.#source(table)}"ts_ms":${record.timeMs},"snapshot":false,"txId":${record.txId}}`;
-    const transaction = `{"id":"${this.#unique(record.id)}","total_order":${order},"data_collection_order":${tableOrder}}`;
-    return `{"op":"${op}",${images},"source":${source},"ts_ms":${nowMs},"transaction":${transaction}}`;
+    const transaction = `{"id":"${this.#unique(record.id)}","total_order":`;
+    // `join` makes one flat string, whereas V8 would walk through the pieces of a concatenation again for each change.
+    return [',"source":', source, ',"ts_ms":', nowMs, ',"transaction":', transaction].join('');
   }
 
   /** The members of a multi-primary database have the same positions for different transactions. */
@@ -117,6 +123,12 @@ export class EventEncoder {
     }
     return source;
   }
+}
+
+function eventJson(event: RowEvent, origin: string): string {
+  const { before, after, order, tableOrder } = event;
+  const start = before === undefined ? '{"op":"c",' : after === undefined ? '{"op":"d",' : '{"op":"u",';
+  return `${start}${imagesJson(event)}${origin}${order},"data_collection_order":${tableOrder}}}`;
 }
 
 /** What the node asks of the thread of the change streams. Each stream has a number. */

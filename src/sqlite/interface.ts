@@ -27,7 +27,7 @@ export type { ChangeFilterOptions } from './changes/change-filter.ts';
 export { ChangeReader } from './changes/change-reader.ts';
 export { beforeAllRows, type ExistingRowsPosition } from './changes/existing-rows.ts';
 export type { RowEvent } from './changes/row-event.ts';
-export { rowJson, valueJson } from './changes/row-event.ts';
+export { imagesJson, rowJson, valueJson } from './changes/row-event.ts';
 export {
   hasStreamedChanges,
   type RecordChange,

@@ -4,7 +4,7 @@ import { StatementCache } from '../driver/sqlite-statement.ts';
 import type { SqlValue } from '../driver/types.ts';
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { changeFlags, rowItems } from '../encoding/operation-format.ts';
-import { isRekeyed, type RowChange } from '../operations/row-changes.ts';
+import { isRekeyed, type RowChange, setLength } from '../operations/row-changes.ts';
 import type { StoredRow } from '../tables/stored-rows.ts';
 import { type ColumnShape, collateClause, type TableShape, withKeyCollations } from '../tables/table-shape.ts';
 
@@ -15,11 +15,11 @@ const maxStatements = 100;
  * Returns a function that gives the placeholders of one statement, in order. `rawTextPositions`: the positions of texts that are bound as
  * blobs.
  */
-function placeholderGenerator(rawTextPositions: ReadonlySet<number>): () => string {
+function placeholderGenerator(rawTextPositions: readonly number[]): () => string {
   let count = 0;
   return () => {
     count += 1;
-    return rawTextPositions.has(count - 1) ? `CAST(?${count} AS TEXT)` : `?${count}`;
+    return rawTextPositions.includes(count - 1) ? `CAST(?${count} AS TEXT)` : `?${count}`;
   };
 }
 
@@ -34,7 +34,8 @@ export class TableWriter {
   readonly #qualifiedName: string;
   readonly #statements = new StatementCache<{ readonly statement: StatementSync }>(maxStatements);
   readonly #parameters: SqlValue[] = [];
-  readonly #rawTextPositions = new Set<number>();
+  #parameterCount = 0;
+  readonly #rawTextPositions: number[] = [];
 
   constructor(db: DatabaseSync, table: TableShape) {
     this.#db = db;
@@ -47,8 +48,8 @@ export class TableWriter {
    * @throws the error of node:sqlite if a new row conflicts with another one
    */
   apply(change: RowChange): boolean {
-    this.#parameters.length = 0;
-    this.#rawTextPositions.clear();
+    this.#parameterCount = 0;
+    setLength(this.#rawTextPositions, 0);
     // Records of earlier versions can flag their old values as outdated. The key alone then identifies the row.
     const checksOldValues = (change.flags & changeFlags.staleOldValues) === 0;
     switch (change.kind) {
@@ -70,6 +71,7 @@ export class TableWriter {
           this.#bindAll(change.before);
         }
     }
+    setLength(this.#parameters, this.#parameterCount);
     return this.#statementFor(change).run(...this.#parameters).changes === 1n;
   }
 
@@ -81,18 +83,18 @@ export class TableWriter {
     for (let i = 0; i < values.length; i++) {
       const value = values[i] as StoredValue;
       if (value instanceof RawText) {
-        this.#rawTextPositions.add(this.#parameters.length);
-        this.#parameters.push(value.bytes);
+        this.#rawTextPositions.push(this.#parameterCount);
+        this.#parameters[this.#parameterCount++] = value.bytes;
       } else {
-        this.#parameters.push(value);
+        this.#parameters[this.#parameterCount++] = value;
       }
     }
   }
 
   #statementFor(change: RowChange): StatementSync {
     const columns = change.kind === rowItems.update ? change.changedColumnsCacheKey : '';
-    const shape = `${change.kind}.${change.flags}.${columns}`;
-    const key = this.#rawTextPositions.size === 0 ? shape : `${shape}.${[...this.#rawTextPositions].join(',')}`;
+    const shape = String.fromCharCode(change.kind | change.flags) + columns;
+    const key = this.#rawTextPositions.length === 0 ? shape : `${shape}.${this.#rawTextPositions.join(',')}`;
     const cached = this.#statements.get(key);
     if (cached !== undefined) {
       return cached.statement;

@@ -24,6 +24,7 @@ import {
   type StreamedTable,
   type StreamedTables,
   StreamedTableTracker,
+  type TablesAtRecord,
 } from './streamed-tables.ts';
 
 /** Default memory for the rows whose missing columns are being collected, in bytes. Further rows spill to a temporary file. */
@@ -118,12 +119,12 @@ export class ChangeReader implements Disposable {
   }
 
   /**
-   * Reads a record of the range for the first time. The caller must consume all changes, and can pass them to `events`.
+   * Reads a record of the range for the first time. With `keeps`, it returns the changes, which can be passed to `events`.
    * @throws QuorateError DIVERGED if a table was dropped, renamed or rebuilt, so that a copy would no longer equal it
    */
-  *lookAhead({ operations }: CapturedTransaction): Generator<RecordChange> {
+  lookAhead({ operations }: CapturedTransaction, { keeps }: { readonly keeps: boolean }): RecordChange[] {
     const tables = this.#requireTables();
-    const changes = this.#decoder.changes(operations, {
+    const tracked: TablesAtRecord = {
       get current() {
         return tables.current;
       },
@@ -138,11 +139,16 @@ export class ChangeReader implements Disposable {
         );
         this.#tableVersions.push(tables.current);
       },
-    });
-    for (const change of changes) {
+    };
+    const kept: RecordChange[] = [];
+    // An insert or a delete only matters here for a row that an earlier update has changed.
+    for (const change of this.#decoder.changes(operations, tracked, () => !keeps && this.#rowStates.isEmpty)) {
       this.#collectOldValues(change);
-      yield change;
+      if (keeps) {
+        kept.push(change);
+      }
     }
+    return kept;
   }
 
   /** Reads a record again after `lookAhead`. Call this for all records of the range, in order. */
@@ -157,8 +163,7 @@ export class ChangeReader implements Disposable {
   }
 
   /**
-   * Reads missing values from the pinned content, to which the records have been read. Returns false if some are still missing:
-   * then pin again, look ahead to the new position, and continue.
+   * Reads missing values from the pinned content, to which the records have been read. Call this until it returns true.
    */
   fillMissingValues(): boolean {
     const tables = new Map([...this.#requireTables().current.values()].map((table) => [table.id, table]));
@@ -166,7 +171,10 @@ export class ChangeReader implements Disposable {
       const table = tables.get(state.table);
       // A *place* is the index of a column that stays the same when other columns are added or dropped. `width` counts all places.
       const isMissing = table?.places.some((place) => state.values[place] === undefined);
-      const row = table && isMissing ? withErrorsOf(this.#db, () => this.#readerFor(table).read(state.key)) : undefined;
+      const row =
+        table && isMissing
+          ? withErrorsOf(this.#db, () => this.#readerFor(table).readWithStrings(state.key))
+          : undefined;
       if (table !== undefined && row !== undefined) {
         addMissingValues(state, table, undefined, row.values);
       }

@@ -41,16 +41,47 @@ function jsonKeysOf(table: StreamedTable): readonly (string | undefined)[] {
  * A row as a JSON object. What JSON cannot represent is an object whose only field names the type: `blob` and `textBytes` in
  * hexadecimal, `integer` and `real`. Values that are not known are absent.
  */
-export function rowJson(table: StreamedTable, { key, values }: RowImage): string {
+export function rowJson(table: StreamedTable, row: RowImage): string {
   const names = jsonKeysOf(table);
   let text = '';
   for (let i = 0; i < names.length; i++) {
-    const value = i < key.length ? key[i] : values[i - key.length];
-    if (names[i] !== undefined && value !== undefined) {
-      text += `${text === '' ? '{' : ','}${names[i]}${valueJson(value)}`;
+    const field = fieldJson(names[i], valueAt(row, i));
+    if (field !== undefined) {
+      text += (text === '' ? '{' : ',') + field;
     }
   }
   return text === '' ? '{}' : `${text}}`;
+}
+
+/** The fields `before` and `after` of a change. The columns that an update leaves as they are get encoded once. */
+export function imagesJson({ table, before, after }: RowEvent): string {
+  if (before === undefined || after === undefined) {
+    return `"before":${before ? rowJson(table, before) : null},"after":${after ? rowJson(table, after) : null}`;
+  }
+  const oldFields: string[] = [];
+  const newFields: string[] = [];
+  const names = jsonKeysOf(table);
+  for (let i = 0; i < names.length; i++) {
+    const oldValue = valueAt(before, i);
+    const newValue = valueAt(after, i);
+    const oldField = fieldJson(names[i], oldValue);
+    const newField = Object.is(oldValue, newValue) ? oldField : fieldJson(names[i], newValue);
+    if (oldField !== undefined) {
+      oldFields.push(oldField);
+    }
+    if (newField !== undefined) {
+      newFields.push(newField);
+    }
+  }
+  return `"before":{${oldFields.join()}},"after":{${newFields.join()}}`;
+}
+
+function valueAt({ key, values }: RowImage, column: number): StoredValue | undefined {
+  return column < key.length ? key[column] : values[column - key.length];
+}
+
+function fieldJson(name: string | undefined, value: StoredValue | undefined): string | undefined {
+  return name === undefined || value === undefined ? undefined : name + valueJson(value);
 }
 
 /** A value as JSON. A number without a fraction is an INTEGER, so a REAL always has a fraction or an exponent. */

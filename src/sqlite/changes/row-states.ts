@@ -1,8 +1,8 @@
 /** Where `ChangeReader` keeps the rows whose updates lack columns: in memory up to a limit, and in a temporary file beyond it. */
-import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import type { StoredValue } from '../encoding/byte-reader.ts';
-import { decodeValues, encodeValues } from '../encoding/row-image.ts';
-import { openDatabaseFile } from '../files/database-file.ts';
+import { ByteReader, type StoredValue } from '../encoding/byte-reader.ts';
+import { ByteWriter } from '../encoding/byte-writer.ts';
+import { PagedFile } from './paged-file.ts';
+import { copyOutOfRecord } from './streamed-tables.ts';
 
 /** The content of a row that some record of a range updates without all columns. */
 export interface RowState {
@@ -22,23 +22,25 @@ const stateOverheadBytes = 400;
 const valueOverheadBytes = 32;
 const arrayOverheadBytes = 200;
 
-/** Maximum number of incomplete states that are loaded at once. */
-const maxLoadedStates = 200;
+/** Once there is a file, states move there sooner, because objects that live briefly cost the garbage collector little. */
+const memoryShareWithFile = 1 / 64;
 
-/**
- * The states of many rows by their ids. What does not fit into memory is kept in a temporary file, which SQLite creates and removes.
- */
+/** The states of many rows by their ids. What does not fit into memory is kept in a temporary file. */
 export class RowStates implements Disposable {
   readonly #limitBytes: number;
   readonly #inMemory = new Map<string, RowState>();
   #inMemoryBytes = 0;
   /** The state that the caller may be modifying. `#inMemoryBytes` does not include it. */
   #borrowed: RowState | undefined;
-  #file: StateFile | undefined;
+  #file: PagedFile | undefined;
 
   /** @param limitBytes of memory */
   constructor(limitBytes: number) {
     this.#limitBytes = limitBytes;
+  }
+
+  get isEmpty(): boolean {
+    return this.#inMemory.size === 0 && this.#file === undefined;
   }
 
   /** The state of a row. Modify it before the next call, which may spill it to the file. */
@@ -51,8 +53,8 @@ export class RowStates implements Disposable {
       this.#borrowed = inMemory;
       return inMemory;
     }
-    const stored = this.#file?.read(id);
-    return stored && this.add(id, stored);
+    const stored = this.#file?.get(id);
+    return stored && this.add(id, decodeState(stored));
   }
 
   add(id: string, state: RowState): RowState {
@@ -85,27 +87,33 @@ export class RowStates implements Disposable {
       }
       return true;
     }
-    this.#spill();
-    const states = this.#file.nextIncomplete(this.#limitBytes);
-    const isDone = states.size === 0;
-    for (const [id, state] of states) {
-      states.delete(id);
-      complete(this.add(id, state));
+    if (this.#inMemory.size > 0) {
+      this.#spill();
     }
-    return isDone;
+    const ids = this.#file.nextIds();
+    for (const id of ids) {
+      const state = decodeState(this.#file.get(id) as Uint8Array);
+      if (!state.isComplete) {
+        complete(state);
+        this.#file.set(id, encodeState(state));
+      }
+    }
+    return ids.length === 0;
   }
 
   #enforceLimit(): void {
     this.#inMemoryBytes += this.#borrowed === undefined ? 0 : estimateBytes(this.#borrowed);
     this.#borrowed = undefined;
-    if (this.#inMemoryBytes > this.#limitBytes) {
+    if (this.#inMemoryBytes > this.#limitBytes * (this.#file === undefined ? 1 : memoryShareWithFile)) {
       this.#spill();
     }
   }
 
   #spill(): void {
-    this.#file ??= new StateFile();
-    this.#file.write(this.#inMemory);
+    this.#file ??= new PagedFile();
+    for (const [id, state] of this.#inMemory) {
+      this.#file.set(id, encodeState(state));
+    }
     this.#clearMemory();
   }
 
@@ -126,86 +134,44 @@ export class RowStates implements Disposable {
   }
 }
 
-/** A state in the file: table, number of key values, which values are known, all of them encoded, `isComplete`, `pendingUpdates`. */
-type StoredState = readonly [number, number, string, Uint8Array, number, number];
+/** Shared by all states, because a new buffer costs more than most of them. */
+const writer = new ByteWriter(Number.POSITIVE_INFINITY);
 
-const stateColumns = 'owner, keys, known, content, is_complete, updates';
+function encodeState({ table, key, values, isComplete, pendingUpdates }: RowState): Uint8Array {
+  writer.truncate(0);
+  writer.varint(table);
+  writer.byte(Number(isComplete));
+  writer.varint(pendingUpdates);
+  writeValues(key);
+  writeValues(values);
+  return writer.finish();
+}
 
-/** States in a temporary file. They are stored in the order of their first update, in which they are also read. */
-class StateFile implements Disposable {
-  readonly #db: DatabaseSync;
-  readonly #select: StatementSync;
-  readonly #selectIncomplete: StatementSync;
-  readonly #insert: StatementSync;
-  /** The rowid of the last state that `nextIncomplete` has returned. */
-  #lastIncomplete = 0;
-
-  constructor() {
-    this.#db = openDatabaseFile('', { returnArrays: true });
-    this.#db.exec(`PRAGMA journal_mode = OFF; CREATE TABLE row (id BLOB UNIQUE, ${stateColumns}); BEGIN`);
-    this.#select = this.#db.prepare(`SELECT ${stateColumns} FROM row WHERE id = ?`);
-    this.#selectIncomplete = this.#db.prepare(
-      `SELECT rowid, hex(id), ${stateColumns} FROM row WHERE rowid > ? AND NOT is_complete LIMIT ${maxLoadedStates}`,
-    );
-    this.#insert = this.#db.prepare(`INSERT INTO row VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE
-      SET (known, content, is_complete, updates) = (excluded.known, excluded.content, excluded.is_complete, excluded.updates)`);
-  }
-
-  read(id: string): RowState | undefined {
-    const row = this.#select.get(Buffer.from(id, 'latin1')) as StoredState | undefined;
-    return row && decodeState(row);
-  }
-
-  /** Returns each incomplete state once, by its id. A call ends after the state that exceeds the limit. */
-  nextIncomplete(limitBytes: number): Map<string, RowState> {
-    const states = new Map<string, RowState>();
-    const rows: Iterable<unknown> = this.#selectIncomplete.iterate(this.#lastIncomplete);
-    let bytes = 0;
-    for (const [rowid, id, ...stored] of rows as Iterable<[number, string, ...StoredState]>) {
-      const state = decodeState(stored);
-      states.set(Buffer.from(id, 'hex').toString('latin1'), state);
-      this.#lastIncomplete = rowid;
-      bytes += estimateBytes(state);
-      if (bytes > limitBytes) {
-        break;
-      }
+function writeValues(values: readonly (StoredValue | undefined)[]): void {
+  writer.varint(values.length);
+  for (const value of values) {
+    writer.byte(Number(value !== undefined));
+    if (value !== undefined) {
+      writer.stored(value);
     }
-    return states;
-  }
-
-  write(states: ReadonlyMap<string, RowState>): void {
-    for (const [id, { table, key, values, isComplete, pendingUpdates }] of states) {
-      // `map` would skip columns that were added later and are not known.
-      const known = Array.from(values, (value) => (value === undefined ? '0' : '1')).join('');
-      const content = encodeValues([...key, ...values.filter((value) => value !== undefined)]);
-      this.#insert.run(
-        Buffer.from(id, 'latin1'),
-        table,
-        key.length,
-        known,
-        content,
-        Number(isComplete),
-        pendingUpdates,
-      );
-    }
-  }
-
-  [Symbol.dispose](): void {
-    this.#db.close();
   }
 }
 
-function decodeState([table, keyCount, known, content, isComplete, pendingUpdates]: StoredState): RowState {
-  const presenceFlags = [...known];
-  const stored = decodeValues(content, keyCount + presenceFlags.filter((mark) => mark === '1').length);
-  let next = keyCount;
-  return {
-    table,
-    key: stored.slice(0, keyCount),
-    values: presenceFlags.map((mark) => (mark === '1' ? stored[next++] : undefined)),
-    isComplete: isComplete === 1,
-    pendingUpdates,
-  };
+function decodeState(bytes: Uint8Array): RowState {
+  const reader = new ByteReader(bytes);
+  const table = reader.varint();
+  const isComplete = reader.byte() === 1;
+  const pendingUpdates = reader.varint();
+  const key = readValues(reader) as StoredValue[];
+  return { table, key, values: readValues(reader), isComplete, pendingUpdates };
+}
+
+function readValues(reader: ByteReader): (StoredValue | undefined)[] {
+  const values = new Array<StoredValue | undefined>(reader.varint());
+  for (let i = 0; i < values.length; i++) {
+    values[i] = reader.byte() === 1 ? copyOutOfRecord(reader.value()) : undefined;
+  }
+  return values;
 }
 
 function estimateBytes({ values }: RowState): number {

@@ -146,7 +146,7 @@ export interface RecordChange {
 }
 
 /** The tables while a record is read. */
-interface TablesAtRecord {
+export interface TablesAtRecord {
   readonly current: StreamedTables;
   /** Runs a schema statement. */
   change(sql: string): void;
@@ -177,9 +177,10 @@ export class RecordDecoder {
 
   /**
    * The changes of one record, which must all be read before those of the next one. Blobs are views into the record.
+   * @param needsOnlyUpdates whether the next change may be left out if it inserts or deletes a row
    * @throws QuorateError PROTOCOL_ERROR, DIVERGED
    */
-  *changes(operations: Uint8Array, tables: TablesAtRecord): Generator<RecordChange> {
+  *changes(operations: Uint8Array, tables: TablesAtRecord, needsOnlyUpdates?: () => boolean): Generator<RecordChange> {
     if ((chunkOf(operations)?.index ?? 0) === 0) {
       this.#order = 0;
       this.#tableOrders.clear();
@@ -189,15 +190,16 @@ export class RecordDecoder {
         tables.change(Buffer.from(payload).toString());
       } else if (kind === operationKinds.rows) {
         this.#reader.open(new ByteReader(payload));
-        yield* this.#decodeRows(tables.current);
+        yield* this.#decodeRows(tables.current, needsOnlyUpdates);
       }
     }
   }
 
-  *#decodeRows(tables: StreamedTables): Generator<RecordChange> {
+  *#decodeRows(tables: StreamedTables, needsOnlyUpdates: (() => boolean) | undefined): Generator<RecordChange> {
     const reader = this.#reader;
     let reference: TableReference | undefined;
     let table: StreamedTable | undefined;
+    reader.skipsWholeRows = needsOnlyUpdates?.() ?? false;
     while (reader.next()) {
       if (reader.table !== reference) {
         reference = reader.table as TableReference;
@@ -207,8 +209,9 @@ export class RecordDecoder {
         const tableOrder = (this.#tableOrders.get(table.id) ?? 0) + 1;
         this.#tableOrders.set(table.id, tableOrder);
         this.#order += 1;
-        if (this.#isWanted(table)) {
+        if ((reader.kind === rowItems.update || !reader.skipsWholeRows) && this.#isWanted(table)) {
           yield toRecordChange(table, reader, { order: this.#order, tableOrder });
+          reader.skipsWholeRows = needsOnlyUpdates?.() ?? false;
         }
       }
     }
@@ -247,7 +250,7 @@ function rowId({ id }: StreamedTable, key: readonly StoredValue[]): string {
 /** Copies a value that is a view into a record, so that it stays valid and does not retain the record. */
 export function copyOutOfRecord(value: StoredValue): StoredValue {
   if (value instanceof RawText) {
-    return new RawText(Uint8Array.from(value.bytes));
+    return new RawText(new Uint8Array(value.bytes));
   }
-  return value instanceof Uint8Array ? Uint8Array.from(value) : value;
+  return value instanceof Uint8Array ? new Uint8Array(value) : value;
 }

@@ -57,6 +57,8 @@ export class RowChangeReader implements RowChange {
   /** The last table that a payload has named, and the bytes that name it. */
   #lastTable: TableReference | undefined;
   #lastTableBytes = new Uint8Array();
+  /** Whether `next` skips the values of an inserted or deleted row. */
+  skipsWholeRows: boolean;
   /** The table of the current change. */
   table: TableReference | undefined;
   /** Offset of the current change. */
@@ -72,6 +74,7 @@ export class RowChangeReader implements RowChange {
 
   constructor({ keysOnly = false }: { readonly keysOnly?: boolean } = {}) {
     this.#keysOnly = keysOnly;
+    this.skipsWholeRows = keysOnly;
   }
 
   /** Starts a rows payload, which `reader` has from its offset to its end. */
@@ -148,7 +151,7 @@ export class RowChangeReader implements RowChange {
       );
     }
     this.#readValues(this.key, table.keyCount);
-    this.newKey.length = 0;
+    setLength(this.newKey, 0);
     this.#valuesOffset = this.#reader.offset;
     switch (this.kind) {
       case rowItems.insert:
@@ -169,24 +172,27 @@ export class RowChangeReader implements RowChange {
 
   #readUpdate(table: TableReference): void {
     this.#readValues(this.newKey, (this.flags & changeFlags.keyChanged) === 0 ? 0 : table.keyCount);
-    const bitmap = this.#reader.view((table.valueCount + 7) >> 3);
-    this.changedColumnsCacheKey = bitmap.toString('latin1');
-    this.changedColumns.length = 0;
-    this.before.length = 0;
-    this.after.length = 0;
+    let bitmap = '';
+    for (let i = 0; i < table.valueCount; i += 8) {
+      bitmap += String.fromCharCode(this.#reader.byte());
+    }
+    this.changedColumnsCacheKey = bitmap;
+    let count = 0;
     for (let i = 0; i < table.valueCount; i++) {
-      if (((bitmap[i >> 3] as number) & (1 << (i & 7))) !== 0) {
-        if (this.#keysOnly) {
-          if (this.#skipValuePair()) {
-            this.changedColumns.push(i);
-          }
-        } else {
-          this.changedColumns.push(i);
-          this.before.push(this.#reader.value());
-          this.after.push(this.#reader.value());
-        }
+      if ((bitmap.charCodeAt(i >> 3) & (1 << (i & 7))) === 0) {
+        continue;
+      }
+      if (!this.#keysOnly) {
+        this.before[count] = this.#reader.value();
+        this.after[count] = this.#reader.value();
+        this.changedColumns[count++] = i;
+      } else if (this.#skipValuePair()) {
+        this.changedColumns[count++] = i;
       }
     }
+    setLength(this.changedColumns, count);
+    setLength(this.before, this.#keysOnly ? 0 : count);
+    setLength(this.after, this.#keysOnly ? 0 : count);
   }
 
   /** Skips an old and a new value. Returns whether they differ, because an update in the log may also contain unchanged columns. */
@@ -200,7 +206,7 @@ export class RowChangeReader implements RowChange {
   }
 
   #readOrSkipValues(target: StoredValue[], count: number): void {
-    if (!this.#keysOnly) {
+    if (!this.skipsWholeRows) {
       return this.#readValues(target, count);
     }
     for (let i = 0; i < count; i++) {
@@ -212,7 +218,14 @@ export class RowChangeReader implements RowChange {
     for (let i = 0; i < count; i++) {
       target[i] = this.#reader.value();
     }
-    target.length = count;
+    setLength(target, count);
+  }
+}
+
+/** Shortens a reused array. An assignment to `length` is a slow call in V8, even if it changes nothing. */
+export function setLength(values: unknown[], length: number): void {
+  if (values.length !== length) {
+    values.length = length;
   }
 }
 

@@ -117,6 +117,9 @@ export function readRowWhere(
   return row === undefined ? undefined : decodeRow(row as unknown as readonly SqlValue[], table);
 }
 
+/** Each term of a sum adds one level to its expression, of which SQLite allows 1,000. */
+const maxSummedColumns = 900;
+
 /** Reads rows of one table by their keys, through prepared statements. */
 export class RowReader {
   readonly #db: DatabaseSync;
@@ -124,6 +127,7 @@ export class RowReader {
   readonly #select: string;
   /** One for each form of binding the key. */
   readonly #statements = new Map<string, StatementSync>();
+  #selectStrings: StatementSync | undefined;
 
   constructor(db: DatabaseSync, table: TableColumns) {
     this.#db = db;
@@ -148,7 +152,26 @@ export class RowReader {
     return isSame ? row : undefined;
   }
 
+  /** Like `read`, but a text is a string where that is exact, which takes a third of the time. */
+  readWithStrings(key: readonly StoredValue[]): StoredRow | undefined {
+    const table = this.#table;
+    if (key.length + table.valueColumns.length > maxSummedColumns || key.some((value) => typeof value === 'object')) {
+      return this.read(key);
+    }
+    this.#selectStrings ??= this.#db.prepare(
+      `SELECT ${stringSelectList(table)} FROM ${qualifiedName(table)} WHERE ${keyCondition(table.keyColumns, '=', key).condition}`,
+      { readBigInts: true, returnArrays: true },
+    );
+    const cells = this.#selectStrings.get(...(key as readonly SqlValue[])) as SqlValue[] | undefined;
+    const row = cells && decodeStringRow(cells, table);
+    return row?.key.every((value, i) => Object.is(value, key[i])) ? row : this.read(key);
+  }
+
   close(): void {
+    if (this.#selectStrings !== undefined) {
+      closeStatement(this.#selectStrings);
+      this.#selectStrings = undefined;
+    }
     for (const statement of this.#statements.values()) {
       closeStatement(statement);
     }
@@ -227,15 +250,24 @@ export function* readRowsWithStrings(
   table: TableColumns,
   interval: KeyInterval,
 ): Generator<StoredRow | undefined> {
+  for (const cells of selectInKeyOrder(db, table, interval, stringSelectList(table))) {
+    yield decodeStringRow(cells, table);
+  }
+}
+
+/** All columns, and then the size of their texts in bytes. */
+function stringSelectList(table: TableColumns): string {
   const names = [...table.keyColumns, ...table.valueColumns].map(({ name }) => quoteIdentifier(name));
   const textBytes = names.map((name) => `iif(typeof(${name}) = 'text', octet_length(${name}), 0)`);
-  const keyCount = table.keyColumns.length;
-  for (const row of selectInKeyOrder(db, table, interval, [...names, textBytes.join(' + ')].join(', '))) {
-    const expectedTextBytes = Number(row.pop());
-    yield areStringsExact(row, expectedTextBytes)
-      ? { key: row.slice(0, keyCount), values: row.slice(keyCount) }
-      : undefined;
-  }
+  return [...names, textBytes.join(' + ')].join(', ');
+}
+
+/** Decodes a row with that select list. Returns undefined if a text may not be exact. */
+function decodeStringRow(cells: SqlValue[], { keyColumns }: TableColumns): StoredRow | undefined {
+  const expectedTextBytes = Number(cells.pop());
+  return areStringsExact(cells, expectedTextBytes)
+    ? { key: cells.slice(0, keyColumns.length), values: cells.slice(keyColumns.length) }
+    : undefined;
 }
 
 /** Whether all strings were read unaltered. A NUL would shorten a string, and invalid UTF-8 would become U+FFFD. */

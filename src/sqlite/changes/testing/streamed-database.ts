@@ -15,7 +15,7 @@ import type { PrimaryOptions } from '../../files/primary-options.ts';
 import { readRows } from '../../tables/stored-rows.ts';
 import { TableCatalogue } from '../../tables/table-catalogue.ts';
 import { ChangeReader } from '../change-reader.ts';
-import { type RowEvent, rowJson } from '../row-event.ts';
+import { imagesJson, type RowEvent, rowJson } from '../row-event.ts';
 import { isStreamed } from '../streamed-tables.ts';
 
 /** The rows of each table as JSON, sorted. */
@@ -127,11 +127,11 @@ export class CheckingConsumer implements Disposable {
   read(): RowEvent[] {
     const { log } = this.#database;
     const range = log.slice(this.position, this.#reader.pin().txId);
-    const decoded = range.map((record) => [...this.#reader.lookAhead(record)]);
-    while (!this.#reader.fillMissingValues()) {}
-    this.#reader.unpin();
     // Long ranges are decoded a second time.
     const readsAgain = range.length > 10;
+    const decoded = range.map((record) => this.#reader.lookAhead(record, { keeps: !readsAgain }));
+    while (!this.#reader.fillMissingValues()) {}
+    this.#reader.unpin();
     const events = range.map((record, i) => {
       const changes = readsAgain ? this.#reader.readAgain(record) : (decoded[i] ?? []);
       return [...this.#reader.events(changes)];
@@ -153,7 +153,10 @@ export class CheckingConsumer implements Disposable {
     const replayed = new Map(
       [...previous.content].map(([name, rows]) => [name, rows.map((row) => comparable(name, row))]),
     );
-    for (const { table, before, after } of events) {
+    for (const event of events) {
+      const { table, before, after } = event;
+      const [oldJson, newJson] = [before, after].map((row) => (row ? rowJson(table, row) : null));
+      assert.equal(imagesJson(event), `"before":${oldJson},"after":${newJson}`);
       for (const [column, { name }] of table.shape.valueColumns.entries()) {
         const isKnown = [before, after].every((row) => row === undefined || row.values[column] !== undefined);
         assert.ok(isKnown || this.#isDropped(table.shape.name, name), `transaction ${txId}: ${name} is missing`);
