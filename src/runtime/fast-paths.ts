@@ -18,6 +18,8 @@ export type FastPath =
   | 'held-files'
   /** The first transaction of a commit batch runs without a savepoint. */
   | 'no-first-savepoint'
+  /** The extension encodes the changes of statements with many rows. */
+  | 'native-encoder'
   /** What was derived from a statement's text or from a schema outlasts the connection. */
   | 'thread-caches'
   /** A log that was closed cleanly opens at its recorded end, without reading its last segment. */

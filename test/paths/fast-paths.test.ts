@@ -52,7 +52,7 @@ async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): P
 }
 
 /**
- * The others need a backup, a cluster, a restart or several clients: see `log-opening.test.ts`, `acknowledging-backup.test.ts`, `forwarded-user.test.ts`, the simulation of
+ * The others need a backup, a cluster, a restart, many rows or several clients: see `native-encoder.test.ts`, `log-opening.test.ts`, `acknowledging-backup.test.ts`, `forwarded-user.test.ts`, the simulation of
  * groups, `client/tenants.test.ts`, `output-gate/outside.test.ts` and `outside-world.test.ts`.
  */
 type SqlFastPath = Exclude<
@@ -60,6 +60,7 @@ type SqlFastPath = Exclude<
   | 'commit-delay'
   | 'companion'
   | 'held-files'
+  | 'native-encoder'
   | 'recorded-tail'
   | 'one-step-creation'
   | 'request-stream'

@@ -23,6 +23,7 @@ interface SqlGenerator {
 export function randomLimits(seed: number): PrimaryOptions {
   const source = new RandomSource(-1 - seed);
   const limits = {
+    ...(seed % 2 === 0 && { minNativeRows: 1 }),
     ...(source.chance(0.3) && { maxTransactionBytes: source.int(400, 2000) }),
     ...(source.chance(0.25) && { maxHeldBytes: source.pick([200, 600, 2000]) }),
     ...(source.chance(0.25) && { maxCachedStatements: source.int(1, 4) }),

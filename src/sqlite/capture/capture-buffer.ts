@@ -14,6 +14,7 @@ import type { ChangedValue } from '../operations/row-changes.ts';
 import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
 import type { ValueForm } from './capture-triggers.ts';
 import { type ChunkLayout, type ChunkLimits, ChunkSpool, openHeaderBytes, schemaOperationsOf } from './chunk-spool.ts';
+import type { BatchRoom } from './native-encoder.ts';
 
 /** A state of the buffer to rewind to. */
 export interface CaptureMark {
@@ -203,6 +204,22 @@ export class CaptureBuffer {
   #switchTable(index: number): void {
     this.writer.byte(rowItems.switchTable);
     this.writer.varint(index);
+  }
+
+  /** How much `addEncoded` can take without failing. Half of what a record has left is kept for the items that name tables. */
+  get room(): BatchRoom {
+    const limitBytes = Math.floor((this.writer.limitBytes - this.length) / 2);
+    const restOfChunk = this.#spool && this.#spool.chunkBytes - (this.length - this.#repeatedBytes);
+    return { wantedBytes: restOfChunk ?? limitBytes, limitBytes };
+  }
+
+  /** Records a change that is already an item, and adds flags to it. It stays in the present chunk. */
+  addEncoded(table: CapturedTable, item: Uint8Array, flags: number): void {
+    this.beginChange(table);
+    const start = this.writer.length;
+    this.writer.raw(item);
+    this.writer.bytes[start] = (item[0] as number) | flags;
+    this.endChange();
   }
 
   /** Records an inserted or deleted row. */

@@ -12,6 +12,7 @@ import {
   captureChunksFunctionName,
   captureFunctionName,
   captureRawFunctionName,
+  nativeEncodeFunctionName,
   storeChunkFunctionName,
 } from '../statements/internal-functions.ts';
 import type { ColumnShape, TableShape } from '../tables/table-shape.ts';
@@ -107,6 +108,21 @@ function chunkCallsSql(values: readonly string[]): string[] {
   return parts;
 }
 
+/** Whether the old and the new row fit into one call of the `NativeEncoder`, after its three leading arguments. */
+export function fitsNativeEncoder({ keyColumns, valueColumns }: TableShape): boolean {
+  return 3 + 2 * (keyColumns.length + valueColumns.length) <= maximumArguments;
+}
+
+/** A condition that offers a change to the `NativeEncoder`, and is true if that has declined it. */
+export function nativeDeclinesSql(table: TableShape, changeKind: number, images: readonly string[]): string {
+  if (!fitsNativeEncoder(table)) {
+    return 'true';
+  }
+  const columns = [...table.keyColumns, ...table.valueColumns];
+  const values = images.flatMap((image) => columns.map((column) => referenceSql(image, column)));
+  return `NOT ${nativeEncodeFunctionName}(${[table.number, changeKind, table.keyColumns.length, ...values].join(', ')})`;
+}
+
 function triggerName(table: TableShape, event: string): string {
   return `_quorate_${table.number}_${event}`;
 }
@@ -145,11 +161,17 @@ export interface CaptureTrigger {
   readonly statements: readonly string[];
 }
 
+/** What the capture triggers of a connection can use. */
+export interface TriggerOptions {
+  readonly hasNativeEncoder: boolean;
+}
+
 /** Triggers that capture each change as it happens. */
-export function afterTriggers(table: TableShape): CaptureTrigger[] {
+export function afterTriggers(table: TableShape, { hasNativeEncoder }: TriggerOptions): CaptureTrigger[] {
   return triggerEvents.map(({ name, changeKind, images }) => ({
     name,
     event: `AFTER ${name}`,
+    ...(hasNativeEncoder && { when: nativeDeclinesSql(table, changeKind, images) }),
     statements: [captureSql(table, changeKind, images)],
   }));
 }

@@ -13,7 +13,8 @@
  *   effect of each statement, by comparing the touched rows before and after it (`net-capture.ts`).
  * - REPLACE deletes rows without firing triggers, so a BEFORE trigger looks up the conflicting rows (`conflict-triggers.ts`).
  * - The shadow tables of virtual tables cannot have triggers, so a session records them (`shadow-capture.ts`).
- * - node:sqlite keeps the arguments of all function calls until a statement ends. A statement that needs too much memory for them is
+ * - node:sqlite keeps the arguments of all function calls until a statement ends. So after its first rows, the optional extension
+ *   encodes the changes (`native-encoder.ts`). A statement that still needs too much memory is
  *   undone, and runs again with triggers that spill its changes to disk (`capture-spill.ts`).
  *   If that is not possible, as for net effects and shadow tables, the table is compared with a copy on disk (`table-copy.ts`).
  * - Where a trigger would change the result of a statement, `ClientExecutor` runs it without the triggers of that table, and its rows are
@@ -28,13 +29,14 @@ import type { DatabaseSync } from 'node:sqlite';
 import { assertInvariant, QuorateError } from '../../errors/interface.ts';
 import { quoteIdentifier } from '../../sql-text/interface.ts';
 import { runInterruptibly } from '../driver/progress-handler.ts';
-import { rethrowIfTransactionEnded } from '../driver/sqlite-errors.ts';
+import { mapSqliteError, rethrowIfTransactionEnded } from '../driver/sqlite-errors.ts';
 import { iterateStatement } from '../driver/sqlite-statement.ts';
 import type { SqlValue, StatementResult } from '../driver/types.ts';
-import { changeFlags, rowItems } from '../encoding/operation-format.ts';
+import { changeFlags, rowItemKindMask, rowItems } from '../encoding/operation-format.ts';
 import { contentSizeSql } from '../files/database-file.ts';
 import {
   allowsChunks,
+  defaultMinNativeRows,
   type HeldBytesLimits,
   heldBytesLimitsOf,
   maxRecordBytesOf,
@@ -58,8 +60,16 @@ import { CaptureAudit, type ChangeCounter } from './capture-audit.ts';
 import { type BufferOptions, CaptureBuffer, type CaptureMark, RowEncoder } from './capture-buffer.ts';
 import { CaptureSpill, canSpill } from './capture-spill.ts';
 import { internalWriteSet, type ScanOrderStrategy, type WriteSet } from './capture-strategy.ts';
-import { captureAllRowsSql, captureRowSql, dryRunUpdateTrigger, type ValueForm } from './capture-triggers.ts';
+import {
+  captureAllRowsSql,
+  captureRowSql,
+  dryRunUpdateTrigger,
+  fitsNativeEncoder,
+  nativeDeclinesSql,
+  type ValueForm,
+} from './capture-triggers.ts';
 import { virtualRowFunctionName } from './large-virtual-writes.ts';
+import { NativeEncoder } from './native-encoder.ts';
 import { NetEffectCapture } from './net-capture.ts';
 import { ReplacedRows } from './replaced-rows.ts';
 import { ShadowCapture } from './shadow-capture.ts';
@@ -112,6 +122,10 @@ export class ChangeCapture {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
   readonly #encoder: RowEncoder;
+  readonly #nativeEncoder: NativeEncoder | undefined;
+  readonly #minNativeRows: number;
+  /** The value of `#capturedRows` from which the running statement uses the native encoder. */
+  #nativeFromRow = Number.POSITIVE_INFINITY;
   readonly #netCapture: NetEffectCapture;
   readonly #spill: CaptureSpill;
   readonly #audit: CaptureAudit;
@@ -160,7 +174,10 @@ export class ChangeCapture {
     this.buffer.logsPrimaryKeys = keys !== undefined;
     this.#encoder = new RowEncoder(this.buffer);
     this.#netCapture = new NetEffectCapture(db, catalogue, limitBytes);
-    this.triggers = new TriggerInstaller(db, catalogue);
+    // With several primaries, the key allocator must see each rowid before the next row is inserted.
+    this.#nativeEncoder = keys === undefined ? NativeEncoder.of(db) : undefined;
+    this.#minNativeRows = options.minNativeRows ?? defaultMinNativeRows;
+    this.triggers = new TriggerInstaller(db, catalogue, { hasNativeEncoder: this.#nativeEncoder !== undefined });
     this.shadowTables = new ShadowCapture(db, catalogue, this.buffer);
     this.automaticMerges = new AutomaticMerges(db, catalogue);
     this.#spill = new CaptureSpill(db, this.triggers, bufferOptions.chunks === undefined ? limitBytes : undefined);
@@ -204,7 +221,7 @@ export class ChangeCapture {
         : undefined;
     try {
       this.#audit.begin(this.#usableCounter(writes), writes.tables);
-      const result = statement();
+      const result = this.#withNativeEncoder(statement);
       this.#audit.end(result.changes);
       this.#spilledRows = this.#spill.drain((query) => this.#captureQuery(query));
       this.#audit.subtractSpilledRows(this.#spilledRows);
@@ -222,6 +239,51 @@ export class ChangeCapture {
     } finally {
       replaced?.close();
     }
+  }
+
+  #withNativeEncoder<Result>(statement: () => Result): Result {
+    this.#nativeFromRow = this.#capturedRows + this.#minNativeRows;
+    try {
+      const result = statement();
+      if (this.#nativeEncoder?.isActive) {
+        this.#takeLastNativeBatch();
+      }
+      return result;
+    } finally {
+      this.#nativeFromRow = Number.POSITIVE_INFINITY;
+      this.#nativeEncoder?.end();
+    }
+  }
+
+  /** The buffer has room for the batch. If it fails nevertheless, SQLite can no longer undo the statement alone. */
+  #takeLastNativeBatch(): void {
+    try {
+      this.#takeNativeBatch();
+    } catch (error) {
+      this.refuseCommit(mapSqliteError(error));
+      throw error;
+    }
+  }
+
+  #takeNativeBatch(): void {
+    this.#nativeEncoder?.take((tableNumber, item) => {
+      const table = this.#catalogue.shapeByNumber(tableNumber);
+      if (item.length > 0) {
+        this.buffer.addEncoded(table, item, this.#changeFlagsOf(table, (item[0] as number) & rowItemKindMask));
+      }
+      this.#countCapturedRow(table);
+    });
+  }
+
+  /** The inserts and deletes of a REPLACE stay in JavaScript, where another trigger reports the replaced rows between them. */
+  #canEncodeNatively(table: TableShape, changeKind: number): boolean {
+    const isSupported =
+      changeKind === rowItems.update ? !this.buffer.fullRowTables.has(table.name) : !this.#hasReplaceTrigger(table);
+    return isSupported && fitsNativeEncoder(table);
+  }
+
+  #hasReplaceTrigger(table: TableShape): boolean {
+    return this.#mayReplace(table) && this.#catalogue.current.replacedTables.has(table.name);
   }
 
   #beginStatement(): void {
@@ -289,7 +351,9 @@ export class ChangeCapture {
   /** Captures all rows of a new table as if they had just been inserted. @param condition for the rows `t`, if only some are new */
   captureAllRows(table: TableShape, condition = 'true'): void {
     this.run(internalWriteSet(this.#catalogue.current, table, []), () => {
-      this.#captureQuery(`${captureAllRowsSql(table)} WHERE ${condition}`);
+      const isDeclined = this.#nativeEncoder === undefined ? '1' : nativeDeclinesSql(table, rowItems.insert, ['t']);
+      // SQLite may evaluate the terms of an AND in any order, but those of iif() only as needed.
+      this.#captureQuery(`${captureAllRowsSql(table)} WHERE ${condition} AND iif(${condition}, ${isDeclined}, 0)`);
       return { changes: this.#countRows(table, condition), lastInsertRowid: 0n };
     });
   }
@@ -612,6 +676,9 @@ export class ChangeCapture {
     }
     if (usesNetEffect) {
       this.#chargeMemory(netEffectRowBytes, table.number);
+    } else if (this.#nativeEncoder?.isActive) {
+      this.#takeNativeBatch();
+      this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows));
     }
     const encoded = usesNetEffect
       ? this.#netCapture.report(table, changeKind, values, form)
@@ -619,20 +686,34 @@ export class ChangeCapture {
     if (!encoded) {
       return 1;
     }
+    this.#countCapturedRow(table);
+    if (this.#capturedRows % rowsPerProgressReport === 0) {
+      this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows));
+    }
+    if (this.#capturedRows >= this.#nativeFromRow && !usesNetEffect && this.#canEncodeNatively(table, changeKind)) {
+      this.#nativeEncoder?.begin(table.number, changeKind, this.buffer.room);
+    }
+    return 0;
+  }
+
+  #countCapturedRow(table: TableShape): void {
     this.#audit.countCapturedRow(table);
     if (this.shadowTables.recording !== undefined) {
       this.#audit.markTableCaptured(table.name);
     }
     this.#capturedRows += 1;
-    if (this.#capturedRows % rowsPerProgressReport === 0) {
-      this.#reportProgress(Math.max(this.#changedRows, this.#capturedRows));
-    }
-    return 0;
   }
 
   /** Runs statements that may take long, so that `PrimaryOptions.onProgress` can end them even while they change no rows. */
   interruptibly<Result>(statements: () => Result): Result {
-    return runInterruptibly({ db: this.#db, onProgress: () => this.#reportProgress(this.#changedRows) }, statements);
+    return runInterruptibly(
+      { db: this.#db, onProgress: () => this.#reportProgress(this.#countChangedRows()) },
+      statements,
+    );
+  }
+
+  #countChangedRows(): number {
+    return Math.max(this.#changedRows, this.#capturedRows + (this.#nativeEncoder?.pendingRows ?? 0));
   }
 
   #reportProgress(rows: number): void {

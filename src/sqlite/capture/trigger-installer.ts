@@ -8,6 +8,7 @@ import {
   installCaptureTriggers,
   removeCaptureTriggers,
   requireCapturable,
+  type TriggerOptions,
 } from './capture-triggers.ts';
 import { netEffectTriggers, replacedRowsTrigger } from './conflict-triggers.ts';
 
@@ -22,13 +23,15 @@ import { netEffectTriggers, replacedRowsTrigger } from './conflict-triggers.ts';
 export class TriggerInstaller {
   readonly #db: DatabaseSync;
   readonly #catalogue: TableCatalogue;
+  readonly #options: TriggerOptions;
   /** Tables with triggers, by name; undefined if SQLite must be asked for them. */
   #installed: Map<string, TableShape> | undefined = new Map();
   /** Names of the tables for which `withSwappedTriggers` is running. */
   readonly #swappedTables = new Set<string>();
   #version = 0;
 
-  constructor(db: DatabaseSync, catalogue: TableCatalogue) {
+  constructor(db: DatabaseSync, catalogue: TableCatalogue, options: TriggerOptions) {
+    this.#options = options;
     this.#db = db;
     this.#catalogue = catalogue;
     requireAllCapturable(catalogue.current.tables, new Map());
@@ -153,7 +156,7 @@ export class TriggerInstaller {
     }
     // REPLACE deletes rows without firing triggers, so `replacedTables` get an extra trigger that looks up the conflicting rows.
     const replaced = replacedTables.has(table.name) ? [replacedRowsTrigger(this.#db, table)] : [];
-    return [...afterTriggers(table), ...replaced];
+    return [...afterTriggers(table, this.#options), ...replaced];
   }
 
   #installedTables(): Map<string, TableShape> {

@@ -42,12 +42,16 @@ static void forget_callback_connection(void *connection) {
   callback_connection = NULL;
 }
 
-/* A connection to a database in memory becomes the callback connection of its thread. One to a file gets the progress handler. */
+/* See native-encoder.c. */
+void install_native_encoder(sqlite3 *connection);
+
+/* A connection to a database in memory becomes the callback connection of its thread. One to a file gets the progress handler and the encoder. */
 int sqlite3_extension_init(sqlite3 *connection, char **error, const sqlite3_api_routines *api) {
   SQLITE_EXTENSION_INIT2(api);
   const char *file = sqlite3_db_filename(connection, "main");
   if (file != NULL && file[0] != '\0') {
     sqlite3_progress_handler(connection, steps_per_call, must_stop, connection);
+    install_native_encoder(connection);
   } else if (sqlite3_set_clientdata(connection, "quorate", connection, forget_callback_connection) == SQLITE_OK) {
     callback_connection = connection;
   }

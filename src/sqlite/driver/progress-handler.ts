@@ -135,8 +135,13 @@ export type TimeLimiter = <Result>(limitMs: number, action: () => Result) => Res
 /** Sets the time limit of this thread, in microseconds. It has a connection of its own, which no limit interrupts. */
 let limitStatement: StatementSync | undefined;
 
+/** Loads the extension through another function than its usual one. */
+export function loadEntryPoint(db: DatabaseSync, name: string): void {
+  Reflect.apply(db.loadExtension, db, [extensionPath(), name]);
+}
+
 function loadTimeLimits(db: DatabaseSync): void {
-  Reflect.apply(db.loadExtension, db, [extensionPath(), 'sqlite3_time_limit_init']);
+  loadEntryPoint(db, 'sqlite3_time_limit_init');
 }
 
 function prepareLimitStatement(): StatementSync {

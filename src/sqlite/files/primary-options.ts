@@ -32,6 +32,8 @@ export interface PrimaryOptions {
   readonly chunkThresholdBytes?: number | undefined;
   /** Maximum memory for captured values of one statement before it uses the disk, in bytes. Default: see `heldBytesLimitsOf`. */
   readonly maxHeldBytes?: number | undefined;
+  /** Number of changed rows after which a statement uses the `NativeEncoder`. Default 256. */
+  readonly minNativeRows?: number | undefined;
   /** Maximum size of one text, blob or row, in bytes. Default: SQLite's limit, 1 GB. */
   readonly maxValueBytes?: number | undefined;
   /** Maximum memory for the texts, blobs and rows that one statement holds at the same time, in bytes. Default: no limit. */
@@ -88,5 +90,6 @@ export function heldBytesLimitsOf({ maxHeldBytes }: PrimaryOptions): HeldBytesLi
   return { usual: maxHeldBytes ?? usualHeldBytes, highest: maxHeldBytes ?? highestHeldBytes };
 }
 
+export const defaultMinNativeRows = 256;
 export const defaultMaxCachedStatements = 500;
 export const defaultBusyTimeoutMs = 5000;

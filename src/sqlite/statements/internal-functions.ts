@@ -8,6 +8,8 @@ export const captureRawFunctionName = '_quorate_capture_raw';
 export const storeChunkFunctionName = '_quorate_capture_part';
 /** Completes a change whose values were passed as parts; the further arguments are the results of those calls. */
 export const captureChunksFunctionName = '_quorate_capture_parts';
+/** Offers a change to the extension; returns 0 if it must be passed to the functions above. */
+export const nativeEncodeFunctionName = '_quorate_encode';
 
 /** Whether the running statement may replace rows. */
 export const mayReplaceFunctionName = '_quorate_replacing';
@@ -26,6 +28,7 @@ export const internalFunctionNames: ReadonlySet<string> = new Set([
   captureRawFunctionName,
   storeChunkFunctionName,
   captureChunksFunctionName,
+  nativeEncodeFunctionName,
   deferredProbeFunctionName,
   spillProgressFunctionName,
 ]);
