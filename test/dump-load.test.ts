@@ -112,6 +112,7 @@ describe('SQL dumps', () => {
     const db = new DatabaseSync(file);
     db.exec(`PRAGMA ignore_check_constraints = ON;
       CREATE TABLE t (id INTEGER PRIMARY KEY, body CHECK (body <> 'old')); INSERT INTO t VALUES (1, 'old');
+      CREATE TABLE j (body CHECK (body ->> 'x' > 0)); INSERT INTO j VALUES ('no JSON');
       CREATE VIEW v AS SELECT * FROM t -- all rows
       ;
       CREATE VIRTUAL TABLE f USING fts5(body, content = v, content_rowid = id); INSERT INTO f (f) VALUES ('rebuild');

@@ -23,11 +23,14 @@ const otherObjectBytes = 24;
 const maxRecentTexts = 16;
 const maxRecentTextLength = 2 * 1024 * 1024;
 
+/** How often a text must recur before it is shared. One that belongs to a single row recurs a few times, such as in the result. */
+const minRepetitions = 32;
+
 /** V8 may give up when four fifths of the heap survive its collections. */
 const maxHeapBytes = 0.75 * oldGenerationLimitBytes();
 const bytesPerHeapCheck = maxHeapBytes / 48;
 
-const recentTexts: string[] = [];
+const recentTexts: { readonly text: string; repetitions: number }[] = [];
 const propertyNames: Record<string, true> = Object.create(null);
 let resultBuffer: WeakRef<Uint8Array> | undefined;
 let uncheckedBytes = 0;
@@ -97,15 +100,18 @@ function shareIfRepeated(text: string): boolean {
   if (text.length < minTextLength || text.length > maxRecentTextLength) {
     return false;
   }
-  if (recentTexts.includes(text)) {
-    propertyNames[text] = true;
-    delete propertyNames[text];
-    return true;
-  }
-  if (recentTexts.push(text) > maxRecentTexts) {
+  const index = recentTexts.findIndex((one) => one.text === text);
+  const [recent = { text, repetitions: 0 }] = index < 0 ? [] : recentTexts.splice(index, 1);
+  if (recentTexts.push(recent) > maxRecentTexts) {
     recentTexts.shift();
   }
-  return false;
+  recent.repetitions += 1;
+  if (recent.repetitions < minRepetitions) {
+    return false;
+  }
+  propertyNames[text] = true;
+  delete propertyNames[text];
+  return true;
 }
 
 /** A heap that is nearly full but does not grow with the calls holds the program's own data, which is no reason to fail. */

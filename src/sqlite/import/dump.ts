@@ -15,7 +15,7 @@ import {
   type Token,
   tokenize,
 } from '../../sql-text/interface.ts';
-import { withErrorsOf } from '../driver/sqlite-errors.ts';
+import { mapSqliteError, withErrorsOf } from '../driver/sqlite-errors.ts';
 import { descriptionOf } from '../driver/sqlite-statement.ts';
 import { createScratchFolder } from '../driver/temporary-files.ts';
 import type { SqlValue, Statement, StatementResult, TransactionPragmas } from '../driver/types.ts';
@@ -83,7 +83,15 @@ function violatesChecks(filePath: string): boolean {
   return withErrorsOf([filePath], () => {
     using db = openDatabaseFile(filePath);
     const select = "SELECT 1 FROM pragma_quick_check WHERE quick_check GLOB 'CHECK constraint failed *'";
-    return db.prepare(select).get() !== undefined;
+    try {
+      return db.prepare(select).get() !== undefined;
+    } catch (error) {
+      // A constraint can fail for an older row, or call a function of a program.
+      if (mapSqliteError(error).code === 'SQL_ERROR') {
+        return true;
+      }
+      throw error;
+    }
   });
 }
 
