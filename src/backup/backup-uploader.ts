@@ -23,6 +23,9 @@ const conflictPatienceMs = 3000;
 /** An error that occurs again within this time is not logged again. */
 const repeatedErrorMs = 10 * 60 * 1000;
 
+/** How long uploads may fail before their log counts toward `log-retention-max-bytes`, in milliseconds. */
+const failureGraceMs = 60_000;
+
 interface Flush {
   readonly txId: TxId;
   readonly done: () => void;
@@ -58,6 +61,8 @@ export class BackupUploader implements AsyncDisposable {
   /** Time of the next attempt after a failure, by the monotonic clock. */
   #retryAtMs: number | undefined;
   #lastError: DatabaseFailure | undefined;
+  /** The start of the first of the consecutive failed attempts, by the monotonic clock. */
+  #failingSinceMs: number | undefined;
   #isInConflict = false;
   #keptFromTxId: TxId | undefined;
   #wake: (() => void) | undefined;
@@ -231,11 +236,13 @@ export class BackupUploader implements AsyncDisposable {
     } catch (thrown) {
       const error = asQuorateError(thrown);
       this.#retryAtMs = runtime.clock.monotonicMs() + this.#backoff.nextDelayMs();
-      this.#keepLog(this.#keptFromTxId, { isFailing: true });
+      this.#failingSinceMs ??= begunMs;
+      this.#keepLog(this.#keptFromTxId, { isFailing: begunMs - this.#failingSinceMs >= failureGraceMs });
       return error.code === 'BACKUP_CONFLICT' ? this.#enterConflict(error) : this.#note(error);
     }
     this.#backoff.reset();
     this.#retryAtMs = undefined;
+    this.#failingSinceMs = undefined;
     this.#delayIfProvisional(begunMs);
     this.#moved();
     this.#checkConflict();

@@ -16,7 +16,7 @@ const { timers } = createNodeRuntime();
 
 /** What to print if SQL has succeeded although it was cancelled. */
 export const tooLateWarning =
-  'warning: too late to cancel: the statement has finished, and its changes are committed\n';
+  'warning: too late to cancel: the statement has finished, and any changes are committed\n';
 
 /**
  * Like `NodeClient.execute`. It still succeeds if the signal comes too late.
@@ -47,7 +47,7 @@ export async function executeCancellably(
   } catch (thrown) {
     const cause = asQuorateError(thrown);
     if (signal.aborted && (isRead || cause.code === 'QUERY_STOPPED')) {
-      const hint = isRead ? undefined : 'It was rolled back and has no effect.';
+      const hint = isRead ? undefined : rollbackHint(options);
       throw new QuorateError('CANCELLED', 'the statement was cancelled', { cause, hint });
     }
     throw call.signal.aborted && errorCodes[cause.code].outcome === 'unknown' ? unconfirmedError(cause) : thrown;
@@ -59,6 +59,11 @@ export function requireNotCancelled(signal: AbortSignal): void {
   if (signal.aborted) {
     throw new QuorateError('CANCELLED', 'the statement was cancelled', { hint: 'It was not started.' });
   }
+}
+
+function rollbackHint({ key }: ExecuteOptions): string {
+  const earlier = key === undefined ? '' : ' An earlier attempt with the same key may have committed.';
+  return `It was rolled back and has no effect.${earlier}`;
 }
 
 function onlyReads(statement: Statement): boolean {
