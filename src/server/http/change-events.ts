@@ -48,7 +48,8 @@ export async function answerChanges(
   const wrap = isCloudEvents ? (message: ChangeMessage) => cloudEvent(database, message) : undefined;
   try {
     for (let messages = await subscription.next(); messages.length > 0; messages = await subscription.next()) {
-      if (!response.write(wrap === undefined ? sharedEvents(messages) : eventsOf(messages, wrap))) {
+      const pieces = wrap === undefined ? sharedEvents(messages) : eventsOf(messages, wrap);
+      if (pieces.map((piece) => response.write(piece)).includes(false)) {
         await drained(context, response);
       }
     }
@@ -62,9 +63,9 @@ export async function answerChanges(
 const eventEnd = Buffer.from('\n\n');
 
 /** The events of messages that several clients get. */
-const shared = new WeakMap<readonly ChangeMessage[], Buffer>();
+const shared = new WeakMap<readonly ChangeMessage[], readonly Uint8Array[]>();
 
-function sharedEvents(messages: readonly ChangeMessage[]): Buffer {
+function sharedEvents(messages: readonly ChangeMessage[]): readonly Uint8Array[] {
   const known = shared.get(messages);
   const events = known ?? eventsOf(messages, ({ json }) => json);
   if (known === undefined) {
@@ -73,12 +74,15 @@ function sharedEvents(messages: readonly ChangeMessage[]): Buffer {
   return events;
 }
 
-function eventsOf(messages: readonly ChangeMessage[], dataOf: (message: ChangeMessage) => Uint8Array): Buffer {
+const minUncopiedBytes = 256 * 1024;
+
+function eventsOf(messages: readonly ChangeMessage[], dataOf: (message: ChangeMessage) => Uint8Array): Uint8Array[] {
   const events = messages.flatMap((message) => {
     const name = message.kind === 'heartbeat' ? 'event: heartbeat\n' : '';
     return [Buffer.from(`${name}id: ${message.token}\ndata: `), dataOf(message), eventEnd];
   });
-  return Buffer.concat(events);
+  // One write is cheaper than many small ones, but a part of a large transaction is not worth a copy.
+  return messages.every(({ json }) => json.length >= minUncopiedBytes) ? events : [Buffer.concat(events)];
 }
 
 /** Waits for a slow client, however long that takes. Only if memory runs short is it disconnected. */
