@@ -112,6 +112,7 @@ export class Sandbox implements AsyncDisposable {
       // Prisma would fetch an engine that is not used, and look for news.
       PRISMA_SCHEMA_ENGINE_BINARY: '/bin/true',
       CHECKPOINT_DISABLE: '1',
+      npm_config_update_notifier: 'false',
       ...more,
     };
   }
@@ -158,6 +159,11 @@ export class Sandbox implements AsyncDisposable {
     }
     rmSync(this.root, { recursive: true, force: true });
   }
+}
+
+/** Gives a project the module type that `npm init -y` chooses, in which a `.ts` file cannot use `import`. */
+export function makeCommonJs(root: string): void {
+  writeFileSync(path.join(root, 'package.json'), '{"type": "commonjs"}');
 }
 
 /**

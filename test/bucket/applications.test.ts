@@ -9,7 +9,7 @@ import { findFreePorts } from '../../demo/free-port.ts';
 import { Quorate } from '../../src/embedded/interface.ts';
 import { nullLogger } from '../../src/runtime/interface.ts';
 import { s3ServerMissing } from '../backup/s3-server.ts';
-import { type Block, readPage, Sandbox } from '../docs-page.ts';
+import { type Block, makeCommonJs, readPage, Sandbox } from '../docs-page.ts';
 import { BucketFixture } from './bucket-fixture.ts';
 
 const skip = s3ServerMissing;
@@ -30,6 +30,9 @@ test('docs/bucket.md takes a program with its data to a container without a volu
   await s3.client.createBucket({ Bucket: 'my-bucket' });
   const { blocks } = await readPage('bucket.md');
   const project = newProject(t, blockOf(blocks, 'ts'));
+  makeCommonJs(project.root);
+  // The page calls `npx --no quorate`.
+  project.addProgram('npx', 'shift; exec "$@"');
   const env = project.environment({ AWS_ENDPOINT_URL_S3: s3.endpoint });
   {
     using existing = new DatabaseSync(path.join(project.root, 'app.db'));
@@ -37,9 +40,13 @@ test('docs/bucket.md takes a program with its data to a container without a volu
   }
   let running: ChildProcess | undefined;
   for (const { marks, text } of blocks.filter(({ language }) => language === 'sh')) {
-    await (marks.includes('killed') && running ? project.stop(running, 'SIGKILL') : undefined);
+    if (marks.includes('killed') || marks.includes('stopped')) {
+      await project.stop(running as ChildProcess, marks.includes('killed') ? 'SIGKILL' : 'SIGINT');
+    }
     if (marks.includes('background')) {
       running = await project.start(text, env);
+    } else if (text.includes('quorate restore')) {
+      assert.match(project.run(text, env), /restored/);
     } else {
       assert.equal(project.run(text, env), /# (visit \d+\n)/.exec(text)?.[1] ?? '');
     }
@@ -54,7 +61,7 @@ test('docs/bucket.md takes a program with its data to a container without a volu
   }
   const inContainer = container.environment({ AWS_ENDPOINT_URL_S3: s3.endpoint });
   await container.start(JSON.parse(/^CMD (.*)$/m.exec(image)?.[1] ?? '').join(' '), inContainer);
-  assert.equal(container.run(blocks.findLast(({ language }) => language === 'sh')?.text ?? '', env), 'visit 3\n');
+  assert.equal(container.run(blocks.findLast(({ language }) => language === 'sh')?.text ?? '', env), 'visit 4\n');
   const read = `import Database from 'quorate/better-sqlite3';
     console.log(new Database('app.db', { readonly: true }).prepare('SELECT text FROM note').pluck().get())`;
   assert.equal(container.run(`node --input-type=module -e "${read}"`, inContainer), 'from before\n');
