@@ -28,7 +28,7 @@ const begun = /is ready|streaming|ready to serve|event: heartbeat/;
 const pagePorts = [3322, 3323, 3324, 3380, 3381, 3382, 8080, 2379, 2380, 4222];
 
 /** A program that names its file in its first line. */
-const namedFile = /^\/\/ ([\w.-]+\.(?:ts|prisma))\n/;
+const namedFile = /^\/\/ ([\w.-]+\.(?:m?ts|prisma))\n/;
 
 export interface Block {
   readonly language: string;

@@ -4,18 +4,18 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { assertPromised, runPage } from './docs-page.ts';
+import { assertPromised, makeCommonJs, runPage } from './docs-page.ts';
 
 test('docs/embed.md leads from an empty folder to a replica in a second process', async (t) => {
-  assertPromised('embed.md', await runPage(t, 'embed.md'));
+  assertPromised('embed.md', await runPage(t, 'embed.md', makeCommonJs));
 });
 
 test('docs/node-sqlite.md replaces the import of a program', async (t) => {
-  assertPromised('node-sqlite.md', await runPage(t, 'node-sqlite.md'));
+  assertPromised('node-sqlite.md', await runPage(t, 'node-sqlite.md', makeCommonJs));
 });
 
 test('docs/better-sqlite3.md replaces the import of a program', async (t) => {
-  assertPromised('better-sqlite3.md', await runPage(t, 'better-sqlite3.md'));
+  assertPromised('better-sqlite3.md', await runPage(t, 'better-sqlite3.md', makeCommonJs));
 });
 
 test('docs/testing.md runs its tests', async (t) => {
@@ -24,7 +24,7 @@ test('docs/testing.md runs its tests', async (t) => {
 });
 
 test('docs/run-server.md connects libSQL, Drizzle, Kysely and Prisma', async (t) => {
-  assertPromised('run-server.md', await runPage(t, 'run-server.md'));
+  assertPromised('run-server.md', await runPage(t, 'run-server.md', makeCommonJs));
 });
 
 test('docs/migrate.md brings a SQLite file, the file of a sqld namespace and a dump of Turso', async (t) => {

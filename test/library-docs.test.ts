@@ -6,6 +6,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { makeCommonJs, promisedBy } from './docs-page.ts';
 import { patienceMs } from './until.ts';
 
 const repository = fileURLToPath(new URL('..', import.meta.url));
@@ -17,13 +18,14 @@ function snippetsOf(page: string): string {
   return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, code]) => code).join('\n');
 }
 
-/** Runs a program in a folder of its own. */
-function run(name: string, text: string): string {
+/** Runs a program in a new project of its own. */
+function run(name: string, file: string, text: string): string {
   const cwd = path.join(folder, name);
   mkdirSync(cwd);
-  writeFileSync(path.join(cwd, 'program.ts'), text);
+  makeCommonJs(cwd);
+  writeFileSync(path.join(cwd, file), text);
   const options = { cwd, encoding: 'utf8', timeout: patienceMs } as const;
-  return execFileSync(process.execPath, ['--conditions=quorate-source', 'program.ts'], options);
+  return execFileSync(process.execPath, ['--conditions=quorate-source', file], options);
 }
 
 before(() => {
@@ -33,25 +35,25 @@ before(() => {
     path.join(repository, 'node_modules', '@types', 'node'),
     path.join(folder, 'node_modules', '@types', 'node'),
   );
-  writeFileSync(path.join(folder, 'package.json'), '{"type": "module"}');
 });
 after(() => rmSync(folder, { recursive: true }));
 
 test('the snippets of docs/library.md print what the page says', () => {
   const expected = [...page.matchAll(/ \/\/ → (.*)$/gm)].map(([, text]) => text);
-  assert.deepEqual(run('library', page).trimEnd().split('\n'), expected);
+  assert.deepEqual(run('library', 'program.mts', page).trimEnd().split('\n'), expected);
 });
 
-test('the snippet of the README runs', () => {
-  const program = `${snippetsOf('README.md')}console.log(JSON.stringify(products));`;
-  assert.deepEqual(JSON.parse(run('readme', program)), [{ id: 1, name: 'Teapot', price: 24.5 }]);
+test('the example of the README runs in a CommonJS project, under the name that the README gives it', () => {
+  const [, file = ''] = /run `node (\S+)`/.exec(readFileSync(path.join(repository, 'README.md'), 'utf8')) ?? [];
+  const program = snippetsOf('README.md');
+  assert.deepEqual([run('readme', file, program).trimEnd()], promisedBy(program));
 });
 
 test('the snippets are right in the eyes of the compiler', () => {
   const { compilerOptions } = JSON.parse(readFileSync(path.join(repository, 'tsconfig.json'), 'utf8'));
   writeFileSync(
     path.join(folder, 'tsconfig.json'),
-    JSON.stringify({ compilerOptions, files: ['library/program.ts', 'readme/program.ts'] }),
+    JSON.stringify({ compilerOptions, files: ['library/program.mts', 'readme/example.mts'] }),
   );
   execFileSync(path.join(repository, 'node_modules', '.bin', 'tsc'), ['-p', '.'], { cwd: folder, stdio: 'inherit' });
 });
