@@ -19,10 +19,15 @@ test('a benchmark ends with its figure, writes what it ran on and leaves no file
   assert.match(stdout, /\nfigure lag\.p99_ms \d+(\.\d+)?\nfigure lag\.cpu_us\.quorate \d+(\.\d+)?\n$/);
   const file = path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? '');
   t.after(() => rmSync(file));
-  const { machine, versions, figures } = JSON.parse(readFileSync(file, 'utf8'));
+  const { machine, versions, figures, details } = JSON.parse(readFileSync(file, 'utf8'));
   assert.ok(machine.cores > 0 && machine.fileSystem.length > 0);
   assert.equal(versions.node, process.versions.node);
-  assert.ok(figures['lag.p99_ms'] >= 0);
+  const printed = [...stdout.matchAll(/^figure (\S+) (\S+)$/gm)].map(([, name, value]) => [name, Number(value)]);
+  assert.deepEqual(figures, Object.fromEntries(printed));
+  const { p50, p99 } = details.lagMs;
+  assert.equal(p99.length, 1, 'one round was measured');
+  assert.equal(figures['lag.p99_ms'], Number(p99[0].toPrecision(4)));
+  assert.ok(p50[0] <= p99[0]);
   assert.deepEqual(readdirSync(temporary), []);
 });
 

@@ -9,26 +9,66 @@ const group = groupConfig('abc');
 const moving = beginMove(group, { joining: ['d'], leaving: ['c'] }, groupConfig('abcd').members);
 const moved = exchangeMembers(moving, { nodeId: 'a', term: 1 });
 
-/** For each of four nodes, the digits are its copies, primaries, incoming and outgoing copies. */
-function countsOf(index: PlacementIndex): string {
-  const counts = [...'abcd'].map((id) => index.countsOf(id));
-  return counts
-    .map(({ copies, primaries, incoming, outgoing }) => `${copies}${primaries}${incoming}${outgoing}`)
-    .join(' ');
+/** The counts of the nodes a to d, without zeros and without nodes that have nothing. */
+function countsOf(index: PlacementIndex) {
+  const nodes = [...'abcd'].flatMap((id) => {
+    const counts = Object.entries(index.countsOf(id)).filter(([, count]) => count !== 0);
+    return counts.length === 0 ? [] : [[id, Object.fromEntries(counts)]];
+  });
+  return Object.fromEntries(nodes);
 }
 
-test('the totals follow a database through a move and a failover', () => {
+test('the totals follow a database through a move and a failover', async (t) => {
   const index = new PlacementIndex();
   index.update('other', ledBy('a', groupConfig('a')));
-  const after = (config: GroupConfig, primary: string) => {
-    index.update('shop', ledBy(primary, config));
-    return [countsOf(index), [...index.moving], [...index.releasing]];
-  };
-  assert.deepEqual(after(group, 'a'), ['2200 1000 1000 0000', [], []]);
-  assert.deepEqual(after(moving, 'a'), ['2200 1000 1001 1010', ['shop'], []]);
-  assert.deepEqual(after(moved, 'a'), ['2200 1000 0001 1000', [], ['shop']]);
-  assert.deepEqual(after(moved, 'd'), ['2100 1000 0001 1100', [], ['shop']]);
-  assert.deepEqual(after({ ...moved, released: undefined }, 'c'), ['2100 1000 0000 1000', [], []]);
+  const leadsBoth = { copies: 2, primaries: 2 };
+  const leadsOther = { copies: 2, primaries: 1 };
+  const replica = { copies: 1 };
+
+  await t.test('before the move, each member has a copy', () => {
+    index.update('shop', ledBy('a', group));
+    assert.deepEqual(countsOf(index), { a: leadsBoth, b: replica, c: replica });
+    assert.deepEqual([...index.moving], []);
+    assert.deepEqual([...index.releasing], []);
+  });
+
+  await t.test('during the move, the old and the new copy both count', () => {
+    index.update('shop', ledBy('a', moving));
+    assert.deepEqual(countsOf(index), {
+      a: leadsBoth,
+      b: replica,
+      c: { copies: 1, outgoing: 1 },
+      d: { copies: 1, incoming: 1 },
+    });
+    assert.deepEqual([...index.moving], ['shop']);
+    assert.deepEqual([...index.releasing], []);
+  });
+
+  await t.test('a released copy is only outgoing', () => {
+    index.update('shop', ledBy('a', moved));
+    assert.deepEqual(countsOf(index), { a: leadsBoth, b: replica, c: { outgoing: 1 }, d: replica });
+    assert.deepEqual([...index.moving], []);
+    assert.deepEqual([...index.releasing], ['shop']);
+  });
+
+  await t.test('a failover moves the primary to the new member', () => {
+    index.update('shop', ledBy('d', moved));
+    assert.deepEqual(countsOf(index), {
+      a: leadsOther,
+      b: replica,
+      c: { outgoing: 1 },
+      d: { copies: 1, primaries: 1 },
+    });
+    assert.deepEqual([...index.moving], []);
+    assert.deepEqual([...index.releasing], ['shop']);
+  });
+
+  await t.test('a former member without a copy does not count, even as primary', () => {
+    index.update('shop', ledBy('c', { ...moved, released: undefined }));
+    assert.deepEqual(countsOf(index), { a: leadsOther, b: replica, d: replica });
+    assert.deepEqual([...index.moving], []);
+    assert.deepEqual([...index.releasing], []);
+  });
 });
 
 test('a database that is deleted or cannot be read leaves nothing behind', () => {
@@ -36,10 +76,7 @@ test('a database that is deleted or cannot be read leaves nothing behind', () =>
     const index = new PlacementIndex();
     index.update('shop', ledBy('a', { ...moving, released: moved.released }));
     index.update('shop', state);
-    assert.deepEqual(
-      [countsOf(index), index.groups.size, index.moving.size, index.releasing.size],
-      ['0000 0000 0000 0000', 0, 0, 0],
-    );
+    assert.deepEqual([countsOf(index), index.groups.size, index.moving.size, index.releasing.size], [{}, 0, 0, 0]);
   }
 });
 
@@ -51,7 +88,7 @@ test('built-in databases, witnesses and members whose acknowledgements never cou
     'shop',
     ledBy('a', groupConfig(['a', groupMember('b', { witness: true }), groupMember('c', { nosync: true })])),
   );
-  assert.equal(countsOf(index), '1100 0000 0000 0000');
+  assert.deepEqual(countsOf(index), { a: { copies: 1, primaries: 1 } });
 });
 
 test('a heartbeat does not change the version, but a new primary does', () => {
