@@ -17,6 +17,7 @@ const programPages = ['README.md', 'docs/following-client.md', 'docs/library.md'
 
 /** Why the commands of other pages cannot run here. */
 const elsewhere: Readonly<Record<string, string>> = {
+  'docs/bucket.md': 'they need a bucket, and a reader who kills the program between them',
   'docs/change-delivery.md': 'they send to a server of NATS and to a program of the reader',
   'docs/coordinators.md': 'they are parts of commands for three machines with etcd',
   'docs/divergence.md': 'they repair a replica that has other rows than its primary',

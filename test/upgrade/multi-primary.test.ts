@@ -5,7 +5,7 @@ import { quorate } from '../command-line.ts';
 import { loginToken } from '../hrana-server.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
-import { releaseMissing, releases, unpackRelease } from './released-version.ts';
+import { affordableReleases, releaseMissing, unpackRelease } from './released-version.ts';
 
 const eager = ['--replication-refused-retry=100ms', '--replication-backoff-max=100ms'];
 
@@ -23,7 +23,7 @@ async function exchange(servers: readonly ServerProcess[], expectedRows: number)
 }
 
 /** 17e947ba wrote the format first. */
-const upgrades = releases
+const upgrades = affordableReleases
   .slice(1)
   .flatMap((release) => (['hub', 'member'] as const).map((first) => ({ release, first })));
 

@@ -9,7 +9,7 @@ import { isQuorateError } from '../../src/errors/interface.ts';
 import * as current from '../../src/sqlite/interface.ts';
 import { RandomSql, type RandomStatement } from '../random-sql.ts';
 import { seedRange } from '../seeds.ts';
-import { type Release, releaseMissing, releases, unpackRelease } from './released-version.ts';
+import { affordableReleases, type Release, releaseMissing, unpackRelease } from './released-version.ts';
 
 type Sqlite = Pick<typeof current, 'PrimaryConnection' | 'ReplicaConnection'>;
 
@@ -142,7 +142,7 @@ const transactions: readonly (readonly string[])[] = [
   ['DELETE FROM thing WHERE id > 101', 'DROP TABLE note'],
 ];
 
-for (const release of releases) {
+for (const release of affordableReleases) {
   const name = release.slice(0, 7);
 
   test(`replicas of ${name} apply each kind of operation, and continue from a copy of the file`, {

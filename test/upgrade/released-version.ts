@@ -4,8 +4,12 @@ import { existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { builtOnce } from '../built-once.ts';
+import { hasDefaultSeeds } from '../seeds.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
+
+/** Version 0.3.0. */
+export const latestRelease = '142cb2dce96484a9712d4ed475c6a33f1aa13b23';
 
 /** Versions whose programs, data and clusters keep working, the oldest first. */
 export const releases = [
@@ -13,10 +17,11 @@ export const releases = [
   '17e947ba567bf7aee294edf3dbdbc866f3087840',
   'e90763cae5e80070b02e5324fcc74f735c429ee9',
   '6bb5e4a3f83671fc9651036763794ee5b7d7a984',
+  latestRelease,
 ] as const;
 
-/** Version 0.3.0, which only some tests use, because the gate has no time for one more build. */
-export const latestRelease = '142cb2dce96484a9712d4ed475c6a33f1aa13b23';
+/** The releases for files of the gate, which has no time to build one more. The full suite, which sets the seed, gets all. */
+export const affordableReleases = releases.filter((release) => release !== latestRelease || !hasDefaultSeeds);
 
 export type Release = (typeof releases)[number];
 
