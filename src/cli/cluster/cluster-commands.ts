@@ -20,6 +20,7 @@ import type { ChangePlacementRequest } from '../../proto/interface.ts';
 import type { Server } from '../../server/interface.ts';
 import { outputOptions } from '../client-options.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
+import { awaitCoordinator } from '../coordinator-wait.ts';
 import { folderOptions, runFolder } from '../server-command.ts';
 import { readPassword } from '../terminal/prompts.ts';
 import { addPlacementCommands, clusterPlacementOptions, settingsChange } from './placement-commands.ts';
@@ -267,7 +268,7 @@ function addToken(group: Command, context: CommandContext): void {
 function addRevoke(group: Command, context: CommandContext): void {
   const command = group.command('revoke-tokens').description('Revoke all join tokens, including reusable ones.');
   onServer(context, command, {}, ['cluster revoke-tokens']).run(async ({ client, json }) => {
-    const revoked = await client.nodes.revokeJoinTokens();
+    const revoked = await awaitCoordinator(context, { json }, () => client.nodes.revokeJoinTokens());
     context.print(json, { revoked }, () => `revoked ${revoked} tokens\n`);
   });
 }

@@ -6,6 +6,7 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import { placementLimits } from '../../node/interface.ts';
 import type { ChangePlacementRequest, ZoneList } from '../../proto/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
+import { awaitCoordinator } from '../coordinator-wait.ts';
 import { writeProblems } from '../terminal/output.ts';
 import { ProgressLine } from '../terminal/progress-line.ts';
 import { type Drain, waitForDrain } from './drain-wait.ts';
@@ -115,9 +116,11 @@ function addSettings(group: Command, context: CommandContext): void {
       });
     }
     const change = pause || resume ? { ...settingsChange(values), paused: pause } : settingsChange(values);
-    const status = await (change === undefined
-      ? client.nodes.placement({ plan: true })
-      : client.nodes.changePlacement({ ...change, dryRun }));
+    const status = await awaitCoordinator(context, { json }, () =>
+      change === undefined
+        ? client.nodes.placement({ plan: true })
+        : client.nodes.changePlacement({ ...change, dryRun }),
+    );
     context.print(json, status, () => (dryRun ? dryRunText(status) : placementText(status)));
   });
 }
@@ -132,12 +135,18 @@ function addDrain(group: Command, context: CommandContext): void {
     'cluster drain two --primaries-only',
   ]).run(async ({ client, json, primariesOnly, dryRun, wait }, name: string) => {
     const scope = primariesOnly ? 'primaries' : 'copies';
-    const status = await client.nodes.changePlacement({ drain: { node: name, scope }, dryRun });
+    const status = await awaitCoordinator(context, { json }, () =>
+      client.nodes.changePlacement({ drain: { node: name, scope }, dryRun }),
+    );
     if (dryRun || !wait) {
       const started = `draining ${name} in the background; moves: ${planSizeText(status.plan)}\n`;
       return context.print(json, status, () => (dryRun ? dryRunText(status) : started + hindrancesText(status)));
     }
-    await followDrain(context, { nodes: client.nodes, node: name, scope }, { json });
+    const nodes: Drain['nodes'] = {
+      placement: (request) => awaitCoordinator(context, { json }, () => client.nodes.placement(request)),
+      etcdMembers: () => awaitCoordinator(context, { json }, () => client.nodes.etcdMembers()),
+    };
+    await followDrain(context, { nodes, node: name, scope }, { json });
   });
 }
 
@@ -169,7 +178,9 @@ function addUndrain(group: Command, context: CommandContext): void {
     .command('undrain <name>')
     .description('Allow a drained node to receive copies and primaries again.');
   onServer(context, command, {}, ['cluster undrain four']).run(async ({ client, json }, name: string) => {
-    const status = await client.nodes.changePlacement({ drain: { node: name, scope: '' } });
+    const status = await awaitCoordinator(context, { json }, () =>
+      client.nodes.changePlacement({ drain: { node: name, scope: '' } }),
+    );
     context.print(json, status, () => `${name} is in service; moves: ${planSizeText(status.plan)}\n`);
   });
 }
@@ -189,7 +200,9 @@ export function addDatabasePlacementCommand(group: Command, context: CommandCont
       return await showRule(context, { client, json }, database);
     }
     const rule = { database, copies: parseCopies(copies, 'default'), zones: parseZones(zones), unpin };
-    const status = await client.nodes.changePlacement({ database: rule, dryRun });
+    const status = await awaitCoordinator(context, { json }, () =>
+      client.nodes.changePlacement({ database: rule, dryRun }),
+    );
     const unknown = rule.zones?.names.filter((name) => status.nodes.every(({ zone }) => zone !== name)) ?? [];
     writeProblems(
       context.streams,

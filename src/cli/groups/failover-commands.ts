@@ -5,6 +5,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 import { clientOptions } from '../client-options.ts';
 import { type CommandContext, describe, onServer } from '../command-context.ts';
+import { awaitCoordinator } from '../coordinator-wait.ts';
 import { parseDate } from '../terminal/moment.ts';
 import { confirmationOptions, confirmByName } from '../terminal/prompts.ts';
 import { renderTable } from '../terminal/text-table.ts';
@@ -111,7 +112,8 @@ function addExplain(explain: Command, context: CommandContext): void {
   });
   onServer(context, command, options, ['explain failover shop', 'explain failover shop --last 5 --json']).run(
     async ({ client, json, last }, database: string) => {
-      const all = (await client.groups.explain(database)).map((text) => JSON.parse(text) as Decision);
+      const texts = await awaitCoordinator(context, { json }, () => client.groups.explain(database));
+      const all = texts.map((text) => JSON.parse(text) as Decision);
       const decisions = last === undefined ? latestDecisions(all) : all.slice(0, last);
       context.print(json, decisions, () =>
         decisions.length === 0 ? `no elections for ${database}\n` : decisions.map(explainDecision).join('\n'),

@@ -5,6 +5,7 @@ import type { NodeClient } from '../../grpc-client/interface.ts';
 import { groupJson, systemDatabaseName } from '../../node/interface.ts';
 import type { ChangeGroupRequest, DatabaseStatus, Group, GroupMember } from '../../proto/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
+import { awaitCoordinator } from '../coordinator-wait.ts';
 import { groupText, lostText } from './group-text.ts';
 import { addMove } from './move-command.ts';
 
@@ -230,8 +231,17 @@ function addUpdate(group: Command, context: CommandContext): void {
     'group update shop --automatic=false',
   ]).run(async ({ client, json, noMaxLag, newDatabases, ...rules }, database: string) => {
     const change = { database, remove: '', ...rulesOf(rules), clearMaxLag: noMaxLag, newDatabases };
-    printGroup(context, json, await client.groups.update(change));
+    await updateGroup(context, { client, json }, change);
   });
+}
+
+/** Sets rules of a group, and prints it. */
+async function updateGroup(
+  context: CommandContext,
+  { client, json }: { readonly client: NodeClient; readonly json: boolean },
+  change: ChangeGroupRequest,
+): Promise<void> {
+  printGroup(context, json, await awaitCoordinator(context, { json }, () => client.groups.update(change)));
 }
 
 function addList(group: Command, context: CommandContext): void {
@@ -240,7 +250,7 @@ function addList(group: Command, context: CommandContext): void {
     .description('Show a group with its members and primary, or all groups of a node that are not idle.');
   onServer(context, command, listOptions, ['group list', 'group list shop --json', 'group list --all']).run(
     async ({ client, json, all }, database: string | undefined) => {
-      const groups = await client.groups.list(database, all, true);
+      const groups = await awaitCoordinator(context, { json }, () => client.groups.list(database, all, true));
       context.print(json, groups.map(groupJson), () => groups.map(groupText).join('\n'));
     },
   );
@@ -250,12 +260,12 @@ function addPause(group: Command, context: CommandContext): void {
   const pause = group.command('pause <database>').description('Pause automatic failover.');
   onServer(context, pause, pauseOptions, ['group pause shop --for 30m']).run(
     async ({ client, json, forMs }, database: string) => {
-      printGroup(context, json, await client.groups.update({ ...noChanges, database, pauseMs: forMs }));
+      await updateGroup(context, { client, json }, { ...noChanges, database, pauseMs: forMs });
     },
   );
   const resume = group.command('resume <database>').description('Resume automatic failover.');
   onServer(context, resume, {}, ['group resume shop']).run(async ({ client, json }, database: string) => {
-    printGroup(context, json, await client.groups.update({ ...noChanges, database, pauseMs: 0 }));
+    await updateGroup(context, { client, json }, { ...noChanges, database, pauseMs: 0 });
   });
 }
 
