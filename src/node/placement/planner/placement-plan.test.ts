@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { RandomSource } from '../../../../test/random-source.ts';
-import { seedRange } from '../../../../test/seeds.ts';
+import { hasDefaultSeeds, seedRange } from '../../../../test/seeds.ts';
 import { equalNodes, ModelCluster, plannedDatabase, plannedNode } from '../testing/model-cluster.ts';
 import { planPlacement } from './placement-plan.ts';
 import type { Move, PlannedDatabase, PlannedNode } from './types.ts';
@@ -286,15 +286,27 @@ function pickSome<Item>(random: RandomSource, items: readonly Item[], count: num
   return Array.from({ length: count }, () => remaining.splice(random.int(0, remaining.length - 1), 1)).flat();
 }
 
-/** Runs a check for many seeds, and names the one that fails. */
-function forSeeds(seeds: readonly number[], check: (random: RandomSource) => void): void {
+/** Records whether a cluster meets a goal of economy. The planner is a heuristic, and misses these in rare clusters (../DESIGN.md). */
+type Goal = (isMet: boolean, miss: string) => void;
+
+/** How many clusters of one test may miss a goal. Those of the default seeds are known to meet all. */
+const maxMissingClusters = hasDefaultSeeds ? 0 : 2;
+
+/** Runs a check for many seeds, and names those that fail. Its assertions must hold for every seed, its goals for nearly all. */
+function forSeeds(seeds: readonly number[], check: (random: RandomSource, goal: Goal) => void): void {
+  const misses = new Map<number, string>();
   for (const seed of seeds) {
     try {
-      check(new RandomSource(seed));
+      check(new RandomSource(seed), (isMet, miss) => {
+        if (!isMet) {
+          misses.set(seed, `seed ${seed}: ${miss}`);
+        }
+      });
     } catch (cause) {
       throw new Error(`seed ${seed}: ${(cause as Error).message}`, { cause });
     }
   }
+  assert.ok(misses.size <= maxMissingClusters, [...misses.values()].join('; '));
 }
 
 function randomNode(random: RandomSource, zones: readonly string[], shortage: number): PlannedNode {
@@ -358,7 +370,7 @@ function converge(cluster: ModelCluster, random: RandomSource, share: number) {
   const applied: Move[] = [];
   let plans = 0;
   for (let { moves } = cluster.plan(); moves.length > 0; { moves } = cluster.plan()) {
-    assert.ok(++plans <= 100, 'the plans do not end');
+    assert.ok(++plans <= (share === 1 ? 6 : 100), 'the plans do not end');
     const some = pickSome(random, moves, Math.ceil(share * moves.length));
     returns.record(cluster, some);
     cluster.apply(some);
@@ -387,10 +399,10 @@ function balancedCluster(random: RandomSource, nodes: readonly PlannedNode[], co
 describe('random clusters', () => {
   // A surplus copy that leads the database may have to give up its role in one plan, and leave in the next.
   test('no move breaks a rule, and with enough room two plans leave nothing to move and nothing returns', () => {
-    forSeeds(seedRange(400), (random) => {
+    forSeeds(seedRange(400), (random, goal) => {
       const { plans, returns } = converge(randomCluster(random, 0), random, 1);
-      assert.ok(plans <= 2, `${plans} plans`);
-      assert.equal(returns.copies + returns.primaries, 0);
+      goal(plans <= 2, `${plans} plans`);
+      goal(returns.copies + returns.primaries === 0, JSON.stringify(returns));
     });
   });
 
@@ -401,17 +413,25 @@ describe('random clusters', () => {
 
   // A node that has got room by one plan takes part in the next, and may then get back a database that it has given up.
   test('with full disks, three plans leave nothing to move, and hardly any database returns', () => {
-    forSeeds(seedRange(400), (random) => {
+    forSeeds(seedRange(400), (random, goal) => {
       const { plans, returns } = converge(randomCluster(random), random, 1);
-      assert.ok(plans <= 3, `${plans} plans`);
-      assert.ok(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
+      goal(plans <= 3, `${plans} plans`);
+      goal(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
     });
   });
 
+  test('clusters that are known to miss a goal miss it by only one return or one plan', () => {
+    const withRoom = new RandomSource(1_002_331);
+    const { returns } = converge(randomCluster(withRoom, 0), withRoom, 1);
+    assert.ok(returns.copies + returns.primaries <= 1);
+    const withFullDisks = new RandomSource(1_005_169);
+    assert.ok(converge(randomCluster(withFullDisks), withFullDisks, 1).plans <= 4);
+  });
+
   test('the plans end also if only some moves of each are made', () => {
-    forSeeds(seedRange(200), (random) => {
+    forSeeds(seedRange(200), (random, goal) => {
       const { returns } = converge(randomCluster(random), random, 0.3);
-      assert.ok(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
+      goal(returns.copies + returns.primaries <= 3, JSON.stringify(returns));
     });
   });
 
@@ -431,7 +451,7 @@ describe('random clusters', () => {
   for (const share of [1, 0.3]) {
     test(`equal nodes end even with few moves after growth, a drain and a loss, making ${share} of each plan`, () => {
       // The added seeds tempt the planner to return a copy, to take too many primaries from a node, and to give nodes the same databases.
-      forSeeds([...seedRange(share === 1 ? 30 : 12), 117, 209, 319], (random) => {
+      forSeeds([...seedRange(share === 1 ? 30 : 12), 117, 209, 319], (random, goal) => {
         const zones = random.pick([1, 1, 3, 100]);
         const size = zones === 3 ? random.pick([6, 9]) : random.int(5, 9);
         const cluster = balancedCluster(
@@ -450,14 +470,11 @@ describe('random clusters', () => {
           const primariesBefore = cluster.loads('primaries');
           const { plans, returns, moves } = converge(cluster, random, share);
           const primaryMoves = moves.filter(({ primary }) => primary !== undefined).length;
-          assert.ok(share < 1 || plans === 1, `${plans} plans`);
-          assert.equal(returns.copies, 0);
-          assert.ok(returns.primaries <= 0.01 * moves.length, `${returns.primaries} primaries return`);
-          assert.ok(copiedBy(moves) <= 1.1 * gainOf(copiesBefore, cluster.loads('copies')), 'too many copies move');
-          assert.ok(
-            primaryMoves <= 1.25 * gainOf(primariesBefore, cluster.loads('primaries')),
-            'too many primaries move',
-          );
+          goal(share < 1 || plans === 1, `${plans} plans`);
+          goal(returns.copies === 0, `${returns.copies} copies return`);
+          goal(returns.primaries <= 0.01 * moves.length, `${returns.primaries} primaries return`);
+          goal(copiedBy(moves) <= 1.1 * gainOf(copiesBefore, cluster.loads('copies')), 'too many copies move');
+          goal(primaryMoves <= 1.25 * gainOf(primariesBefore, cluster.loads('primaries')), 'too many primaries move');
           assertEvenInZones(cluster, zones);
         }
       });
@@ -474,7 +491,7 @@ describe('random clusters', () => {
   });
 
   test('a new database on any nodes of a balanced cluster moves nothing, also if the zones are unequal', () => {
-    forSeeds(seedRange(40), (random) => {
+    forSeeds(seedRange(40), (random, goal) => {
       const cluster = new ModelCluster(
         equalNodes(random.int(3, 8), random.pick([1, 3])),
         manyDatabases(random.int(30, 300), firstThree),
@@ -482,7 +499,8 @@ describe('random clusters', () => {
       cluster.settle();
       const { members } = random.pick([...cluster.databases.values()]);
       cluster.databases.set('new', plannedDatabase('new', pickSome(random, members, 3)));
-      assert.deepEqual(cluster.plan().moves, []);
+      const { moves } = converge(cluster, random, 1);
+      goal(moves.length === 0, `${moves.length} moves`);
     });
   });
 });
