@@ -32,6 +32,7 @@ const benchmarks: Readonly<Record<string, () => Promise<{ readonly benchmark: Be
   sync: () => import('./sync.ts'),
   vectors: () => import('./vectors.ts'),
   pds: () => import('./pds.ts'),
+  soak: () => import('./soak.ts'),
 };
 
 const usage = `Usage: npm run bench -- NAME [--rounds N] [--seconds N] [--megabytes N] [--databases N] [--keys ORDER] …
@@ -39,10 +40,10 @@ NAME is one of: ${Object.keys(benchmarks).join(', ')}
   --rounds N   how often each contestant runs, or the phase recovery of \`cluster\`
   --seconds N  how long it runs each time
   --megabytes N of the databases of snapshot, verify, memory and backup (default: 1000), and of large (2000)
-  --databases N of \`apps\` (default: 100), \`tenants\` (10000), \`cluster\` and \`migrate\` (5000), \`bucket\` (1000) and \`placement\` (60)
+  --databases N of \`apps\` (default: 100), \`tenants\` (10000), \`cluster\` and \`migrate\` (5000), \`bucket\` (1000), \`soak\` (300) and \`placement\` (60)
   --open N     databases that \`cluster\` keeps open (default: a tenth)
   --phases A,B of \`cluster\`: create (always runs), rest, writes, overload, failover-all, failover-requested, recovery;
-               steps of \`large\`; workloads of \`apps\`
+               steps of \`large\`; workloads of \`apps\`; setups of \`soak\`: cluster, bucket
   --fsync-ms N, --network-ms N  latency that \`apps\` adds to each fsync, and to each round trip of a client
   --keep DIR   use this new folder for the data and logs, and keep it
   --profile    with --keep: the nodes of \`apps\`, \`cluster\` and \`placement\` write CPU profiles to DIR/profiles

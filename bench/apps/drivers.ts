@@ -8,7 +8,7 @@ export type Driver = (operation: Operation) => Promise<void>;
 
 export type QuorateClient = Awaited<ReturnType<typeof connect>>;
 
-function requireRows(rows: readonly unknown[], count: number): void {
+export function requireRows(rows: readonly unknown[], count: number): void {
   if (rows.length !== count) {
     throw new Error(`a query has returned ${rows.length} rows instead of ${count}`);
   }

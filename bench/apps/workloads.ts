@@ -63,7 +63,7 @@ export const unbalancedSql = `SELECT 1 FROM (SELECT coalesce(sum(amount), 0) AS 
   WHERE total <> (SELECT sum(balance) FROM account) OR total <> (SELECT sum(balance) FROM branch)`;
 
 /** The statements of TPC-B, https://www.tpc.org/tpcb/. */
-function transfer(): Statement[] {
+export function transfer(): Statement[] {
   const account = pick(accountCount);
   const teller = pick(tellerCount);
   const branch = pick(branchCount);

@@ -8,11 +8,11 @@ export interface BenchmarkOptions {
   readonly seconds: number;
   /** Size of the databases of those that copy, compare or keep large ones. */
   readonly megabytes: number;
-  /** How many `tenants`, `cluster`, `placement` and `migrate` have. */
+  /** How many `tenants`, `cluster`, `placement`, `migrate` and `soak` have. */
   readonly databases: number;
   /** How many of them `cluster` keeps open. */
   readonly open: number | undefined;
-  /** The phases of `cluster`, the steps of `large` or the workloads of `apps` that run; all if undefined. */
+  /** The phases of `cluster`, the steps of `large`, the workloads of `apps` or the setups of `soak` that run; all if undefined. */
   readonly phases: readonly string[] | undefined;
   /** Whether the nodes of `cluster` and `placement` write CPU profiles. */
   readonly isProfiled: boolean;

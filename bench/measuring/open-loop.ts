@@ -37,7 +37,7 @@ export class OpenLoop {
 
   async #run(perSecond: number, ask: (index: number) => Promise<unknown>): Promise<void> {
     const startMs = performance.now();
-    const requests: Promise<void>[] = [];
+    const requests = new Map<number, Promise<void>>();
     for (let index = 0; !this.#isStopped; index += 1) {
       const dueMs = startMs + (index * 1000) / perSecond;
       const leftMs = dueMs - performance.now();
@@ -51,16 +51,18 @@ export class OpenLoop {
       const sentMs = performance.now();
       const end = (error: string | undefined) => {
         this.#pending.delete(index);
+        requests.delete(index);
         this.outcomes.push({ index, dueMs, sentMs, endMs: performance.now(), error });
       };
-      requests.push(
+      requests.set(
+        index,
         ask(index).then(
           () => end(undefined),
           (error: unknown) => end(describeError(error)),
         ),
       );
     }
-    await Promise.all(requests);
+    await Promise.all(requests.values());
   }
 
   /** Resolves when all requests have ended. */

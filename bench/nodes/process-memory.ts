@@ -25,6 +25,18 @@ export function measureMemory(rootPid: number): ProcessMemory {
   };
 }
 
+/** Sums the resident memory, threads and file descriptors of a process tree. Processes that end meanwhile count as nothing. */
+export function measureProcesses(rootPid: number): Record<'memoryMb' | 'threads' | 'openFiles', number> {
+  const pids = processTree(rootPid);
+  const sum = (read: (pid: number) => number) =>
+    pids.reduce((total, pid) => total + (unlessEnded(() => read(pid), 0) || 0), 0);
+  return {
+    memoryMb: sum((pid) => residentMb(pid).allMb),
+    threads: sum((pid) => readdirSync(`/proc/${pid}/task`).length),
+    openFiles: sum((pid) => readdirSync(`/proc/${pid}/fd`).length),
+  };
+}
+
 /** Memory of one process, and the part of it that is pages of files. */
 interface Resident {
   readonly allMb: number;
@@ -77,7 +89,8 @@ function unlessEnded<T>(read: () => T, otherwise: T): T {
   try {
     return read();
   } catch (error) {
-    if (['ENOENT', 'ESRCH'].includes(String((error as NodeJS.ErrnoException).code))) {
+    // The descriptors of a process that is ending belong to root.
+    if (['ENOENT', 'ESRCH', 'EACCES'].includes(String((error as NodeJS.ErrnoException).code))) {
       return otherwise;
     }
     throw error;

@@ -95,8 +95,8 @@ test('the benchmark of placement grows a cluster, and fails no write in a move',
   }
 });
 
-/** The tests above run these, and `test/bucket` the last one. */
-const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster', 'placement', 'bucket'];
+/** The tests above run these, except for the last two, which have their own files. */
+const testedAbove = ['lag', 'memory', 'snapshot', 'multi', 'cluster', 'placement', 'bucket', 'soak'];
 
 /** The names in the help, so that a new benchmark is tested, too. */
 function benchmarkNames(): string[] {

@@ -19,13 +19,13 @@ export function runBench(parameters: readonly string[], temporary: string): Spaw
 }
 
 /** Runs a benchmark that must succeed, and returns what it has printed. */
-export function figuresAtSmallestSize(t: TestContext, name: string): string {
+export function figuresAtSmallestSize(t: TestContext, name: string, ...flags: string[]): string {
   const temporary = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-test-'));
   t.after(() => rmSync(temporary, { recursive: true }));
   // PostgreSQL runs as another user.
   chmodSync(temporary, 0o755);
   const sizes = ['--rounds=1', '--seconds=0.04', '--megabytes=1', '--databases=16'];
-  const { stdout, stderr, status } = runBench([name, ...sizes], temporary);
+  const { stdout, stderr, status } = runBench([name, ...sizes, ...flags], temporary);
   assert.equal(status, 0, stderr);
   rmSync(path.join(root, /written to (.*)/.exec(stdout)?.[1] ?? ''));
   return stdout;
