@@ -69,8 +69,12 @@ function sublayerViolations({ path, layer }: SourceFile, target: string): string
   if (order === undefined) {
     return [];
   }
-  const [from = '', to = ''] = [path, target].map((name) => name.split('/')[2]);
   const ranks = [...order, doorFile];
+  const sublayerOf = (name: string) => {
+    const inLayer = name.slice(`src/${layer}/`.length);
+    return ranks.find((rank) => inLayer.startsWith(`${rank}/`)) ?? inLayer;
+  };
+  const [from = '', to = ''] = [path, target].map(sublayerOf);
   const unknown = [from, to].find((name) => !ranks.includes(name));
   if (unknown !== undefined) {
     return [`${path}: "${unknown}" is not a sublayer of "${layer}" in scripts/layer-rules.ts`];
