@@ -22,9 +22,9 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
   {
     main: 'cli/main',
     'host-thread': 'embedded/host-thread',
-    'compare-rows-main': 'node/restore/compare-rows-main',
-    'past-work-main': 'node/past-states/past-work-main',
-    'test-restore-main': 'node/backup/test-restore-main',
+    'compare-rows-main': 'node/requests/restore/compare-rows-main',
+    'past-work-main': 'node/catalog/past-states/past-work-main',
+    'test-restore-main': 'node/catalog/backup/test-restore-main',
     'companion-main': 'cluster/companion/companion-main',
     'snapshot-thread': 'replication/snapshot-thread',
   },
@@ -53,7 +53,7 @@ const entryGroups: readonly Readonly<Record<string, string>>[] = [
     'change-thread': 'changes/change-thread',
   },
   { 'resolver-thread': 'database/merge/resolver-thread' },
-  { 'planner-thread': 'node/placement/planner/planner-thread' },
+  { 'planner-thread': 'node/topology/placement/planner/planner-thread' },
 ];
 
 /** The command line, and what programs import. */
@@ -124,7 +124,7 @@ const forPackage: BuildOptions = { ...shorter, packages: 'external', sourcemap: 
 
 /**
  * Hashing the password of the administrator is a fifth of the start of a server. Each hash stores its cost, so other builds accept these
- * hashes. The tests of `src/node/auth`, of the package and of upgrades use the real cost.
+ * hashes. The tests of `src/node/clients/auth`, of the package and of upgrades use the real cost.
  */
 const cheapPasswordHashes: Plugin = {
   name: 'cheap password hashes',

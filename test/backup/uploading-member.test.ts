@@ -4,10 +4,10 @@ import { test } from 'node:test';
 import { BackupNode, BackupWorld } from '../../src/backup/testing/backup-node.ts';
 import type { Database, DatabaseSettings } from '../../src/database/interface.ts';
 import { QuorateError } from '../../src/errors/interface.ts';
-import { DatabaseBackup } from '../../src/node/backup/database-backup.ts';
-import type { NodeBackups } from '../../src/node/backup/node-backups.ts';
-import { UploadReporter } from '../../src/node/backup/upload-reports.ts';
-import { DatabaseSpecification } from '../../src/node/settings/specification.ts';
+import { DatabaseSpecification } from '../../src/node/basics/settings/specification.ts';
+import { DatabaseBackup } from '../../src/node/catalog/backup/database-backup.ts';
+import type { NodeBackups } from '../../src/node/catalog/backup/node-backups.ts';
+import { UploadReporter } from '../../src/node/catalog/backup/upload-reports.ts';
 import type { ReportUploadsRequest } from '../../src/proto/interface.ts';
 import { createSeededRandom, SimulatedFileSystem } from '../../src/runtime/interface.ts';
 

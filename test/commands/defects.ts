@@ -4,8 +4,8 @@
  */
 import { registerHooks } from 'node:module';
 import { isMainThread } from 'node:worker_threads';
-import { NodeDirectory } from '../../src/node/data-directory/node-directory.ts';
-import type { MemberStep } from '../../src/node/membership/member-plan.ts';
+import { NodeDirectory } from '../../src/node/basics/data-directory/node-directory.ts';
+import type { MemberStep } from '../../src/node/topology/membership/member-plan.ts';
 import { patch } from '../simulation/mutation-tools.ts';
 
 /** A deleted database is closed, but its files stay. */

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import { type ErrorCode, isQuorateError } from '../../src/errors/interface.ts';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
-import { clusterUserName } from '../../src/node/auth/user-directory.ts';
+import { clusterUserName } from '../../src/node/clients/auth/user-directory.ts';
 import { type ChangeGroupRequest, type Group, type GroupMember, MembershipClient } from '../../src/proto/interface.ts';
 import { type CommandResult, quorate } from '../command-line.ts';
 import {

@@ -12,7 +12,7 @@ import {
   GroupStore,
   openCoordinator,
 } from '../../src/cluster/interface.ts';
-import { databasesPerBatch } from '../../src/node/placement/planner/threaded-planner.ts';
+import { databasesPerBatch } from '../../src/node/topology/placement/planner/threaded-planner.ts';
 import { createNodeRuntime, mapConcurrently } from '../../src/runtime/interface.ts';
 import { eventually } from '../until.ts';
 import { PlacedCluster } from './placed-cluster.ts';

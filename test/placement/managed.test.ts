@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { NodeClient } from '../../src/grpc-client/interface.ts';
-import { requestAdmission } from '../../src/node/managed/join-request.ts';
+import { requestAdmission } from '../../src/node/startup/managed/join-request.ts';
 import { type MachineName, Machines } from '../cluster/machines.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
 import { eventually } from '../until.ts';

@@ -76,12 +76,12 @@ const caught: readonly { name: string; files: Record<string, string>; message: R
   },
   {
     name: 'an import of a higher sublayer, also of types',
-    files: { 'node/auth/a.ts': "import type { B } from '../groups/b.ts';\n" },
-    message: /the sublayer "auth" must not use "groups"/,
+    files: { 'node/clients/auth/a.ts': "import type { B } from '../../topology/groups/b.ts';\n" },
+    message: /the sublayer "clients\/auth" must not use "topology\/groups"/,
   },
   {
     name: 'a file outside the sublayers',
-    files: { 'node/loose.ts': "import { b } from './groups/b.ts';\n" },
+    files: { 'node/loose.ts': "import { b } from './topology/groups/b.ts';\n" },
     message: /"loose.ts" is not a sublayer of "node"/,
   },
   {

@@ -1,6 +1,6 @@
 /** Defects that are put in on purpose, to see whether the simulation of a bucket notices them. */
 import { coordinatorFolder } from '../../../src/cluster/interface.ts';
-import { BucketGroups } from '../../../src/node/bucket/bucket-groups.ts';
+import { BucketGroups } from '../../../src/node/startup/bucket/bucket-groups.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { patch } from '../mutation-tools.ts';
 import { RemoteBucket } from './remote-bucket.ts';

@@ -1,4 +1,4 @@
-import { standalonePrimary } from '../../../src/node/settings/node-options.ts';
+import { standalonePrimary } from '../../../src/node/basics/settings/node-options.ts';
 import { Chance } from '../chance.ts';
 import { describeFailedSeed } from '../failure-report.ts';
 import { buildCluster } from '../groups/group-cluster.ts';

@@ -1,8 +1,8 @@
 import type { GroupConfig } from '../../../src/cluster/interface.ts';
 import { asQuorateError } from '../../../src/errors/interface.ts';
-import type { Groups } from '../../../src/node/groups/groups.ts';
-import { systemDatabaseName } from '../../../src/node/settings/database-names.ts';
-import { standalonePrimary } from '../../../src/node/settings/node-options.ts';
+import { systemDatabaseName } from '../../../src/node/basics/settings/database-names.ts';
+import { standalonePrimary } from '../../../src/node/basics/settings/node-options.ts';
+import type { Groups } from '../../../src/node/topology/groups/groups.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import { createEmptyInGroup } from '../../../src/server/grpc/grouped-databases.ts';
 import type { Chance } from '../chance.ts';

@@ -1,5 +1,5 @@
 import type { DatabaseLimits, ReplicationLimits } from '../../../src/config/interface.ts';
-import { systemDatabaseName } from '../../../src/node/settings/database-names.ts';
+import { systemDatabaseName } from '../../../src/node/basics/settings/database-names.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import { Chance } from '../chance.ts';
 import { databaseLimits, keepsLog, replicationLimits } from '../cluster-plan.ts';

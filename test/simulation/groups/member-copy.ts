@@ -5,7 +5,7 @@ import {
   type RejoinRequest,
   type ReplicationSink,
 } from '../../../src/database/interface.ts';
-import type { ManagedDatabase } from '../../../src/node/databases/managed-database.ts';
+import type { ManagedDatabase } from '../../../src/node/catalog/databases/managed-database.ts';
 import type { ReplicationTransport } from '../../../src/replication/interface.ts';
 import type { DatabaseFolder } from '../database-folder.ts';
 import { delegating } from '../mutation-tools.ts';

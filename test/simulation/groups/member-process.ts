@@ -5,22 +5,22 @@ import { memberReplicas } from '../../../src/cluster/interface.ts';
 import { limitValues, nodeLimitOptions } from '../../../src/config/interface.ts';
 import type { DataThreads, ReaderPool, Upstream } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
-import { Activity } from '../../../src/node/activity/activity.ts';
-import { NodeBackups } from '../../../src/node/backup/node-backups.ts';
-import { NodeDirectory, type NodeIdentity } from '../../../src/node/data-directory/node-directory.ts';
-import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { Groups, type GroupsOptions } from '../../../src/node/groups/groups.ts';
-import { OpenDatabases, openLimits } from '../../../src/node/idle/open-databases.ts';
-import { WaitingReplicas } from '../../../src/node/idle/waiting-replicas.ts';
+import { NodeDirectory, type NodeIdentity } from '../../../src/node/basics/data-directory/node-directory.ts';
+import type { NodeOptions } from '../../../src/node/basics/settings/node-options.ts';
+import { NodeBackups } from '../../../src/node/catalog/backup/node-backups.ts';
+import { DatabaseCatalog } from '../../../src/node/catalog/databases/database-catalog.ts';
+import { OpenDatabases, openLimits } from '../../../src/node/catalog/idle/open-databases.ts';
+import { WaitingReplicas } from '../../../src/node/catalog/idle/waiting-replicas.ts';
+import type { NodeServices } from '../../../src/node/catalog/services/node-services.ts';
+import { UpstreamChangesPool } from '../../../src/node/catalog/upstream/upstream-changes.ts';
+import type { UpstreamClients } from '../../../src/node/catalog/upstream/upstream-clients.ts';
+import { Activity } from '../../../src/node/clients/activity/activity.ts';
 import type { Node } from '../../../src/node/interface.ts';
-import { RoleHooks } from '../../../src/node/membership/role-hooks.ts';
-import type { GrpcGroupPeers } from '../../../src/node/peers/group-peers.ts';
-import { StandaloneView } from '../../../src/node/routing/cluster-view.ts';
-import { SqlProxy } from '../../../src/node/routing/sql-proxy.ts';
-import type { NodeServices } from '../../../src/node/services/node-services.ts';
-import type { NodeOptions } from '../../../src/node/settings/node-options.ts';
-import { UpstreamChangesPool } from '../../../src/node/upstream/upstream-changes.ts';
-import type { UpstreamClients } from '../../../src/node/upstream/upstream-clients.ts';
+import { Groups, type GroupsOptions } from '../../../src/node/topology/groups/groups.ts';
+import { RoleHooks } from '../../../src/node/topology/membership/role-hooks.ts';
+import type { GrpcGroupPeers } from '../../../src/node/topology/peers/group-peers.ts';
+import { StandaloneView } from '../../../src/node/topology/routing/cluster-view.ts';
+import { SqlProxy } from '../../../src/node/topology/routing/sql-proxy.ts';
 import {
   CoalescedHeartbeats,
   DirectConnectionBudget,

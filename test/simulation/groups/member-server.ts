@@ -1,5 +1,5 @@
-import { DatabaseAccess } from '../../../src/node/access/database-access.ts';
 import type { Identity, Node, UnreadAnswers } from '../../../src/node/interface.ts';
+import { DatabaseAccess } from '../../../src/node/requests/access/database-access.ts';
 import { groupsService, membershipService } from '../../../src/server/grpc/groups-service.ts';
 import { Keepalive } from '../../../src/server/grpc/keepalive.ts';
 import { replicationService } from '../../../src/server/grpc/replication-service.ts';

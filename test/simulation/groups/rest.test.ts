@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { ManagedDatabase } from '../../../src/node/databases/managed-database.ts';
-import { ClusterLayout } from '../../../src/node/placement/cluster-layout.ts';
+import { DatabaseCatalog } from '../../../src/node/catalog/databases/database-catalog.ts';
+import { ManagedDatabase } from '../../../src/node/catalog/databases/managed-database.ts';
+import { ClusterLayout } from '../../../src/node/topology/placement/cluster-layout.ts';
 import { Testbed } from '../testbed.ts';
 import { buildCluster } from './group-cluster.ts';
 import { planGroups, planSystemDatabase } from './group-plan.ts';

@@ -1,5 +1,5 @@
 import { computeQuorumSizes, mayBeElected } from '../../../src/cluster/interface.ts';
-import { systemDatabaseName } from '../../../src/node/settings/database-names.ts';
+import { systemDatabaseName } from '../../../src/node/basics/settings/database-names.ts';
 import { logicalDigest } from '../../../src/sqlite/interface.ts';
 import { checkEqualContent } from '../../histories/commits.ts';
 import { operationsOf, type Violation } from '../../histories/operation.ts';

@@ -10,10 +10,10 @@ import type {
 import type { DatabaseSettings, Upstream, Writer } from '../../../src/database/interface.ts';
 import { QuorateError } from '../../../src/errors/interface.ts';
 import type { NodeClient, RemoteDatabase } from '../../../src/grpc-client/interface.ts';
-import { fromWirePosition, fromWireView } from '../../../src/node/group-config/group-wire.ts';
-import type { GrpcGroupPeers } from '../../../src/node/peers/group-peers.ts';
-import { ViewBatches } from '../../../src/node/peers/view-batches.ts';
-import type { UpstreamClients } from '../../../src/node/upstream/upstream-clients.ts';
+import { fromWirePosition, fromWireView } from '../../../src/node/basics/group-config/group-wire.ts';
+import type { UpstreamClients } from '../../../src/node/catalog/upstream/upstream-clients.ts';
+import type { GrpcGroupPeers } from '../../../src/node/topology/peers/group-peers.ts';
+import { ViewBatches } from '../../../src/node/topology/peers/view-batches.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import type { Endpoint } from './calls.ts';
 import { type GroupWorld, noAnswer, upstreamOf } from './group-world.ts';

@@ -1,20 +1,20 @@
 import type { EtcdProgram, ManagedEtcd } from '../../../src/cluster/interface.ts';
 import { setDataAside } from '../../../src/cluster/managed-etcd/restored-data.ts';
-import type { NodeDirectory, NodeIdentity } from '../../../src/node/data-directory/node-directory.ts';
-import type { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { Admission } from '../../../src/node/managed/admission.ts';
-import { openClusterEtcd, recoverCluster } from '../../../src/node/managed/cluster-etcd.ts';
-import { ManagedMode } from '../../../src/node/managed/managed-mode.ts';
-import { ManagedPolicy } from '../../../src/node/managed/managed-policy.ts';
-import { joinCluster } from '../../../src/node/modes/cluster-joining.ts';
-import type { NodeServices } from '../../../src/node/services/node-services.ts';
-import { builtInDatabases, systemDatabaseName } from '../../../src/node/settings/database-names.ts';
+import type { NodeDirectory, NodeIdentity } from '../../../src/node/basics/data-directory/node-directory.ts';
+import { builtInDatabases, systemDatabaseName } from '../../../src/node/basics/settings/database-names.ts';
 import {
   type ClusterSettings,
   type NodeOptions,
   noReplication,
   standalonePrimary,
-} from '../../../src/node/settings/node-options.ts';
+} from '../../../src/node/basics/settings/node-options.ts';
+import type { DatabaseCatalog } from '../../../src/node/catalog/databases/database-catalog.ts';
+import type { NodeServices } from '../../../src/node/catalog/services/node-services.ts';
+import { Admission } from '../../../src/node/startup/managed/admission.ts';
+import { openClusterEtcd, recoverCluster } from '../../../src/node/startup/managed/cluster-etcd.ts';
+import { ManagedMode } from '../../../src/node/startup/managed/managed-mode.ts';
+import { ManagedPolicy } from '../../../src/node/startup/managed/managed-policy.ts';
+import { joinCluster } from '../../../src/node/startup/modes/cluster-joining.ts';
 import type { GroupWorld } from '../groups/group-world.ts';
 import { type CoordinatorAccess, MemberProcess } from '../groups/member-process.ts';
 import { type MemberServer, partial } from '../groups/member-server.ts';

@@ -1,6 +1,6 @@
 /** Faults of a managed cluster that are put in on purpose. The random operations must notice each. */
 import { GroupStore } from '../../../src/cluster/interface.ts';
-import { LeftBehindWrites } from '../../../src/node/managed/left-behind-writes.ts';
+import { LeftBehindWrites } from '../../../src/node/startup/managed/left-behind-writes.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { patch } from '../mutation-tools.ts';
 import { SimulatedAdministration } from './etcd-clients.ts';

@@ -1,8 +1,8 @@
 /** Defects of moves that are put in on purpose. The simulation must notice each. */
-import { DatabaseCatalog } from '../../../src/node/databases/database-catalog.ts';
-import { ManagedDatabase } from '../../../src/node/databases/managed-database.ts';
-import { withoutGroup } from '../../../src/node/membership/group-joining.ts';
-import { LocalMember } from '../../../src/node/membership/local-member.ts';
+import { DatabaseCatalog } from '../../../src/node/catalog/databases/database-catalog.ts';
+import { ManagedDatabase } from '../../../src/node/catalog/databases/managed-database.ts';
+import { withoutGroup } from '../../../src/node/topology/membership/group-joining.ts';
+import { LocalMember } from '../../../src/node/topology/membership/local-member.ts';
 import { faithful, type Mutation } from '../mutation.ts';
 import { all, patch } from '../mutation-tools.ts';
 

@@ -1,5 +1,5 @@
 import { GroupStore, type MoveTarget } from '../../../src/cluster/interface.ts';
-import { beginMove } from '../../../src/node/group-config/placement-rules.ts';
+import { beginMove } from '../../../src/node/basics/group-config/placement-rules.ts';
 import type * as wire from '../../../src/proto/interface.ts';
 import { Chance } from '../chance.ts';
 import { directCoordinator } from '../groups/coordinator-server.ts';

@@ -1,4 +1,4 @@
-import { NodeDirectory } from '../../../src/node/data-directory/node-directory.ts';
+import { NodeDirectory } from '../../../src/node/basics/data-directory/node-directory.ts';
 import { Chance } from '../chance.ts';
 import { buildCluster, type GroupCluster } from '../groups/group-cluster.ts';
 import { GroupFaults } from '../groups/group-faults.ts';

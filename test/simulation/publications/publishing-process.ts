@@ -1,5 +1,5 @@
 import type { Database, DatabaseSettings } from '../../../src/database/interface.ts';
-import { PublicationLink, type PublicationState } from '../../../src/node/publications/publication-link.ts';
+import { PublicationLink, type PublicationState } from '../../../src/node/catalog/publications/publication-link.ts';
 import { publicationStatements } from '../../../src/sqlite/interface.ts';
 import { NodeProcess } from '../node-process.ts';
 import type { NodeWorld } from '../node-world.ts';

@@ -10,7 +10,7 @@ import {
   ReplicatorStatus,
   StatusResponse,
 } from '../../../proto/interface.ts';
-import { groupHealth } from '../../peers/group-health.ts';
+import { groupHealth } from '../../topology/peers/group-health.ts';
 import { assessCluster, type ClusterDescription } from './assessment.ts';
 
 const nothing = new Uint8Array();

@@ -16,9 +16,14 @@ import type {
   GroupSurvey,
   StatusResponse,
 } from '../../../proto/interface.ts';
-import { machineNameOf } from '../../group-config/placement-rules.ts';
-import { type ForecastContext, groupForecast, type MemberState, type Verdict } from '../../peers/group-forecast.ts';
-import { systemDatabaseName } from '../../settings/database-names.ts';
+import { machineNameOf } from '../../basics/group-config/placement-rules.ts';
+import { systemDatabaseName } from '../../basics/settings/database-names.ts';
+import {
+  type ForecastContext,
+  groupForecast,
+  type MemberState,
+  type Verdict,
+} from '../../topology/peers/group-forecast.ts';
 import { type NodeView, nodeViews } from '../collect/node-views.ts';
 import {
   failureOutlook,

@@ -1,6 +1,6 @@
 /** The findings about availability: whether writes work, and which nodes may fail without stopping them. */
 import type { DatabaseStatus, Finding, NodeReport, PlacementSurvey } from '../../../proto/interface.ts';
-import { isLedFromBucket, type Verdict } from '../../peers/group-forecast.ts';
+import { isLedFromBucket, type Verdict } from '../../topology/peers/group-forecast.ts';
 import { writesProblemOf } from './condition.ts';
 import { finding } from './findings.ts';
 import { failoverAdvice, type GroupWithForecast, writesAdvice } from './group-advice.ts';

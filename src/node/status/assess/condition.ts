@@ -3,8 +3,8 @@
  * wins.
  */
 import type { ConsumerHold, DatabaseStatus, ErrorInfo, ReplicatorStatus } from '../../../proto/interface.ts';
-import { isLedFromBucket } from '../../peers/group-forecast.ts';
-import { findUnreachableQuorumMembers } from '../../peers/group-health.ts';
+import { isLedFromBucket } from '../../topology/peers/group-forecast.ts';
+import { findUnreachableQuorumMembers } from '../../topology/peers/group-health.ts';
 import { isBlockedByQuorum, isReplicationStuck } from './failures.ts';
 import {
   failoverAdvice,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { EtcdMember } from '../../../proto/interface.ts';
-import { spareVoters } from '../../peers/group-forecast.ts';
+import { spareVoters } from '../../topology/peers/group-forecast.ts';
 import { findCoordinatorProblems, type KnownNode } from './coordinator-problems.ts';
 
 /** `+` for a member that answers, `-` for a lost one, `l` for a learner. */

@@ -3,7 +3,7 @@
  * learners are here those of etcd.
  */
 import type { EtcdMember, Finding } from '../../../proto/interface.ts';
-import { type CoordinatorState, spareVoters } from '../../peers/group-forecast.ts';
+import { type CoordinatorState, spareVoters } from '../../topology/peers/group-forecast.ts';
 import { finding } from './findings.ts';
 import { type RemovalRules, unreachableNodesAdvice } from './group-advice.ts';
 import { namesText } from './status-words.ts';

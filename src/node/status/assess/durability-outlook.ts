@@ -1,7 +1,7 @@
 /** The findings about durability: what would be lost with the disk of one node, and how current the backup is. */
 import type { BackupStatus, DatabaseStatus, Finding } from '../../../proto/interface.ts';
-import { backupWithFailedTest, differingBackup } from '../../backup/late-backup.ts';
-import { isLedFromBucket } from '../../peers/group-forecast.ts';
+import { backupWithFailedTest, differingBackup } from '../../catalog/backup/late-backup.ts';
+import { isLedFromBucket } from '../../topology/peers/group-forecast.ts';
 import {
   askNodeHint,
   groupsOf,

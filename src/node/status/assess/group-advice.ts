@@ -4,9 +4,9 @@
  */
 
 import type { Group } from '../../../proto/interface.ts';
-import { machineNameOf } from '../../group-config/placement-rules.ts';
-import type { GroupForecast } from '../../peers/group-forecast.ts';
-import { builtInDatabases } from '../../settings/database-names.ts';
+import { machineNameOf } from '../../basics/group-config/placement-rules.ts';
+import { builtInDatabases } from '../../basics/settings/database-names.ts';
+import type { GroupForecast } from '../../topology/peers/group-forecast.ts';
 import { namesText } from './status-words.ts';
 
 /** How nodes are added to the groups of a cluster, and how a lost one is removed from all of them. */

@@ -4,9 +4,9 @@
  */
 import { changedCopyHint, diskSpaceFailure } from '../../../database/interface.ts';
 import type { ErrorCode } from '../../../errors/interface.ts';
-import { withoutDataFolderPath } from '../../data-directory/node-directory.ts';
-import type { ManagedDatabase } from '../../databases/managed-database.ts';
-import { replicaQuorum } from '../../settings/follow-settings.ts';
+import { withoutDataFolderPath } from '../../basics/data-directory/node-directory.ts';
+import { replicaQuorum } from '../../basics/settings/follow-settings.ts';
+import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import { differenceStatus } from '../collect/difference-status.ts';
 import { isReplicationStuck } from './failures.ts';
 import { differingCopiesText } from './status-words.ts';

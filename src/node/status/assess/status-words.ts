@@ -7,7 +7,7 @@ import type {
   DifferingCopy,
   ReplicatorStatus,
 } from '../../../proto/interface.ts';
-import { backupWithFailedTest, lateBackup } from '../../backup/late-backup.ts';
+import { backupWithFailedTest, lateBackup } from '../../catalog/backup/late-backup.ts';
 
 const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
 

@@ -1,6 +1,6 @@
 /** Which zones may fail as a whole, while etcd keeps its majority and all databases, including `systemdb`, accept writes. */
 import type { Finding, Group } from '../../../proto/interface.ts';
-import type { Verdict } from '../../peers/group-forecast.ts';
+import type { Verdict } from '../../topology/peers/group-forecast.ts';
 import { type OutlookScope, ungroupedDatabasesByNode, unknownGroupsHint } from './availability-outlook.ts';
 import { finding } from './findings.ts';
 import type { GroupWithForecast } from './group-advice.ts';

@@ -22,14 +22,19 @@ import type {
 } from '../../../proto/interface.ts';
 import { connectedReplicas, type ReplicatorStatus } from '../../../replication/interface.ts';
 import { missingUpgrade } from '../../../sqlite/interface.ts';
-import { consumerStateOf } from '../../changes/consumer-state.ts';
-import { withoutDataFolderPath } from '../../data-directory/node-directory.ts';
-import type { ManagedDatabase } from '../../databases/managed-database.ts';
-import type { PublicationState } from '../../publications/publication-link.ts';
-import { encodeAckSettings, type NodeAddress, replicaQuorum, resolveUpstream } from '../../settings/follow-settings.ts';
-import type { NodeOptions } from '../../settings/node-options.ts';
-import type { DatabaseSpecification } from '../../settings/specification.ts';
-import type { ScrubStatus } from '../../upstream/scrubber.ts';
+import { withoutDataFolderPath } from '../../basics/data-directory/node-directory.ts';
+import {
+  encodeAckSettings,
+  type NodeAddress,
+  replicaQuorum,
+  resolveUpstream,
+} from '../../basics/settings/follow-settings.ts';
+import type { NodeOptions } from '../../basics/settings/node-options.ts';
+import type { DatabaseSpecification } from '../../basics/settings/specification.ts';
+import { consumerStateOf } from '../../catalog/changes/consumer-state.ts';
+import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
+import type { PublicationState } from '../../catalog/publications/publication-link.ts';
+import type { ScrubStatus } from '../../catalog/upstream/scrubber.ts';
 import { differenceStatus } from './difference-status.ts';
 
 const emptyPositions: DatabasePositions = { tip: 0, durable: 0, commit: 0, applied: 0, term: 0 };

@@ -1,8 +1,8 @@
 /** Reports divergence in the status of a database: the copies whose content a comparison has found to differ, and how to repair them. */
 import type { DifferenceStatus, DifferingCopy } from '../../../proto/interface.ts';
-import { differingBackup } from '../../backup/late-backup.ts';
-import { multiPrimaryRepairError } from '../../databases/copy-repair.ts';
-import type { ManagedDatabase } from '../../databases/managed-database.ts';
+import { differingBackup } from '../../catalog/backup/late-backup.ts';
+import { multiPrimaryRepairError } from '../../catalog/databases/copy-repair.ts';
+import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 
 /** The copies of a database that are known to differ: this one, replicas that follow it, and its backup. Undefined if there are none. */
 export function differenceStatus(managed: ManagedDatabase): DifferenceStatus | undefined {

@@ -3,12 +3,12 @@
 import { type CoordinatorClient, GroupStore } from '../../../cluster/interface.ts';
 import type * as wire from '../../../proto/interface.ts';
 import { inTime, type Runtime } from '../../../runtime/interface.ts';
-import type { DatabaseCatalog } from '../../databases/database-catalog.ts';
-import type { Groups } from '../../groups/groups.ts';
-import type { CoordinatorState } from '../../peers/group-forecast.ts';
-import { answerTimeoutMs, type GroupHealthCheck } from '../../peers/group-health.ts';
-import type { GrpcGroupPeers } from '../../peers/group-peers.ts';
-import { systemDatabaseName } from '../../settings/database-names.ts';
+import { systemDatabaseName } from '../../basics/settings/database-names.ts';
+import type { DatabaseCatalog } from '../../catalog/databases/database-catalog.ts';
+import type { Groups } from '../../topology/groups/groups.ts';
+import type { CoordinatorState } from '../../topology/peers/group-forecast.ts';
+import { answerTimeoutMs, type GroupHealthCheck } from '../../topology/peers/group-health.ts';
+import type { GrpcGroupPeers } from '../../topology/peers/group-peers.ts';
 import type { ObservedNode } from './observed-node.ts';
 import { isCopyWorking, summarizeRemoteGroups } from './placement-survey.ts';
 

@@ -1,8 +1,8 @@
 import type { EtcdMember, StatusResponse } from '../../../proto/interface.ts';
 import type { Runtime } from '../../../runtime/interface.ts';
-import type { NodeIdentity } from '../../data-directory/node-directory.ts';
-import type { DatabaseCatalog } from '../../databases/database-catalog.ts';
-import type { Groups } from '../../groups/groups.ts';
+import type { NodeIdentity } from '../../basics/data-directory/node-directory.ts';
+import type { DatabaseCatalog } from '../../catalog/databases/database-catalog.ts';
+import type { Groups } from '../../topology/groups/groups.ts';
 
 /** What the status reads of a node. */
 export interface ObservedNode {

@@ -6,8 +6,8 @@
  * node names the databases whose copy does not (`isCopyWorking`), and the status calls the outcome unknown then.
  */
 import type * as wire from '../../../proto/interface.ts';
-import { toWireGroup } from '../../group-config/group-wire.ts';
-import type { IndexedGroup, PlacementIndex } from '../../placement/placement-index.ts';
+import { toWireGroup } from '../../basics/group-config/group-wire.ts';
+import type { IndexedGroup, PlacementIndex } from '../../topology/placement/placement-index.ts';
 
 /** Maximum number of kinds of groups in a survey. Three copies on 22 nodes, with any of them as primary, stay below it. */
 const maxGroupKinds = 5_000;

@@ -1,6 +1,6 @@
 import { alertFields, type Runtime, Schedule, tryMeasuring } from '../../../runtime/interface.ts';
-import type { NodeHistory } from '../../history/node-history.ts';
-import { shortDurationText } from '../../history/short-duration-text.ts';
+import type { NodeHistory } from '../../basics/history/node-history.ts';
+import { shortDurationText } from '../../basics/history/short-duration-text.ts';
 import type { Problem } from '../assess/node-problems.ts';
 
 /** Milliseconds between two checks. A problem that begins and ends between them appears only in the server log. */

@@ -1,7 +1,7 @@
 /** The rows of a summary for databases that only other nodes have. They say only what the map shows: where the copies are, and which run. */
 import type { DatabaseSummary } from '../../../proto/interface.ts';
-import type { IndexedGroup } from '../../placement/placement-index.ts';
-import { completeCopies, elsewhereState, remoteGroups } from '../../placement/remote-databases.ts';
+import type { IndexedGroup } from '../../topology/placement/placement-index.ts';
+import { completeCopies, elsewhereState, remoteGroups } from '../../topology/placement/remote-databases.ts';
 import { type Condition, severities } from '../assess/condition.ts';
 import { findingOf } from '../assess/findings.ts';
 import type { ObservedNode } from '../collect/observed-node.ts';

@@ -17,9 +17,9 @@ import type {
   SummaryResponse,
 } from '../../../proto/interface.ts';
 import { inTime } from '../../../runtime/interface.ts';
-import type { Identity } from '../../auth/authenticator.ts';
-import { everyDatabase } from '../../auth/permissions.ts';
-import { systemDatabaseName } from '../../settings/database-names.ts';
+import { systemDatabaseName } from '../../basics/settings/database-names.ts';
+import type { Identity } from '../../clients/auth/authenticator.ts';
+import { everyDatabase } from '../../clients/auth/permissions.ts';
 import { assessCluster, type ClusterDescription, type RatedDatabase } from '../assess/assessment.ts';
 import { severities } from '../assess/condition.ts';
 import { extensionProblems } from '../assess/extension-problems.ts';

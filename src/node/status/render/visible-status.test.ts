@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BackupStatus, DatabaseStatus, ReplicatorStatus, SnapshotProgress } from '../../../proto/interface.ts';
-import type { Identity } from '../../auth/authenticator.ts';
-import type { Node } from '../../lifecycle/node.ts';
+import type { Identity } from '../../clients/auth/authenticator.ts';
+import type { Node } from '../../startup/lifecycle/node.ts';
 import { visibleStatus } from './visible-status.ts';
 
 const empty = new Uint8Array();

@@ -1,8 +1,8 @@
 /** Filters the status of a node by the permissions of the user who asks for it. */
 import { QuorateError } from '../../../errors/interface.ts';
 import type { DatabaseStatus, StatusResponse } from '../../../proto/interface.ts';
-import type { Identity } from '../../auth/authenticator.ts';
-import { nodesOf, remoteGroups, remoteStatus } from '../../placement/remote-databases.ts';
+import type { Identity } from '../../clients/auth/authenticator.ts';
+import { nodesOf, remoteGroups, remoteStatus } from '../../topology/placement/remote-databases.ts';
 import type { ObservedNode } from '../collect/observed-node.ts';
 
 /**

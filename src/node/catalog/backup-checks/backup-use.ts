@@ -1,0 +1,37 @@
+/** Decides whether a backup belongs to a database that still exists, so that it must not be deleted. */
+import type { BackupId } from '../../../backup/interface.ts';
+import type { GroupConfig } from '../../../cluster/interface.ts';
+import { hexDatabaseId } from '../../basics/group-config/group-changes.ts';
+import type { ManagedDatabase } from '../databases/managed-database.ts';
+
+/** `unknown` keeps a backup like `used`, but does not disprove the record of a deletion. */
+export type BackupUse = 'used' | 'unknown' | 'unused';
+
+/** What a node knows about the name of a backup. */
+export interface NameHolders {
+  readonly copy: ManagedDatabase | undefined;
+  readonly group: GroupConfig | undefined;
+  /** Whether other nodes may have a database of this name whose id this node does not know. */
+  readonly mayBeElsewhere: boolean;
+}
+
+/** @param backup `isDeleted` says whether the deletion of its database is recorded */
+export function backupUse(
+  { databaseId, isDeleted }: BackupId & { readonly isDeleted: boolean },
+  { copy, group, mayBeElsewhere }: NameHolders,
+): BackupUse {
+  if (group?.databaseId === databaseId && !group.deleted) {
+    return 'used';
+  }
+  // A database that is unloaded or has failed does not show its id.
+  if (copy !== undefined && copy.openDatabase === undefined && copy.idleSummary === undefined) {
+    return 'unknown';
+  }
+  const isSame = copy !== undefined && hexDatabaseId(copy) === databaseId;
+  if (isSame && !copy.specification.isInGroup && (copy.specification.isOriginal || copy.backup.targets.length > 0)) {
+    return 'used';
+  }
+  // A replica does not know whether its original still exists, or has another id by now.
+  const onlyFollows = copy?.specification.isOriginal === false && copy.backup.targets.length === 0;
+  return (isSame || onlyFollows || mayBeElsewhere) && !isDeleted ? 'unknown' : 'unused';
+}

@@ -1,0 +1,99 @@
+/**
+ * Finds the databases whose primary runs on another node that this one cannot follow. Without a network between them, this node would not
+ * notice by itself that its copies grow old.
+ */
+import { isInContactWithUpstream } from '../../../replication/interface.ts';
+import { BoundedCache } from '../../../runtime/interface.ts';
+import { notListeningPort } from '../../basics/group-config/group-changes.ts';
+import type { BucketContext } from './bucket-context.ts';
+
+/**
+ * The part of a lease for which a primary must go on renewing it without contact. A primary that has died renews nothing, so reads
+ * continue during a failover.
+ */
+const patienceLeaseShare = 0.5;
+
+/** Number of other nodes that are remembered. */
+const maxMetNodes = 100;
+
+/** A period without contact to one primary. */
+interface Silence {
+  readonly term: number;
+  /** By the monotonic clock. */
+  readonly sinceMs: number;
+}
+
+/** See the top of this file. */
+export class PrimaryContact {
+  readonly #context: BucketContext;
+  /** By database. */
+  #silences: ReadonlyMap<string, Silence> = new Map();
+  /** Ids of the nodes that this one has followed. One that a partition has removed from the groups comes back. */
+  readonly #followedIds = new BoundedCache<string, true>(maxMetNodes);
+  /** Ids of the nodes that have followed this one. */
+  readonly #followerIds = new BoundedCache<string, true>(maxMetNodes);
+
+  constructor(context: BucketContext) {
+    this.#context = context;
+  }
+
+  /** Records which databases are in contact with their primaries. Call this regularly with the open ones. */
+  observe(names: readonly string[]): void {
+    const { memberships, runtime } = this.#context;
+    const silences = new Map<string, Silence>();
+    for (const name of names) {
+      const primary = memberships.get(name)?.primary;
+      if (primary?.isSelf === false && !this.#isFollowing(name)) {
+        const known = this.#silences.get(name);
+        const { term } = primary;
+        silences.set(name, known?.term === term ? known : { term, sinceMs: runtime.clock.monotonicMs() });
+      }
+      this.#noteConnections(name);
+    }
+    this.#silences = silences;
+  }
+
+  #isFollowing(name: string): boolean {
+    const status = this.#context.databases.find(name)?.replicatorStatus;
+    return (
+      status !== undefined && (isInContactWithUpstream(status) || ['copying', 'installing'].includes(status.state))
+    );
+  }
+
+  #noteConnections(name: string): void {
+    const { memberships, local } = this.#context;
+    const { primary, config } = memberships.get(name) ?? {};
+    if (primary?.isSelf) {
+      for (const { nodeId } of config?.members.filter((one) => local(name).replicaDurableTxId(one.nodeId) > 0) ?? []) {
+        this.#followerIds.set(nodeId, true);
+      }
+    } else if (primary !== undefined && local(name).lastPrimaryContact()?.term === primary.term) {
+      // Directly after an election, the stream can still be that of the former primary, which has another term.
+      this.#followedIds.set(primary.member.nodeId, true);
+    }
+  }
+
+  /** Whether this node has ever followed another one, and so can reach it. */
+  hasFollowed(nodeId: string): boolean {
+    return this.#followedIds.has(nodeId);
+  }
+
+  /** The same in the other direction. A node that accepts no connections can follow, but cannot be followed. */
+  wasFollowedBy(nodeId: string): boolean {
+    return this.#followerIds.has(nodeId);
+  }
+
+  /** Whether the primary of a database runs, and this node cannot follow it. */
+  isCutOff(name: string): boolean {
+    const { memberships, runtime } = this.#context;
+    const { primary, config, leaseSilentMs = 0 } = memberships.get(name) ?? {};
+    if (primary?.isSelf !== false || config === undefined) {
+      return false;
+    }
+    const silence = this.#silences.get(name);
+    const sinceMs = silence?.term === primary.term ? silence.sinceMs : Infinity;
+    const renewedAtMs = runtime.clock.monotonicMs() - leaseSilentMs;
+    const isSilent = renewedAtMs - sinceMs >= config.failover.leaseMs * patienceLeaseShare;
+    return isSilent || primary.member.port === notListeningPort;
+  }
+}
