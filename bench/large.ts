@@ -222,7 +222,7 @@ async function run(options: BenchmarkOptions): Promise<void> {
   using tail = await ChangeTail.open(`${primary.httpUrl}/v1/changes/${database}`, await loginToken(primary));
   const requireSameTerm = async (step: string) => {
     if ((await untilGroup(primary, () => true)).term !== term) {
-      throw new Error(`there was an election during the step ${step}: ${servers.map(({ log }) => log).join('')}`);
+      throw new Error(`there was an election during the step ${step}`);
     }
   };
   const measured: MeasuredStep[] = [];
@@ -232,9 +232,11 @@ async function run(options: BenchmarkOptions): Promise<void> {
         await requireEqualDigests(servers);
       }
       measured.push(await measureStep(step, servers, tail, options));
-    } finally {
-      // An election also ends the change stream, whose error would hide the cause.
       await requireSameTerm(step.name);
+    } catch (error) {
+      // The error of a client rarely names the cause, such as an election or a stalled writer.
+      options.report.print(servers.map(({ log }) => log).join('\n'));
+      throw error;
     }
   }
   reportFigures(measured, options);
