@@ -118,6 +118,8 @@ for (const scheme of ['http', 'ws']) {
 test('a running write is stopped through a node without a copy, on request and when its client goes away', async () => {
   const client = await (await nodeWithoutCopy()).client();
   const { activity } = await cluster.server(await primaryName()).client();
+  const countRows = async () => cluster.server(await primaryName()).query(database, 'SELECT count(*) FROM items');
+  const rowsBefore = await countRows();
   for (const code of ['QUERY_STOPPED', 'COMMIT_IN_DOUBT']) {
     const patience = new AbortController();
     const options = { signal: patience.signal, stopToken: 'mine' };
@@ -127,7 +129,7 @@ test('a running write is stopped through a node without a copy, on request and w
     await stopped;
     await until('the write has ended', async () => (await activity.list(database)).statements.length === 0);
   }
-  assert.deepEqual(await cluster.server(await primaryName()).query(database, 'SELECT count(*) FROM items'), [[0n]]);
+  assert.deepEqual(await countRows(), rowsBefore);
 });
 
 test('a node without a copy describes statements, and keeps positions and consistency levels', async () => {
