@@ -175,6 +175,8 @@ function convertToPlainSqlite(filePath: string): void {
     db.exec(`DROP TABLE ${name}`);
   }
   db.exec('PRAGMA journal_mode = DELETE');
+  // A constraint can fail with an error for a row that is older than it, which is no damage.
+  db.exec('PRAGMA ignore_check_constraints = ON');
   const damage = findDamage(db, 'quick');
   if (damage !== undefined) {
     throw new QuorateError('DATABASE_CORRUPT', `the database is damaged: ${damage}`, {
