@@ -139,6 +139,11 @@ interface Step {
   readonly sqliteSeconds: number;
 }
 
+/** Every step needs the table, and the rebuild copies the column of the backfill. */
+function isNeeded(step: string, chosen: readonly string[]): boolean {
+  return chosen.includes(step) || step === 'load' || (step === 'backfill' && chosen.includes('rebuild'));
+}
+
 /** Runs the chosen steps on plain SQLite. */
 async function measureSqlite({ megabytes, directory, phases, report }: BenchmarkOptions): Promise<Step[]> {
   const file = path.join(directory, 'plain.db');
@@ -148,7 +153,7 @@ async function measureSqlite({ megabytes, directory, phases, report }: Benchmark
   plain.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL');
   const steps: Step[] = [];
   for (const [name, statements] of Object.entries(stepsFor(Math.ceil((megabytes * 1e6) / rowBytes)))) {
-    if (name === 'load' || phases === undefined || phases.includes(name)) {
+    if (phases === undefined || isNeeded(name, phases)) {
       steps.push({ name, statements, sqliteSeconds: await secondsOf(() => runInSqlite(plain, statements)) });
     }
     if (name === 'load') {

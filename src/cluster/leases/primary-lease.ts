@@ -45,6 +45,7 @@ export class PrimaryLease implements LeaseHolder {
   #nodeLease: NodeLease | undefined;
   #acquiredRevision: number;
   #leaseMs: number;
+  #publishedUntilMs = -Infinity;
   #isWithdrawn = false;
   #isReplaceableByAnyNode = false;
   /** The last transaction of the log before this term, as far as known. */
@@ -59,7 +60,7 @@ export class PrimaryLease implements LeaseHolder {
     this.#leaseMs = options.leaseMs;
     // A fixed lease is one that nothing renews. One that ends at -Infinity allows no commits.
     this.#lease = fixedLease(leaseEnd(options.sinceMs, options.leaseMs));
-    options.local.setLease(this.#lease.untilMs);
+    this.#publishEnd();
   }
 
   get term(): number {
@@ -215,7 +216,19 @@ export class PrimaryLease implements LeaseHolder {
     this.#earlierRenewalsEnded = Promise.all([this.#earlierRenewalsEnded, this.#lease.stop()]);
     this.#lease = lease;
     this.#nodeLease = undefined;
-    this.#options.local.setLease(lease.untilMs);
+    this.#publishEnd();
+  }
+
+  /**
+   * Passes the end of the lease to the database. The end of an epoch is an expiry there, not a withdrawal: the term may be attached to the
+   * next epoch, and its logged writes then succeed.
+   */
+  #publishEnd(): void {
+    const { local, runtime } = this.#options;
+    const { untilMs } = this.#lease;
+    const mayReturn = untilMs === -Infinity && !this.#isWithdrawn;
+    this.#publishedUntilMs = mayReturn ? Math.min(this.#publishedUntilMs, runtime.clock.monotonicMs()) : untilMs;
+    local.setLease(this.#publishedUntilMs);
   }
 
   #leaderEntry(): LeaderEntry {
@@ -263,11 +276,9 @@ export class PrimaryLease implements LeaseHolder {
     this.onLeaseEndChanged();
   }
 
-  /** Passes the end of the lease to the database. */
   onLeaseEndChanged(): void {
-    const { local } = this.#options;
-    if (local.isOpen) {
-      local.setLease(this.#lease.untilMs);
+    if (this.#options.local.isOpen) {
+      this.#publishEnd();
     }
   }
 

@@ -240,7 +240,7 @@ export class Leadership {
 
   /**
    * Sets the end of the lease, by the monotonic clock of the runtime; undefined for no limit. After it nothing starts
-   * (LEASE_LOST) and nothing commits or is reported as committed, until the lease is extended. Logged writes wait `renewalGraceMs` for
+   * (LEASE_LOST) and nothing commits or is reported as committed, until the lease is extended. Logged writes wait a grace period for
    * that, unless the database steps down, and then fail with COMMIT_IN_DOUBT.
    */
   setLease(untilMs: number | undefined): void {

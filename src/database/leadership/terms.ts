@@ -42,6 +42,12 @@ export function staleTerm(term: Term, laterTerm: Term): QuorateError {
  */
 export const renewalGraceMs = 3_000;
 
+/**
+ * The longest grace period of a long transaction, in milliseconds. The fsync of gigabytes can block every process that uses the disk for
+ * several leases, including the coordinator, and waiting costs less than doing the work again.
+ */
+export const maxRenewalGraceMs = 30_000;
+
 const blockedPollMs = 10;
 
 /** The stored end of a lease that was withdrawn. 0 means no limit. */
@@ -71,19 +77,33 @@ export class Lease {
     return untilMs === 0 || this.#clock.monotonicMs() < untilMs;
   }
 
-  /** Milliseconds that remain of the grace period after an expiry; 0 if the lease is valid, was withdrawn, or expired long ago. */
+  /**
+   * Milliseconds that remain of the grace period after an expiry; 0 if the lease is valid, was withdrawn, or expired long ago. The period is
+   * longer while replicas may be busy with a long transaction.
+   */
   get remainingGraceMs(): number {
-    const untilMs = this.#positions.get('leaseUntilMs');
-    const expiredForMs = this.#clock.monotonicMs() - untilMs;
-    return untilMs <= withdrawnLeaseEnd || expiredForMs < 0 ? 0 : Math.max(0, renewalGraceMs - expiredForMs);
+    return this.#remainingOf(this.#positions.get('slowestReplayUntilMs') - this.#positions.get('leaseUntilMs'));
   }
 
-  /** Blocks this thread until an expired lease is renewed, or its grace period has ended. */
-  awaitRenewalSync(): void {
+  #remainingOf(wantedGraceMs: number): number {
+    const graceMs = Math.min(maxRenewalGraceMs, Math.max(renewalGraceMs, wantedGraceMs));
+    const untilMs = this.#positions.get('leaseUntilMs');
+    const expiredForMs = this.#clock.monotonicMs() - untilMs;
+    return untilMs <= withdrawnLeaseEnd || expiredForMs < 0 ? 0 : Math.max(0, graceMs - expiredForMs);
+  }
+
+  /** Blocks this thread until an expired lease is renewed, at most for as long as the open transaction has worked. A short one does not wait. */
+  awaitRenewalSync(workMs: number): void {
+    if (workMs <= renewalGraceMs) {
+      return;
+    }
     const never = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-    for (let waitedMs = 0; waitedMs < renewalGraceMs && this.remainingGraceMs > 0; waitedMs += blockedPollMs) {
+    const limitMs = this.#remainingOf(workMs);
+    this.#positions.set('awaitsRenewal', 1);
+    for (let waitedMs = 0; waitedMs < limitMs && this.#remainingOf(workMs) > 0; waitedMs += blockedPollMs) {
       Atomics.wait(never, 0, 0, blockedPollMs);
     }
+    this.#positions.set('awaitsRenewal', 0);
   }
 
   /** Call this before starting a request. @throws QuorateError LEASE_LOST */

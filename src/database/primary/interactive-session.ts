@@ -108,6 +108,11 @@ export class InteractiveSession {
     }
   }
 
+  /** Milliseconds that the statements have taken so far. */
+  get workMs(): number {
+    return this.#workMs;
+  }
+
   #countStatementTime(durationMs: number): void {
     const excusedMs = excusedMsOf(durationMs);
     this.#workMs += durationMs;

@@ -39,7 +39,7 @@ import {
   tablesWithRules,
 } from '../../sqlite/interface.ts';
 import { requireFreeBytes } from '../free-space-guard.ts';
-import { type Lease, leaseLost, renewalGraceMs } from '../leadership/terms.ts';
+import { type Lease, leaseLost } from '../leadership/terms.ts';
 import { unacknowledgedReadError } from '../output-gate/output-gate.ts';
 import type { BeginOptions } from '../types.ts';
 import { openAtLogEnd } from '../writer/recovery.ts';
@@ -387,10 +387,7 @@ export class PrimaryPipeline {
     const chunked = this.#chunked;
     using _chunks = chunked?.earlier.chunks;
     const workStartMs = clock.monotonicMs() - this.#workMs;
-    if (this.#workMs > renewalGraceMs) {
-      // Waiting for a late renewal costs less than doing this work again.
-      this.#lease.awaitRenewalSync();
-    }
+    this.#lease.awaitRenewalSync(this.#workMs);
     this.#chunked = undefined;
     this.#workMs = 0;
     if (!this.#lease.isValid) {

@@ -279,6 +279,7 @@ export class PrimaryRole implements WriterRole {
     statement: Statement,
     { bigint, functions, request = 0 }: StatementOptions,
   ): StatementResult {
+    this.#lease.awaitRenewalSync(this.#session?.workMs ?? 0);
     this.#lease.requireValid();
     return this.#sessionWithFunctions(transaction, functions).run(statement, { bigint, request });
   }

@@ -234,6 +234,8 @@ const slot = {
   firstUploading: 53,
   /** Like `stoppedRequest`, but the writer does not count as stalled if it cannot end it: a lost connection is no reason for a failover. */
   abandonedRequest: 54,
+  /** 1 while the writer blocks its thread until its lease is renewed, which is no stall. */
+  awaitsRenewal: 55,
 } as const;
 type Slot = keyof typeof slot;
 type CounterSlot =

@@ -133,3 +133,17 @@ test('a thread that waits for a core is not occupied by its statement, but one t
   });
   assert.equal(occupiedAfter(100, {}), 0);
 });
+
+test('a writer may wait for its disk, for a limited time, while replicas apply a long transaction', () => {
+  const { positions, lock, stalledAfter } = watchedWriter();
+  positions.set('slowestReplayUntilMs', 600_000);
+  lock.run(() => assert.deepEqual([0, 30_000, 1_000].map(stalledAfter), [0, 0, 1_000]));
+  stalledAfter(600_000);
+  lock.run(() => assert.deepEqual([0, 1_000].map(stalledAfter), [0, 1_000]));
+});
+
+test('a writer that waits for the renewal of its lease is not stalled', () => {
+  const { positions, lock, stalledAfter } = watchedWriter();
+  positions.set('awaitsRenewal', 1);
+  lock.run(() => assert.deepEqual([0, 5_000].map(stalledAfter), [0, 0]));
+});

@@ -16,7 +16,8 @@ import {
 import type { SharedPositions } from './shared-positions.ts';
 
 /**
- * Long work leaves much for the disk to write, so a writer may then wait for as long as it has worked, up to this many milliseconds.
+ * Long work leaves much for the disk to write, so a writer may then wait for as long as it has worked, up to this many milliseconds. It may
+ * also wait while replicas apply a long transaction: in that time, it truncates a WAL of gigabytes, and all consumers read the log.
  */
 const maxDiskWaitMs = 30_000;
 
@@ -83,9 +84,10 @@ export class WriterWatchdog {
     }
     const nowMs = this.#clock.monotonicMs();
     const { isRunnable, workCount } = this.#activityOf(this.#positions.get('threadId'));
-    if (isRunnable || workCount !== this.#workCount) {
+    if (isRunnable || workCount !== this.#workCount || this.#positions.get('awaitsRenewal') === 1) {
       this.#workCount = workCount;
-      this.#excusedUntilMs = Math.max(this.#excusedUntilMs, nowMs + Math.min(busyMs, maxDiskWaitMs));
+      const diskWaitMs = Math.max(busyMs, this.#positions.get('slowestReplayUntilMs') - nowMs);
+      this.#excusedUntilMs = Math.max(this.#excusedUntilMs, nowMs + Math.min(diskWaitMs, maxDiskWaitMs));
     }
     this.#overdueSinceMs = this.#positions.mustEndWrite(nowMs) ? (this.#overdueSinceMs ?? nowMs) : undefined;
     const overdueMs = nowMs - (this.#overdueSinceMs ?? nowMs) - interruptionGraceMs;
