@@ -33,8 +33,17 @@ function latenciesOf(outcomes: readonly Outcome[]): Sample['latencies'] {
   });
 }
 
-function describeNode({ name, memoryMb, threads, openFiles, databaseMb, logMb, otherDiskMb }: NodeSample): string {
-  const disk = `${formatNumber(databaseMb)} MB of databases, ${formatNumber(logMb)} of logs, ${formatNumber(otherDiskMb)} other`;
+function describeNode({
+  name,
+  memoryMb,
+  threads,
+  openFiles,
+  databaseMb,
+  logMb,
+  walMb,
+  otherDiskMb,
+}: NodeSample): string {
+  const disk = `${formatNumber(databaseMb)} MB of databases, ${formatNumber(logMb)} of logs, ${formatNumber(walMb)} of WALs, ${formatNumber(otherDiskMb)} other`;
   return `${name}: ${formatNumber(memoryMb)} MB of memory, ${threads} threads, ${openFiles} open files; ${disk}`;
 }
 

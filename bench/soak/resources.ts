@@ -26,14 +26,27 @@ async function* filesBelow(folder: string): AsyncIterable<{ readonly file: strin
   }
 }
 
+function kindOf(file: string, names: ReadonlySet<string>): 'databaseMb' | 'logMb' | 'walMb' | 'otherDiskMb' {
+  const inDataDirectory = /\/databases\/([^/]+)\/content-\d+\/(log\/|data\.sqlite(?:-wal)?$)/.exec(file);
+  const [, database = '', part] = inDataDirectory ?? /([^/]+)\.db(?:-wal)?$/.exec(file) ?? [];
+  if (!names.has(database)) {
+    return 'otherDiskMb';
+  }
+  if (part === 'log/') {
+    return 'logMb';
+  }
+  return file.endsWith('-wal') ? 'walMb' : 'databaseMb';
+}
+
 /** @param names of the existing databases, both as the application and as the nodes know them */
 export async function measureResources(pid: number, folder: string, names: ReadonlySet<string>): Promise<Resources> {
-  const resources = { ...measureProcesses(pid), databaseMb: 0, logMb: 0, otherDiskMb: 0 };
+  const resources = { ...measureProcesses(pid), databaseMb: 0, logMb: 0, walMb: 0, largestWalMb: 0, otherDiskMb: 0 };
   for await (const { file, sizeMb } of filesBelow(folder)) {
-    const match = /\/databases\/([^/]+)\/content-\d+\/(log\/|data\.sqlite$)/.exec(file) ?? /([^/]+)\.db$/.exec(file);
-    const [, database = '', part] = match ?? [];
-    const kind = part === 'log/' ? 'logMb' : 'databaseMb';
-    resources[names.has(database) ? kind : 'otherDiskMb'] += sizeMb;
+    const kind = kindOf(file, names);
+    resources[kind] += sizeMb;
+    if (kind === 'walMb') {
+      resources.largestWalMb = Math.max(resources.largestWalMb, sizeMb);
+    }
   }
   return resources;
 }

@@ -1,4 +1,5 @@
 /** What the soak needs of a production setup. */
+import { existsSync } from 'node:fs';
 import type { NodeClient } from '../../src/grpc-client/interface.ts';
 import type { Operation } from '../apps/workloads.ts';
 
@@ -54,6 +55,13 @@ export interface Setup extends AsyncDisposable {
 
 export function runningNodes({ nodes }: Setup): SoakNode[] {
   return nodes.filter(({ isRunning }) => isRunning);
+}
+
+/** Call this before a fault, whose restart would hide a crash. */
+export function requireAlive({ name, processId }: SoakNode): void {
+  if (!existsSync(`/proc/${processId}`)) {
+    throw new Error(`${name} has crashed`);
+  }
 }
 
 /** The client of a running node. Only one node is down at a time. */

@@ -3,7 +3,7 @@ import { OpenLoop } from '../measuring/open-loop.ts';
 import type { Soak } from './context.ts';
 import type { Monitor } from './monitor.ts';
 import { retry } from './retry.ts';
-import { mainDatabase, runningNodes, type SoakNode, type StopSignal } from './setup.ts';
+import { mainDatabase, requireAlive, runningNodes, type SoakNode, type StopSignal } from './setup.ts';
 import type { Fault } from './verdicts.ts';
 
 /** Short runs shorten these intervals, so that they have the minimum numbers. */
@@ -87,6 +87,7 @@ export class Timeline {
 
   async #interrupt(node: SoakNode, signal: StopSignal): Promise<void> {
     const { setup, workload } = this.#soak;
+    requireAlive(node);
     const fault = { nodeId: node.nodeId, startMs: Date.now(), endMs: Number.POSITIVE_INFINITY };
     this.faults.push(fault);
     this.#print(`${signal} to ${node.name}`);

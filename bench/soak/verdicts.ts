@@ -55,8 +55,7 @@ export interface RoleLoss {
 export function unexplainedRoleLosses(losses: readonly RoleLoss[], faults: readonly Fault[]): string[] {
   const isExplained = ({ nodeId, sinceMs, atMs }: RoleLoss) =>
     faults.some(
-      (fault) =>
-        fault.startMs <= atMs && (atMs <= fault.endMs || (fault.nodeId === nodeId && sinceMs <= fault.startMs)),
+      (fault) => fault.nodeId === nodeId && fault.startMs <= atMs && (atMs <= fault.endMs || sinceMs <= fault.startMs),
     );
   return losses
     .filter((loss) => !loss.isPlanned && !isExplained(loss))
@@ -74,12 +73,15 @@ export interface Resources {
   /** The SQLite files and the logs of existing databases, which grow with each write. */
   readonly databaseMb: number;
   readonly logMb: number;
-  /** All other files, such as WAL files, etcd and the remains of deleted databases. */
+  /** The WALs of tenants fill slowly until their first checkpoint, so only the largest shows whether they are bounded. */
+  readonly walMb: number;
+  readonly largestWalMb: number;
+  /** All other files, such as etcd and the remains of deleted databases. */
   readonly otherDiskMb: number;
 }
 
-/** Steps that are no trend: about one reader process, or one preallocated WAL file of etcd. */
-const toleratedSteps = { memoryMb: 64, threads: 16, openFiles: 64, otherDiskMb: 80 } as const;
+/** Steps that are no trend: about one reader process, the size to which a WAL is truncated, or one preallocated WAL file of etcd. */
+const toleratedSteps = { memoryMb: 64, threads: 16, openFiles: 64, largestWalMb: 64, otherDiskMb: 80 } as const;
 const toleratedShare = 0.1;
 
 /** Compares the medians of the first and the last third of the samples, which a node has given in the second half of a run. */

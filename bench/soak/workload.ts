@@ -10,6 +10,9 @@ export const requestKinds = ['transfer', 'page', 'insert'] as const;
 /** The share of the tenants that get inserts: the newest ones. */
 const activeShare = 1 / 3;
 
+/** So many tenants share the time for which a migration is repeated after a fault. */
+const tenantsPerMigration = 50;
+
 /** What the application does. Each write inserts an event with a new id, which is noted when the write is acknowledged. */
 export class Workload {
   /** The ids of the acknowledged events of each database that exists. */
@@ -94,7 +97,9 @@ export class Workload {
 
   /** Migrates all tenants, and from now on each new one. */
   async migrate(): Promise<void> {
-    await this.#migrate(this.#tenants);
+    for (let first = 0; first < this.#tenants.length; first += tenantsPerMigration) {
+      await this.#migrate(this.#tenants.slice(first, first + tenantsPerMigration));
+    }
     this.#isMigrated = true;
   }
 

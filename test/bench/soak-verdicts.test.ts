@@ -33,14 +33,23 @@ test('only a fault or a planned move may end the role of a primary', () => {
   const count = (change: Partial<RoleLoss>) =>
     unexplainedRoleLosses([{ ...loss, ...change }], [{ nodeId: 'one', startMs: 100, endMs: 200 }]).length;
   assert.equal(count({}), 0, 'an idle database replaces its stopped primary late');
-  assert.equal(count({ nodeId: 'two', atMs: 150 }), 0, 'during a fault');
+  assert.equal(count({ nodeId: 'two', atMs: 150 }), 1, 'during the fault of another node');
   assert.equal(count({ nodeId: 'two', isPlanned: true }), 0, 'a planned move');
   assert.equal(count({ atMs: 50 }), 1, 'before the fault');
   assert.equal(count({ nodeId: 'two' }), 1, 'another node was stopped');
   assert.equal(count({ sinceMs: 300 }), 1, 'the node got the role after its restart');
 });
 
-const steady = { memoryMb: 500, threads: 50, openFiles: 400, databaseMb: 10, logMb: 10, otherDiskMb: 200 };
+const steady = {
+  memoryMb: 500,
+  threads: 50,
+  openFiles: 400,
+  databaseMb: 10,
+  logMb: 10,
+  walMb: 100,
+  largestWalMb: 16,
+  otherDiskMb: 200,
+};
 
 function growthOf(change: (minute: number) => Partial<Resources>): string[] {
   return growingResources(
@@ -50,7 +59,7 @@ function growthOf(change: (minute: number) => Partial<Resources>): string[] {
 }
 
 test('steady growth of each resource is reported', () => {
-  for (const name of ['memoryMb', 'threads', 'openFiles', 'otherDiskMb'] as const) {
+  for (const name of ['memoryMb', 'threads', 'openFiles', 'largestWalMb', 'otherDiskMb'] as const) {
     assert.match(growthOf((minute) => ({ [name]: steady[name] + 5 * minute })).join(), new RegExp(`^${name} of one`));
   }
 });
