@@ -1,3 +1,4 @@
+import { asQuorateError } from '../../errors/interface.ts';
 import {
   defaultDatabaseName,
   fileListTable,
@@ -35,12 +36,24 @@ export class FileList {
       ([name, { isDeleted }]) => !isDeleted && !node.applicationFiles.has(name),
     );
     for (const [name, { relativePath }] of unplaced) {
+      await this.#place(name, relativePath);
+    }
+    await this.update(node.applicationFiles.names);
+  }
+
+  /** Another instance can delete the database meanwhile, which must not keep this one from opening its other files. */
+  async #place(name: string, relativePath: string): Promise<void> {
+    const node = this.#node;
+    try {
       await awaitRestored(node, name);
       if (node.databases.has(name)) {
         await placeDatabase(node, name, relativePath);
       }
+    } catch (error) {
+      if (asQuorateError(error).code !== 'DATABASE_NOT_FOUND') {
+        throw error;
+      }
     }
-    await this.update(node.applicationFiles.names);
   }
 
   async add(name: string, relativePath: string): Promise<void> {
