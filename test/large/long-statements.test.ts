@@ -4,7 +4,9 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { connect } from 'quorate/client';
+import { renewalGraceMs } from '../../src/database/leadership/terms.ts';
 import { pingIntervalMs, pingTimeoutMs } from '../../src/server/grpc/keepalive.ts';
+import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import {
   command,
   createItems,
@@ -18,7 +20,7 @@ import {
 } from '../failover/group-fixture.ts';
 import { FaultyDisk, faultyDiskMissing } from '../faults/faulty-disk.ts';
 import { adminPassword, ServerFixture } from '../server-process.ts';
-import { eventually } from '../until.ts';
+import { eventually, until } from '../until.ts';
 import { insertRowsForIndex, runawayUpdate, slowIndex, uninterruptibleValue } from './workloads.ts';
 
 const leaseMs = 3_000;
@@ -46,6 +48,39 @@ test('a statement that outlasts the lease and the time limits of writes causes n
   const group = await untilGroup(one, () => true);
   assert.deepEqual([group.term, group.leader], [term, one.ready.nodeId]);
   assert.doesNotMatch(one.log + two.log + three.log, /stuck|stalled/);
+});
+
+test('the next statement of a long transaction waits for a lease that has expired', {
+  skip: etcdMissing,
+}, async (t) => {
+  const etcd = await EtcdCluster.start({ size: 1 });
+  const fixture = new GroupFixture(t, ['--coordinator=etcd', `--etcd-endpoints=${etcd.endpoints}`]);
+  t.after(() => etcd.stop());
+  const [one, two] = await fixture.group(['one', 'two'], { leaseMs });
+  await one.execute(database, insertRowsForIndex(12_000));
+  const { activity } = await one.client();
+  await using db = await connect({ nodes: [one.httpUrl], database, user: 'admin', password: adminPassword });
+  let attempts = 0;
+  await db.transaction(async (transaction) => {
+    attempts += 1;
+    await transaction.run(slowIndex);
+    await two.suspend();
+    await etcd.suspend(...etcd.members);
+    await until('the lease has expired', () => one.log.includes('the lease of this node has expired'));
+    const resume = async () => {
+      const hasWaited = ({ sql, durationMs }: { sql: string; durationMs: number }) =>
+        sql.includes('waits') && durationMs > renewalGraceMs;
+      await eventually(
+        () => activity.list(database),
+        ({ statements }) => statements.some(hasWaited),
+      );
+      etcd.signal(etcd.members, 'SIGCONT');
+      two.resume();
+    };
+    await Promise.all([transaction.run("INSERT INTO items (name) VALUES ('waits')"), resume()]);
+  });
+  assert.equal(attempts, 1);
+  await untilEqual([one, two]);
 });
 
 test('a replica keeps its connection although it reads nothing while it applies a statement', async (t) => {

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { hasCode, primarySettings, shown, TestFolder } from '../../../test/test-database.ts';
+import { until } from '../../../test/until.ts';
 import type { Clock, FileSystem } from '../../runtime/interface.ts';
 import type { Database, DatabaseContext } from '../interface.ts';
 import { defaultAckSettings } from '../primary/acks.ts';
@@ -18,6 +19,8 @@ interface Stage {
   nowMs: number;
   /** How long the next fsync of the log stops the process, in milliseconds. */
   fsyncMs: number;
+  /** The same for its next write, which counts as work of the transaction. */
+  writeMs?: number;
 }
 
 /** A file system whose fsyncs take as long as the test says. */
@@ -27,7 +30,13 @@ function slowFiles(files: FileSystem, stage: Stage): FileSystem {
     openSync(path, mode) {
       const handle = files.openSync(path, mode);
       const sync = handle.syncSync.bind(handle);
+      const write = handle.writeSync.bind(handle);
       return Object.assign(handle, {
+        writeSync(...parameters: Parameters<typeof write>) {
+          stage.nowMs += stage.writeMs ?? 0;
+          stage.writeMs = 0;
+          return write(...parameters);
+        },
         syncSync() {
           sync();
           stage.nowMs += stage.fsyncMs;
@@ -79,6 +88,20 @@ test('a write that was in the log when the lease ended is in doubt, and is not s
   database.leadership.setLease(9000);
   await database.waitFor(3, 10_000);
   assert.equal(shown(database), 1);
+});
+
+test('a long transaction succeeds although its fsync has delayed the renewal beyond the usual grace period', async () => {
+  using folder = new TestFolder();
+  const stage: Stage = { nowMs: 10, fsyncMs: 0 };
+  await using database = await leading(folder, stage);
+  database.leadership.setLease(61_000);
+  stage.writeMs = 60_000;
+  stage.fsyncMs = 10_000;
+  const written = database.writer.transact(insert);
+  await until('the transaction is durable', () => database.positions().durable === 3);
+  assert.deepEqual([stage.nowMs, shown(database)], [70_010, 0]);
+  database.leadership.setLease(72_000);
+  assert.deepEqual([(await written).position.txId, shown(database)], [3, 1]);
 });
 
 /** Starts a write that needs a replica, whose acknowledgement arrives when the lease has just expired. */
