@@ -102,8 +102,8 @@ export class Server implements AsyncDisposable {
   }
 
   /**
-   * Graceful shutdown: fails the health checks, keeps serving until load balancers notice, then ends streams, waits for running
-   * requests and closes the databases. Acknowledged writes are durable even without it.
+   * Graceful shutdown: fails the health checks, keeps serving until load balancers notice, then gives up its primary roles, ends streams,
+   * waits for running requests and closes the databases. Acknowledged writes are durable even without it.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     const { drainDelayMs, drainTimeoutMs } = this.node.options.limits;
@@ -117,6 +117,7 @@ export class Server implements AsyncDisposable {
     await this.node.handOverEarly();
     const endMs = runtime.clock.monotonicMs() + drainTimeoutMs;
     await hung.awaitRunningWrites();
+    await this.node.resign();
     this.node.stopStreams();
     const remainingMs = Math.max(Math.ceil(endMs - runtime.clock.monotonicMs()), Math.min(drainTimeoutMs, minCloseMs));
     await Promise.all([this.#grpc.close(remainingMs), this.#http.close(remainingMs)]);

@@ -92,6 +92,9 @@ export class BucketMode extends ClusterMode {
     }
   }
 
+  /** Only a handover may end the lease, because the bucket must get the last writes first. */
+  override async resign(): Promise<void> {}
+
   override async prepareExit({ backups }: ModeHost, exit: ProcessExit): Promise<readonly string[]> {
     backups.cancelDownloads();
     await this.#policy?.prepareExit(exit);

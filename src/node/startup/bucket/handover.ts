@@ -13,6 +13,7 @@ import {
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { alertFields, answerInTime, holdsInTime, mapConcurrently } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
+import { ledDatabases, resignFromAll } from '../../topology/groups/resignation.ts';
 import type { BucketContext } from './bucket-context.ts';
 
 /** Milliseconds for an open transaction to end, and then for the last uploads. */
@@ -72,18 +73,16 @@ export async function flushAll(context: BucketContext): Promise<void> {
   await Promise.allSettled(openLedDatabases(context).map((name) => context.local(name).uploadLog(uploadLimitMs)));
 }
 
-function ledDatabases({ memberships }: BucketContext): string[] {
-  return [...memberships].flatMap(([name, { term }]) => (term === undefined ? [] : [name]));
-}
-
 function openLedDatabases(context: BucketContext): string[] {
-  return ledDatabases(context).filter((name) => context.databases.find(name)?.openDatabase !== undefined);
+  return ledDatabases(context)
+    .map(({ name }) => name)
+    .filter((name) => context.databases.find(name)?.openDatabase !== undefined);
 }
 
 /** Pauses writes, and returns the databases whose whole log the bucket has. */
 async function uploadAll(context: BucketContext): Promise<ReadonlySet<string>> {
   await awaitGroupChanges(context);
-  const led = ledDatabases(context);
+  const led = ledDatabases(context).map(({ name }) => name);
   const upload = async (name: string) => (await awaitElection(context, name)) && (await uploadRest(context, name));
   const uploaded = await Promise.all(led.map(upload));
   return new Set(led.filter((_, index) => uploaded[index]));
@@ -112,24 +111,15 @@ async function giveUpRoles(
   release: () => Promise<void>,
   onWithdrawn = () => {},
 ): Promise<void> {
-  const { memberships, coordination } = context;
-  // An election that was running may have ended meanwhile.
-  const led = [...memberships].flatMap(([name, { term }]) => (term === undefined ? [] : [{ name, term }]));
-  const withHeartbeat = led.filter(({ term }) => term.lease.hasHeartbeat);
-  coordination.isHandingOver = true;
-  for (const { term } of led) {
-    term.lease.withdraw();
-  }
-  onWithdrawn();
-  // A change of the group that has ended meanwhile may have let further writes in.
-  const complete = led.filter(({ name }) => uploaded.has(name) && hasUploadedAll(context, name));
-  await mapConcurrently(complete, maxConcurrentCommits, ({ name, term }) => recordCompletion(context, name, term));
-  await Promise.allSettled([release(), ...withHeartbeat.map(({ term }) => term.resign())]);
-  for (const membership of led.flatMap(({ name }) => memberships.get(name) ?? [])) {
-    if (!membership.isIdle) {
-      membership.scheduleReconcile();
-    }
-  }
+  await resignFromAll(context, {
+    release,
+    onWithdrawn: async (led) => {
+      onWithdrawn();
+      // A change of the group that has ended meanwhile may have let further writes in.
+      const complete = led.filter(({ name }) => uploaded.has(name) && hasUploadedAll(context, name));
+      await mapConcurrently(complete, maxConcurrentCommits, ({ name, term }) => recordCompletion(context, name, term));
+    },
+  });
 }
 
 /** Returns whether the bucket has the whole log of a database. It has that of an idle one. */

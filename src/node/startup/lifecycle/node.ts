@@ -681,6 +681,11 @@ export class Node implements AsyncDisposable {
   }
 
   /** See `ClusterMode`. */
+  resign(): Promise<void> {
+    return this.#mode.resign(this);
+  }
+
+  /** See `ClusterMode`. */
   prepareExit(exit: ProcessExit): Promise<readonly string[]> {
     return this.#mode.prepareExit(this, exit);
   }

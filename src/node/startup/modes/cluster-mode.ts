@@ -148,6 +148,11 @@ export class ClusterMode implements AsyncDisposable {
   /** Called when the node begins to stop, while it can still forward requests. */
   async handOverEarly(_node: ModeHost): Promise<void> {}
 
+  /** Called when the running writes of a stopping server have ended, before its streams and endpoints close. */
+  async resign({ groups }: ModeHost): Promise<void> {
+    await groups?.resign();
+  }
+
   /** Called when the process is about to end without closing the node. Returns a warning for each backup that lacks transactions. */
   async prepareExit({ databases }: ModeHost, _exit: ProcessExit): Promise<readonly string[]> {
     return (await Promise.all(databases.list().map(({ backup }) => backup.flush(lastUploadMs)))).flat();

@@ -53,6 +53,7 @@ import {
 import { enterGroup } from './group-entry.ts';
 import { GroupMaintenance } from './group-maintenance.ts';
 import { GroupPolicy, type PolicyContext } from './group-policy.ts';
+import { isReplaceable, resignBeforeStop } from './resignation.ts';
 
 export interface GroupsOptions {
   readonly coordinator: CoordinatorClient;
@@ -115,6 +116,7 @@ export class Groups implements AsyncDisposable {
   readonly #maintenance: GroupMaintenance;
   readonly #coordination: NodeCoordination;
   readonly #events: GroupEvents;
+  #isStopping = false;
   #isDisposed = false;
 
   /** Spreads databases over the nodes of a cluster. */
@@ -358,7 +360,7 @@ export class Groups implements AsyncDisposable {
       peers,
       runtime,
       mayVote: () => this.policy.mayVote,
-      isCandidate: () => this.policy.isCandidate,
+      isCandidate: () => !this.#isStopping && this.policy.isCandidate,
       local: databases.isInGroup(name) ? this.#localMemberOf(name) : undefined,
       onDecision: (decision) => this.#events.onElectionDecided(membership.store, decision),
       onLeading: (config) => {
@@ -867,6 +869,18 @@ export class Groups implements AsyncDisposable {
       });
     }
     return this.#describeGroup(config);
+  }
+
+  /**
+   * Lets other nodes elect primaries while this one finishes its requests. Call this before the streams to replicas end: without them, a
+   * primary commits nothing, but keeps others from taking over. A node that nobody can replace keeps its roles until it closes.
+   */
+  async resign(): Promise<void> {
+    const context = this.#policyContext();
+    if (isReplaceable(context)) {
+      this.#isStopping = true;
+      await resignBeforeStop(context);
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
