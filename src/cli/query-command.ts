@@ -173,6 +173,9 @@ async function load(context: CommandContext, client: NodeClient, { database, lin
   using progress = new LoadProgress(context.streams, context.runtime.clock);
   const loaded = await loadScript(progress.count(lines), { client, database, signal: stop.signal });
   progress.end();
+  if (stop.signal.aborted) {
+    context.streams.err(tooLateWarning);
+  }
   const { statements, changes } = loaded;
   context.print(json, loaded, () => `${statements} statements, ${changes} ${changes === 1 ? 'row' : 'rows'} changed\n`);
 }

@@ -369,7 +369,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
 
   async #close(): Promise<void> {
     await Promise.all([...this.#feeds].map((feed) => feed[Symbol.asyncDispose]()));
-    await Promise.allSettled([...this.#transactions].map((transaction) => transaction.rollback()));
+    await Promise.allSettled([...this.#transactions].map((transaction) => transaction.abort(this.#runtime.timers)));
     await this.#port.drained();
     this.#port.close();
     this.#lose();

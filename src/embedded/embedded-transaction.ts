@@ -9,12 +9,18 @@ import {
 } from '../api/interface.ts';
 import { type ClientTransaction, rethrowIfUnacknowledged } from '../database/interface.ts';
 import { QuorateError, withCaller } from '../errors/interface.ts';
+import { Schedule, type Timers } from '../runtime/interface.ts';
 import { parametersNow } from './parameters-now.ts';
+
+/** Milliseconds until `abort` stops the statements that delay its rollback, and between further attempts. */
+const stopIntervalMs = 1_000;
 
 /** The transaction passed to the callback of `transaction()`, plus the methods that end it. */
 export class EmbeddedTransaction extends OpenTransaction {
   readonly #session: ClientTransaction;
+  readonly #unanswered = new Set<{ stop?: () => void }>();
   #ended = false;
+  #isCommitting = false;
 
   constructor(session: ClientTransaction) {
     super(0n);
@@ -33,7 +39,17 @@ export class EmbeddedTransaction extends OpenTransaction {
     }
     const options = checkOptions(given);
     const statement = { sql, parameters: parametersNow(args) };
-    return outcomeOf<R>(await withCaller(this.#session.run(statement, { bigint: options.readBigInts })), options);
+    const request: { stop?: () => void } = {};
+    const onQueued = (stop: () => void) => {
+      request.stop = stop;
+    };
+    this.#unanswered.add(request);
+    try {
+      const result = await withCaller(this.#session.run(statement, { bigint: options.readBigInts, onQueued }));
+      return outcomeOf<R>(result, options);
+    } finally {
+      this.#unanswered.delete(request);
+    }
   }
 
   /**
@@ -42,6 +58,7 @@ export class EmbeddedTransaction extends OpenTransaction {
    */
   async commit(key?: string): Promise<void> {
     this.#ended = true;
+    this.#isCommitting = true;
     await withCaller(this.#session.commit(key));
   }
 
@@ -53,5 +70,20 @@ export class EmbeddedTransaction extends OpenTransaction {
     const onError = this.#ended ? () => {} : rethrowIfUnacknowledged;
     this.#ended = true;
     await this.#session.rollback().catch(onError);
+  }
+
+  /** Like `rollback`, but stops long statements, whose work would be discarded anyway. A commit that was requested still finishes. */
+  async abort(timers: Timers): Promise<void> {
+    using schedule = new Schedule(timers);
+    if (!this.#isCommitting) {
+      schedule.every(stopIntervalMs, () => void this.#stopStatements());
+    }
+    await this.rollback();
+  }
+
+  #stopStatements(): void {
+    for (const { stop } of this.#unanswered) {
+      stop?.();
+    }
   }
 }

@@ -197,7 +197,9 @@ function addImport(group: Command, context: CommandContext): void {
         });
       }
       const create = { database: name, role: '', replication: undefined, placement };
-      printDatabase(context, json, await client.importDatabase(create, cancellable(streamFileForImport(file))));
+      using stop = stopSignal();
+      const content = cancellable(streamFileForImport(file), stop.signal, () => context.streams.err(uploadedWarning));
+      printDatabase(context, json, await client.importDatabase(create, content));
     },
   );
 }
@@ -214,14 +216,25 @@ async function isText(file: string): Promise<boolean> {
   return false;
 }
 
-/** Lets Ctrl-C cancel an upload, so that temporary files are removed. */
-async function* cancellable(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  using stop = stopSignal();
+const uploadedWarning =
+  'warning: too late to cancel: the file is uploaded. Waiting for the outcome; another Ctrl-C ends only the wait\n';
+
+/** Lets Ctrl-C cancel an upload, so that temporary files are removed. A server that has the last piece imports the file even without its client. */
+async function* cancellable(
+  content: AsyncIterable<Uint8Array>,
+  signal: AbortSignal,
+  onTooLate: () => void,
+): AsyncGenerator<Uint8Array> {
   for await (const piece of content) {
-    if (stop.signal.aborted) {
+    if (signal.aborted) {
       throw new QuorateError('CANCELLED', 'the import was cancelled');
     }
     yield piece;
+  }
+  if (signal.aborted) {
+    onTooLate();
+  } else {
+    signal.addEventListener('abort', onTooLate);
   }
 }
 

@@ -81,6 +81,15 @@ async function rollOut(
   using stop = stopSignal();
   using line = new ProgressLine(streams, runtime.clock);
   using display = json ? undefined : new RolloutDisplay(client, runtime, line);
+  using handlers = new DisposableStack();
+  const cancel = new AbortController();
+  stop.signal.addEventListener('abort', () => {
+    handlers.use(stopSignal()).signal.addEventListener('abort', () => cancel.abort());
+    if (!json) {
+      line.end();
+      streams.err('waiting for the running migrations; press Ctrl-C again to roll them back\n');
+    }
+  });
   const print = (report: RolloutReport) => {
     display?.[Symbol.dispose]();
     line.end();
@@ -92,7 +101,7 @@ async function rollOut(
       signal: stop.signal,
       onProgress: (progress: RolloutProgress) => display?.show(progress),
     };
-    print(await migrateDatabases({ source: serverDatabases(client), runtime }, folder, running));
+    print(await migrateDatabases({ source: serverDatabases(client, cancel.signal), runtime }, folder, running));
   } catch (error) {
     if (error instanceof IncompleteMigrationError) {
       print(error.report);

@@ -28,6 +28,9 @@ export async function executeCancellably(
   statements: readonly Statement[],
   { signal, ...options }: ExecuteOptions & { readonly signal: AbortSignal },
 ): Promise<ExecuteAnswer> {
+  if (options.waitFor !== undefined && !statements.every(onlyReads)) {
+    await awaitPosition(client, database, { waitFor: options.waitFor, timeoutMs: options.timeoutMs, signal });
+  }
   requireNotCancelled(signal);
   using schedule = new Schedule(timers);
   const call = new AbortController();
@@ -51,6 +54,20 @@ export async function executeCancellably(
       throw new QuorateError('CANCELLED', 'the statement was cancelled', { cause, hint });
     }
     throw call.signal.aborted && errorCodes[cause.code].outcome === 'unknown' ? unconfirmedError(cause) : thrown;
+  }
+}
+
+/**
+ * Waits for the position of a write in a read, because a server cannot stop a write that still waits for it.
+ * @throws QuorateError WAIT_TIMEOUT. Other errors are left to the write, which may succeed where a read is refused
+ */
+async function awaitPosition(client: NodeClient, database: string, options: ExecuteOptions): Promise<void> {
+  try {
+    await client.execute(database, [{ sql: 'SELECT 1' }], options);
+  } catch (error) {
+    if (asQuorateError(error).code === 'WAIT_TIMEOUT') {
+      throw error;
+    }
   }
 }
 
