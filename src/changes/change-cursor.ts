@@ -101,7 +101,7 @@ export class ChangeCursor implements Disposable {
     }
   }
 
-  /** Whether everything was read that existed when the last call began. */
+  /** Whether everything was read that existed when the last range was opened, which can be several calls ago. */
   get isAtEnd(): boolean {
     return this.#range === undefined && (this.#rows === undefined || this.#content === undefined);
   }

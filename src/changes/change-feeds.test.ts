@@ -233,3 +233,28 @@ function newFeeds(limits: Partial<ChangeLimits> = {}): { feeds: ChangeFeeds; rep
   });
   return { feeds, reports };
 }
+
+test('a transaction that commits while a large one is sent does not wait for a heartbeat', async (t) => {
+  using folder = new TestFolder();
+  await using database = await openOnThisThread(folder.context('shop'), primarySettings);
+  await database.writer.transact([{ sql: 'CREATE TABLE t (v)' }]);
+  const request = { after: encodePosition(database.visiblePosition()) };
+  await database.writer.transact([{ sql: 'INSERT INTO t VALUES (hex(zeroblob(5000)))' }]);
+  let received = '';
+  const feeds = new ChangeFeeds({
+    runtime: createNodeRuntime(),
+    version: '1.2.3',
+    limits: { ...defaultChangeLimits, unreadBytes: 4000, heartbeatMs: 3_600_000 },
+    post: (report) => {
+      received += 'pack' in report ? Buffer.from(report.pack.bytes).toString('latin1') : '';
+    },
+  });
+  const { name, directory, sharedPositions: positions } = database;
+  feeds.receive({ open: 1, database: { name, directory, positions }, request });
+  t.after(() => feeds.receive({ close: 1 }));
+  await until('the large transaction is sent', () => received.length > 0);
+
+  await database.writer.transact([{ sql: "INSERT INTO t VALUES ('meanwhile')" }]);
+  feeds.receive({ read: 1, bytes: received.length });
+  await until('the next one is sent', () => received.includes('meanwhile'));
+});

@@ -222,6 +222,11 @@ class ChangeFeed {
   readonly #positions: SharedPositions;
   #news = Promise.withResolvers<void>();
   #lastSentMs: number;
+  /**
+   * The applied transaction before the cursor last looked for changes. A large range takes several steps, and what commits between them
+   * would otherwise wait for the next write or heartbeat.
+   */
+  #appliedBeforeRange = 0;
   #failures = 0;
 
   constructor(options: FeedOptions, members: readonly FeedMember[]) {
@@ -285,7 +290,9 @@ class ChangeFeed {
     if (!this.#hasReader()) {
       return this.#waitForReader();
     }
-    const applied = this.#positions.get('applied');
+    if (this.cursor.isAtEnd) {
+      this.#appliedBeforeRange = this.#positions.get('applied');
+    }
     const messages = await this.cursor.next();
     if (messages.length > 0) {
       this.#send(messages);
@@ -293,7 +300,7 @@ class ChangeFeed {
       this.#send([this.cursor.heartbeat()]);
     }
     if (this.cursor.isAtEnd) {
-      await this.#waitAfter(applied);
+      await this.#waitAfter(this.#appliedBeforeRange);
     } else if (messages.length === 0) {
       // While nothing matches the filter, other streams have their turn, too.
       await this.options.runtime.timers.sleep(0);
