@@ -40,11 +40,11 @@ async function startCommand(t: TestContext, server: ServerProcess, ...args: stri
   };
 }
 
-async function untilLongWrite(server: ServerProcess): Promise<void> {
+async function untilSecondMigration(server: ServerProcess): Promise<void> {
   const { activity } = await server.client();
-  await until('a long write runs', async () => {
-    const writes = await activity.progress(database);
-    return writes.some(({ changedRows }) => (changedRows ?? 0) > 100);
+  await until('the second migration runs', async () => {
+    const [[tables] = []] = await server.query(database, "SELECT count(*) FROM sqlite_schema WHERE name = 'items'");
+    return Number(tables) === 1 && (await activity.progress(database)).length > 0;
   });
 }
 
@@ -63,7 +63,7 @@ test('a second Ctrl-C rolls back the running migration and keeps the earlier one
   writeFileSync(path.join(folder.path, '0001_items.sql'), `${createItems};`);
   writeFileSync(path.join(folder.path, '0002_fill.sql'), `${endlessInsert};`);
   const command = await startCommand(t, server, 'migrate', folder.path, '--databases', database);
-  await untilLongWrite(server);
+  await untilSecondMigration(server);
   await command.pressCtrlC(/waiting for the running migrations/);
   await command.pressCtrlC(/0002_fill.*no effect.*QUERY_STOPPED/);
   assert.equal(await command.exitCode, 22);
