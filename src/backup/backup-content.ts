@@ -22,7 +22,7 @@ export function isCurrent({ position, seq }: StoredSnapshot, logs: readonly Stor
     return true;
   }
   const keeps = ({ after }: LogRun) => after.txId > position.txId || isSamePosition(after, position);
-  return logs.flatMap(({ runs }) => runs).every((run) => run.seq <= seq || keeps(run));
+  return logs.every(({ runs }) => runs.every((run) => run.seq <= seq || keeps(run)));
 }
 
 /** The newest snapshot from which the end of the log can be reached. */
@@ -33,9 +33,9 @@ export function newestUsable({ logs, snapshots }: BackupContent): StoredSnapshot
 
 /** The moments that can be restored, apart from gaps; undefined without a snapshot. */
 export function restorableRange({ logs, snapshots }: BackupContent): RestorableRange | undefined {
-  const current = snapshots.filter((snapshot) => isCurrent(snapshot, logs));
-  const first = current[0];
-  const newest = current.at(-1);
+  // Each status and each poll of a client gets here, and checking a snapshot of an earlier term visits every run.
+  const first = snapshots.find((snapshot) => isCurrent(snapshot, logs));
+  const newest = snapshots.findLast((snapshot) => snapshot === first || isCurrent(snapshot, logs));
   const end = endOf(logs);
   return (
     first &&

@@ -69,7 +69,7 @@ test('the next statement of a long transaction waits for a lease that has expire
     await until('the lease has expired', () => one.log.includes('the lease of this node has expired'));
     const resume = async () => {
       const hasWaited = ({ sql, durationMs }: { sql: string; durationMs: number }) =>
-        sql.includes('waits') && durationMs > renewalGraceMs;
+        sql.startsWith('INSERT') && durationMs > renewalGraceMs;
       await eventually(
         () => activity.list(database),
         ({ statements }) => statements.some(hasWaited),
