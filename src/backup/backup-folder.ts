@@ -27,6 +27,8 @@ export interface BackupFolderOptions {
   readonly signal?: AbortSignal | undefined;
   /** See `ReaderOptions`. */
   readonly cachesUploads?: boolean | undefined;
+  /** Awaited before each upload after the manifest is read. Merges do not wait, because they hold memory that uploads need. */
+  readonly paceRecentRead?: (() => Promise<void>) | undefined;
 }
 
 /** Size of the records that a folder with `cachesUploads` keeps, in bytes. */
@@ -134,6 +136,11 @@ export class BackupFolder {
     return recorded;
   }
 
+  /** Like `readLog`, for an upload after the newest manifest. */
+  readRecentLog(key: string): Promise<RecordedLog> {
+    return this.#options.paceRecentRead?.().then(() => this.readLog(key)) ?? this.readLog(key);
+  }
+
   async createManifest(manifest: Manifest): Promise<boolean> {
     const { isNew } = await this.create(manifestKey(this.path, manifest.generation), encodeManifest(manifest));
     return isNew;
@@ -219,7 +226,7 @@ async function recentLogs(folder: BackupFolder, afterSeq: number, damaged: Damag
   const keys = await Array.fromAsync(folder.keys('log/', logKey(folder.path, afterSeq)));
   const objects = keys.map((key) => ({ key, sizeBytes: 0 }));
   const read = async ({ key }: { readonly key: string }) => {
-    const found = await unlessDamaged(key, () => folder.readLog(key), damaged);
+    const found = await unlessDamaged(key, () => folder.readRecentLog(key), damaged);
     return found?.log ?? storedLog(key, 0, []);
   };
   return await Array.fromAsync(readAhead(objects, read, maxRecentReads));

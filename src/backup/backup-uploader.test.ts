@@ -57,6 +57,26 @@ test('a commit is in the backup after the interval, and an idle database causes 
   assert.deepEqual([node.store.requests, world.time.events], before);
 });
 
+test('a new primary starts one read of recent uploads in each tick, without waiting for their answers', async (t) => {
+  const world = new BackupWorld();
+  const node = new BackupNode(world);
+  node.start();
+  for (let upload = 0; upload < 20; upload += 1) {
+    node.write();
+    await world.advance(2000);
+  }
+  node.crash();
+  const read = node.store.read.bind(node.store);
+  const ticks: number[] = [];
+  t.mock.method(node.store, 'read', (key: string) =>
+    key.includes('/log/') ? new Promise(() => ticks.push(world.time.events)) : read(key),
+  );
+  node.start();
+  await world.advance(1000);
+  assert.equal(ticks.length, 19);
+  assert.equal(new Set(ticks).size, 19);
+});
+
 test('transactions that are not committed are not uploaded', async () => {
   const world = new BackupWorld();
   const node = new BackupNode(world);

@@ -15,7 +15,7 @@ import {
 } from './committed-log.ts';
 import type { NewestContent, StoredSnapshot } from './objects.ts';
 import { RequestTimeouts } from './request-timeouts.ts';
-import { limitsOf } from './store-limits.ts';
+import { awaitReadTurn, limitsOf } from './store-limits.ts';
 import type { BackupUploaderOptions } from './types.ts';
 import { unusedAgeMs } from './unused-objects.ts';
 
@@ -157,9 +157,13 @@ export class LogUploader {
   }
 
   async #currentChain(): Promise<BackupChain> {
-    const { source, runtime, signal, database } = this.#options;
+    const { source, runtime, signal, database, store, acks } = this.#options;
     if (this.#chain === undefined) {
-      this.#folder = new BackupFolder({ ...this.#options, databaseId: source.databaseId ?? new Uint8Array(), signal });
+      this.#folder = new BackupFolder({
+        ...this.#options,
+        databaseId: source.databaseId ?? new Uint8Array(),
+        paceRecentRead: acks === undefined ? () => awaitReadTurn(store, runtime.timers, signal) : undefined,
+      });
       this.#chain = await BackupChain.load(this.#folder, this.#knownContent);
       this.#knownContent = undefined;
       const { damaged } = this.#chain;

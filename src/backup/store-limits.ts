@@ -1,4 +1,5 @@
 import { QuorateError } from '../errors/interface.ts';
+import type { Timers } from '../runtime/interface.ts';
 import type { ObjectStore } from './types.ts';
 
 const mebibyte = 1024 * 1024;
@@ -8,6 +9,9 @@ const maxLogBytes = 64 * mebibyte;
 
 /** Each snapshot that is being uploaded has a thread and a part in memory. */
 const maxSnapshots = 4;
+
+/** Number of background reads that start in one iteration of the event loop. Each takes milliseconds of the node's thread. */
+const readsPerTick = 1;
 
 interface Waiting {
   readonly amount: number;
@@ -87,6 +91,8 @@ export interface StoreLimits {
   readonly log: Budget;
   /** Number of uploads. */
   readonly snapshots: Budget;
+  /** See `awaitReadTurn`. */
+  readonly startingReads: Budget;
 }
 
 const limits = new WeakMap<ObjectStore, StoreLimits>();
@@ -96,7 +102,21 @@ const limits = new WeakMap<ObjectStore, StoreLimits>();
  * when a server with a thousand databases begins its backups, or when the store was unreachable.
  */
 export function limitsOf(store: ObjectStore): StoreLimits {
-  const known = limits.get(store) ?? { log: new Budget(maxLogBytes), snapshots: new Budget(maxSnapshots) };
+  const known = limits.get(store) ?? {
+    log: new Budget(maxLogBytes),
+    snapshots: new Budget(maxSnapshots),
+    startingReads: new Budget(readsPerTick),
+  };
   limits.set(store, known);
   return known;
+}
+
+/**
+ * Paces the reads that no client waits for. A new primary reads the recent uploads of each database, which are thousands after the failure
+ * of a node. All at once, they would delay every answer of the node's thread. A limit on running reads would instead make a distant store slow.
+ * @throws QuorateError CANCELLED
+ */
+export async function awaitReadTurn(store: ObjectStore, timers: Timers, signal: AbortSignal): Promise<void> {
+  using _turn = await limitsOf(store).startingReads.acquire(1, signal);
+  await timers.sleep(0);
 }
