@@ -42,10 +42,7 @@ export async function untilSettled({ setup, workload }: Soak): Promise<void> {
         ? []
         : [`${database} (${states.join('; ')})`];
     });
-    // On a bucket, an instance that has missed a deletion unloads its copy, and leaves the files to the operator.
-    const undeleted = workload.deleted.filter((tenant) =>
-      byName.get(setup.storedName(tenant))?.some(({ state }) => state !== 'unloaded'),
-    );
+    const undeleted = workload.deleted.filter((tenant) => byName.has(setup.storedName(tenant)));
     if (late.length > 0 || undeleted.length > 0) {
       throw new Error(`behind: ${late.join(', ') || 'none'}; not deleted: ${undeleted.join(', ') || 'none'}`);
     }
