@@ -27,6 +27,12 @@ const maxRecentLogs = 64;
 const maxRecentBytes = 64 * 1024 * 1024;
 const manifestLogsPerUpload = 16;
 
+/**
+ * Fewer uploads are merged if they span so many milliseconds. Whoever continues a backup first reads each unmerged upload, and after the
+ * failure of a node that happens for hundreds of databases with few writes at once. The span keeps the manifests of busy databases rare.
+ */
+const earlyMerge = { maxRecentLogs: 16, minSpanMs: 60_000 } as const;
+
 /** Number of former primaries whose next upload stays taken. */
 const maxFences = 20;
 
@@ -76,9 +82,16 @@ export class BackupChain implements BackupContent {
 
   /** Whether the next manifest should merge recent uploads. */
   get isLong(): boolean {
-    const limit = maxRecentLogs + (this.#manifest?.logs.length ?? 0) / manifestLogsPerUpload;
+    const maxLogs = this.#recentSpanMs >= earlyMerge.minSpanMs ? earlyMerge.maxRecentLogs : maxRecentLogs;
+    const limit = maxLogs + (this.#manifest?.logs.length ?? 0) / manifestLogsPerUpload;
     const bytes = this.#recent.reduce((sum, log) => sum + recordBytes(log), 0);
     return this.#recent.length > limit || bytes > maxRecentBytes;
+  }
+
+  /** The time between the first and the last of the recent uploads. */
+  get #recentSpanMs(): number {
+    const runs = this.#recent.flatMap((log) => log.runs);
+    return (runs.at(-1)?.lastMs ?? 0) - (runs[0]?.lastMs ?? 0);
   }
 
   /**

@@ -478,6 +478,23 @@ test('many small uploads become few objects, and old ones are deleted an hour la
   assert.ok(uploads.length > 360 && uploads.length < 800, `${uploads.length} of 900 uploads`);
 });
 
+test('a database with few writes leaves few uploads for its next primary to read, and a busy one writes few manifests', async () => {
+  const manifestsAfter70Uploads = async (pauseMs: number) => {
+    const world = new BackupWorld();
+    const node = new BackupNode(world, { intervalMs: 100 });
+    node.start();
+    for (let round = 0; round < 70; round += 1) {
+      node.write();
+      await world.advance(pauseMs);
+    }
+    await world.advance(5000);
+    await assertComplete(node, world);
+    return [...world.bucket.keys()].filter((key) => key.includes('/manifest/')).length;
+  };
+  assert.equal(await manifestsAfter70Uploads(6000), 5, 'one for the snapshot, and one for every 17 uploads');
+  assert.equal(await manifestsAfter70Uploads(400), 2, 'one for the snapshot, and one after 65 uploads');
+});
+
 test('a node that was idle while another one merged and deleted uploads does not use their numbers again', async () => {
   const world = new BackupWorld();
   const node = new BackupNode(world);
