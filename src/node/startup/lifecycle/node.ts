@@ -55,7 +55,7 @@ import { NodeSeries, type NodeState } from '../../clients/activity/node-series.t
 import type { Authenticator } from '../../clients/auth/authenticator.ts';
 import { Security } from '../../clients/auth/security.ts';
 import { findNodeProblems, type Problem } from '../../status/assess/node-problems.ts';
-import { databaseStatus } from '../../status/collect/database-status.ts';
+import { databaseStatus, memberStatus } from '../../status/collect/database-status.ts';
 import { ProblemRecorder } from '../../status/render/problem-recorder.ts';
 import {
   catalogVersion,
@@ -389,7 +389,12 @@ export class Node implements AsyncDisposable {
     const zone = this.options.cluster?.zone;
     const standalone = new StandaloneView({ databases, upstreams, runtime, status, zone });
     const wake = async (name: string) => await this.#groups?.requestPrimary(name);
-    const ofMember = new GroupView(standalone, { runtime, status, membership, wake });
+    const routingStatus = (name: string) => ({
+      ...this.identity,
+      httpUrl: this.httpUrl ?? '',
+      databases: [memberStatus(databases.get(name), this.options)],
+    });
+    const ofMember = new GroupView(standalone, { runtime, status: routingStatus, membership, wake });
     return new PlacedView(ofMember, { runtime, nodeId: this.identity.nodeId, groups: () => this.#groups });
   }
 

@@ -35,11 +35,44 @@ import { consumerStateOf } from '../../catalog/changes/consumer-state.ts';
 import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import type { PublicationState } from '../../catalog/publications/publication-link.ts';
 import type { ScrubStatus } from '../../catalog/upstream/scrubber.ts';
+import type { MemberStatus } from '../../topology/routing/cluster-view.ts';
 import { differenceStatus } from './difference-status.ts';
 
 const emptyPositions: DatabasePositions = { tip: 0, durable: 0, commit: 0, applied: 0, term: 0 };
 
 type ToErrorInfo = (failure: DatabaseFailure | undefined) => ErrorInfo | undefined;
+
+function errorInfoFor(options: Pick<NodeOptions, 'directory'>): ToErrorInfo {
+  return (failure) => failure && { ...failure, message: withoutDataFolderPath(failure.message, options) };
+}
+
+function positionsOf({ openDatabase, idleSummary }: ManagedDatabase): DatabasePositions {
+  return openDatabase?.positions() ?? idleSummary?.positions ?? emptyPositions;
+}
+
+/** The part of the status that the polls of clients need. It asks neither the disk nor the backups, because each tenant's client polls. */
+export function memberStatus(
+  managed: ManagedDatabase,
+  options: Pick<NodeOptions, 'directory'>,
+  positions = positionsOf(managed),
+): MemberStatus {
+  const { replicatorStatus } = managed;
+  const { settings } = managed.specification;
+  return {
+    database: managed.name,
+    role: settings?.role ?? '',
+    state: managed.state,
+    commitTxId: positions.commit,
+    appliedTxId: positions.applied,
+    replicator: replicatorStatus && {
+      ...replicatorInfo(replicatorStatus, settings?.replication.delayMs ?? 0),
+      lastError: errorInfoFor(options)(replicatorStatus.lastError),
+      // The path begins with this database and its upstream, so a third entry is the upstream's own upstream.
+      upstreamIsReplica: managed.replicationPath.length > 2,
+    },
+    replicas: managed.attachedReplicas.map(({ isNode, ...replica }) => replica),
+  };
+}
 
 /** Status of a database for gRPC, HTTP and metrics. Contains no secrets. */
 export function databaseStatus(
@@ -48,34 +81,22 @@ export function databaseStatus(
   options: Pick<NodeOptions, 'databaseLimits' | 'directory'>,
   nowMs: number,
 ): Omit<DatabaseStatus, 'changeStreams'> {
-  const toErrorInfo: ToErrorInfo = (failure) =>
-    failure && { ...failure, message: withoutDataFolderPath(failure.message, options) };
+  const toErrorInfo = errorInfoFor(options);
   const { openDatabase, idleSummary, scrubStatus, failure, specification } = managed;
   const { settings } = specification;
   // Read the positions once, and before the lag: the writer's thread advances them, and no other field may contradict them.
-  const positions = openDatabase?.positions() ?? idleSummary?.positions ?? emptyPositions;
-  const { replicatorStatus } = managed;
+  const positions = positionsOf(managed);
+  const member = memberStatus(managed, options, positions);
   const storage = storageStatus(managed, options.databaseLimits);
   const differences = differenceStatus(managed);
   return {
-    database: managed.name,
-    role: settings?.role ?? '',
-    state: managed.state,
+    ...member,
     inGroup: specification.isInGroup,
     databaseId: Buffer.from(managed.databaseId ?? []),
     term: positions.term,
     tipTxId: positions.tip,
     durableTxId: positions.durable,
-    commitTxId: positions.commit,
-    appliedTxId: positions.applied,
     logSizeBytes: openDatabase?.gauges.logBytes ?? idleSummary?.logBytes ?? 0,
-    replicator: replicatorStatus && {
-      ...replicatorInfo(replicatorStatus, settings?.replication.delayMs ?? 0),
-      lastError: toErrorInfo(replicatorStatus.lastError),
-      // The path begins with this database and its upstream, so a third entry is the upstream's own upstream.
-      upstreamIsReplica: managed.replicationPath.length > 2,
-    },
-    replicas: managed.attachedReplicas.map(({ isNode, ...replica }) => replica),
     lastError: toErrorInfo(failure ?? (storage && diskSpaceFailure(storage, nowMs))),
     ...primaryStatus(managed, positions),
     storage,

@@ -53,6 +53,17 @@ interface ClusterReport {
 /** A node of the cluster, as reported to clients. */
 type ClusterMember = MemberView;
 
+/** The part of a database's status from which a member is described. */
+export type MemberStatus = Pick<
+  DatabaseStatus,
+  'database' | 'role' | 'state' | 'appliedTxId' | 'commitTxId' | 'replicator' | 'replicas'
+>;
+
+/** The status of a node with one database, as far as clients need it. */
+interface RoutingStatus extends Pick<StatusResponse, 'nodeId' | 'nodeName' | 'httpUrl'> {
+  readonly databases: readonly MemberStatus[];
+}
+
 interface StandaloneViewOptions {
   readonly databases: DatabaseCatalog;
   readonly upstreams: UpstreamClients;
@@ -187,8 +198,8 @@ function membersOf(localStatus: StatusResponse, { status, isReachable }: CachedS
 
 /** Describes the node that has reported a status as a member. */
 function reportingMember(
-  { nodeId, nodeName, httpUrl }: StatusResponse,
-  status: DatabaseStatus,
+  { nodeId, nodeName, httpUrl }: RoutingStatus,
+  status: MemberStatus,
   { reachable }: { readonly reachable: boolean },
 ): ClusterMember {
   const { role, replicator, appliedTxId } = status;
@@ -210,7 +221,7 @@ function reportingMember(
 }
 
 /** The state for clients. An idle database is reported as available, because a request opens it and an idle replica has no lag. */
-function stateOf({ replicator, state }: DatabaseStatus): string {
+function stateOf({ replicator, state }: MemberStatus): string {
   if (replicator !== undefined) {
     return isInContactWithUpstream(replicator) ? 'streaming' : replicator.state;
   }
@@ -218,13 +229,13 @@ function stateOf({ replicator, state }: DatabaseStatus): string {
 }
 
 /** Describes the replicas that follow this node. Those with another name for the database are no members. */
-function attachedMembers(upstream: DatabaseStatus): ClusterMember[] {
+function attachedMembers(upstream: MemberStatus): ClusterMember[] {
   return upstream.replicas
     .filter(({ replicaId }) => replicaId === replicaIdOf(nodeIdOf(replicaId), upstream.database))
     .map((replica) => attachedMember(replica, upstream));
 }
 
-function attachedMember(replica: AttachedReplica, upstream: DatabaseStatus): ClusterMember {
+function attachedMember(replica: AttachedReplica, upstream: MemberStatus): ClusterMember {
   const { replicaId, replicaName, httpUrl, appliedTxId } = replica;
   return {
     nodeId: nodeIdOf(replicaId),
@@ -242,7 +253,7 @@ function attachedMember(replica: AttachedReplica, upstream: DatabaseStatus): Clu
 
 interface GroupViewOptions {
   readonly runtime: Runtime;
-  readonly status: (database: string) => StatusResponse;
+  readonly status: (database: string) => RoutingStatus;
   readonly membership: (database: string) => Pick<Membership, 'config' | 'primary'> | undefined;
   /** Makes a group without a primary elect one, even if its database is idle. */
   readonly wake: (database: string) => Promise<unknown>;
@@ -337,7 +348,7 @@ export class PlacedView implements ClusterView {
 
 function memberOf(
   { nodeId, name, httpUrl, zone, witness, nosync }: GroupMember,
-  localStatus: StatusResponse | undefined,
+  localStatus: RoutingStatus | undefined,
   primaryId: string | undefined,
 ): ClusterMember {
   // The acknowledgements of a `nosync` member do not count.
@@ -349,7 +360,7 @@ function memberOf(
 }
 
 /** This node knows its own state and that of its connected replicas. */
-function observedMember(nodeId: string, localStatus: StatusResponse): ClusterMember | undefined {
+function observedMember(nodeId: string, localStatus: RoutingStatus): ClusterMember | undefined {
   const [status] = localStatus.databases;
   if (status === undefined || nodeId === localStatus.nodeId) {
     return status && reportingMember(localStatus, status, { reachable: true });
