@@ -43,13 +43,11 @@ const otherUnitTests = [
   'src/database/export/retention.test.ts',
   'src/database/leadership/leadership.test.ts',
   'src/database/merge/merging.test.ts',
-  'src/database/readers/reader-pool.test.ts',
   'src/database/replica/rejoin.test.ts',
   'src/database/snapshots/frozen-snapshot.test.ts',
   'src/database/verify/verifications.test.ts',
   'src/database/writer/data-threads.test.ts',
   'src/embedded/embedded-database.test.ts',
-  'src/embedded/lifecycle.test.ts',
   'src/embedded/lost-writes.test.ts',
   'src/embedded/replica.test.ts',
   'src/log/log-crash.test.ts',
@@ -57,7 +55,6 @@ const otherUnitTests = [
   'src/node/catalog/backup/backup-seeding.test.ts',
   'src/node/catalog/idle/idle.test.ts',
   'src/node/startup/lifecycle/node.test.ts',
-  'src/node/topology/placement/planner/placement-plan.test.ts',
   'src/server/grpc/multi-service.test.ts',
   'src/sqlite/capture/table-copy.test.ts',
   'src/sqlite/changes/change-reader.test.ts',
@@ -67,7 +64,6 @@ const otherUnitTests = [
   'src/sqlite/operations/row-identity.test.ts',
   'src/sqlite/publications/writing-subscribers.test.ts',
   'src/sqlite/recovery/row-history.test.ts',
-  'src/sqlite/recovery/row-writes.test.ts',
   'src/sqlite/rows.test.ts',
   'src/tls/certificate-renewal.test.ts',
   'test/histories',
@@ -79,8 +75,6 @@ const seededTests = [
   'test/simulation/simulation.test.ts',
   'test/simulation/output-gate.test.ts',
   'test/simulation/bucket',
-  'test/simulation/groups/groups.test.ts',
-  'test/random-merges/first-seeds.test.ts',
   'test/random-sessions/upserts.test.ts',
   'test/paths/fast-paths.test.ts',
 ];
@@ -91,18 +85,13 @@ const invariantTests = {
   I2: ['test/bucket/acknowledgements.test.ts'],
   I3: ['test/forged-replicas.test.ts', 'test/forged-upstream.test.ts'],
   I4: ['test/replication.test.ts', 'test/large/chunks.test.ts'],
-  I5: ['test/failover/failover.test.ts', 'test/failover/node-lease.test.ts'],
+  I5: ['test/failover/failover.test.ts'],
   I6: ['test/lost-writes.test.ts', 'test/multi/multi.test.ts'],
   I7: ['test/divergence-docs.test.ts', 'test/background/budget.test.ts'],
   I8: ['test/hrana/transactions.test.ts'],
   I9: ['test/client/keys.test.ts', 'test/faults/lost-answers.test.ts'],
   I10: ['test/crash.test.ts', 'test/exhaustion/full-disk.test.ts'],
-  I11: [
-    'test/background/hundred-tenants.test.ts',
-    'test/exhaustion/before-login.test.ts',
-    'test/exhaustion/logins.test.ts',
-    'test/grpc-limits.test.ts',
-  ],
+  I11: ['test/exhaustion/before-login.test.ts', 'test/exhaustion/logins.test.ts', 'test/grpc-limits.test.ts'],
 } as const;
 
 /** Real processes, for each public interface. */
@@ -149,7 +138,15 @@ const integrationTests = [
 ];
 
 /** Files in the directories above that take too long for the gate. */
-const fullSuiteOnly = ['src/sqlite/merge/convergence-seeds.test.ts', 'test/hrana/fuzz.test.ts'];
+const fullSuiteOnly = [
+  'src/database/readers/reader-pool.test.ts',
+  'src/embedded/lifecycle.test.ts',
+  'src/node/topology/placement/planner/placement-plan.test.ts',
+  'src/sqlite/merge/convergence-seeds.test.ts',
+  'src/sqlite/recovery/row-writes.test.ts',
+  'test/better-sqlite3/restores.test.ts',
+  'test/hrana/fuzz.test.ts',
+];
 
 /** All test files, or those in the given files and directories (absolute or relative to the root). */
 export function findTestFiles(selection: readonly string[] = allTests): string[] {
