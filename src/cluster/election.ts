@@ -213,7 +213,7 @@ interface ElectionContext {
   readonly askPurpose: ViewRequestPurpose | undefined;
   /** Extra milliseconds for the answers of members. */
   readonly slackMs: number;
-  /** The lease of this node, if the group can use it and it is valid. */
+  /** The epoch of this node, if it has one and the group can use its lease. */
   readonly lease: () => LeaseEpoch | undefined;
   /** Only check, without changing anything. */
   readonly dryRun: boolean;

@@ -648,7 +648,8 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       hasLostLease: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
       askPurpose,
       slackMs: coordination.slackMs,
-      lease: () => coordination.nodeLeaseFor(config)?.validEpoch,
+      // A late renewal is no reason for a heartbeat: nothing renews a term while it changes back, so a slow coordinator would cost the role.
+      lease: () => coordination.nodeLeaseFor(config)?.currentEpoch,
       onAcquired: (acquired) => this.#onAcquired(local, acquired),
     });
     return dryRun ? decision : await this.#afterElection(decision, ownMember);

@@ -155,7 +155,7 @@ class Cluster {
     const shared = { nodeId, runtime: this.#runtime(), peers: this.#peers };
     const coordination = new NodeCoordination({
       ...shared,
-      coordinator: { ...this.coordinator, commit },
+      coordinator: { ...this.coordinator, commit, renew: commit },
       nodeLease: true,
       describeNode: () => ({ name: nodeId, host, port: 1, httpUrl: '', zone: '' }),
     });
@@ -233,4 +233,25 @@ test('without automatic failover, an idle primary continues after a restart, als
   cluster.refusesPromises = false;
   await cluster.pass(5_000);
   assert.ok(anna.membership.isLeading);
+});
+
+test('the target of a switchover keeps its role if its renewals are late at that moment, and the coordinator fails soon after', async () => {
+  const cluster = await Cluster.start({ automatic: true });
+  const { membership, coordination } = cluster.node('bert');
+  const isBeat = ({ key }: CoordinatorChange) => key.includes('beats/');
+  cluster.refusesCommit = (changes) => changes.some(isBeat);
+  await cluster.pass(1_400);
+  assert.ok(!coordination.holdsLease(1_500));
+  const switching = cluster
+    .node('anna')
+    .membership.asPrimary((term, state) => term.switchOver(state, { to: 'bert', dryRun: false }));
+  await cluster.pass(20);
+  await switching;
+  const { term } = membership;
+  cluster.refusesCommit = (changes) => !changes.some(isBeat);
+  await cluster.pass(4_000);
+  assert.ok(term?.isValid, 'the renewals of its node suffice');
+  cluster.refusesCommit = () => false;
+  await cluster.pass(4_000);
+  assert.equal(membership.term, term);
 });

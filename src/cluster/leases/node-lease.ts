@@ -89,12 +89,14 @@ export class NodeLease {
     void this.#renewOrBeginEpoch();
   }
 
-  /** The current epoch while the coordinator's renewal holds. Only then can more groups be attached. */
+  /** The epoch of this node, even if its renewal is late. Its holders commit only while the lease is valid. */
+  get currentEpoch(): LeaseEpoch | undefined {
+    return this.#epoch === undefined ? undefined : { leaseMs: this.#options.leaseMs, epoch: this.#epoch };
+  }
+
+  /** The current epoch while the coordinator's renewal holds. Only then do elections begin, and are terms attached. */
   get validEpoch(): LeaseEpoch | undefined {
-    const { leaseMs } = this.#options;
-    return this.#epoch !== undefined && this.#nowMs < this.#renewedUntilMs
-      ? { leaseMs, epoch: this.#epoch }
-      : undefined;
+    return this.#nowMs < this.#renewedUntilMs ? this.currentEpoch : undefined;
   }
 
   get renewedUntilMs(): number {
