@@ -17,10 +17,9 @@ import type { AppRequest } from './tenant-app.ts';
 
 const host = '127.0.0.1';
 const program = fileURLToPath(new URL('tenant-app.ts', import.meta.url));
-const maxSockets = 64;
 
-/** The same as the default of `quorate/client`. */
-const requestTimeoutMs = 30_000;
+/** An instance with an empty disk copies all tenants before it is ready. */
+const startTimeoutMs = 600_000;
 
 interface RunningInstance {
   readonly child: ChildProcess;
@@ -34,11 +33,11 @@ export class AppInstance implements SoakNode {
   readonly name: string;
   readonly #folder: string;
   readonly #backupUrl: string;
-  readonly #agent = new http.Agent({ keepAlive: true, maxSockets });
+  readonly #agent = new http.Agent({ keepAlive: true });
   #port = 0;
   #running: RunningInstance | undefined;
 
-  constructor(name: string, { directory, backupUrl }: SetupOptions) {
+  constructor(name: string, { directory, backupUrl }: Pick<SetupOptions, 'directory' | 'backupUrl'>) {
     this.name = name;
     this.#folder = path.join(directory, name);
     this.#backupUrl = backupUrl;
@@ -79,9 +78,12 @@ export class AppInstance implements SoakNode {
       detached: true,
     });
     closeSync(log);
+    const timer = setTimeout(() => child.kill('SIGKILL'), startTimeoutMs);
     const [webPort] = await Promise.race([once(child, 'message'), exitOf(child).then(() => [])]);
+    clearTimeout(timer);
     if (webPort === undefined) {
-      throw new Error(`the instance ${this.name} ended before it was ready: ${readFileSync(logFile, 'utf8')}`);
+      const problem = child.killed ? `was not ready within ${startTimeoutMs} ms` : 'ended before it was ready';
+      throw new Error(`the instance ${this.name} ${problem}: ${readFileSync(logFile, 'utf8')}`);
     }
     const client = new NodeClient({ host, port: this.#port });
     const { nodeId } = await retry(`log in to ${this.name}`, async () => {
@@ -104,14 +106,14 @@ export class AppInstance implements SoakNode {
     writeFileSync(path.join(this.#folder, 'quorate-files.json'), JSON.stringify(settings), { mode: 0o600 });
   }
 
-  async request(database: string, body: AppRequest): Promise<unknown> {
+  async request(database: string, body: AppRequest, signal: AbortSignal): Promise<unknown> {
     const options = {
       host,
       port: this.#require().webPort,
       path: `/${database}`,
       method: 'POST',
       agent: this.#agent,
-      signal: AbortSignal.timeout(requestTimeoutMs),
+      signal,
     };
     const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
       http.request(options, resolve).on('error', reject).end(JSON.stringify(body));

@@ -6,11 +6,19 @@ import { requireRows } from '../apps/drivers.ts';
 import type { Operation } from '../apps/workloads.ts';
 import { AppInstance } from './app-instance.ts';
 import type { Setup, SetupOptions, StopSignal } from './setup.ts';
+import type { AppRequest } from './tenant-app.ts';
+
+const maxRunningRequests = 64;
+
+/** The same as the default of `quorate/client`. It includes the wait in the queue. */
+const requestTimeoutMs = 30_000;
 
 /** Two instances of a web application on one bucket. All requests go to one of them, until it is stopped. */
 export class BucketSetup implements Setup {
   readonly nodes: readonly AppInstance[];
   #active: AppInstance;
+  #runningRequests = 0;
+  readonly #queue: (() => void)[] = [];
 
   private constructor(options: SetupOptions) {
     this.#active = new AppInstance('one', options);
@@ -33,35 +41,56 @@ export class BucketSetup implements Setup {
     return path.join(folder, 'quorate-files');
   }
 
-  /** A standby keeps a new database in its data directory until its program opens the file. */
+  /** A standby keeps a new database in its data directory for about a second. */
   file(folder: string, database: string): string {
     const file = path.join(folder, `${database}.db`);
     return existsSync(file) ? file : sqliteFile(this.dataDirectory(folder), this.storedName(database));
   }
 
+  /** Like a load balancer, this chooses the instance only when a request leaves the queue. */
+  async #request(database: string, body: AppRequest): Promise<unknown> {
+    const signal = AbortSignal.timeout(requestTimeoutMs);
+    if (this.#runningRequests < maxRunningRequests) {
+      this.#runningRequests += 1;
+    } else {
+      await new Promise<void>((resolve) => this.#queue.push(resolve));
+    }
+    try {
+      signal.throwIfAborted();
+      return await this.#active.request(database, body, signal);
+    } finally {
+      const next = this.#queue.shift();
+      if (next === undefined) {
+        this.#runningRequests -= 1;
+      } else {
+        next();
+      }
+    }
+  }
+
   async create(database: string): Promise<void> {
-    await this.#active.request(database, { kind: 'open' });
+    await this.#request(database, { kind: 'open' });
   }
 
   async release(database: string): Promise<void> {
-    await this.#active.request(database, { kind: 'close' });
+    await this.#request(database, { kind: 'close' });
   }
 
   async migrate(databases: readonly string[]): Promise<void> {
     for (const database of databases) {
-      await this.#active.request(database, { kind: 'migrate' });
+      await this.#request(database, { kind: 'migrate' });
     }
   }
 
   async run(database: string, operation: Operation): Promise<void> {
-    const answer = await this.#active.request(database, operation);
+    const answer = await this.#request(database, operation);
     if (operation.kind === 'query') {
       requireRows(answer as unknown[], operation.rowCount);
     }
   }
 
   async eventIds(database: string): Promise<number[]> {
-    return (await this.#active.request(database, { kind: 'ids' })) as number[];
+    return (await this.#request(database, { kind: 'ids' })) as number[];
   }
 
   async interrupt(node: AppInstance, signal: StopSignal, whileDown: () => Promise<void>): Promise<void> {
