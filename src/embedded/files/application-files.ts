@@ -390,6 +390,19 @@ export class ApplicationFiles implements Disposable {
       await this.#releaseUnused();
       // A failure shows in the status of the list's database, and a later round tries again.
       await this.#queue.run(async () => await this.#list?.updateSome()).catch(() => {});
+      await this.#placeNewFiles().catch(() => {});
+    }
+  }
+
+  /** Otherwise a standby would lack these files after a failover, and its program would wait for one move after the other. */
+  async #placeNewFiles(): Promise<void> {
+    const names = await this.#queue.run(async () => await this.#list?.findNewFiles());
+    for (const name of names ?? []) {
+      await this.#queue.run(async () => {
+        if (!this.#schedule.hasEnded) {
+          await this.#list?.placeNewFile(name);
+        }
+      });
     }
   }
 

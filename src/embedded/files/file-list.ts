@@ -19,6 +19,10 @@ export class FileList {
   readonly #node: Node;
   readonly #host: HostHandler;
   #listed = new Map<string, ListedFile>();
+  /** The last transaction of the list when `findNewFiles` has read it. */
+  #readTxId: number | undefined;
+  /** The listed databases that were not at their paths then, until `placeNewFile` has tried to move them. */
+  #unplaced = new Set<string>();
   /** The databases that `updateSome` has yet to visit. */
   #unvisited: string[] = [];
 
@@ -53,6 +57,27 @@ export class FileList {
       if (asQuorateError(error).code !== 'DATABASE_NOT_FOUND') {
         throw error;
       }
+    }
+  }
+
+  /** The databases of files that other instances have created, which have arrived in the data directory of this one. */
+  async findNewFiles(): Promise<readonly string[]> {
+    const { databases, applicationFiles, groups } = this.#node;
+    const txId = databases.find(defaultDatabaseName)?.openDatabase?.positions().applied;
+    if (databases.isInGroup(defaultDatabaseName) && txId !== undefined && txId !== this.#readTxId) {
+      this.#listed = await listedFiles(this.#node);
+      this.#readTxId = txId;
+      this.#unplaced = new Set([...this.#listed.keys()].filter((name) => !applicationFiles.has(name)));
+    }
+    return [...this.#unplaced].filter((name) => databases.isInGroup(name) && groups?.policy.gate.isOpen(name));
+  }
+
+  /** Moves one of those databases to its path. After a failure, the program's open tries again and reports it. */
+  async placeNewFile(name: string): Promise<void> {
+    const listed = this.#listed.get(name);
+    this.#unplaced.delete(name);
+    if (listed?.isDeleted === false) {
+      await placeDatabase(this.#node, name, listed.relativePath);
     }
   }
 

@@ -659,6 +659,19 @@ export class ManagedDatabase {
     }
   }
 
+  /**
+   * Closes the database as idle and opens it again, so that a primary keeps its term. Does nothing if it is in use. Its membership must not
+   * act meanwhile. @throws QuorateError as `require` does
+   */
+  reopenIfUnused(): Promise<void> {
+    return this.#lifecycleQueue.run(async () => {
+      if (this.unusedMs !== undefined) {
+        await this.#closeWithoutGroup();
+        await this.#wake();
+      }
+    });
+  }
+
   /** Closes the database because no member of its group uses it. Returns false if it is used here after all. */
   closeWithGroup(): Promise<boolean> {
     return this.#lifecycleQueue.run(async () => {

@@ -1,13 +1,17 @@
 /** Puts the files of restored databases where their application expects them, because programs check whether a file exists. */
 import path from 'node:path';
 import { isRootDirectory, ownFileOf, rootDatabaseName } from '../../../config/interface.ts';
-import { makeSharedDirectory } from '../../../runtime/interface.ts';
+import { holdsInTime, makeSharedDirectory } from '../../../runtime/interface.ts';
 import { ReadConnection } from '../../../sqlite/interface.ts';
 import { defaultDatabaseName } from '../../basics/settings/database-names.ts';
+import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import type { Node } from '../../startup/lifecycle/node.ts';
 
 /** The table in `defaultdb` with the relative paths of the files under a root. It is backed up with them. */
 export const fileListTable = 'files';
+
+/** How long the move of a primary's file waits for running requests and uploads, and how often it checks, in milliseconds. */
+const unusedPolling = { limitMs: 2_000, tickMs: 5 } as const;
 
 export interface ListedFile {
   readonly relativePath: string;
@@ -45,9 +49,21 @@ export async function placeDatabase(node: Node, name: string, relativePath: stri
   if (node.applicationFiles.add(name, relativePath)) {
     await managed.openIfPending();
     if ((await managed.wake()).applicationFile === undefined) {
-      await managed.replaceContent(async () => {});
-      managed.require();
+      const move = () => moveToFile(node, managed);
+      await (node.groups?.find(name)?.runExclusive(move) ?? move());
     }
+  }
+}
+
+/** The content moves when its database opens. The primary of a group needs another election afterwards, unless it was unused. */
+async function moveToFile({ groups, runtime }: Node, managed: ManagedDatabase): Promise<void> {
+  if (groups?.find(managed.name)?.isLeading) {
+    await holdsInTime(runtime, unusedPolling, () => managed.unusedMs !== undefined);
+    await managed.reopenIfUnused();
+  }
+  if ((await managed.wake()).applicationFile === undefined) {
+    await managed.replaceContent(async () => {});
+    managed.require();
   }
 }
 
