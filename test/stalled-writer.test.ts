@@ -111,3 +111,23 @@ test('a writer that comes back is well again, and /liveness minds it only where 
   assert.deepEqual([logged(server, 'has been stuck in one'), logged(server, 'has recovered')], [all, all]);
   assert.equal(await server.stop(), 0);
 });
+
+test('the stalls of a deleted database are forgotten', async (t) => {
+  const fixture = new ServerFixture(t);
+  const disk = new FaultyDisk(fixture.root);
+  const server = await fixture.startWith('server', {
+    command: disk.serverCommand,
+    args: ['--writer-stall-timeout=3s'],
+  });
+  const client = await server.client();
+  const count = () => metric(server, 'quorate_writer_stalls_total', 'other');
+  await client.createDatabase({ database: 'other', role: '' });
+  disk.set({ database: 'other', call: 'fdatasyncSync', effect: 'hang' });
+  const written = server.execute('other', 'CREATE TABLE items (id INTEGER PRIMARY KEY)');
+  await until('the writer has stalled', async () => ((await count()) ?? 0) > 0);
+  disk.repair();
+  await written;
+  await client.deleteDatabase('other');
+  await client.createDatabase({ database: 'other', role: '' });
+  assert.equal(await count(), 0);
+});

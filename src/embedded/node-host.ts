@@ -110,10 +110,7 @@ export class NodeHost {
     this.#handlers = {
       attach: (request) => this.#attach(request),
       lend: (request) => this.#lend(request),
-      detach: async ({ name }) => {
-        this.#attached.get(name)?.pop()?.();
-        return undefined;
-      },
+      detach: async ({ name }) => this.#detach(name),
       create: ({ name, template }) => (template === undefined ? this.#create(name) : this.#copy(name, template)),
       openFile: (request) => this.files.open(request),
       checkpointFile: ({ name }) => this.files.checkpoint(name),
@@ -214,6 +211,14 @@ export class NodeHost {
       positions: database.sharedPositions,
       isGated: this.#node.options.databaseLimits.outputGate,
     };
+  }
+
+  #detach(name: string): undefined {
+    const releases = this.#attached.get(name) ?? [];
+    releases.pop()?.();
+    if (releases.length === 0) {
+      this.#attached.delete(name);
+    }
   }
 
   async #lend({ name, to, limitMs, isRequired }: HostCalls['lend']['request']): Promise<WriterPlace> {

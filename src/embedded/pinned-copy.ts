@@ -86,6 +86,7 @@ export class PendingPins implements Disposable {
   constructor(node: Node) {
     this.#node = node;
     this.#schedule = new Schedule(node.runtime.timers);
+    node.databases.onRemoved((name) => this.#names.delete(name));
   }
 
   /** Ignores a database that never moves. */

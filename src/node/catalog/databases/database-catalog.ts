@@ -109,6 +109,15 @@ export class DatabaseCatalog {
     }
   }
 
+  /** Calls a listener whenever a database has left this node. */
+  onRemoved(listener: (name: string) => void): void {
+    this.watch((name, database) => {
+      if (database === undefined) {
+        listener(name);
+      }
+    });
+  }
+
   #onChanged(name: string): void {
     const database = this.find(name);
     this.#changeCount += 1;

@@ -48,6 +48,11 @@ export class WriterWatch implements Disposable {
     return this.#stallCounts.get(database) ?? 0;
   }
 
+  /** Call this when a database was deleted. */
+  forget(database: string): void {
+    this.#stallCounts.delete(database);
+  }
+
   #check(): void {
     const { databases, threads, timeoutMs } = this.#options;
     const recovered = new Set(this.#stalled.keys());

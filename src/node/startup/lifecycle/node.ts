@@ -193,6 +193,7 @@ export class Node implements AsyncDisposable {
     this.logBudget = this.#newLogBudget();
     this.#logVerifier = new LogVerifier(runtime, backgroundWork);
     this.databases = new DatabaseCatalog(this.#newServices());
+    this.databases.onRemoved((name) => this.writerWatch.forget(name));
     this.backupTester = this.#newBackupTester();
     this.backupExpiry = this.#newBackupExpiry();
     this.pastStates = this.#newPastStates();
