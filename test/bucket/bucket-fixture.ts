@@ -68,8 +68,8 @@ export class BucketFixture {
     return (await this.s3.keys(bucket, prefix)).map((key) => key.slice(prefix.length));
   }
 
-  async deleteAllObjects(): Promise<void> {
-    for (const key of await this.s3.keys(bucket, '')) {
+  async deleteAllObjects(prefix = ''): Promise<void> {
+    for (const key of await this.s3.keys(bucket, prefix)) {
       await this.s3.client.deleteObject({ Bucket: bucket, Key: key });
     }
   }

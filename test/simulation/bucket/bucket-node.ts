@@ -110,7 +110,11 @@ class BucketProcess extends MemberProcess {
       await ensureBuiltInDatabase({ options, runtime, databases, isWanted: () => false }, name, name);
     }
     const settings = { bucketAcks: level, bucketLeaseMs: leaseMs, bucketRecover: false, bucketMustExist: false };
-    return { coordinator, isMetered: true, createPolicy: (context) => new BucketGroups({ ...context, settings }) };
+    return {
+      coordinator,
+      isMetered: true,
+      createPolicy: (context) => new BucketGroups({ ...context, settings, backups }),
+    };
   }
 
   protected override async join(groups: Groups): Promise<void> {

@@ -1,6 +1,7 @@
 /**
  * Takes nodes that have lost their lease out of all groups, also idle ones. An idle group that kept a lost voter could not be restored on a
  * new machine, although the bucket has all of its writes. Only a primary removes a member, so each such database is opened once.
+ * The primary of `systemdb` does this for deleted groups, which would wait forever for a node whose disk is gone.
  */
 import { beatsPrefix, epochsPrefix, nodesPrefix } from '../../../cluster/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
@@ -41,6 +42,13 @@ export class AbsentNodes implements Disposable {
     this.#schedule.after(0, () => this.#startPass());
   }
 
+  /** A database can be deleted after the lease of a member has ended. */
+  onGroupsChanged(names: Iterable<string>): void {
+    if ([...names].some((name) => this.#isStaleTombstone(name))) {
+      this.checkSoon();
+    }
+  }
+
   #startPass(): void {
     const { databases, runtime } = this.#context;
     // Writes wait in the open databases, which need no turn.
@@ -60,16 +68,33 @@ export class AbsentNodes implements Disposable {
 
   #onPassEnded(): void {
     this.#isRunning = false;
-    if (this.#isDue || this.#affectedGroups().length > 0) {
+    if (this.#isDue || this.#affectedGroups().length > 0 || this.#staleTombstones().length > 0) {
       this.#schedule.within(retryMs, () => this.#startPass());
     }
   }
 
   async #pass(): Promise<void> {
     await mapConcurrently(this.#affectedGroups(), maxConcurrentGroups, (name) => this.#cleanGroup(name));
-    if (this.#context.memberships.get(systemDatabaseName)?.isLeading && this.#affectedGroups().length === 0) {
+    const { memberships, coordination } = this.#context;
+    if (!memberships.get(systemDatabaseName)?.isLeading) {
+      return;
+    }
+    await mapConcurrently(this.#staleTombstones(), maxConcurrentGroups, (name) =>
+      coordination.storeOf(name).removeFromDeletedGroup((member) => this.#upkeep.isAbsent(member)),
+    );
+    if (this.#affectedGroups().length === 0) {
       await this.#deleteFormerNodes();
     }
+  }
+
+  #staleTombstones(): string[] {
+    return this.#context.coordination.map.databaseNames().filter((name) => this.#isStaleTombstone(name));
+  }
+
+  /** Whether a group is deleted, and waits for an absent member to delete its copy. */
+  #isStaleTombstone(name: string): boolean {
+    const { config } = this.#context.coordination.map.group(name);
+    return config?.deleted === true && config.members.some((member) => this.#upkeep.isAbsent(member));
   }
 
   #affectedGroups(): string[] {

@@ -26,6 +26,7 @@ import { flushAll, handOver, prepareTakeOver } from './handover.ts';
 import { HandoverRequestStore } from './handover-request.ts';
 import { confirmTerm } from './linearizable-reads.ts';
 import { MemberUpkeep } from './member-upkeep.ts';
+import { MissedDeletions } from './missed-deletions.ts';
 import { Predecessor } from './predecessor.ts';
 import { PrimaryContact } from './primary-contact.ts';
 import { Successor } from './successor.ts';
@@ -46,6 +47,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
   readonly upkeep: MemberUpkeep;
   readonly absentNodes: AbsentNodes;
   override readonly gate: ContentGate;
+  readonly #missedDeletions: MissedDeletions;
   readonly #contact: PrimaryContact;
   readonly #requests: HandoverRequestStore;
   readonly #predecessor: Predecessor;
@@ -59,6 +61,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
     this.#context = context;
     this.upkeep = new MemberUpkeep(context);
     this.absentNodes = new AbsentNodes(context, this.upkeep);
+    this.#missedDeletions = new MissedDeletions(context);
     const contact = new PrimaryContact(context);
     const requests = new HandoverRequestStore(context);
     this.#contact = contact;
@@ -93,6 +96,11 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
 
   override onNodeChanged(): void {
     this.absentNodes.checkSoon();
+  }
+
+  override onGroupsChanged(databases: Iterable<string>): void {
+    this.absentNodes.onGroupsChanged(databases);
+    this.#missedDeletions.checkSoon();
   }
 
   override onPrimaryChanged(database: string): void {
@@ -295,6 +303,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
   handOver(): Promise<void> {
     this.upkeep[Symbol.dispose]();
     this.absentNodes[Symbol.dispose]();
+    this.#missedDeletions[Symbol.dispose]();
     this.#handover ??= handOver(this.#context);
     return this.#handover;
   }

@@ -41,7 +41,7 @@ export class BucketMode extends ClusterMode {
       ? undefined
       : await security.start(options.adminPassword);
     const createPolicy = (context: PolicyContext) => {
-      this.#policy = new BucketGroups({ ...context, settings });
+      this.#policy = new BucketGroups({ ...context, settings, backups });
       return this.#policy;
     };
     startGroups({ coordinator, clusterSecret, createPolicy, isMetered: true, worksWithoutPort: true });

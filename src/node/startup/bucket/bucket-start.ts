@@ -28,6 +28,7 @@ import type { Groups } from '../../topology/groups/groups.ts';
 import { withoutGroup } from '../../topology/membership/group-joining.ts';
 import { requireNoLocalData } from '../modes/cluster-joining.ts';
 import type { BucketGroups } from './bucket-groups.ts';
+import { removeCopiesWithoutGroup } from './missed-deletions.ts';
 import { findDatabaseOfFile, type NodeWithFiles, noteRenamedFile } from './renamed-file.ts';
 
 /** The key in the coordinator with the secret that nodes use if they are given none. */
@@ -133,16 +134,7 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
     await prepareFounding(node, coordinator);
   }
   await noteRenamedFile(node, coordinator);
-  for (const { name, specification } of node.databases.list()) {
-    if (specification.isInGroup && !known.has(name) && name !== systemDatabaseName) {
-      await node.databases.unload(name);
-      const hint = `Its files stay in the folder databases/${name}.`;
-      node.runtime.logger.warn(
-        { database: name, hint },
-        'unloaded a database that was deleted while this node was away',
-      );
-    }
-  }
+  await removeCopiesWithoutGroup(node, known);
   return known;
 }
 

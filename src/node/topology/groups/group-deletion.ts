@@ -161,7 +161,7 @@ interface Departure {
   /** Resolves when this node has left the group. */
   readonly groupLeft: Promise<void>;
   /** The group if its database is deleted. */
-  readonly deletedGroup: GroupConfig | undefined;
+  readonly deletedGroup: Pick<GroupConfig, 'database' | 'databaseId'> | undefined;
   /** Whether the local database was certainly the copy of this group, even if it was still empty. */
   readonly wasMember: boolean;
 }

@@ -35,6 +35,8 @@ export interface PolicyContext {
   readonly prioritize: (database: string) => void;
   /** Why this node cannot take part in a group, if so. */
   readonly refusalOf: (database: string) => QuorateError | undefined;
+  /** Starts to leave a group that has ended, and to delete the copy of its database. */
+  readonly deleteCopy: (group: Pick<GroupConfig, 'database' | 'databaseId'>) => void;
 }
 
 /** Keeps requests away from a database that this node has yet to get, or that is outdated here. */

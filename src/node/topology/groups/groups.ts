@@ -251,6 +251,12 @@ export class Groups implements AsyncDisposable {
       local: (database) => this.#localMemberOf(database),
       prioritize: (database) => this.#reconciler.prioritize(database),
       refusalOf: (database) => this.#refusals.get(database),
+      deleteCopy: (group) => {
+        const membership = this.find(group.database);
+        if (membership !== undefined) {
+          this.#leaveAndCleanUp(group.database, membership, group);
+        }
+      },
     };
   }
 
@@ -553,8 +559,15 @@ export class Groups implements AsyncDisposable {
       // Only absent nodes are removed, and `GroupReconciler` adds this one again.
       return;
     }
+    this.#leaveAndCleanUp(database, membership, membership.config?.deleted === true ? membership.config : undefined);
+  }
+
+  #leaveAndCleanUp(
+    database: string,
+    membership: Membership,
+    deleted: Pick<GroupConfig, 'database' | 'databaseId'> | undefined,
+  ): void {
     if (!this.#departures.has(membership)) {
-      const deleted = membership.config?.deleted === true ? membership.config : undefined;
       const what = deleted ? 'the database was deleted' : 'this node was removed from the group and stops replicating';
       const isReleased = releaseOf(membership.config, this.#options.identity.nodeId) !== undefined;
       this.#options.runtime.logger[isReleased ? 'debug' : 'warn']({ database }, what);
