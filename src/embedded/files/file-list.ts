@@ -62,18 +62,29 @@ export class FileList {
 
   /** The databases of files that other instances have created, which have arrived in the data directory of this one. */
   async findNewFiles(): Promise<readonly string[]> {
-    const { databases, applicationFiles, groups } = this.#node;
+    const { databases, applicationFiles } = this.#node;
     const txId = databases.find(defaultDatabaseName)?.openDatabase?.positions().applied;
     if (databases.isInGroup(defaultDatabaseName) && txId !== undefined && txId !== this.#readTxId) {
       this.#listed = await listedFiles(this.#node);
       this.#readTxId = txId;
       this.#unplaced = new Set([...this.#listed.keys()].filter((name) => !applicationFiles.has(name)));
     }
-    return [...this.#unplaced].filter((name) => databases.isInGroup(name) && groups?.policy.gate.isOpen(name));
+    return [...this.#unplaced].filter((name) => this.#isCompleteReplica(name));
+  }
+
+  /** The move of any other copy could wait for an election or cause one, and the program's opens would wait behind it. */
+  #isCompleteReplica(name: string): boolean {
+    const { databases, groups } = this.#node;
+    return (
+      databases.isInGroup(name) && groups?.find(name)?.primary?.isSelf === false && groups.policy.gate.isOpen(name)
+    );
   }
 
   /** Moves one of those databases to its path. After a failure, the program's open tries again and reports it. */
   async placeNewFile(name: string): Promise<void> {
+    if (!this.#isCompleteReplica(name)) {
+      return;
+    }
     const listed = this.#listed.get(name);
     this.#unplaced.delete(name);
     if (listed?.isDeleted === false) {

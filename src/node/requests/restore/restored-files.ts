@@ -49,22 +49,28 @@ export async function placeDatabase(node: Node, name: string, relativePath: stri
   if (node.applicationFiles.add(name, relativePath)) {
     await managed.openIfPending();
     if ((await managed.wake()).applicationFile === undefined) {
-      const move = () => moveToFile(node, managed);
-      await (node.groups?.find(name)?.runExclusive(move) ?? move());
+      await moveToFile(node, managed);
     }
   }
 }
 
 /** The content moves when its database opens. The primary of a group needs another election afterwards, unless it was unused. */
 async function moveToFile({ groups, runtime }: Node, managed: ManagedDatabase): Promise<void> {
-  if (groups?.find(managed.name)?.isLeading) {
-    await holdsInTime(runtime, unusedPolling, () => managed.unusedMs !== undefined);
-    await managed.reopenIfUnused();
-  }
-  if ((await managed.wake()).applicationFile === undefined) {
-    await managed.replaceContent(async () => {});
-    managed.require();
-  }
+  const membership = groups?.find(managed.name);
+  // A running election may make this copy the primary.
+  await membership?.runExclusive(async () => {});
+  // This wait precedes the lock, because whoever uses the database may need that lock to finish.
+  await holdsInTime(runtime, unusedPolling, () => !membership?.isLeading || managed.unusedMs !== undefined);
+  const move = async () => {
+    if (membership?.isLeading) {
+      await managed.reopenIfUnused();
+    }
+    if ((await managed.wake()).applicationFile === undefined) {
+      await managed.replaceContent(async () => {});
+      managed.require();
+    }
+  };
+  await (membership?.runExclusive(move) ?? move());
 }
 
 /**
