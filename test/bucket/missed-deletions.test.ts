@@ -54,11 +54,13 @@ test('a machine that was cut off from the bucket deletes its copy without a rest
   await until('the copy is deleted', () => !hasFolder(two, database));
 });
 
-test('the group of a deleted database does not wait for a lost machine', { skip }, async (t) => {
-  const { one, two, client } = await startTwo(await BucketFixture.open(t), [database]);
+test('the group of a deleted database ends when its lost machine is replaced', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const { one, two, client } = await startTwo(fixture, [database]);
   const hasGroup = async () => JSON.stringify(await command(one, 'group', 'list', '--all')).includes(database);
   assert.ok(await hasGroup());
   await destroy(two);
   await client.deleteDatabase(database);
+  await fixture.start('replacement');
   await until('the group has ended', async () => !(await hasGroup()));
 });

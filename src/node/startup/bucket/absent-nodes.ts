@@ -3,12 +3,13 @@
  * new machine, although the bucket has all of its writes. Only a primary removes a member, so each such database is opened once.
  * The primary of `systemdb` does this for deleted groups, which would wait forever for a node whose disk is gone.
  */
-import { beatsPrefix, epochsPrefix, nodesPrefix } from '../../../cluster/interface.ts';
+import { beatsPrefix, epochsPrefix, type GroupMember, nodesPrefix } from '../../../cluster/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
 import { holdsInTime, mapConcurrently, Schedule } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
 import type { MemberUpkeep } from './member-upkeep.ts';
+import { findDeleted } from './missed-deletions.ts';
 
 /** Number of idle databases that are open for this at the same time. */
 const maxConcurrentGroups = 4;
@@ -42,13 +43,6 @@ export class AbsentNodes implements Disposable {
     this.#schedule.after(0, () => this.#startPass());
   }
 
-  /** A database can be deleted after the lease of a member has ended. */
-  onGroupsChanged(names: Iterable<string>): void {
-    if ([...names].some((name) => this.#isStaleTombstone(name))) {
-      this.checkSoon();
-    }
-  }
-
   #startPass(): void {
     const { databases, runtime } = this.#context;
     // Writes wait in the open databases, which need no turn.
@@ -68,33 +62,30 @@ export class AbsentNodes implements Disposable {
 
   #onPassEnded(): void {
     this.#isRunning = false;
-    if (this.#isDue || this.#affectedGroups().length > 0 || this.#staleTombstones().length > 0) {
+    if (this.#isDue || this.#affectedGroups().length > 0) {
       this.#schedule.within(retryMs, () => this.#startPass());
     }
   }
 
   async #pass(): Promise<void> {
     await mapConcurrently(this.#affectedGroups(), maxConcurrentGroups, (name) => this.#cleanGroup(name));
-    const { memberships, coordination } = this.#context;
-    if (!memberships.get(systemDatabaseName)?.isLeading) {
-      return;
-    }
-    await mapConcurrently(this.#staleTombstones(), maxConcurrentGroups, (name) =>
-      coordination.storeOf(name).removeFromDeletedGroup((member) => this.#upkeep.isAbsent(member)),
-    );
-    if (this.#affectedGroups().length === 0) {
+    if (this.#context.memberships.get(systemDatabaseName)?.isLeading && this.#affectedGroups().length === 0) {
       await this.#deleteFormerNodes();
+      await this.#cleanDeletedGroups();
     }
   }
 
-  #staleTombstones(): string[] {
-    return this.#context.coordination.map.databaseNames().filter((name) => this.#isStaleTombstone(name));
-  }
-
-  /** Whether a group is deleted, and waits for an absent member to delete its copy. */
-  #isStaleTombstone(name: string): boolean {
-    const { config } = this.#context.coordination.map.group(name);
-    return config?.deleted === true && config.members.some((member) => this.#upkeep.isAbsent(member));
+  /** A node that returns must still learn of the deletion, so a group without a deletion record waits for a later pass. */
+  async #cleanDeletedGroups(): Promise<void> {
+    const { coordination, backups } = this.#context;
+    const isAbsent = (member: GroupMember) => this.#upkeep.isAbsent(member);
+    const waiting = coordination.map
+      .databaseNames()
+      .flatMap((name) => coordination.map.group(name).config ?? [])
+      .filter(({ deleted, members }) => deleted && members.some(isAbsent));
+    await mapConcurrently(await findDeleted(backups, waiting), maxConcurrentGroups, ({ database }) =>
+      coordination.storeOf(database).removeFromDeletedGroup(isAbsent),
+    );
   }
 
   #affectedGroups(): string[] {

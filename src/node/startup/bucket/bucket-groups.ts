@@ -98,8 +98,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
     this.absentNodes.checkSoon();
   }
 
-  override onGroupsChanged(databases: Iterable<string>): void {
-    this.absentNodes.onGroupsChanged(databases);
+  override onGroupsChanged(): void {
     this.#missedDeletions.checkSoon();
   }
 

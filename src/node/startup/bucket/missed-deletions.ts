@@ -2,7 +2,7 @@
  * Deletes the copies of databases that were deleted while this node was no member of their groups. A missing group proves nothing, because
  * the bucket may have lost it. Only the record of the deletion does, which names the id of the database.
  */
-import { DeletionRecords } from '../../../backup/interface.ts';
+import { type BackupId, DeletionRecords } from '../../../backup/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
 import { mapConcurrently, type Runtime, Schedule } from '../../../runtime/interface.ts';
 import { hexDatabaseId } from '../../basics/group-config/group-changes.ts';
@@ -18,7 +18,7 @@ const maxConcurrentProofs = 8;
 /** The record is written after the group has ended, so a running node looks for it several times, this many milliseconds apart. */
 const lookups = { maxCount: 10, intervalMs: 2_000 } as const;
 
-/** Deletes the copies of a starting node that have no group any more, or unloads them if their deletion is not proven. */
+/** Deletes the copies of a starting node that have no group any more. It only unloads those with saved data (I6) or without a record. */
 export async function removeCopiesWithoutGroup(
   { databases, backups, runtime }: Pick<BucketContext, 'databases' | 'backups' | 'runtime'>,
   groupNames: ReadonlySet<string>,
@@ -28,7 +28,8 @@ export async function removeCopiesWithoutGroup(
     .filter(
       ({ name, specification }) => specification.isInGroup && !groupNames.has(name) && name !== systemDatabaseName,
     );
-  for (const copy of (await findDeleted(backups, copies)).keys()) {
+  const deletable = copies.filter(({ name }) => !databases.hasSavedData(name));
+  for (const { copy } of await findDeleted(backups, deletable.map(identify))) {
     try {
       databases.checkDeletion(copy.name);
       await copy.update(withoutGroup);
@@ -72,7 +73,7 @@ export class MissedDeletions implements Disposable {
     for (const copy of copies) {
       this.#lookupCounts.set(copy, countOf(copy) + 1);
     }
-    for (const [copy, databaseId] of await findDeleted(backups, copies)) {
+    for (const { copy, databaseId } of await findDeleted(backups, copies.map(identify))) {
       // A new database may have taken the name meanwhile.
       if (!this.#schedule.hasEnded && hasNoGroup(copy.name) && hexDatabaseId(copy) === databaseId) {
         deleteCopy({ database: copy.name, databaseId });
@@ -88,13 +89,17 @@ export class MissedDeletions implements Disposable {
   }
 }
 
-/** The copies whose deletion the bucket proves, with their ids. Never fails. */
-async function findDeleted(
+function identify(copy: ManagedDatabase): BackupId & { readonly copy: ManagedDatabase } {
+  return { database: copy.name, databaseId: hexDatabaseId(copy), copy };
+}
+
+/** The candidates whose deletion the bucket proves. Never fails. */
+export async function findDeleted<Candidate extends BackupId>(
   { bucketTarget, targetStores, seal, downloadSignal, runtime }: NodeBackups,
-  copies: readonly ManagedDatabase[],
-): Promise<ReadonlyMap<ManagedDatabase, string>> {
-  const deleted = new Map<ManagedDatabase, string>();
-  if (copies.length === 0 || bucketTarget === undefined) {
+  candidates: readonly Candidate[],
+): Promise<readonly Candidate[]> {
+  const deleted: Candidate[] = [];
+  if (candidates.length === 0 || bucketTarget === undefined) {
     return deleted;
   }
   try {
@@ -102,10 +107,11 @@ async function findDeleted(
     // A record with an end is about a single copy, and not about a group.
     const ofGroups = (await records.list()).filter(({ end }) => end === undefined);
     const byName = Map.groupBy(ofGroups, ({ database }) => database);
-    await mapConcurrently(copies, maxConcurrentProofs, async (copy) => {
-      const record = byName.get(copy.name)?.findLast(({ databaseId }) => databaseId === hexDatabaseId(copy));
-      if (record && (await records.isFinal(record).catch((error: unknown) => logFailure(runtime, error, copy.name)))) {
-        deleted.set(copy, record.databaseId);
+    await mapConcurrently(candidates, maxConcurrentProofs, async (candidate) => {
+      const { database } = candidate;
+      const record = byName.get(database)?.findLast(({ databaseId }) => databaseId === candidate.databaseId);
+      if (record && (await records.isFinal(record).catch((error: unknown) => logFailure(runtime, error, database)))) {
+        deleted.push(candidate);
       }
     });
   } catch (error) {
