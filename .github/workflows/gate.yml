@@ -16,8 +16,8 @@ jobs:
   linux:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-latest
-    # The gate takes at most 25 minutes. The rest is for installing its programs.
-    timeout-minutes: 35
+    # The gate takes at most 30 minutes. The rest is for installing its programs.
+    timeout-minutes: 40
     strategy:
       fail-fast: false
       matrix:

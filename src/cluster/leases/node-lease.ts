@@ -94,7 +94,7 @@ export class NodeLease {
     return this.#epoch === undefined ? undefined : { leaseMs: this.#options.leaseMs, epoch: this.#epoch };
   }
 
-  /** The current epoch while the coordinator's renewal holds. Only then do elections begin, and are terms attached. */
+  /** The current epoch while the coordinator's renewal holds. Only then do automatic elections begin, and are terms attached. */
   get validEpoch(): LeaseEpoch | undefined {
     return this.#nowMs < this.#renewedUntilMs ? this.currentEpoch : undefined;
   }
