@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { rootDatabaseName } from '../../src/config/interface.ts';
+import { Slots } from '../../src/runtime/interface.ts';
 import { sqliteFile } from '../../test/server-process.ts';
 import { requireRows } from '../apps/drivers.ts';
 import type { Operation } from '../apps/workloads.ts';
@@ -17,8 +18,7 @@ const requestTimeoutMs = 30_000;
 export class BucketSetup implements Setup {
   readonly nodes: readonly AppInstance[];
   #active: AppInstance;
-  #runningRequests = 0;
-  readonly #queue: (() => void)[] = [];
+  readonly #slots = new Slots(maxRunningRequests);
 
   private constructor(options: SetupOptions) {
     this.#active = new AppInstance('one', options);
@@ -50,22 +50,9 @@ export class BucketSetup implements Setup {
   /** Like a load balancer, this chooses the instance only when a request leaves the queue. */
   async #request(database: string, body: AppRequest): Promise<unknown> {
     const signal = AbortSignal.timeout(requestTimeoutMs);
-    if (this.#runningRequests < maxRunningRequests) {
-      this.#runningRequests += 1;
-    } else {
-      await new Promise<void>((resolve) => this.#queue.push(resolve));
-    }
-    try {
-      signal.throwIfAborted();
-      return await this.#active.request(database, body, signal);
-    } finally {
-      const next = this.#queue.shift();
-      if (next === undefined) {
-        this.#runningRequests -= 1;
-      } else {
-        next();
-      }
-    }
+    using _slot = await this.#slots.acquire();
+    signal.throwIfAborted();
+    return await this.#active.request(database, body, signal);
   }
 
   async create(database: string): Promise<void> {
