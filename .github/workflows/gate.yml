@@ -17,7 +17,7 @@ jobs:
     name: Node.js ${{ matrix.node }}
     runs-on: ubuntu-latest
     # The gate takes at most 30 minutes. The rest is for installing its programs.
-    timeout-minutes: 40
+    timeout-minutes: 35
     strategy:
       fail-fast: false
       matrix:
