@@ -182,14 +182,22 @@ async function checkReader(checked: CheckedLog): Promise<void> {
 
 const seeds = seedRange(4, 11);
 const stepCount = 28;
+const minOperations = 100;
+
+/** The steps of some seeds touch the disk too rarely, so those get twice as many. */
+function stepsOf(seed: number): Step[] {
+  const steps = randomSteps(createSeededRandom(seed), 2 * stepCount);
+  const firstHalf = steps.slice(0, stepCount);
+  return operationsOf(seed, firstHalf) > minOperations ? firstHalf : steps;
+}
 
 describe('a log on a disk that fails', () => {
   for (const seed of seeds) {
-    const steps = randomSteps(createSeededRandom(seed), stepCount);
+    const steps = stepsOf(seed);
 
     it(`loses no synced frame and keeps no damaged one when power fails at any operation (seed ${seed})`, async () => {
       const operations = operationsOf(seed, steps);
-      assert.ok(operations > 100, `${operations} operations`);
+      assert.ok(operations > minOperations, `${operations} operations`);
       for (let at = 0; at < operations; at += 1) {
         const random = createSeededRandom(seed * 100_003 + at);
         const checked = new CheckedLog(new SimulatedFileSystem(random));
