@@ -97,13 +97,18 @@ export function backupStatusText(databases: readonly DatabaseStatus[]): string {
 
 /** Why uploads fail, and what to do. */
 export function backupErrorsText(databases: readonly DatabaseStatus[]): string {
-  return databases
-    .flatMap(({ database, backups }) =>
-      backups
-        .flatMap(({ lastError, lastTest }) => [lastError ?? [], lastTest?.failure ?? []].flat())
-        .map(({ code, message, hint }) => `${database}: ${message} (${code})\n  hint: ${hint}\n`),
-    )
-    .join('');
+  return databases.flatMap(({ database, backups }) => backups.map((backup) => errorsText(database, backup))).join('');
+}
+
+/** The last error stays in the status after uploads have recovered, so it then gets its time. */
+function errorsText(database: string, { state, lastError, lastTest }: BackupStatus): string {
+  const text = (error: BackupStatus['lastError']) =>
+    error === undefined ? '' : `${database}: ${error.message} (${error.code})\n  hint: ${error.hint}\n`;
+  const recovery =
+    state === 'current' && lastError !== undefined
+      ? `  this happened at ${isoTime(lastError.atMs)}; all transactions are in the backup now\n`
+      : '';
+  return text(lastError) + recovery + text(lastTest?.failure);
 }
 
 export function backupListText(backups: readonly ListedBackup[]): string {
