@@ -24,7 +24,7 @@ ENV QUORATE_DIR=/var/lib/quorate QUORATE_ADDRESS=0.0.0.0
 HEALTHCHECK --interval=10s --timeout=3s --start-period=60s \
     CMD ["node", "/usr/local/lib/node_modules/quorate/deploy/docker/health.mjs"]
 
-# On SIGTERM the node finishes running requests: allow more time than drain-delay and drain-timeout together.
+# On SIGTERM the node finishes running requests: allow 10 s more than drain-delay and drain-timeout together.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["tini", "--", "quorate"]
 CMD ["server", "--json"]

@@ -56,7 +56,7 @@ spec:
     spec:
       # Otherwise Kubernetes sets QUORATE_PORT to the address of the service.
       enableServiceLinks: false
-      # Longer than drain-delay and drain-timeout together.
+      # At least 10 s longer than drain-delay and drain-timeout together.
       terminationGracePeriodSeconds: 60
       # The command below replaces the init process of the image, so the pause container reaps orphaned processes.
       shareProcessNamespace: true
