@@ -1,6 +1,6 @@
 /** Databases that are deleted while a machine is away. */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { s3ServerMissing } from '../backup/s3-server.ts';
@@ -40,6 +40,20 @@ test('a returning machine deletes only the copies whose deletion the bucket prov
   const returned = await fixture.start('two');
   assert.equal(hasFolder(returned, 'proven'), false);
   assert.equal((await returned.database('unproven')).state, 'unloaded');
+});
+
+test('a returning machine keeps the saved transactions of a deleted database', { skip }, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const { one, two, client } = await startTwo(fixture, [database]);
+  await two.stop();
+  const file = path.join(two.directory, 'databases', database, 'saved', 'transactions.sql');
+  mkdirSync(path.dirname(file), { recursive: true });
+  writeFileSync(file, "INSERT INTO items VALUES (1, 'saved');");
+  await untilVoters([one]);
+  await client.deleteDatabase(database);
+  const returned = await fixture.start('two');
+  assert.equal((await returned.database(database)).state, 'unloaded');
+  assert.ok(existsSync(file));
 });
 
 test('a machine that was cut off from the bucket deletes its copy without a restart', { skip }, async (t) => {
