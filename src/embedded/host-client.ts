@@ -67,7 +67,11 @@ export class HostClient {
   static async start(options: HostOptions, logger: Logger): Promise<{ host: HostClient; ready: HostReady }> {
     const host = HostClient.spawn({ options }, logger);
     try {
-      return { host, ready: await host.liveness.during(host.#ready.promise) };
+      const ready = await host.liveness.during(host.#ready.promise);
+      if ((ready.address ?? options.listen) !== undefined && host.#removeExitListener === undefined) {
+        host.#prepareAtExit();
+      }
+      return { host, ready };
     } catch (error) {
       await host.end();
       throw error;
@@ -88,13 +92,13 @@ export class HostClient {
     const options = { workerData: start, name: 'quorate node', ...inherited(), ...more };
     const client = new HostClient(new Worker(entry, options), logger);
     if (start.options?.backup?.backupTo !== undefined) {
-      client.#uploadAtExit();
+      client.#prepareAtExit();
     }
     return client;
   }
 
-  /** Lets the node upload the rest when the process ends without closing it, for example after an uncaught error. */
-  #uploadAtExit(): void {
+  /** Lets the node upload the rest and stop listening when the process ends without closing it, for example after an uncaught error. */
+  #prepareAtExit(): void {
     const onExit = (code: number) => {
       if (this.#removeExitListener === undefined) {
         // An earlier listener of the same event has closed the node.

@@ -192,6 +192,8 @@ export interface FileThreadCalls extends HostCalls {
   leaveNode: { readonly request: undefined; readonly answer: { readonly hasNodes: boolean } };
   /** Answers with warnings. */
   prepareExit: { readonly request: ProcessExit; readonly answer: readonly string[] };
+  /** See `HostedNode.closeGrpc`; for all nodes. */
+  closeGrpc: { readonly request: undefined; readonly answer: undefined };
 }
 
 export type FileThreadCall = keyof FileThreadCalls;

@@ -70,6 +70,7 @@ function answer(channel: Channel, { id, kind }: FileThreadRequest, answered: Pro
 
 async function prepareExit(node: HostedNode, { done, ...exit }: ExitNotice): Promise<void> {
   await node.prepareExit(exit);
+  await node.closeGrpc();
   Atomics.store(done, 0, 1);
   Atomics.notify(done, 0);
 }

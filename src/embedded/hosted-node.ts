@@ -35,7 +35,7 @@ interface HostServices {
 /** A node with its endpoints. */
 interface ServedNode extends AsyncDisposable {
   readonly node: Node;
-  readonly address: HostReady['address'];
+  readonly grpc: GrpcServer | undefined;
 }
 
 /** A node that runs in this process. */
@@ -52,6 +52,7 @@ export class HostedNode implements HostHandler {
   #own: OwnedNode | undefined;
   /** The node of this process, also while it is starting. */
   #node: Node | undefined;
+  #grpc: GrpcServer | undefined;
 
   constructor(options: HostOptions, services: HostServices) {
     this.#options = options;
@@ -83,6 +84,11 @@ export class HostedNode implements HostHandler {
     await files?.updateList().catch(() => {});
     const warnings = await this.#node?.prepareExit(exit);
     return [...(warnings ?? []), ...((await files?.releaseAll()) ?? [])];
+  }
+
+  /** Call this last when the process ends. Node.js aborts the process if a gRPC call arrives while it terminates this thread. */
+  async closeGrpc(): Promise<void> {
+    await this.#grpc?.close(0);
   }
 
   /** Undefined if another process has the folder open. */
@@ -133,11 +139,12 @@ export class HostedNode implements HostHandler {
     };
     try {
       const member = memberOptions(this.#options, runtime.logger);
-      const { node, address, ...running } = await (member === undefined
+      const { node, grpc, ...running } = await (member === undefined
         ? this.#startNode(serveBeside, acceptProcesses)
         : startMember({ ...withUsableGate(member), threads, onRole: tellAll }, runtime, serveBeside));
+      this.#grpc = grpc;
       const host = new NodeHost(node, async () => await running[Symbol.asyncDispose]());
-      const ready = { ...node.identity, address, generatedPassword: node.generatedPassword };
+      const ready = { ...node.identity, address: grpc?.address, generatedPassword: node.generatedPassword };
       started.resolve({ host, ready });
       const close = () => host.handle('close', undefined);
       this.#own = { host, ready, node, processes, serve: (link) => processes.serve(link), close };
@@ -165,7 +172,7 @@ export class HostedNode implements HostHandler {
     });
     await node.start(server && dialable(server.address));
     const opened = opening.move();
-    return { node, address: server?.address, [Symbol.asyncDispose]: () => opened.disposeAsync() };
+    return { node, grpc: server, [Symbol.asyncDispose]: () => opened.disposeAsync() };
   }
 }
 
@@ -179,7 +186,7 @@ function withUsableGate<Options extends NodeOptions>(options: Options): Options 
 /** Starts the server of a folder that belongs to a cluster. */
 async function startMember(options: ServerOptions, runtime: Runtime, serveBeside: ServeBeside): Promise<ServedNode> {
   const server = await Server.start(options, runtime, undefined, serveBeside);
-  return { node: server.node, address: server.grpcAddress, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
+  return { node: server.node, grpc: server.grpc, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }
 
 async function listen(node: Node, options: HostOptions): Promise<GrpcServer | undefined> {

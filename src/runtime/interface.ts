@@ -17,6 +17,7 @@ export type { Hold } from './held-output/hold.ts';
 export { holdNetworkOutput } from './held-output/network-hooks.ts';
 export { durationBounds, Histogram, type HistogramCounts } from './histogram.ts';
 export { allocateBuffer } from './large-buffers.ts';
+export { LastExitListener } from './last-exit-listener.ts';
 export {
   allocatedBytes,
   lowerThreadPriority,

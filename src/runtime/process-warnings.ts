@@ -17,7 +17,8 @@ export function warn(message: string, options?: NodeJS.EmitWarningOptions): void
   }
   process.emitWarning(message, options);
   if (unprinted.size === 0) {
-    process.once('exit', printRest);
+    // A node does not close at exit while a later listener could still write.
+    process.prependOnceListener('exit', printRest);
   }
   unprinted.set(message, true);
   process.nextTick(() => {

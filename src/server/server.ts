@@ -41,7 +41,7 @@ interface ServerParts {
 /** A node with its network endpoints; `quorate server` runs it. */
 export class Server implements AsyncDisposable {
   readonly node: Node;
-  readonly #grpc: GrpcServer;
+  readonly grpc: GrpcServer;
   readonly #http: HttpServer;
   readonly #eventLoop: EventLoopWatch;
   readonly #spans: SpanExport | undefined;
@@ -51,7 +51,7 @@ export class Server implements AsyncDisposable {
   private constructor({ node, grpc, http, eventLoop, spans, beside }: ServerParts) {
     this.#beside = beside;
     this.node = node;
-    this.#grpc = grpc;
+    this.grpc = grpc;
     this.#http = http;
     this.#eventLoop = eventLoop;
     this.#spans = spans;
@@ -94,7 +94,7 @@ export class Server implements AsyncDisposable {
   }
 
   get grpcAddress(): NodeAddress {
-    return this.#grpc.address;
+    return this.grpc.address;
   }
 
   get httpAddress(): NodeAddress {
@@ -120,7 +120,7 @@ export class Server implements AsyncDisposable {
     await this.node.resign();
     this.node.stopStreams();
     const remainingMs = Math.max(Math.ceil(endMs - runtime.clock.monotonicMs()), Math.min(drainTimeoutMs, minCloseMs));
-    await Promise.all([this.#grpc.close(remainingMs), this.#http.close(remainingMs)]);
+    await Promise.all([this.grpc.close(remainingMs), this.#http.close(remainingMs)]);
     this.#eventLoop[Symbol.dispose]();
     await this.#beside?.[Symbol.asyncDispose]();
     await this.node[Symbol.asyncDispose]();

@@ -5,7 +5,14 @@ import { rootDatabaseName } from '../../config/interface.ts';
 import { readSettings, ThreadSignals } from '../../database/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { ProcessExit } from '../../node/interface.ts';
-import { createNodeRuntime, isWritable, nodeFileSystem, warn, warnOnce } from '../../runtime/interface.ts';
+import {
+  createNodeRuntime,
+  isWritable,
+  LastExitListener,
+  nodeFileSystem,
+  warn,
+  warnOnce,
+} from '../../runtime/interface.ts';
 import { BlockingHost, type BlockingNode } from '../blocking-host.ts';
 import { warningOf } from '../files/file-problems.ts';
 import { orderlyExitCodes } from '../host-client.ts';
@@ -179,13 +186,19 @@ class OpenFiles {
     const onExit = (code: number) => {
       this.#exit = {
         hasFailed: !orderlyExitCodes.has(code),
-        mayWriteLater: process.listeners('exit').at(-1) !== onExit,
+        mayWriteLater: !lastListener.isNextAfter(onExit),
       };
       this.#saveIfExiting();
     };
     process.on('exit', onExit);
+    const lastListener = new LastExitListener(() => {
+      if (this.#hasNodes) {
+        host.request('closeGrpc', undefined);
+      }
+    });
     void host.client.ended.then(() => {
       process.off('exit', onExit);
+      lastListener[Symbol.dispose]();
       holder[registry] = undefined;
     });
   }

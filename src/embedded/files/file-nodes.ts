@@ -52,6 +52,9 @@ export class FileNodes {
       case 'leaveNode':
         await this.#leave(directory);
         return { hasNodes: this.#nodes.size > 0 };
+      case 'closeGrpc':
+        await Promise.all(this.#nodes.values().map(({ hosted }) => hosted.closeGrpc()));
+        return undefined;
       case 'prepareExit':
         return await this.#prepareExit(message.request);
       case 'lend':
@@ -194,7 +197,7 @@ export class FileNodes {
       const ofOtherProcess = hosted.own === undefined ? await this.#backupWarningsOf(hosted) : [];
       // After a handover, the files are open as replicas, without their triggers.
       const hasLease = leaseUrlOf(options) !== undefined;
-      // Node.js aborts the process if a gRPC call arrives while it terminates this thread.
+      // Clients and replicas get the answers to their running calls.
       const isListening = options.listen !== undefined;
       if ((hasLease || isListening) && !exit.mayWriteLater) {
         await this.#stop(options.directory);
