@@ -80,12 +80,12 @@ test("Bluesky's PDS continues on a restored backup, in which a deleted account s
 test('Actual uploads, exports and replaces its file, and continues on a restored backup', async (t) => {
   const place = new Workplace(t);
   const backedUp = { QUORATE_BACKUP_TO: place.backupUrl };
-  const run = async (name: string, steps: string[], env: NodeJS.ProcessEnv) => {
+  const run = async (name: string, steps: string[], env: NodeJS.ProcessEnv, expectedWarning?: RegExp) => {
     const root = place.file(name);
     const args = ['actual.mjs', place.file('budget.zip'), ...steps];
     const { child, finish } = startApplication(root, args, { ...env, ACTUAL_DATA_DIR: root });
     t.after(() => child.kill('SIGKILL'));
-    const [output] = await Promise.all([text(child.stdout), finish()]);
+    const [output] = await Promise.all([text(child.stdout), finish(expectedWarning)]);
     return JSON.parse(output.trim().split('\n').at(-1) ?? '');
   };
   const afterPayments = (count: number) => ({ count: 100 + count, balance: -5050 - 1000 * count });
@@ -95,7 +95,8 @@ test('Actual uploads, exports and replaces its file, and continues on a restored
   assert.deepEqual(await run('data', ['load', 'pay', 'export', 'pay', 'pay'], backedUp), afterPayments(4));
   assert.deepEqual(await run('exported', ['import'], onOriginal), afterPayments(2));
   // The import replaces the file with the older one from the export.
-  assert.deepEqual(await run('data', ['load', 'import', 'pay'], backedUp), afterPayments(3));
+  const replaced = /^.*db\.sqlite was replaced by an older copy.*$/m;
+  assert.deepEqual(await run('data', ['load', 'import', 'pay'], backedUp, replaced), afterPayments(3));
 
   await restoreAndCompare(place, '*/metadata.json');
   assert.deepEqual(await run('restored', ['load', 'pay'], backedUp), afterPayments(4));

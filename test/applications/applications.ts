@@ -25,8 +25,8 @@ export function installApplications(): string {
 /** A running program of the project. */
 export interface Application {
   readonly child: ChildProcessWithoutNullStreams;
-  /** Ends its input, and checks that it exits by itself, without an error or a warning of Quorate. */
-  finish(): Promise<void>;
+  /** Ends its input, and checks that it exits by itself, without an error or a warning of Quorate except the expected one. */
+  finish(expectedWarning?: RegExp): Promise<void>;
 }
 
 /** Starts a program whose files are all below `root`. It inherits no variable, since one could name a proxy or a collector. */
@@ -43,11 +43,12 @@ export function startApplication(root: string, [name = '', ...args]: string[], e
     errors += part;
   });
   const closed = once(child, 'close');
-  const finish = async () => {
+  const finish = async (expectedWarning = /^/) => {
     child.stdin.end();
     await closed;
     assert.equal(child.exitCode, 0, errors);
-    assert.doesNotMatch(errors, /quorate|sqlite/i);
+    assert.match(errors, expectedWarning);
+    assert.doesNotMatch(errors.replace(expectedWarning, ''), /quorate|sqlite/i);
   };
   return { child, finish };
 }
