@@ -81,9 +81,16 @@ test('a new machine continues before a gap whose snapshot has not arrived', { sk
   let refused = /^PUT .*\/shop\//;
   toBucket.beforeRequest = async (request) => assert.doesNotMatch(request, refused);
   const { commitTxId } = await first.database(database);
-  for (let id = 100; ((await first.database(database)).storage?.firstTxId ?? 0) <= commitTxId + 1; id += 1) {
-    await first.execute(database, `INSERT INTO items VALUES (${id}, hex(randomblob(50000)))`);
-  }
+  // The log is kept during the first minute of failures. Writes without a pause would add hundreds of megabytes in that time.
+  let failedAtMs: number | undefined = 0;
+  await until('the log has deleted records that the bucket lacks', async () => {
+    const { storage, backups } = await first.database(database);
+    if (backups[0]?.lastError?.atMs !== failedAtMs) {
+      failedAtMs = backups[0]?.lastError?.atMs;
+      await first.execute(database, 'INSERT INTO items SELECT max(id) + 100, hex(randomblob(50000)) FROM items');
+    }
+    return (storage?.firstTxId ?? 0) > commitTxId + 1;
+  });
   const writeMore = () => first.execute(database, "INSERT INTO items (name) VALUES ('late')");
   // An upload that has read the deleted records is repeated until it fails, and would close the gap if it got through.
   const deletedAtMs = Date.now();
