@@ -13,7 +13,7 @@ import { BackupChain, maxMergedBytes } from './backup-chain.ts';
 import { newestUsable } from './backup-content.ts';
 import { folderFor, newestManifest } from './backup-folder.ts';
 import { contains, continuationOf } from './committed-log.ts';
-import { baselineSuffix, isBaseline, type StoredSnapshot } from './objects.ts';
+import { baselineSuffix, isBaseline, type Manifest, type StoredSnapshot } from './objects.ts';
 import { newSnapshotId, uploadSnapshot } from './snapshot-upload.ts';
 import { limitsOf } from './store-limits.ts';
 import type { BackupAccess } from './types.ts';
@@ -41,7 +41,12 @@ export async function baselineState(access: BackupAccess): Promise<'present' | '
   if (manifest === undefined) {
     return 'empty';
   }
-  return manifest.hasBaseline === true || manifest.snapshots.some(isBaseline) ? 'present' : 'missing';
+  return hasBaseline(manifest) ? 'present' : 'missing';
+}
+
+/** Whether the backup of a manifest has had a baseline snapshot. */
+export function hasBaseline(manifest: Manifest): boolean {
+  return manifest.hasBaseline === true || manifest.snapshots.some(isBaseline);
 }
 
 /**

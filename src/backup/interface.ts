@@ -4,7 +4,7 @@ export { listBackups, openBackup, type StoredBackup } from './backup-list.ts';
 export { BackupReader, type ReaderOptions } from './backup-reader.ts';
 export { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 export { type VerifyProgress, type VerifyReport, verifyBackup } from './backup-verification.ts';
-export { addBaseline, awaitUpload, type BaselineOptions, baselineState } from './baseline.ts';
+export { addBaseline, awaitUpload, type BaselineOptions, baselineState, hasBaseline } from './baseline.ts';
 export { withRestoreCommand } from './broken-chain.ts';
 export { catchUpWithBackup } from './catch-up.ts';
 export { uploadClosedLog } from './closed-log.ts';

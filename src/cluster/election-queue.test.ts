@@ -2,19 +2,19 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
-import { type ElectionPriority, ElectionQueue } from './election-queue.ts';
+import { bucketElectionLimits, type ElectionLimits, type ElectionPriority, ElectionQueue } from './election-queue.ts';
 
-function queueWithJobs() {
+function queueWithJobs(limits?: ElectionLimits) {
   const runtime = { ...createNodeRuntime(nullLogger), clock: { nowMs: () => 0, monotonicMs: () => 0 } };
-  const queue = new ElectionQueue(runtime);
+  const queue = new ElectionQueue(runtime, limits);
   const started: string[] = [];
   const ends: (() => void)[] = [];
-  const add = (name: string, priority: ElectionPriority) => {
+  const add = (name: string, priority: ElectionPriority, rank?: number) => {
     const job = (as: ElectionPriority) => {
       started.push(`${name} as ${as}`);
       return new Promise<void>((resolve) => ends.push(resolve));
     };
-    queue.add(job, priority);
+    queue.add(job, priority, rank);
     return job;
   };
   return { queue, started, ends, add };
@@ -39,6 +39,34 @@ test('elections with waiting requests and candidates start although hundreds of 
   assert.equal(new Set(started).size, 600);
   assert.equal(started.length, 600, 'a job whose priority was raised runs once');
   assert.ok(started.indexOf('used 99 as client') < started.indexOf('idle 4 as background'));
+});
+
+test('in a bucket, a client that asks for one database after the other does not hold back the other elections', async () => {
+  const { ends, add } = queueWithJobs(bucketElectionLimits);
+  add('used', 'client');
+  ends.shift()?.();
+  await nextTurn();
+  for (let index = 0; index < 100; index += 1) {
+    add(`open ${index}`, 'background');
+  }
+  assert.equal(ends.length, 16);
+});
+
+test('a rank orders the elections of one priority only', async () => {
+  const limits = { maxRunning: { peer: 1, client: 1, background: 1 }, clientHeadStartMs: 0 };
+  const { started, ends, add } = queueWithJobs(limits);
+  add('running', 'background');
+  add('idle', 'background', -Infinity);
+  add('old', 'background', 1);
+  add('recent', 'background', 2);
+  add('equal', 'background', 2);
+  add('awaited', 'client');
+  while (ends.length > 0) {
+    ends.shift()?.();
+    await nextTurn();
+  }
+  const names = started.map((line) => line.split(' ')[0]);
+  assert.deepEqual(names, ['running', 'awaited', 'recent', 'equal', 'old', 'idle']);
 });
 
 test('the more elections are refused, the later each is repeated, up to a limit', () => {

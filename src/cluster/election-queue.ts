@@ -13,17 +13,30 @@ import type { Runtime } from '../runtime/interface.ts';
 export const electionPriorities = ['peer', 'client', 'background'] as const;
 export type ElectionPriority = (typeof electionPriorities)[number];
 
-/**
- * An election starts only while fewer than this many are running. Each priority has slots that the lower ones cannot use; otherwise, two
- * nodes whose candidates all wait for the other node would deadlock.
- */
-const maxRunning: Readonly<Record<ElectionPriority, number>> = { peer: 20, client: 12, background: 4 };
+/** How many elections of a node run at the same time. */
+export interface ElectionLimits {
+  /**
+   * An election starts only while fewer than this many are running. Each priority has slots that the lower ones cannot use; otherwise, two
+   * nodes whose candidates all wait for the other node would deadlock.
+   */
+  readonly maxRunning: Readonly<Record<ElectionPriority, number>>;
+  /**
+   * For this many milliseconds after a job for a client has ended, background jobs start only while no other job runs, because the replicas
+   * of the client's group still have to connect.
+   */
+  readonly clientHeadStartMs: number;
+}
+
+const defaultLimits: ElectionLimits = { maxRunning: { peer: 20, client: 12, background: 4 }, clientHeadStartMs: 500 };
 
 /**
- * For this many milliseconds after a job for a client has ended, background jobs start only while no other job runs, because the replicas
- * of the client's group still have to connect.
+ * An election in a bucket mostly waits for round trips, and concurrent ones share their commits. Clients get no head start: a synchronous
+ * program asks for one database after the other, so all elections would run one at a time.
  */
-const clientHeadStartMs = 500;
+export const bucketElectionLimits: ElectionLimits = {
+  maxRunning: { peer: 32, client: 24, background: 16 },
+  clientHeadStartMs: 0,
+};
 
 /** Minimum and maximum milliseconds until a refused election is retried. */
 const retryDelayMs = { min: 200, max: 10_000 } as const;
@@ -40,10 +53,12 @@ export type ElectionJob = (priority: ElectionPriority) => Promise<void>;
  */
 export class ElectionQueue {
   readonly #runtime: Pick<Runtime, 'clock' | 'random'>;
-  readonly #waitingJobs: Readonly<Record<ElectionPriority, Set<ElectionJob>>> = {
-    peer: new Set(),
-    client: new Set(),
-    background: new Set(),
+  readonly #limits: ElectionLimits;
+  /** The values are the ranks of the jobs. */
+  readonly #waitingJobs: Readonly<Record<ElectionPriority, Map<ElectionJob, number>>> = {
+    peer: new Map(),
+    client: new Map(),
+    background: new Map(),
   };
   readonly #runningJobs = new Set<ElectionJob>();
   #clientJobEndedAtMs = -Infinity;
@@ -54,13 +69,17 @@ export class ElectionQueue {
     background: -Infinity,
   };
 
-  constructor(runtime: Pick<Runtime, 'clock' | 'random'>) {
+  constructor(runtime: Pick<Runtime, 'clock' | 'random'>, limits = defaultLimits) {
     this.#runtime = runtime;
+    this.#limits = limits;
   }
 
-  /** Queues a job, or raises its priority. A job that is running runs again afterwards. */
-  add(job: ElectionJob, priority: ElectionPriority): void {
-    this.#waitingJobs[priority].add(job);
+  /**
+   * Queues a job, or raises its priority. A job that is running runs again afterwards.
+   * @param rank within a priority, the job with the highest rank starts first; among equals, the one that has waited longest
+   */
+  add(job: ElectionJob, priority: ElectionPriority, rank = 0): void {
+    this.#waitingJobs[priority].set(job, rank);
     this.#startNext();
   }
 
@@ -81,23 +100,33 @@ export class ElectionQueue {
   }
 
   #concurrencyLimitOf(priority: ElectionPriority): number {
+    const { maxRunning, clientHeadStartMs } = this.#limits;
     const hasHeadStart = this.#runtime.clock.monotonicMs() < this.#clientJobEndedAtMs + clientHeadStartMs;
     return priority === 'background' && hasHeadStart ? 1 : maxRunning[priority];
   }
 
   #startNext(): void {
     for (const priority of electionPriorities) {
-      for (const job of this.#waitingJobs[priority]) {
-        if (this.#runningJobs.size >= this.#concurrencyLimitOf(priority)) {
-          return;
+      while (this.#runningJobs.size < this.#concurrencyLimitOf(priority)) {
+        const job = this.#firstWaiting(priority);
+        if (job === undefined) {
+          break;
         }
-        if (!this.#runningJobs.has(job)) {
-          this.delete(job);
-          this.#runningJobs.add(job);
-          void this.#run(job, priority);
-        }
+        this.delete(job);
+        this.#runningJobs.add(job);
+        void this.#run(job, priority);
       }
     }
+  }
+
+  #firstWaiting(priority: ElectionPriority): ElectionJob | undefined {
+    let first: { readonly job: ElectionJob; readonly rank: number } | undefined;
+    for (const [job, rank] of this.#waitingJobs[priority]) {
+      if (!this.#runningJobs.has(job) && (first === undefined || rank > first.rank)) {
+        first = { job, rank };
+      }
+    }
+    return first?.job;
   }
 
   async #run(job: ElectionJob, priority: ElectionPriority): Promise<void> {

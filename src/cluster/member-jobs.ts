@@ -132,10 +132,23 @@ export class MemberJobs implements Disposable {
     if (this.#nowMs < this.#dueAtMs) {
       return this.#dueAtMs;
     }
-    // The most urgent priority is `peer` (a candidate on another node waits), then `client`, then `background`.
-    const priority = this.#isClientWaiting ? 'client' : 'background';
-    coordination.elections.add(this.#queuedJob, this.#isAskedByCandidate ? 'peer' : priority);
+    if (this.#isAskedByCandidate) {
+      coordination.elections.add(this.#queuedJob, 'peer');
+    } else if (this.#isClientWaiting) {
+      coordination.elections.add(this.#queuedJob, 'client');
+    } else {
+      coordination.elections.add(this.#queuedJob, 'background', this.#backgroundRank);
+    }
     return Infinity;
+  }
+
+  /**
+   * Elections in a bucket are slow, so the most recently used database goes first. A synchronous program will probably need it again, but
+   * cannot ask for it while it waits for another one.
+   */
+  get #backgroundRank(): number {
+    const { group, local } = this.#options;
+    return group.state?.config?.acks.hasBucket ? this.#nowMs - (local?.unusedMs() ?? 0) : 0;
   }
 
   /** A job that has not succeeded is repeated after a delay, or as soon as the group changes. */

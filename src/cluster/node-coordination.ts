@@ -8,7 +8,7 @@ import { asQuorateError, assertInvariant } from '../errors/interface.ts';
 import { type Runtime, Schedule } from '../runtime/interface.ts';
 import { ClusterMap, type MapChange } from './cluster-map.ts';
 import type { Coordinator } from './coordinator.ts';
-import { ElectionQueue } from './election-queue.ts';
+import { bucketElectionLimits, ElectionQueue } from './election-queue.ts';
 import { GroupStore } from './group-store.ts';
 import type { CompanionLink, OpenCompanion } from './leases/companion-link.ts';
 import { HeartbeatBatch } from './leases/heartbeat-batch.ts';
@@ -24,7 +24,7 @@ export interface NodeCoordinationOptions {
   readonly nodeId: string;
   /** Whether this node uses node leases. If not, all its groups have heartbeats of their own. */
   readonly nodeLease: boolean;
-  /** Whether the coordinator charges for each request. Default: false. */
+  /** Whether the coordinator is a bucket, whose requests are slow and cost money. Default: false. */
   readonly isMetered?: boolean | undefined;
   /** Default: the node has no companion. */
   readonly openCompanion?: OpenCompanion | undefined;
@@ -118,7 +118,7 @@ export class NodeCoordination implements AsyncDisposable {
     this.#companion = options.openCompanion?.((beat) => this.#leases.get(beat.leaseMs)?.onBeat(beat));
     this.#incarnation = Buffer.from(runtime.random.bytes(8)).toString('hex');
     this.map = new ClusterMap(coordinator, runtime, (change) => this.#onMapChanged(change));
-    this.elections = new ElectionQueue(runtime);
+    this.elections = new ElectionQueue(runtime, options.isMetered ? bucketElectionLimits : undefined);
     this.monitor = new LeaseMonitor({
       store: this.#store,
       map: this.map,

@@ -196,7 +196,7 @@ export class DatabaseBackup {
       if (this.#owesZoneRule(target)) {
         tasks.startWithRetries({ kind: 'zones', target }, (signal) => this.#storeZoneRule(database, target, signal));
       }
-      if (isPrimary) {
+      if (isPrimary && !this.#backupsByTarget.get(target)?.hasKnownBaseline) {
         tasks.startWithRetries({ kind: 'baseline snapshot', target }, (signal) =>
           baselines.addIfMissing(target, signal),
         );

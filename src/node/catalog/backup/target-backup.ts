@@ -2,6 +2,7 @@ import {
   type BackupStatus,
   BackupUploader,
   type BackupUploaderOptions,
+  hasBaseline,
   type NewestContent,
   StandbyBackup,
 } from '../../../backup/interface.ts';
@@ -50,6 +51,12 @@ export class TargetBackup {
 
   get acknowledges(): boolean {
     return this.#options.acknowledges;
+  }
+
+  /** Whether the election of this node has found a baseline snapshot in the backup. */
+  get hasKnownBaseline(): boolean {
+    const manifest = this.#options.knownContent?.manifest;
+    return manifest !== undefined && hasBaseline(manifest);
   }
 
   /** Undefined while it is being opened, and if another member of the group uploads. */

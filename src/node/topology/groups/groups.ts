@@ -73,7 +73,7 @@ export interface GroupsOptions {
   readonly createPolicy?: ((context: PolicyContext) => GroupPolicy) | undefined;
   /** Without it, this node takes no part in the placement of databases, like one of an earlier version. */
   readonly placement?: PlacementResources | undefined;
-  /** Whether the coordinator charges for each request. Default: false. */
+  /** See `NodeCoordinationOptions`. */
   readonly isMetered?: boolean | undefined;
   /** Called when this node has become primary. */
   readonly onPrimary: (database: string) => void;
