@@ -33,19 +33,34 @@ const openFile = (port: number) => `
   fs.writeFileSync('app.db-quorate.json', JSON.stringify(settings), { mode: 0o600 });
   const db = new Database('app.db');`;
 
-const programs: Record<string, (port: number) => string> = {
-  'the library': (port) => `
+const cases = [
+  {
+    name: 'the library',
+    output: /^$/,
+    program: (port: number) => `
     const { Quorate } = await import('${import.meta.resolve(library)}');
     await Quorate.open({ directory: 'data', listen: { port: ${port} } });`,
-  'an application file with a later listener that writes': (port) => `${openFile(port)}
-    process.on('exit', () => db.exec('CREATE TABLE late (x)'));`,
-  'an application file with a warning that is not printed yet': (port) => `${openFile(port)}
+  },
+  {
+    name: 'an application file with a later listener that writes',
+    output: /^written$/m,
+    program: (port: number) => `${openFile(port)}
+    process.on('exit', () => {
+      db.exec('CREATE TABLE late (x)');
+      console.error('written');
+    });`,
+  },
+  {
+    name: 'an application file with a warning that is not printed yet',
+    output: /^QuorateWarning: .*other.db was deleted/m,
+    program: (port: number) => `${openFile(port)}
     new Database('other.db').exec('CREATE TABLE t (x)').close();
     fs.rmSync('other.db');
     process.on('SIGTERM', () => new Database('other.db'));`,
-};
+  },
+];
 
-for (const [name, program] of Object.entries(programs)) {
+for (const { name, output, program } of cases) {
   test(`a program exits with its own code while calls arrive: ${name}`, async (t) => {
     for (let round = 0; round < rounds; round += 1) {
       const place = new Workplace(t);
@@ -63,6 +78,7 @@ for (const [name, program] of Object.entries(programs)) {
       const { end, stderr } = await ended;
       await Promise.all(connections);
       assert.equal(end, exitCode, stderr);
+      assert.match(stderr, output);
     }
   });
 }

@@ -69,7 +69,8 @@ export class HostClient {
     try {
       const ready = await host.liveness.during(host.#ready.promise);
       if ((ready.address ?? options.listen) !== undefined && host.#removeExitListener === undefined) {
-        host.#prepareAtExit();
+        // A listener behind that of application files would keep their nodes from closing.
+        host.#prepareAtExit('prependListener');
       }
       return { host, ready };
     } catch (error) {
@@ -92,13 +93,13 @@ export class HostClient {
     const options = { workerData: start, name: 'quorate node', ...inherited(), ...more };
     const client = new HostClient(new Worker(entry, options), logger);
     if (start.options?.backup?.backupTo !== undefined) {
-      client.#prepareAtExit();
+      client.#prepareAtExit('addListener');
     }
     return client;
   }
 
   /** Lets the node upload the rest and stop listening when the process ends without closing it, for example after an uncaught error. */
-  #prepareAtExit(): void {
+  #prepareAtExit(add: 'addListener' | 'prependListener'): void {
     const onExit = (code: number) => {
       if (this.#removeExitListener === undefined) {
         // An earlier listener of the same event has closed the node.
@@ -113,7 +114,7 @@ export class HostClient {
       } satisfies ExitNotice);
       Atomics.wait(done, 0, 0, exitWaitMs);
     };
-    process.on('exit', onExit);
+    process[add]('exit', onExit);
     this.#removeExitListener = () => {
       this.#removeExitListener = undefined;
       process.off('exit', onExit);

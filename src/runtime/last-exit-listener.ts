@@ -28,7 +28,7 @@ export class LastExitListener implements Disposable {
   readonly #onNewListener = (event: string | symbol, listener: unknown): void => {
     if (event === 'exit' && listener !== this.#onExit) {
       clearImmediate(this.#move);
-      this.#move = setImmediate(() => process.off('exit', this.#onExit).on('exit', this.#onExit)).unref();
+      this.#move = setImmediate(() => process.off('exit', this.#onExit).on('exit', this.#onExit));
     }
   };
 
