@@ -144,11 +144,15 @@ export class MemberJobs implements Disposable {
 
   /**
    * Elections in a bucket are slow, so the most recently used database goes first. A synchronous program will probably need it again, but
-   * cannot ask for it while it waits for another one.
+   * cannot ask for it while it waits for another one. Retries go last, so that failing elections cannot starve the others.
    */
   get #backgroundRank(): number {
     const { group, local } = this.#options;
-    return group.state?.config?.acks.hasBucket ? this.#nowMs - (local?.unusedMs() ?? 0) : 0;
+    if (!group.state?.config?.acks.hasBucket) {
+      return 0;
+    }
+    const isRetry = this.#revisionsFingerprint === this.#revisionsAtLastAttempt;
+    return isRetry ? -Infinity : this.#nowMs - (local?.unusedMs() ?? 0);
   }
 
   /** A job that has not succeeded is repeated after a delay, or as soon as the group changes. */
