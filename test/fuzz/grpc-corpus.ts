@@ -284,6 +284,10 @@ export const grpcCorpus: Readonly<Record<string, readonly object[]>> = {
     },
   ],
   'Verification/Prepare': [{ database, marker }],
+  'Verification/PrepareScrub': [
+    { database, marker, staysClosed: false },
+    { database, marker, staysClosed: true },
+  ],
   'Verification/WriteMarker': [{ database, marker }],
   'Verification/Pin': [{ database, marker }],
   'Verification/Overview': [{ database, marker }],
