@@ -1,6 +1,6 @@
 /**
- * Leaves only the type declarations that users of the package need, because the library or the client refers to them:
- * `node scripts/public-types.ts [FOLDER]`, by default `dist`. The interface of a layer keeps only the names that are needed of it.
+ * Leaves only the type declarations that users of the package need, because an entry point refers to them:
+ * `node scripts/public-types.ts [FOLDER]`, by default `dist`. It relies on the layout in which the compiler writes declarations.
  */
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -8,76 +8,125 @@ import process from 'node:process';
 
 const folder = process.argv[2] ?? 'dist';
 
-/** Names that are taken from each file. */
-const needed = new Map<string, Set<string>>();
+const entryPoints = [
+  'embedded/interface',
+  'client/interface',
+  'embedded/better-sqlite3/entry',
+  'embedded/better-sqlite3/register',
+  'embedded/node-sqlite/entry',
+  'embedded/node-sqlite/register',
+  'api/libsql-client',
+];
+
+/** Stands for all names of a file. */
+const everything = '*';
+
+/** A statement begins with a keyword in the first column, or with the comments above that. */
+const statementStart = /^(?<!\*\/\n)(?=(?:\/\*\*(?:[^*]|\*(?!\/))*\*\/\n)*(?:import|export|declare|interface|type) )/m;
+const comments = /^ *\/\*\*[\s\S]*?\*\/\n/gm;
+const declaration =
+  /^(?:export )?(?:declare )?(?:abstract )?(?:class|const|function|interface|namespace|type) ([\w$]+)/;
 
 /** `import { … } from '…'` and `export { … } from '…'`, also with `type`. */
-const lists = /(?:import|export) (?:type )?\{([^}]*)\} from '(\.[^']+)\.ts';\n?/g;
+const nameList = /^(?:import|export) (?:type )?\{([^}]*)\} from ['"](\.[^'"]+)\.ts['"]/;
+const reexportedFile = /^export (?:type )?\* from ['"](\.[^'"]+)\.ts['"]/;
 
-const wholeFiles = /export \* (?:as \w+ )?from '(\.[^']+)\.ts'/g;
+/** Any other use of a file, such as `import('…').Name`. */
+const fileReferences = /['"](\.[^'"]+)\.ts['"](?:\)\.(\w+))?/g;
 
-const isDoor = (file: string): boolean =>
-  path.basename(file) === 'interface.d.ts' && readFileSync(file, 'utf8').search(wholeFiles) < 0;
+interface Statement {
+  readonly text: string;
+  /** The text without comments. */
+  readonly code: string;
+  /** What it declares. A statement without a name is kept with its file. */
+  readonly name: string | undefined;
+  isNeeded: boolean;
+}
+
+interface NeededFile {
+  readonly statements: readonly Statement[];
+  readonly names: Set<string>;
+}
+
+const neededFiles = new Map<string, NeededFile>();
+
 const targetOf = (file: string, name: string): string => `${path.join(path.dirname(file), name)}.d.ts`;
 
-/** The names in a list, each as its file calls it and as others call it. */
-function namesIn(list: string): { readonly entry: string; readonly inner: string; readonly outer: string }[] {
-  return list
-    .split(',')
-    .map((entry) => entry.trim())
-    .filter((entry) => entry !== '')
-    .map((entry) => {
-      const [inner = '', outer = inner] = entry.replace(/^type /, '').split(' as ');
-      return { entry, inner, outer };
-    });
+function readStatements(file: string): Statement[] {
+  const texts = readFileSync(file, 'utf8').split(statementStart);
+  return texts.map((text) => {
+    const code = text.replace(comments, '');
+    return { text, code, name: declaration.exec(code)?.[1], isNeeded: false };
+  });
+}
+
+/** The needed entries of a list of names, each with the name that it has in the file that it comes from. */
+function neededEntries(list: string, names: ReadonlySet<string>): { readonly entry: string; readonly inner: string }[] {
+  return list.split(',').flatMap((text) => {
+    const entry = text.trim();
+    const [inner = '', outer = inner] = entry.replace(/^type /, '').split(' as ');
+    // With `module.exports`, `import` in CommonJS would find only what that declares.
+    const isNeeded = entry !== '' && outer !== "'module.exports'" && (names.has(everything) || names.has(outer));
+    return isNeeded ? [{ entry, inner }] : [];
+  });
 }
 
 function need(file: string, name: string): void {
-  const names = needed.get(file) ?? new Set();
-  if (names.has(name)) {
+  const needed = neededFiles.get(file) ?? { statements: readStatements(file), names: new Set<string>() };
+  neededFiles.set(file, needed);
+  if (needed.names.has(name)) {
     return;
   }
-  const isNew = names.size === 0;
-  needed.set(file, names.add(name));
-  const text = readFileSync(file, 'utf8');
-  for (const [, list = '', source = ''] of text.matchAll(lists)) {
-    for (const { inner } of namesIn(list).filter(({ outer }) => !isDoor(file) || outer === name)) {
-      need(targetOf(file, source), inner);
-    }
-  }
-  if (isNew) {
-    for (const [, source = '', inner = ''] of text.matchAll(/import\('(\.[^']+)\.ts'\)\.(\w+)/g)) {
-      need(targetOf(file, source), inner);
-    }
-    for (const [, source = ''] of text.matchAll(wholeFiles)) {
-      need(targetOf(file, source), '*');
-    }
+  needed.names.add(name);
+  for (const statement of needed.statements) {
+    needFromStatement(file, statement, name);
   }
 }
 
-for (const door of ['embedded', 'client'].map((name) => path.join(folder, name, 'interface.d.ts'))) {
-  for (const [, list = ''] of readFileSync(door, 'utf8').matchAll(lists)) {
-    // With this one, `import` in CommonJS would find only what it declares.
-    for (const { outer } of namesIn(list).filter(({ outer }) => outer !== "'module.exports'")) {
-      need(door, outer);
+function needFromStatement(file: string, statement: Statement, name: string): void {
+  const [, list, source = ''] = nameList.exec(statement.code) ?? [];
+  const [, reexported] = reexportedFile.exec(statement.code) ?? [];
+  if (list !== undefined) {
+    for (const { inner } of neededEntries(list, new Set([name]))) {
+      need(targetOf(file, source), inner);
     }
+  } else if (reexported !== undefined) {
+    statement.isNeeded = true;
+    need(targetOf(file, reexported), name);
+  } else if (!statement.isNeeded && (name === everything || (statement.name ?? name) === name)) {
+    statement.isNeeded = true;
+    needReferences(file, statement);
   }
 }
-// These declare what they export themselves, so they need all of their imports.
-need(path.join(folder, 'embedded', 'better-sqlite3', 'entry.d.ts'), 'default');
-need(path.join(folder, 'embedded', 'better-sqlite3', 'register.d.ts'), '');
-need(path.join(folder, 'embedded', 'node-sqlite', 'entry.d.ts'), 'default');
-need(path.join(folder, 'embedded', 'node-sqlite', 'register.d.ts'), '');
-need(path.join(folder, 'api', 'libsql-client.d.ts'), 'libsqlClient');
+
+/** Every word counts as a reference. One that is none keeps at most a declaration too many. */
+function needReferences(file: string, { code }: Statement): void {
+  for (const [, source = '', name = everything] of code.matchAll(fileReferences)) {
+    need(targetOf(file, source), name);
+  }
+  for (const [word] of code.matchAll(/[\w$]+/g)) {
+    need(file, word);
+  }
+}
+
+function shortened({ text, code, isNeeded }: Statement, names: ReadonlySet<string>): string {
+  const [, list] = nameList.exec(code) ?? [];
+  if (list === undefined) {
+    return isNeeded ? text : '';
+  }
+  const entries = neededEntries(list, names).map(({ entry }) => entry);
+  return entries.length === 0 ? '' : text.replace(`{${list}}`, `{ ${entries.join(', ')} }`);
+}
+
+for (const entryPoint of entryPoints) {
+  need(path.join(folder, `${entryPoint}.d.ts`), everything);
+}
 for (const file of globSync(path.join(folder, '**', '*.d.ts'))) {
-  const names = needed.get(file);
-  if (names === undefined) {
+  const needed = neededFiles.get(file);
+  if (needed === undefined) {
     rmSync(file);
-  } else if (isDoor(file)) {
-    const shorten = (line: string, list: string) => {
-      const rest = namesIn(list).filter(({ outer }) => names.has(outer));
-      return rest.length === 0 ? '' : line.replace(list, ` ${rest.map(({ entry }) => entry).join(', ')} `);
-    };
-    writeFileSync(file, readFileSync(file, 'utf8').replace(lists, shorten));
+  } else {
+    const text = needed.statements.map((statement) => shortened(statement, needed.names)).join('');
+    writeFileSync(file, text || 'export {};\n');
   }
 }
