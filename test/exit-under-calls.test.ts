@@ -82,3 +82,21 @@ for (const { name, output, program } of cases) {
     }
   });
 }
+
+for (const { name, options } of [
+  { name: 'listen', options: 'listen: { port: 0 }' },
+  { name: 'have a backup', options: "backup: { to: 'file://' + process.cwd() + '/backup-' + index }" },
+]) {
+  test(`eleven nodes that ${name} cause no warning about exit listeners, and leave none behind`, async (t) => {
+    const { end, stderr } = await new Workplace(t).run(`
+      const { Quorate } = await import('${import.meta.resolve(library)}');
+      const before = process.listenerCount('exit');
+      const nodes = [];
+      for (let index = 0; index < 11; index += 1) {
+        nodes.push(await Quorate.open({ directory: 'data-' + index, ${options} }));
+      }
+      await Promise.all(nodes.map((node) => node.close()));
+      console.error('left:', process.listenerCount('exit') - before);`);
+    assert.deepEqual({ end, stderr: stderr.trim() }, { end: 0, stderr: 'left: 0' });
+  });
+}

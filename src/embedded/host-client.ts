@@ -16,11 +16,15 @@ import {
 } from './host-messages.ts';
 import { Liveness } from './liveness.ts';
 import type { HostOptions } from './node-options.ts';
+import { SharedExitListener } from './shared-exit-listener.ts';
 
 /** Success, and what programs commonly report after SIGINT and SIGTERM. */
 export const orderlyExitCodes: ReadonlySet<number> = new Set([0, 130, 143]);
 
 const entry = siblingModule('host-thread', import.meta.url);
+
+const earlyExitListener = new SharedExitListener('first');
+const lateExitListener = new SharedExitListener('last');
 
 /** `node --input-type=module --eval …` would refuse to start a thread from a file. */
 function inherited(): Pick<WorkerOptions, 'execArgv'> {
@@ -44,7 +48,7 @@ export class HostClient {
   /** Called when the role of the node in a group has changed. */
   readonly roleListeners = new Set<(event: RoleEvent) => void>();
   #failure: QuorateError | undefined;
-  #removeExitListener: (() => void) | undefined;
+  #exitAction: Disposable | undefined;
 
   private constructor(worker: Worker, logger: Logger) {
     this.#worker = worker;
@@ -68,9 +72,9 @@ export class HostClient {
     const host = HostClient.spawn({ options }, logger);
     try {
       const ready = await host.liveness.during(host.#ready.promise);
-      if ((ready.address ?? options.listen) !== undefined && host.#removeExitListener === undefined) {
+      if ((ready.address ?? options.listen) !== undefined) {
         // A listener behind that of application files would keep their nodes from closing.
-        host.#prepareAtExit('prependListener');
+        host.#prepareAtExit(earlyExitListener);
       }
       return { host, ready };
     } catch (error) {
@@ -93,18 +97,14 @@ export class HostClient {
     const options = { workerData: start, name: 'quorate node', ...inherited(), ...more };
     const client = new HostClient(new Worker(entry, options), logger);
     if (start.options?.backup?.backupTo !== undefined) {
-      client.#prepareAtExit('addListener');
+      client.#prepareAtExit(lateExitListener);
     }
     return client;
   }
 
   /** Lets the node upload the rest and stop listening when the process ends without closing it, for example after an uncaught error. */
-  #prepareAtExit(add: 'addListener' | 'prependListener'): void {
-    const onExit = (code: number) => {
-      if (this.#removeExitListener === undefined) {
-        // An earlier listener of the same event has closed the node.
-        return;
-      }
+  #prepareAtExit(listener: SharedExitListener): void {
+    this.#exitAction ??= listener.add((code) => {
       const done = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
       this.#worker.postMessage({
         kind: 'exit',
@@ -113,12 +113,7 @@ export class HostClient {
         mayWriteLater: false,
       } satisfies ExitNotice);
       Atomics.wait(done, 0, 0, exitWaitMs);
-    };
-    process[add]('exit', onExit);
-    this.#removeExitListener = () => {
-      this.#removeExitListener = undefined;
-      process.off('exit', onExit);
-    };
+    });
   }
 
   /** Resolves when the thread has ended, also because of an error. */
@@ -155,7 +150,7 @@ export class HostClient {
 
   /** Ends the thread. */
   async end(): Promise<void> {
-    this.#removeExitListener?.();
+    this.#exitAction?.[Symbol.dispose]();
     await this.liveness.during(this.#worker.terminate());
     await this.#exited.promise;
   }
@@ -186,7 +181,7 @@ export class HostClient {
   }
 
   #fail(error: QuorateError): void {
-    this.#removeExitListener?.();
+    this.#exitAction?.[Symbol.dispose]();
     this.#failure ??= error;
     this.#ready.reject(this.#failure);
     for (const { reject } of this.#waiting.takeAll()) {
