@@ -5,18 +5,12 @@
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
+import manifest from '../package.json' with { type: 'json' };
 
 const folder = process.argv[2] ?? 'dist';
 
-const entryPoints = [
-  'embedded/interface',
-  'client/interface',
-  'embedded/better-sqlite3/entry',
-  'embedded/better-sqlite3/register',
-  'embedded/node-sqlite/entry',
-  'embedded/node-sqlite/register',
-  'api/libsql-client',
-];
+/** The declarations that `package.json` exports, relative to the folder. */
+const entryPoints = Object.values(manifest.exports).map(({ types }) => path.relative('dist', types));
 
 /** Stands for all names of a file. */
 const everything = '*';
@@ -119,7 +113,7 @@ function shortened({ text, code, isNeeded }: Statement, names: ReadonlySet<strin
 }
 
 for (const entryPoint of entryPoints) {
-  need(path.join(folder, `${entryPoint}.d.ts`), everything);
+  need(path.join(folder, entryPoint), everything);
 }
 for (const file of globSync(path.join(folder, '**', '*.d.ts'))) {
   const needed = neededFiles.get(file);
