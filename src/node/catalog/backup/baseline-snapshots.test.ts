@@ -11,6 +11,7 @@ import { createNodeRuntime } from '../../../runtime/interface.ts';
 import { DatabaseSpecification } from '../../basics/settings/specification.ts';
 import { DatabaseBackup } from './database-backup.ts';
 import { NodeBackups } from './node-backups.ts';
+import { TargetBackup } from './target-backup.ts';
 
 test('the snapshot after an upgrade waits for its turn without writing, and is made after the next opening if the database closes first', async () => {
   using folder = new TestFolder();
@@ -28,6 +29,22 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
   const specification = () => new DatabaseSpecification({ name: 'shop', settings: primarySettings });
   const backup = new DatabaseBackup({ specification, node, isStreaming: () => false, isCreationPending: () => false });
   await using _end = { [Symbol.asyncDispose]: () => backup.close({ flushes: false }) };
+  const electionFindsBaseline = async () => {
+    const elected = new TargetBackup({
+      node,
+      database,
+      target,
+      uploads: false,
+      acknowledges: false,
+      knownContent: (await BackupReader.open(store, 'shop')).newest,
+      isLogAudited: () => true,
+      beforeUpload: () => Promise.resolve(),
+      previousBackupsEnded: Promise.resolve(),
+    });
+    await elected.end({ flushes: false });
+    return elected.hasKnownBaseline;
+  };
+  assert.equal(await electionFindsBaseline(), false);
 
   {
     using _otherDatabase = await node.baselineSlots.acquire(1);
@@ -40,4 +57,5 @@ test('the snapshot after an upgrade waits for its turn without writing, and is m
   backup.update(database);
   await until('the database may become idle', async () => (await snapshots()).length > 1 && !backup.needsOpenDatabase);
   assert.deepEqual(await snapshots(), [1, 2]);
+  assert.equal(await electionFindsBaseline(), true);
 });
