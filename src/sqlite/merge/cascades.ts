@@ -46,6 +46,9 @@ export class CascadeTracker {
     if (change.kind === rowItems.delete) {
       return { ...conflict, kept: null, lost: readableRowValues(table, { key: change.key, values: change.before }) };
     }
+    if (change.kind === rowItems.insert) {
+      return { ...conflict, kept: readableRowValues(table, { key: change.key, values: change.after }), lost: null };
+    }
     const kept = readableColumns(table, change.changedColumns, change.after);
     const lost = readableColumns(table, change.changedColumns, change.before);
     return isRekeyed(change)
@@ -69,6 +72,15 @@ export class CascadeTracker {
     }
     return count > 0;
   }
+}
+
+/**
+ * Whether a captured change is the written one itself, and no effect of an action. The net effect of a changed key is a deletion, and an
+ * insert under the new key.
+ */
+export function isPartOf({ table, change }: TableChange, captured: TableChange): boolean {
+  const key = captured.change.kind === rowItems.insert && isRekeyed(change) ? change.newKey : change.key;
+  return rowIdentityOf(table, key) === rowIdentityOf(captured.table, captured.change.key);
 }
 
 /** What an update or a deletion does to a row, as text. */

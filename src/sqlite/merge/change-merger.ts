@@ -35,13 +35,12 @@ import {
   type MergedChange,
   type MergeTableShape,
   primaryKeyShape,
-  rowIdentityOf,
   type TableChange,
   toPrimaryKeyChange,
 } from '../operations/row-identity.ts';
 import { readRow, type StoredRow } from '../tables/stored-rows.ts';
 import type { TableShape } from '../tables/table-shape.ts';
-import { CascadeTracker } from './cascades.ts';
+import { CascadeTracker, isPartOf } from './cascades.ts';
 import {
   type Conflict,
   readableRowValues,
@@ -191,7 +190,7 @@ export class ChangeMerger {
       this.#resolver.trackUpdate(table, change);
     }
     if (outcome === true && mayCascade) {
-      this.#logCascadeConflicts(rowIdentityOf(table, change.key), fromOffset);
+      this.#logCascadeConflicts({ table, change }, fromOffset);
     }
     return outcome;
   }
@@ -460,13 +459,13 @@ export class ChangeMerger {
   }
 
   /**
-   * Logs a conflict for each row that a foreign-key action has changed after a write to `parent`, unless the member's transaction has
+   * Logs a conflict for each row that a foreign-key action has changed after the change `parent`, unless the member's transaction has
    * changed that row in the same way.
    */
-  #logCascadeConflicts(parent: string, fromOffset: number): void {
+  #logCascadeConflicts(parent: TableChange, fromOffset: number): void {
     for (const { table, change } of changesCapturedSince(this.#connection, fromOffset)) {
       const cascaded = toPrimaryKeyChange(table, change);
-      if (rowIdentityOf(cascaded.table, cascaded.change.key) === parent) {
+      if (isPartOf(parent, cascaded)) {
         continue;
       }
       const conflict = this.#cascades.conflictOf(cascaded);

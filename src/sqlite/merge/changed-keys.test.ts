@@ -42,6 +42,35 @@ for (const [way, statements] of Object.entries(renames)) {
   }
 }
 
+for (const [type, options] of Object.entries({ INTEGER: '', TEXT: 'WITHOUT ROWID' })) {
+  test(`a new ${type} key of a parent is no conflict if only the hub logs it as a deletion and an insert`, () => {
+    using group = new Trio([
+      `CREATE TABLE parent (id ${type} PRIMARY KEY, v) ${options}`,
+      `CREATE TABLE child (id INTEGER PRIMARY KEY, parent ${type} REFERENCES parent ON DELETE CASCADE)`,
+    ]);
+    // After these statements, the hub captures the net effect of each write to the table.
+    group.write(group.hub, 'REPLACE INTO parent VALUES (4, 1)', 'UPDATE OR REPLACE parent SET v = 2');
+    group.exchange();
+    group.write(group.berlin, rename('4', '1'));
+    assert.deepEqual(outcome(group, 'SELECT id + 0, v FROM parent'), { rows: [[1, 2]], lost: [] });
+  });
+}
+
+test('a conflict names the columns of an unseen child that a foreign key moves to another key', () => {
+  using group = new Trio([
+    'CREATE TABLE parent (id TEXT PRIMARY KEY)',
+    'CREATE TABLE child (parent TEXT PRIMARY KEY REFERENCES parent ON UPDATE CASCADE, n) WITHOUT ROWID',
+    "INSERT INTO parent VALUES ('a')",
+  ]);
+  group.write(group.hub, "INSERT INTO child VALUES ('a', 1)", 'UPDATE OR REPLACE child SET n = 2');
+  group.write(group.berlin, rename('a', 'b'));
+  group.exchange();
+  assert.deepEqual(group.read('SELECT key, kept, lost FROM quorate_conflicts ORDER BY key'), [
+    ['{"parent":"a"}', null, '{"n":2}'],
+    ['{"parent":"b"}', '{"n":2}', null],
+  ]);
+});
+
 test('parents that exchange unique values keep their children, also those that the member has not seen', () => {
   using group = new Trio([
     'CREATE TABLE parent (id TEXT PRIMARY KEY, v UNIQUE)',
