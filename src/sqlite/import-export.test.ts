@@ -65,6 +65,16 @@ test('an imported file is there as it was, on the primary and on its replica', (
   assert.deepEqual(pair.queryReplica("SELECT body FROM docs WHERE docs MATCH 'hello'"), [{ body: 'hello world' }]);
 });
 
+test('an emptied sqlite_sequence stays empty in an import and in a dump', () => {
+  using pair = new ReplicatedPair();
+  const file = makeSource(pair, `${everything} DELETE FROM sqlite_sequence;`);
+  importAll(pair, file);
+  assert.equal(hex(pair.primaryFile), hex(file));
+  using loaded = new DatabaseSync(':memory:');
+  loaded.exec([...dumpStatements(file)].join('\n'));
+  assert.deepEqual(loaded.prepare('SELECT * FROM sqlite_sequence').all(), []);
+});
+
 test('after an import everything can be written at once, and foreign keys are enforced again', () => {
   using pair = new ReplicatedPair();
   importAll(pair, makeSource(pair, everything));

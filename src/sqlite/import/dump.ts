@@ -220,7 +220,7 @@ function externalContentTable({ sql }: TableShape): string | undefined {
 
 function* sequencesAndVersions(source: ImportSource): Generator<string> {
   const sequences = source.sequences();
-  if (sequences.length > 0) {
+  if (sequences !== undefined) {
     yield 'DELETE FROM sqlite_sequence;';
     yield* insertStatements(
       'sqlite_sequence',

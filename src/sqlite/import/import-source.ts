@@ -133,23 +133,28 @@ export class ImportSource implements Disposable {
     }
   }
 
-  sequences(): [SqlValue, SqlValue][] {
-    const present = hasTable(this.#db, 'sqlite_sequence') && this.#hasAutoincrement();
+  /**
+   * The rows that must replace those of sqlite_sequence in a copy, where the inserts have left their own. Undefined if neither has any, or
+   * if the copy lacks that table: the source can still have it after its last AUTOINCREMENT table was dropped.
+   */
+  sequences(): [SqlValue, SqlValue][] | undefined {
+    const tables = hasTable(this.#db, 'sqlite_sequence') ? this.#autoincrementTables() : [];
     const select = 'SELECT name, seq FROM sqlite_sequence';
-    const rows = present ? this.#db.prepare(select, { readBigInts: true }).all() : [];
+    const rows = tables.length > 0 ? this.#db.prepare(select, { readBigInts: true }).all() : [];
     const kept = rows.filter((row) => !this.#omittedTables.has(row.name));
+    const hasRows = (table: string) => this.#db.prepare(`SELECT 1 FROM ${quoteIdentifier(table)}`).get() !== undefined;
+    if (kept.length === 0 && !tables.some(hasRows)) {
+      return undefined;
+    }
     return kept.map((row) => [row.name as SqlValue, row.seq as SqlValue]);
   }
 
-  /**
-   * Whether the copy will have sqlite_sequence, which only an AUTOINCREMENT table creates. The source can still have it after its last such
-   * table was dropped.
-   */
-  #hasAutoincrement(): boolean {
+  #autoincrementTables(): string[] {
     const tables = this.#db.prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'table'").all();
     return tables
       .filter(({ name }) => !this.#omittedTables.has(name))
-      .some(({ sql }) => tokenize(String(sql)).some(({ kind, text }) => kind === 'word' && text === 'AUTOINCREMENT'));
+      .filter(({ sql }) => tokenize(String(sql)).some(({ kind, text }) => kind === 'word' && text === 'AUTOINCREMENT'))
+      .map(({ name }) => String(name));
   }
 
   /** Statistics of the query planner, as SQL statements. */

@@ -194,10 +194,10 @@ function* rowSteps(source: ImportSource, table: TableShape): Generator<ImportSte
 
 function* sequenceAndVersionSteps(source: ImportSource): Generator<ImportStep> {
   const sequences = source.sequences();
-  if (sequences.length > 0) {
+  if (sequences !== undefined) {
     yield { sql: 'DELETE FROM sqlite_sequence' };
   }
-  for (const [name, seq] of sequences) {
+  for (const [name, seq] of sequences ?? []) {
     yield { sql: 'INSERT INTO sqlite_sequence (name, seq) VALUES (?, ?)', parameters: [name, seq] };
   }
   for (const pragma of ['user_version', 'application_id'] as const) {
