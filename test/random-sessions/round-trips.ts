@@ -70,7 +70,12 @@ function portableContent(file: string): object {
   const hasSequences = schema.some(([, , , sql]) => /AUTOINCREMENT/.test(String(sql)));
   return {
     tables,
-    schema: schema.filter(([, name]) => !/^sqlite_sequence$|_stat$/.test(String(name))),
+    schema: schema.filter(([, name]) => !/^sqlite_sequence$|_stat$/.test(String(name))).map(withUniformQuotes),
     sequences: hasSequences ? sequences : [],
   };
+}
+
+/** SQLite creates the tables of a full-text index with their names in single quotes, and writes double quotes when it renames them. */
+function withUniformQuotes([type, name, table, sql]: unknown[]): unknown[] {
+  return [type, name, table, String(sql).replace(`CREATE TABLE '${name}'(`, `CREATE TABLE "${name}"(`)];
 }
