@@ -300,6 +300,8 @@ interface SdkError {
 const credentialsHint =
   'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give this machine a role. All sources of the AWS tools work.';
 
+const regionHint = 'Check the region of the bucket: set AWS_REGION, or add ?region=REGION to its address.';
+
 /** Errors that do not go away by themselves, with hints. */
 const hints: Readonly<Record<string, string>> = {
   CredentialsProviderError: credentialsHint,
@@ -307,6 +309,8 @@ const hints: Readonly<Record<string, string>> = {
   XAdminUserNotFound: `The store does not know this key. ${credentialsHint}`,
   SignatureDoesNotMatch: `The secret does not belong to the key. ${credentialsHint}`,
   ExpiredToken: `The credentials have expired. ${credentialsHint}`,
+  AuthorizationHeaderMalformed: regionHint,
+  PermanentRedirect: regionHint,
   NoSuchBucket: 'Create the bucket, or correct its name.',
   AccessDenied: 'Allow s3:GetObject, s3:PutObject and s3:ListBucket, and s3:DeleteObject to remove old backups.',
   RequestTimeTooSkewed: 'Correct the clock of this machine.',

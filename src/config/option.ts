@@ -286,7 +286,7 @@ function expectation(declaration: OptionDeclaration): string {
     case 'bytes':
       return 'Use a size with its unit, such as 512KiB, 16MiB or 1GiB.';
     case 'duration':
-      return 'Use a duration with its unit, such as 500ms, 30s, 10m or 24h.';
+      return 'Use a duration with its unit, such as 500ms, 30s, 10m, 24h or 365d.';
     case 'choice':
       return `Use one of: ${declaration.choices.join(', ')}.`;
     case 'address':

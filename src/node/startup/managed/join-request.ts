@@ -68,7 +68,7 @@ function unreachableError({ host, port }: NodeAddress, cause: NodeJS.ErrnoExcept
   const serverLacksTls = cause.code?.startsWith('ERR_SSL') === true;
   const hint = serverLacksTls
     ? 'This server does not use TLS. Only a cluster made by quorate cluster create can be joined like this.'
-    : 'Is the server running? Use its address, with its HTTP port if that is not 3380: HOST:PORT';
+    : 'Is the server running? Use its address, with its HTTP port if that differs from the one of this node: HOST:PORT';
   return new QuorateError('UNAVAILABLE', `cannot reach ${host}:${port}: ${cause.message}`, { cause, hint });
 }
 
