@@ -291,8 +291,8 @@ const ofStatements: readonly AllowedDifference[] = [
   {
     id: 'missed-foreign-key',
     paths: replicated,
-    subject: 'an upsert or `REPLACE` whose new row has no parent',
-    here: 'always fails. SQLite alone can miss that, if a foreign key with `SET NULL` leads back to the same table',
+    subject: 'an insert whose new row has no parent',
+    here: 'can fail where SQLite alone misses the violation: with a `SET NULL` that leads back to the same table, or keys of different types. It can succeed if the row is the missing parent of another, as in SQLite on a table with a trigger',
     examples: [
       program(
         'CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, parent REFERENCES t ON DELETE SET NULL)',

@@ -48,6 +48,12 @@ function attempt(action: () => number | bigint): number | string {
   }
 }
 
+/** A table whose foreign key names no unique column cannot be checked, but accepts no rows either. */
+function hasOrphans(db: DatabaseSync): boolean {
+  const counts = tables.map((name) => attempt(() => db.prepare(`PRAGMA foreign_key_check(${name})`).all().length));
+  return counts.some((count) => typeof count === 'number' && count > 0);
+}
+
 function compare(seed: number): void {
   const random = new RandomSource(seed);
   const schema = tables.map((name) => randomTable(random, name));
@@ -59,14 +65,13 @@ function compare(seed: number): void {
   for (let i = 0; i < 30; i++) {
     const sql = randomInsert(random);
     steps.push(sql);
+    const hadOrphans = hasOrphans(plain);
     const actual = attempt(() => pair.run(sql).changes);
     const expected = attempt(() => plain.prepare(sql).run().changes);
-    if (
-      actual === foreignKeyErrorMessage &&
-      expected !== foreignKeyErrorMessage &&
-      schema.join().includes('SET NULL')
-    ) {
-      // SQLite alone has not looked for the parent of the new row: see the README.
+    const differsInForeignKeys = (actual === foreignKeyErrorMessage) !== (expected === foreignKeyErrorMessage);
+    const mayHaveSkippedCheck = actual === foreignKeyErrorMessage && schema.join().includes('SET NULL');
+    if (differsInForeignKeys && (mayHaveSkippedCheck || hadOrphans || hasOrphans(plain))) {
+      // SQLite alone has missed a violation, or has not looked for one: see the README.
       return;
     }
     assert.equal(actual, expected, steps.join(';\n'));
