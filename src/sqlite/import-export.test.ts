@@ -75,6 +75,12 @@ test('an emptied sqlite_sequence stays empty in an import and in a dump', () => 
   assert.deepEqual(loaded.prepare('SELECT * FROM sqlite_sequence').all(), []);
 });
 
+test('a sequence that a program has set to a REAL keeps its type in an import', () => {
+  using pair = new ReplicatedPair();
+  importAll(pair, makeSource(pair, `${everything} UPDATE sqlite_sequence SET seq = 7.0;`));
+  assert.deepEqual(pair.queryReplica('SELECT quote(seq) AS seq FROM sqlite_sequence'), [{ seq: '7.0' }]);
+});
+
 test('after an import everything can be written at once, and foreign keys are enforced again', () => {
   using pair = new ReplicatedPair();
   importAll(pair, makeSource(pair, everything));

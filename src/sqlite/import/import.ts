@@ -198,7 +198,9 @@ function* sequenceAndVersionSteps(source: ImportSource): Generator<ImportStep> {
     yield { sql: 'DELETE FROM sqlite_sequence' };
   }
   for (const [name, seq] of sequences ?? []) {
-    yield { sql: 'INSERT INTO sqlite_sequence (name, seq) VALUES (?, ?)', parameters: [name, seq] };
+    // A number is a REAL in the source, but would be bound as an INTEGER if it has no fraction.
+    const value = typeof seq === 'number' ? 'CAST(? AS REAL)' : '?';
+    yield { sql: `INSERT INTO sqlite_sequence (name, seq) VALUES (?, ${value})`, parameters: [name, seq] };
   }
   for (const pragma of ['user_version', 'application_id'] as const) {
     yield { sql: `PRAGMA ${pragma} = ${source.pragma(pragma)}` };
