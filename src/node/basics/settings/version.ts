@@ -3,7 +3,7 @@ import type { NodeVersions } from '../../../proto/interface.ts';
 import { sqliteVersion } from '../../../sqlite/interface.ts';
 
 /** Version of this package; a test checks that package.json has the same. */
-export const version = '0.3.0';
+export const version = '0.4.0';
 
 /** Defined by scripts/bundle.ts. */
 declare const buildCommit: string | undefined;
