@@ -1,11 +1,15 @@
 /**
  * While a hub merges a member's transaction, its foreign-key actions (such as ON DELETE CASCADE) can change other rows than they did on the
  * member. This file finds these differences.
+ *
+ * Each node decides by itself whether it captures the net effect of a table, for example after a REPLACE. So the same action can be an
+ * update on one side, and a deletion and an insert on the other.
  */
-import { rowItems } from '../encoding/operation-format.ts';
+import { wholeRowChange } from '../apply/table-writer.ts';
+import { changeFlags, rowItems } from '../encoding/operation-format.ts';
 import { encodeValues, readableValues } from '../encoding/row-image.ts';
-import { changedValues, isRekeyed } from '../operations/row-changes.ts';
-import { rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
+import { buildUpdate, changedValues, isRekeyed, valueChanges } from '../operations/row-changes.ts';
+import { isSameKey, rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
 import { type Conflict, readableColumns, readableRowValues } from './conflict-log.ts';
 
 /**
@@ -17,6 +21,8 @@ export class CascadeTracker {
   readonly #hasUnseenWrites: (change: TableChange) => boolean;
   /** The effects of all changes of the member; read when needed. */
   #memberEffects: ReadonlySet<string> | undefined;
+  /** The updates of the member, by the identity that the row had before; read when needed. */
+  #memberUpdates: ReadonlyMap<string, readonly TableChange[]> | undefined;
   /** How often foreign-key actions on the hub have already made each of the member's updates. */
   readonly #appliedUpdates = new Map<string, number>();
 
@@ -26,16 +32,57 @@ export class CascadeTracker {
     this.#memberChanges = memberChanges;
   }
 
+  /** Joins each deletion and insert among the effects of one write to an update, if the member has logged one between these two keys. */
+  recoverUpdates(effects: readonly TableChange[]): readonly TableChange[] {
+    const isInsert = ({ change }: TableChange) => change.kind === rowItems.insert;
+    const inserts = new Map(effects.filter(isInsert).map((insert) => [identityBefore(insert), insert]));
+    const others = effects.filter((effect) => !isInsert(effect));
+    const joined = others.map((effect) => {
+      const mayJoin = inserts.size > 0 && effect.change.kind === rowItems.delete;
+      for (const update of mayJoin ? this.#memberUpdatesOf(effect) : []) {
+        const insert = inserts.get(identityAfter(update));
+        if (insert !== undefined) {
+          inserts.delete(identityAfter(update));
+          return updateBetween(effect, insert);
+        }
+      }
+      return effect;
+    });
+    return [...joined, ...inserts.values()];
+  }
+
+  #memberUpdatesOf(row: TableChange): readonly TableChange[] {
+    this.#memberUpdates ??= Map.groupBy(
+      [...this.#memberChanges()].filter(({ change }) => change.kind === rowItems.update),
+      identityBefore,
+    );
+    return this.#memberUpdates.get(identityBefore(row)) ?? [];
+  }
+
+  #hasMemberMade(change: TableChange): boolean {
+    this.#memberEffects ??= new Set(Array.from(this.#memberChanges(), effectOf));
+    return this.#memberEffects.has(effectOf(change));
+  }
+
+  /** Whether the member has logged this change of a key as a deletion and an insert. */
+  #hasMemberMoved({ table, change }: TableChange): boolean {
+    const { key, newKey, before, after } = change;
+    return (
+      isRekeyed(change) &&
+      this.#hasMemberMade({ table, change: wholeRowChange(rowItems.delete, { key, values: before }) }) &&
+      this.#hasMemberMade({ table, change: wholeRowChange(rowItems.insert, { key: newKey, values: after }) })
+    );
+  }
+
   /**
    * Call this for a row that an action has changed. Returns a conflict, unless the member has changed it in the same way. Equal values do not
    * prove that: others may have written them again, or have given the key to another row.
    */
   conflictOf(cascaded: TableChange): Conflict | undefined {
     const { table, change } = cascaded;
-    const effect = effectOf(cascaded);
-    this.#memberEffects ??= new Set(Array.from(this.#memberChanges(), effectOf));
-    if (this.#memberEffects.has(effect) && !this.#hasUnseenWrites(cascaded)) {
+    if ((this.#hasMemberMade(cascaded) || this.#hasMemberMoved(cascaded)) && !this.#hasUnseenWrites(cascaded)) {
       if (change.kind === rowItems.update) {
+        const effect = effectOf(cascaded);
         this.#appliedUpdates.set(effect, (this.#appliedUpdates.get(effect) ?? 0) + 1);
       }
       return undefined;
@@ -78,9 +125,24 @@ export class CascadeTracker {
  * Whether a captured change is the written one itself, and no effect of an action. The net effect of a changed key is a deletion, and an
  * insert under the new key.
  */
-export function isPartOf({ table, change }: TableChange, captured: TableChange): boolean {
-  const key = captured.change.kind === rowItems.insert && isRekeyed(change) ? change.newKey : change.key;
-  return rowIdentityOf(table, key) === rowIdentityOf(captured.table, captured.change.key);
+export function isPartOf(written: TableChange, captured: TableChange): boolean {
+  const row = captured.change.kind === rowItems.insert ? identityAfter(written) : identityBefore(written);
+  return row === identityBefore(captured);
+}
+
+function identityBefore({ table, change }: TableChange): string {
+  return rowIdentityOf(table, change.key);
+}
+
+function identityAfter({ table, change }: TableChange): string {
+  return rowIdentityOf(table, isRekeyed(change) ? change.newKey : change.key);
+}
+
+function updateBetween({ table, change: deleted }: TableChange, { change: inserted }: TableChange): TableChange {
+  const keys = isSameKey(deleted.key, inserted.key)
+    ? { flags: 0, key: deleted.key, newKey: [] }
+    : { flags: changeFlags.keyChanged, key: deleted.key, newKey: inserted.key };
+  return { table, change: buildUpdate(keys, valueChanges(deleted.before, inserted.after)) };
 }
 
 /** What an update or a deletion does to a row, as text. */

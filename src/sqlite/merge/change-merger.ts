@@ -463,11 +463,10 @@ export class ChangeMerger {
    * changed that row in the same way.
    */
   #logCascadeConflicts(parent: TableChange, fromOffset: number): void {
-    for (const { table, change } of changesCapturedSince(this.#connection, fromOffset)) {
-      const cascaded = toPrimaryKeyChange(table, change);
-      if (isPartOf(parent, cascaded)) {
-        continue;
-      }
+    const effects = changesCapturedSince(this.#connection, fromOffset)
+      .map(({ table, change }) => toPrimaryKeyChange(table, change))
+      .filter((captured) => !isPartOf(parent, captured));
+    for (const cascaded of this.#cascades.recoverUpdates(effects)) {
       const conflict = this.#cascades.conflictOf(cascaded);
       if (conflict !== undefined) {
         const writers = this.#resolver.writersOf(

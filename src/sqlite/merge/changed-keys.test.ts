@@ -40,7 +40,44 @@ for (const [way, statements] of Object.entries(renames)) {
       assertMergedAlone(schema, statements, family);
     });
   }
+  for (const options of ['', 'WITHOUT ROWID']) {
+    for (const side of ['hub', 'berlin'] as const) {
+      test(`children ${options} whose net effect only ${side} captures follow keys that change ${way}`, () => {
+        using group = new Trio([
+          'CREATE TABLE parent (id TEXT PRIMARY KEY, v)',
+          `CREATE TABLE child (parent TEXT REFERENCES parent ON UPDATE CASCADE, n, v, PRIMARY KEY (parent, n)) ${options}`,
+          "INSERT INTO parent VALUES ('a', 1), ('b', 2)",
+          "INSERT INTO child VALUES ('a', 1, 0), ('b', 2, 0), ('a', 2, 0)",
+        ]);
+        group.write(group[side], 'UPDATE OR REPLACE child SET v = 1');
+        group.exchange();
+        group.write(group.berlin, ...statements);
+        const rows = group.read(family, group.berlin);
+        // A known limit: a row that returns to a key within one transaction can still be logged, although nothing is lost.
+        const isMisreported = way === 'there and back' && side === 'berlin' && options !== '';
+        const lost = isMisreported ? [1, 2].map((n) => `{"parent":"z","n":${n}} foreign key`) : [];
+        assert.deepEqual(outcome(group, family), { rows, lost });
+      });
+    }
+  }
 }
+
+test('parents that exchange unique values keep children whose net effect the hub captures', () => {
+  using group = new Trio([
+    'CREATE TABLE parent (id TEXT PRIMARY KEY, v UNIQUE)',
+    'CREATE TABLE child (id INTEGER PRIMARY KEY, parent TEXT REFERENCES parent ON DELETE SET NULL, n, UNIQUE (parent, n))',
+    "INSERT INTO parent VALUES ('a', 1), ('b', 2)",
+  ]);
+  group.write(group.hub, "INSERT INTO child VALUES (1, 'a', 1), (2, 'a', 2)", 'UPDATE OR REPLACE child SET n = n + 10');
+  group.write(group.berlin, 'DELETE FROM parent', "INSERT INTO parent VALUES ('b', 1), ('a', 2)");
+  const rows = [
+    ['child', 'a', 11],
+    ['child', 'a', 12],
+    ['parent', 'a', 2],
+    ['parent', 'b', 1],
+  ];
+  assert.deepEqual(outcome(group, family), { rows, lost: [] });
+});
 
 for (const [type, options] of Object.entries({ INTEGER: '', TEXT: 'WITHOUT ROWID' })) {
   test(`a new ${type} key of a parent is no conflict if only the hub logs it as a deletion and an insert`, () => {

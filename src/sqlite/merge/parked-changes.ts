@@ -144,11 +144,14 @@ export function swapUniqueValues(
   return isDone;
 }
 
-/** The change that undoes a deletion or an update. */
+/** The change that undoes an effect of a foreign-key action. A net effect can have a deletion and an insert in place of an update. */
 function inverseOf(change: RowChange): RowChange {
   const { kind, key, newKey, before, after } = change;
   if (kind === rowItems.delete) {
     return wholeRowChange(rowItems.insert, { key, values: before });
+  }
+  if (kind === rowItems.insert) {
+    return wholeRowChange(rowItems.delete, { key, values: after });
   }
   const keys = isRekeyed(change) ? { key: newKey, newKey: key } : { key, newKey };
   return { ...change, ...keys, before: after, after: before };
