@@ -298,6 +298,11 @@ const ofStatements: readonly AllowedDifference[] = [
         'CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, parent REFERENCES t ON DELETE SET NULL)',
         ...['INSERT INTO t VALUES (1, 1, NULL)', 'REPLACE INTO t VALUES (2, 1, 9)'],
       ),
+      program(
+        'CREATE TABLE t (id INTEGER PRIMARY KEY, a INTEGER UNIQUE, parent REFERENCES t (a) ON UPDATE SET NULL)',
+        'REPLACE INTO t VALUES (1, 1, 2) ON CONFLICT (id) DO UPDATE SET a = 4',
+        'INSERT INTO t VALUES (2, 2, 9)',
+      ),
     ],
   },
   {
