@@ -300,7 +300,7 @@ interface SdkError {
 const credentialsHint =
   'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give this machine a role. All sources of the AWS tools work.';
 
-const regionHint = 'Check the region of the bucket: set AWS_REGION, or add ?region=REGION to its address.';
+const regionHint = 'Check the parameter region in the address of the bucket or, if it has none, AWS_REGION.';
 
 /** Errors that do not go away by themselves, with hints. */
 const hints: Readonly<Record<string, string>> = {
