@@ -6,11 +6,12 @@
  * update on one side, and a deletion and an insert on the other.
  */
 import { wholeRowChange } from '../apply/table-writer.ts';
-import { changeFlags, rowItems } from '../encoding/operation-format.ts';
+import { rowItems } from '../encoding/operation-format.ts';
 import { encodeValues, readableValues } from '../encoding/row-image.ts';
-import { buildUpdate, changedValues, isRekeyed, valueChanges } from '../operations/row-changes.ts';
-import { isSameKey, rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
+import { changedValues, isRekeyed } from '../operations/row-changes.ts';
+import { rowIdentityOf, type TableChange } from '../operations/row-identity.ts';
 import { type Conflict, readableColumns, readableRowValues } from './conflict-log.ts';
+import { updateBetween } from './net-changes.ts';
 
 /**
  * Compares the effects of foreign-key actions on the hub with those in the member's transaction. An action can change children that the
@@ -43,7 +44,7 @@ export class CascadeTracker {
         const insert = inserts.get(identityAfter(update));
         if (insert !== undefined) {
           inserts.delete(identityAfter(update));
-          return updateBetween(effect, insert);
+          return { table: effect.table, change: updateBetween(effect.change, insert.change) };
         }
       }
       return effect;
@@ -136,13 +137,6 @@ function identityBefore({ table, change }: TableChange): string {
 
 function identityAfter({ table, change }: TableChange): string {
   return rowIdentityOf(table, isRekeyed(change) ? change.newKey : change.key);
-}
-
-function updateBetween({ table, change: deleted }: TableChange, { change: inserted }: TableChange): TableChange {
-  const keys = isSameKey(deleted.key, inserted.key)
-    ? { flags: 0, key: deleted.key, newKey: [] }
-    : { flags: changeFlags.keyChanged, key: deleted.key, newKey: inserted.key };
-  return { table, change: buildUpdate(keys, valueChanges(deleted.before, inserted.after)) };
 }
 
 /** What an update or a deletion does to a row, as text. */

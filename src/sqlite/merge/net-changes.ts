@@ -92,12 +92,17 @@ function changedKeysIn(deletions: readonly TableChange[], inserts: readonly Tabl
     return undefined;
   }
   const paired = new Set(ordered.flatMap(({ deleted, inserted }) => [deleted, inserted]));
-  const updates = ordered.map(({ deleted, inserted }) => {
-    const keys = { flags: changeFlags.keyChanged, key: deleted.key, newKey: inserted.key };
-    return { table, change: buildUpdate(keys, valueChanges(deleted.before, inserted.after)) };
-  });
+  const updates = ordered.map(({ deleted, inserted }) => ({ table, change: updateBetween(deleted, inserted) }));
   const isUnpaired = ({ change }: TableChange) => !paired.has(change);
   return [...deletions.filter(isUnpaired), ...updates, ...inserts.filter(isUnpaired)];
+}
+
+/** The update that turns a deleted row into an inserted one, which may have another key. */
+export function updateBetween(deleted: RowChange, inserted: RowChange): RowChange {
+  const keys = isSameKey(deleted.key, inserted.key)
+    ? { flags: 0, key: deleted.key, newKey: [] }
+    : { flags: changeFlags.keyChanged, key: deleted.key, newKey: inserted.key };
+  return buildUpdate(keys, valueChanges(deleted.before, inserted.after));
 }
 
 interface KeyMove {
