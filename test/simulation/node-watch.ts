@@ -26,6 +26,8 @@ export class NodeWatch {
   #vouched = 0;
   /** A snapshot is being put in the place of what there was. */
   #isInstalling = false;
+  /** Whether the snapshot that was received last has transactions that were not committed yet. */
+  #isSnapshotProvisional = false;
   /** A person has said that a snapshot may take the place of all that there is. */
   #isGivenUp = false;
   /** Transactions are being taken back. */
@@ -105,7 +107,9 @@ export class NodeWatch {
     const ordered = applied <= (this.#hasGate() ? durable : commit) && commit <= durable && durable <= tip;
     this.#expect(ordered, `applied ${applied} <= commit ${commit} <= durable ${durable} <= tip ${tip} does not hold`);
     this.#expect(applied >= last.applied, `applied went back from ${last.applied} to ${applied}`);
-    this.#expect(commit >= last.commit, `commit went back from ${last.commit} to ${commit}`);
+    // A provisional snapshot resets the commit position, as a restart does, but must contain all that was committed.
+    const isReset = this.#isInstalling && this.#isSnapshotProvisional && applied >= last.commit;
+    this.#expect(commit >= last.commit || isReset, `commit went back from ${last.commit} to ${commit}`);
     const isCut = durable < last.durable && (durable === this.#cutTo || (this.#isInstalling && durable >= this.#kept));
     this.#expect(durable >= last.durable || isCut, `durable went back from ${last.durable} to ${durable}`);
     this.#cutTo = isCut ? undefined : this.#cutTo;
@@ -179,7 +183,10 @@ export class NodeWatch {
       },
       history: inbox.history,
       resumePoint: () => inbox.resumePoint(),
-      begin: (header, offset, term) => inbox.begin(header, offset, term),
+      begin: (header, offset, term) => {
+        this.#isSnapshotProvisional = header.isProvisional === true;
+        return inbox.begin(header, offset, term);
+      },
       write: (offset, content) => inbox.write(offset, content),
       install: async (sha256, addHistory) => {
         onInstall();

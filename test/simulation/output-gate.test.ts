@@ -23,6 +23,10 @@ for (const { name, thread, count } of runs) {
   });
 }
 
+test('a replica with committed transactions loses none when it installs a provisional snapshot', async () => {
+  assert.deepEqual((await clusters.run(30_315_208)).defects, []);
+});
+
 for (const mutation of gateMutations) {
   test(`the simulation notices ${mutation.name}`, async () => {
     for (const seed of gatedSeeds(40)) {
