@@ -8,6 +8,7 @@ import { type Runtime, Slots, siblingModule } from '../../../runtime/interface.t
 import type { PresentNames } from '../../../sqlite/interface.ts';
 import { runInWorkProcess } from '../../basics/tasks/work-process.ts';
 import type { Node } from '../../startup/lifecycle/node.ts';
+import { readFiles } from './read-files.ts';
 
 /** A request to the process that compares two SQLite files. */
 export interface ComparedFiles {
@@ -55,8 +56,8 @@ export async function compareRows(
   const restored = databases.get(request.copy);
   // The files are chosen after the wait, in which a database may be deleted, and another one may get its name and thereby its path.
   using _slot = await processSlots.acquire(signal);
-  await database.use((live) =>
-    restored.use(async (copy) => {
+  await readFiles(database, (live) =>
+    readFiles(restored, async (copy) => {
       // Refuses a replica that has not received its content yet.
       live.requireContent();
       copy.requireContent();

@@ -17,6 +17,7 @@ import { RowPage } from '../../catalog/past-states/row-page.ts';
 import type { PastCopy, PastSource } from '../../catalog/past-states/types.ts';
 import { type Node, requestedDatabase } from '../../startup/lifecycle/node.ts';
 import { compareFiles } from './compare-rows.ts';
+import { readFiles } from './read-files.ts';
 import { copyRowsBack } from './row-writer.ts';
 
 /** Maximum number of rows or transactions in an answer. */
@@ -144,7 +145,7 @@ export class RowRecovery {
     action: (source: PastSource, database: Database, managedDatabase: ManagedDatabase) => Promise<Answer>,
   ): Promise<Answer> {
     const managedDatabase = requestedDatabase(this.#node, name);
-    return managedDatabase.use(async (database) => {
+    return readFiles(managedDatabase, async (database) => {
       using _suspension = await database.gate.suspend();
       // `requireContent` returns the id of the database, and throws for a replica that has not received its content yet.
       const databaseId = Buffer.from(database.requireContent()).toString('hex');
