@@ -14,6 +14,7 @@ import {
 } from './paths.ts';
 import type { Treatment } from './plan.ts';
 import type { ConnectionStep, Step } from './program.ts';
+import { Sites } from './sites.ts';
 import * as treatments from './treatments.ts';
 
 export interface AllowedDifference {
@@ -239,6 +240,21 @@ const ofTransactions: readonly AllowedDifference[] = [
   },
 ];
 
+/** Without its fast path, a transaction begins on the writer of the node, as it does while others write. */
+async function refusesLateFirstFunction({ path }: Site): Promise<boolean> {
+  await using sites = new Sites('program-writer');
+  const connection = await (await sites.site(path)).connect(0);
+  const call = { kind: 'write', on: 0, sql: 'INSERT INTO t VALUES (label(1))' } as const;
+  await connection.take({ kind: 'write', on: 0, sql: table });
+  await connection.take({ kind: 'begin', on: 0, mode: 'IMMEDIATE' });
+  await connection.take({ kind: 'define', on: 0, name: 'label' });
+  const during = await connection.take(call);
+  await connection.take({ kind: 'commit', on: 0 });
+  const afterwards = await connection.take(call);
+  await connection.close();
+  return /in writes, because/.test(String(during.message)) && afterwards.code === undefined;
+}
+
 /** In SQLite, the statement only reads, so the other connection gets the lock and the second write fails. */
 async function takesLockWithoutChanges(site: Site): Promise<boolean> {
   const one = await site.connect(0);
@@ -439,6 +455,15 @@ const ofBetterSqlite3: readonly AllowedDifference[] = [
       program(define('label'), table, 'INSERT INTO t VALUES (label(1))'),
       program(define('upper'), table, 'BEGIN IMMEDIATE', insert, 'SELECT upper(a) FROM t'),
     ],
+  },
+  {
+    id: 'first-function-in-transaction',
+    paths: ['adapter', 'node-sqlite'],
+    subject:
+      "a connection's first `function()` or `aggregate()`, if defined after `BEGIN IMMEDIATE` or the first write of a transaction",
+    here: 'can be refused until that transaction ends, if others were writing when it began. Define functions before the transaction',
+    treat: treatments.omitLateFirstFunction,
+    exists: refusesLateFirstFunction,
   },
   {
     id: 'reserved-function-names',

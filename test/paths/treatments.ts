@@ -52,6 +52,10 @@ export const refuseProgramFunctions = ofStatements((step, context) =>
   calls(step.sql, context.reference.defined(step.on)) ? refuseOnWriter(step, context) : context.next(step),
 );
 
+/** Whether such a function can be called depends on where the writer was when the transaction began, which a program cannot know. */
+export const omitLateFirstFunction: Treatment = (step, { reference, next }) =>
+  step.kind === 'define' && reference.writer === step.on && reference.defined(step.on).size === 0 ? [] : next(step);
+
 export const refuseBuiltInAggregate = ofStatements((step, context) =>
   context.reference.defined(step.on).has('max') && calls(step.sql, ['max'])
     ? refuseOnWriter(step, context)
