@@ -33,8 +33,8 @@ test('replaying the changes gives exactly the tables, from any position on', () 
         }
       }
     }),
-    // In this history, rows without a primary key differ only in a column that is dropped later.
-    { examples: [[999_986]], numRuns: 5, endOnFailure: true },
+    // In the first history, rows without a primary key differ only in a column that is dropped later. The second has a broken view.
+    { examples: [[999_986], [999_993]], numRuns: 6, endOnFailure: true },
   );
 });
 

@@ -190,8 +190,10 @@ function restoreWithSql(files: Files, { keyed: [table, key, columns], where, kin
 }
 
 test('chosen rows become what plain SQL makes of them, and no other row changes', () => {
-  const choice = fc.record({
-    keyed: fc.constantFrom(['pair', 'a, b', 'a, b, data'] as const, ['keyless', 'rowid', 'rowid, a, data'] as const),
+  // The key names its collation, because the temporary tables of `restoreWithSql` do not inherit it.
+  const pair = ['pair', 'a COLLATE NOCASE, b', 'a, b, data'] as const;
+  const choice = fc.record<PlainChoice>({
+    keyed: fc.constantFrom(pair, ['keyless', 'rowid', 'rowid, a, data'] as const),
     where: fc.constantFrom(
       'true',
       'data IS NULL',
@@ -209,7 +211,10 @@ test('chosen rows become what plain SQL makes of them, and no other row changes'
       files.restore({ tables: [plain.keyed[0]], where: plain.where, kinds: plain.kinds });
       assert.deepEqual(content(files.live), content(expected.live));
     }),
-    { numRuns: 200 },
+    {
+      numRuns: 200,
+      examples: [[[], ["UPDATE pair SET a = 'A' WHERE b = 1"], { keyed: pair, where: 'true', kinds: ['changed'] }]],
+    },
   );
 });
 

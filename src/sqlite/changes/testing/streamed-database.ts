@@ -72,7 +72,9 @@ export class StreamedDatabase implements Disposable {
   /** The current columns of all tables, as `table.column`. */
   columns(): Set<string> {
     using db = openDatabaseFile(this.file, { readOnly: true });
-    const select = "SELECT t.name || '.' || c.name AS name FROM pragma_table_list t, pragma_table_xinfo(t.name) c";
+    // SQLite cannot list the columns of a view whose table was dropped.
+    const select = `SELECT t.name || '.' || c.name AS name FROM pragma_table_list t, pragma_table_xinfo(t.name) c
+      WHERE t.type <> 'view'`;
     return new Set(
       db
         .prepare(select)
