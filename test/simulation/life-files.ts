@@ -51,7 +51,9 @@ export function lifeFiles(options: LifeFilesOptions): FileSystem {
       return run();
     }
     if (moment !== 'before') {
-      (moment === 'within' ? part : run)();
+      const result = (moment === 'within' ? part : run)();
+      // The stopped thread never learns that an asynchronous operation has failed.
+      Promise.resolve(result).catch(() => {});
     }
     onStop(call, moment);
     throw stopped();

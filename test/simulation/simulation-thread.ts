@@ -34,22 +34,23 @@ export interface SimulationOrder {
  */
 export class SimulationThread<Kind extends keyof Results> {
   readonly #kind: Kind;
-  readonly #worker: Worker;
+  #worker: Worker | undefined;
 
   constructor(kind: Kind) {
     this.#kind = kind;
     memoryFlags.forEach(setFlagsFromString);
-    this.#worker = new Worker(new URL('./simulation-worker.ts', import.meta.url));
-    this.#worker.unref();
   }
 
-  /** One run at a time. Rejects with what the simulation has thrown; the thread is then gone. */
+  /** One run at a time. Rejects with what the simulation has thrown, which ends the thread; the next run starts another one. */
   async run(seed: number, mutation?: Mutation): Promise<Results[Kind]> {
     const order: SimulationOrder = { kind: this.#kind, seed, mutation: mutation?.name };
-    this.#worker.ref();
-    this.#worker.postMessage(order);
-    const [result] = await once(this.#worker, 'message');
-    this.#worker.unref();
+    const worker = this.#worker ?? new Worker(new URL('./simulation-worker.ts', import.meta.url));
+    this.#worker = undefined;
+    worker.ref();
+    worker.postMessage(order);
+    const [result] = await once(worker, 'message');
+    worker.unref();
+    this.#worker = worker;
     return result;
   }
 }

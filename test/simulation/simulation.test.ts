@@ -47,6 +47,11 @@ for (let first = firstSeed; first < firstSeed + seeds; first += seedsPerTest) {
   });
 }
 
+test('a process may stop in the failing fsync of a received snapshot', async () => {
+  const result = await clusters.run(375_585_201);
+  assert.deepEqual(result.defects, [], describeFailure(result));
+});
+
 test('enough has happened under these seeds', { skip: !hasDefaultSeeds }, () => {
   assert.ok(total.acknowledged > seeds * 50, `only ${total.acknowledged} writes were acknowledged`);
   assert.ok(total.observations > seeds * 30, `only ${total.observations} reads were made`);
