@@ -58,6 +58,7 @@ export interface NodeIdentity {
  *     deletions.json    deletions of databases that their backups have yet to record, and the locations that have such records
  *     databases/NAME/   one database
  *     databases/NAME/unloaded   marks a database that a user has unloaded
+ *     databases/NAME/leaving    marks the replica of a source that is being removed from its collection
  *     databases/NAME/idle       what is known about a database that was closed cleanly
  *     restoring/NAME/   an unfinished restore
  *     released/         the files of databases that have moved to other nodes, for a day
@@ -260,6 +261,25 @@ export class NodeDirectory implements Disposable {
     } else {
       this.#runtime.files.removeSync(marker);
       this.#runtime.files.syncDirectorySync(this.databasePath(name));
+    }
+  }
+
+  /** The collection from which a replica is being removed as a source, if any. */
+  collectionLeftBy(name: string): string | undefined {
+    const { files } = this.#runtime;
+    const marker = path.join(this.databasePath(name), 'leaving');
+    return files.existsSync(marker) ? Buffer.from(files.readFileSync(marker)).toString() : undefined;
+  }
+
+  /** @param collection undefined removes the marker @throws QuorateError DISK_FULL, IO_ERROR */
+  markLeaving(name: string, collection: string | undefined): void {
+    const { files } = this.#runtime;
+    const marker = path.join(this.databasePath(name), 'leaving');
+    if (collection !== undefined) {
+      files.writeFileAtomicSync(marker, Buffer.from(collection));
+    } else if (files.existsSync(marker)) {
+      files.removeSync(marker);
+      files.syncDirectorySync(this.databasePath(name));
     }
   }
 

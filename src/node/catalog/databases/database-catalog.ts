@@ -11,7 +11,7 @@ import {
 } from '../../../database/interface.ts';
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import type { UpdateDatabaseRequest } from '../../../proto/interface.ts';
-import type { Runtime } from '../../../runtime/interface.ts';
+import { type Runtime, refusesWrites } from '../../../runtime/interface.ts';
 import {
   clearIdempotencyKeys,
   contentSizeSql,
@@ -198,6 +198,33 @@ export class DatabaseCatalog {
     await Promise.all(waiting.map((database) => openDatabases.withOpenSlot(() => openNext(database))));
     if (signal?.aborted) {
       throw new QuorateError('CANCELLED', 'the server was stopped during startup');
+    }
+    for (const { name } of this.list()) {
+      await this.#recoverSourceRemoval(name).catch((error: unknown) => {
+        const fields = { database: name, error: asQuorateError(error).message };
+        this.#services.runtime.logger.warn(fields, 'could not delete the replica of a removed source');
+      });
+    }
+  }
+
+  /** Completes or cancels a `deleteSourceReplica` that a crash has interrupted. */
+  async #recoverSourceRemoval(name: string): Promise<void> {
+    const { directory } = this.#services;
+    const collectionName = directory.collectionLeftBy(name);
+    if (collectionName === undefined) {
+      return;
+    }
+    const collection = this.find(collectionName);
+    // Only an open collection tells its sources. In doubt, the replica stays.
+    const isRemoved =
+      collection === undefined ||
+      (collection.specification.kind === 'collection' && !collection.specification.sources.includes(name));
+    try {
+      if (isRemoved) {
+        await this.#deleteIfReplica(name);
+      }
+    } finally {
+      directory.markLeaving(name, undefined);
     }
   }
 
@@ -487,6 +514,40 @@ export class DatabaseCatalog {
   async deleteHubReplica(member: string): Promise<void> {
     const { name, specification } = this.find(hubReplicaNameOf(member)) ?? {};
     if (name !== undefined && specification?.kind === 'replica' && !specification.isInGroup) {
+      await this.delete(name);
+    }
+  }
+
+  /**
+   * Deletes the replica of a source after `removeSource` has taken it out of its collection. If the node crashes in between, its next
+   * start deletes the replica, which would otherwise follow its upstream forever.
+   */
+  async deleteSourceReplica(name: string, collection: string, removeSource: () => Promise<void>): Promise<void> {
+    const { directory } = this.#services;
+    // A request that names no source of the collection must not mark an unrelated database.
+    const isSource = this.has(name) && this.get(collection).specification.sources.includes(name);
+    try {
+      if (isSource) {
+        directory.markLeaving(name, collection);
+      }
+    } catch (error) {
+      // Deleting must work on a full disk, because it makes room.
+      if (!refusesWrites(error)) {
+        throw error;
+      }
+    }
+    try {
+      await removeSource();
+      await this.#deleteIfReplica(name);
+    } finally {
+      if (isSource) {
+        directory.markLeaving(name, undefined);
+      }
+    }
+  }
+
+  async #deleteIfReplica(name: string): Promise<void> {
+    if (this.find(name)?.specification.kind === 'replica') {
       await this.delete(name);
     }
   }

@@ -195,8 +195,12 @@ export class CollectionAdministration {
    * @throws QuorateError DATABASE_NOT_FOUND, WRONG_ROLE …
    */
   async remove(request: SourceRequest): Promise<void> {
+    const replica = sourceDatabaseOf(request);
+    await this.#node.databases.deleteSourceReplica(replica, request.database, () => this.#removeSource(request));
+  }
+
+  async #removeSource({ database: name, source }: SourceRequest): Promise<void> {
     const { databases } = this.#node;
-    const { database: name, source } = request;
     const wasLastSource = await this.#changeSources(name, async (changeSource, sources) => {
       if (!sources.includes(source)) {
         throw new QuorateError('INVALID_ARGUMENT', `${name} has no source ${source}`, {
@@ -213,10 +217,6 @@ export class CollectionAdministration {
     if (wasLastSource) {
       await this.#node.backupExpiry.recordDeletion(name, () => databases.delete(name));
       await this.#node.groups?.announceCollections();
-    }
-    const replica = databases.find(sourceDatabaseOf(request));
-    if (replica?.specification.kind === 'replica') {
-      await databases.delete(replica.name);
     }
   }
 

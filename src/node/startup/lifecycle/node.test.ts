@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -11,6 +11,7 @@ import { createFromTemplate } from '../../catalog/databases/database-catalog.ts'
 import type { Identity } from '../../clients/auth/authenticator.ts';
 import { DatabaseAccess } from '../../requests/access/database-access.ts';
 import { CooperativeScheduler, executeSql } from '../../requests/access/sql.ts';
+import { CollectionAdministration } from '../../requests/administration/publication-administration.ts';
 import { Node } from './node.ts';
 
 const runtime = createNodeRuntime();
@@ -261,3 +262,35 @@ test('the version is that of the package', () => {
   const manifest = readFileSync(new URL('../../../../package.json', import.meta.url), 'utf8');
   assert.equal(version, JSON.parse(manifest).version);
 });
+
+for (const { sources, crashesAt, remaining } of [
+  { sources: ['eu'], crashesAt: 'all', remaining: ['all', 'all-eu'] },
+  { sources: ['eu'], crashesAt: 'all-eu', remaining: [] },
+  { sources: ['eu', 'us'], crashesAt: 'all-eu', remaining: ['all', 'all-us'] },
+]) {
+  test(`a source and its replica are removed together: of ${sources}, with a crash before ${crashesAt} is deleted`, async (t) => {
+    const directory = folder(t);
+    const crashed = folder(t);
+    {
+      await using node = await start(directory);
+      const collections = new CollectionAdministration(node);
+      for (const source of sources) {
+        await node.databases.create(`all-${source}`, { ...primary, role: 'replica' });
+        await collections.add({ database: 'all', source });
+      }
+      const remove = node.databases.delete.bind(node.databases);
+      t.mock.method(node.databases, 'delete', (name: string) => {
+        if (name === crashesAt) {
+          cpSync(directory, crashed, { recursive: true });
+        }
+        return remove(name);
+      });
+      await collections.remove({ database: 'all', source: 'eu' });
+    }
+    assert.ok(existsSync(path.join(crashed, 'databases/all-eu')));
+    await using node = await start(crashed);
+    const names = node.databases.list().map(({ name }) => name);
+    assert.deepEqual(names, [...remaining, 'defaultdb', 'systemdb']);
+    assert.ok(!existsSync(path.join(crashed, 'databases/all-eu/leaving')));
+  });
+}
