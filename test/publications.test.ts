@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { Quorate } from '../src/embedded/interface.ts';
 import { NodeClient } from '../src/grpc-client/interface.ts';
 import type { DatabaseStatus } from '../src/proto/interface.ts';
+import { fillTemplate, Machines } from './commands/machines.ts';
 import { filesIn, listenIn } from './received-bytes.ts';
 import { command } from './replica-commands.ts';
 import { ServerFixture, adminPassword as serverPassword, shows, streams } from './server-process.ts';
@@ -273,4 +274,22 @@ test('a new subscriber has all rows when the command that creates it ends', asyn
 
   const other = await command(servers, subscriber, 'verify', 'shop', '--with', `127.0.0.1:${source.port}/shop`);
   assert.match(other.stderr, /shop is a copy of 127\.0\.0\.1:\d+\/shop-all\. To compare them: quorate verify shop/);
+});
+
+test('a node that has left the group of a database can publish it, and says that no changes arrive', async (t) => {
+  using machines = await Machines.start({ fixture: new ServerFixture(t), servers: ['one', 'two'], isCluster: false });
+  const run = async (server: string, line: string) =>
+    assert.equal((await machines.run(server, line.split(' '))).error, undefined, line);
+  await fillTemplate(machines.client('one'));
+  await run('one', 'database create shop --from-template defaultdb');
+  await run('one', 'group create shop');
+  await run('two', 'group join shop');
+  const hasJoined = async () => (await machines.observe())['two/shop'] === 'in a group of one two: first';
+  await until('two has the rows', () => hasJoined().catch(() => false));
+  await run('two', 'group leave shop');
+  await run('two', 'publication create shop all --table item');
+  assert.equal((await machines.observe())['two/shop-all'], 'publication of shop: first');
+  const { databases } = await machines.client('two').status();
+  const { publication } = databases.find(({ database }) => database === 'shop-all') ?? {};
+  assert.match(publication?.lastError?.message ?? '', /shop receives no changes/);
 });

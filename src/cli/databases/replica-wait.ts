@@ -74,15 +74,17 @@ export async function waitForPublication(
   return await pollReplica(context, client, name, (status) => {
     const { publication: all } = existing(name, status);
     const publication = all?.sources.find((one) => one.source === source) ?? all;
-    if (publication?.lastError !== undefined) {
+    // Until it has taken something, it does not know its progress.
+    const isCopied = publication?.progress === undefined && publication?.takenTxId !== 0;
+    // Once a publication has all rows, an error concerns later changes, and its status shows it. The replica of a source may lack rows.
+    if (publication?.lastError !== undefined && (!isCopied || source !== undefined)) {
       line.end();
       throw reasonOf(`${name} was created but cannot copy all rows now`, publication.lastError);
     }
     if (publication?.progress !== undefined) {
       line.show('copying', `${name}: ${rowCopyProgressText(publication.progress)}`);
     }
-    // Until it has taken something, it does not know its progress.
-    return publication?.progress === undefined && publication?.takenTxId !== 0 ? status : undefined;
+    return isCopied ? status : undefined;
   });
 }
 

@@ -83,11 +83,13 @@ export class PublicationLink implements AsyncDisposable {
   }
 
   get #detachedSourceError(): QuorateError | undefined {
-    const { sourceName, source } = this.#options;
+    const { nameInCollection, sourceName, source } = this.#options;
     const { openDatabase, replicatorStatus } = source() ?? {};
     const { isDetached } = new DatabaseSpecification({ name: sourceName, settings: openDatabase?.settings });
     const hint = `If this node has left its group: quorate group join ${sourceName}`;
-    return isDetached && replicatorStatus === undefined
+    // Such a source still has its rows, so it is no obstacle to the first copy of a publication.
+    const isCopying = nameInCollection === undefined && (this.#pulledTxId === 0 || this.#progress !== undefined);
+    return isDetached && replicatorStatus === undefined && !isCopying
       ? new QuorateError('UNAVAILABLE', `${sourceName} receives no changes on this node`, { hint })
       : undefined;
   }
