@@ -81,6 +81,19 @@ export class MemberJobs implements Disposable {
     return this.#options.local?.isOpen ?? this.#isClientWaiting;
   }
 
+  /** Whether the group has no primary, and this member tries to continue as one when its database is used. */
+  get mayResume(): boolean {
+    const { group } = this.#options;
+    return group.state !== undefined && group.isPrimaryRoleVacant && this.#isLastIdlePrimary(group.state);
+  }
+
+  /** A last primary that was idle continues without a failover, so it does not matter whether that is off or paused. */
+  #isLastIdlePrimary({ leader }: GroupState): boolean {
+    const { nodeId, local } = this.#options;
+    const wasIdle = this.#wasIdle || local?.isIdle === true;
+    return leader?.nodeId === nodeId && (leader.idleAt !== undefined || (leader.lease !== undefined && wasIdle));
+  }
+
   get #isClientWaiting(): boolean {
     return this.#nowMs < this.#clientWaitsUntilMs;
   }
@@ -313,13 +326,12 @@ export class MemberJobs implements Disposable {
   /** Tries to become primary, unless another member is about to. */
   async #tryElection(state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
     const { nodeId, runtime, runElection } = this.#options;
-    const { planned, leader } = state;
+    const { planned } = state;
     const isPlanned = planned !== undefined && planned.untilMs > runtime.clock.nowMs();
     if (isPlanned && planned.to !== nodeId) {
       return undefined;
     }
-    const wasIdle = leader?.idleAt !== undefined || (leader?.lease !== undefined && this.#wasIdle);
-    const kind = isPlanned || (wasIdle && leader?.nodeId === nodeId) ? 'switchover' : 'automatic';
+    const kind = isPlanned || this.#isLastIdlePrimary(state) ? 'switchover' : 'automatic';
     const askPurpose = kind === 'automatic' ? this.#askPurpose(priority) : undefined;
     const decision = await runElection(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;

@@ -341,6 +341,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         (leads === undefined && this.#term?.lease.isWriterStalled) || !this.#mayVote ? undefined : local?.position(),
       primaryContact: hasLeft ? undefined : heard,
       unusedMs: local === undefined ? Infinity : local.unusedMs(),
+      mayResume: this.#jobs.mayResume || undefined,
     };
   }
 

@@ -180,6 +180,8 @@ export interface MemberView {
   readonly validLeadership?: { readonly term: number } | undefined;
   /** Milliseconds for which nobody has used its database. Previous releases do not send it. */
   readonly unusedMs?: number | undefined;
+  /** Set on the last primary if it tries to continue on its next request, even without automatic failover. Only status uses it. */
+  readonly mayResume?: true | undefined;
 }
 
 /**

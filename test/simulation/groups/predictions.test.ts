@@ -49,6 +49,11 @@ test('status advises to end the pause of an idle group without a primary before 
   assert.deepEqual(defects, [], traceTail.join('\n'));
 });
 
+test('status on an open copy does not rule out writes while the idle last primary may continue', async () => {
+  const { defects, traceTail } = await simulations.run(375_585_152);
+  assert.deepEqual(defects, [], traceTail.join('\n'));
+});
+
 for (const mutation of falsePredictions) {
   test(`the comparison notices ${mutation.name}`, async (context) => {
     const others = Array.from({ length: seedsPerMutation }, (_, index) => index + 1);

@@ -108,7 +108,7 @@ export function fromWirePosition({
 }
 
 export function toWireView(
-  { nodeId, role, position, primaryContact, validLeadership, unusedMs }: MemberView,
+  { nodeId, role, position, primaryContact, validLeadership, unusedMs, mayResume }: MemberView,
   local: Pick<wire.MemberView, 'quorum' | 'lagMs' | 'diskFull' | 'firstTxId'>,
 ): wire.MemberView {
   return {
@@ -123,6 +123,7 @@ export function toWireView(
     quorum: local.quorum,
     lagMs: local.lagMs,
     unusedMs,
+    mayResume,
     diskFull: local.diskFull,
     firstTxId: local.firstTxId,
   };

@@ -297,3 +297,20 @@ test('in a cluster that spreads its databases, the outlook covers the groups of 
   assert.match(sentence(placed(others, withFour({ unshared: { ungrouped: [], inOtherGroups: ['other'] } }))), unknown);
   assert.match(sentence(placed(others, {}, false)), unknown);
 });
+
+test('without automatic failover, writes are ruled out only if the last primary cannot continue', () => {
+  const position = { promisedTerm: 1, durable: undefined, committedTxId: 9, appliedTxId: 9 };
+  for (const rules of [{ automatic: false }, { pausedUntilMs: 1 }]) {
+    const leaderless = group('shop', three, { ...rules, leader: '' });
+    const withResuming = (last: string) => {
+      const views = three.map((name) => ({ ...MemberView.decode(nothing), position, mayResume: name === last }));
+      return { ...shop, groups: [{ ...leaderless, health: groupHealth(leaderless, views, 0) }] };
+    };
+    assert.match(sentence(withResuming('nobody')), /^writes do not work;/);
+    assert.match(sentence(withResuming('two')), /^it is unknown whether the primary accepts writes;/);
+    const { failures, advice } = assessCluster(withResuming('two'));
+    const verdicts = Object.fromEntries(failures.map(({ node, writesContinue }) => [node, writesContinue]));
+    assert.deepEqual(verdicts, { one: 'unknown', two: 'no', three: 'unknown' });
+    assert.equal(advice, assessCluster(withResuming('nobody')).advice);
+  }
+});

@@ -51,9 +51,16 @@ export function askNodeHint(node: string): string {
   return `Run quorate status on ${node}.`;
 }
 
+function mayRegainPrimary({ status, group }: OutlookDatabase): boolean {
+  return group?.forecast.mayResume === true && status?.state !== 'failed';
+}
+
 /** Whether a database accepts writes. `upstream` means a replica outside of a group, which cannot know that about its primary. */
 function acceptsWrites(subject: OutlookDatabase, scope: OutlookScope): Verdict | 'upstream' {
   const { status, group } = subject;
+  if (mayRegainPrimary(subject)) {
+    return 'unknown';
+  }
   if (status !== undefined && writesProblemOf(status, group) !== '') {
     // In failsafe mode, the coordinator is unavailable but all members confirm the primary, whose lease is then valid intermittently.
     return group?.forecast.mayBeFailsafe ? 'unknown' : 'no';
@@ -90,7 +97,9 @@ export function writesOutlook(scope: OutlookScope): Finding {
     const blocked = groupsOf(scope).find(
       ({ vacant, automatic, forecast }) => vacant && forecast.writes === 'unknown' && (!automatic || forecast.isPaused),
     );
-    return finding('at-risk', `it is unknown whether ${which} writes`, blocked && failoverAdvice(blocked));
+    const leaderless = groupsOf(scope).find(({ forecast }) => forecast.mayResume);
+    const hint = leaderless ? writesAdvice(leaderless) : blocked && failoverAdvice(blocked);
+    return finding('at-risk', `it is unknown whether ${which} writes`, hint);
   }
   const unknownHint = scope.placement && unknownGroupsHint(scope);
   if (unknownHint !== undefined) {

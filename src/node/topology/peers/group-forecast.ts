@@ -69,6 +69,8 @@ export interface GroupForecast {
    * valid only intermittently.
    */
   readonly mayBeFailsafe: boolean;
+  /** Whether writes may work although there is no primary now, because a request that reaches the last one lets it continue. */
+  readonly mayResume: boolean;
   /** Whether the members that can be reached are too few for an election. */
   readonly lacksVoters: boolean;
   /** Names of the members that have the data and can be reached; undefined if that is unknown. */
@@ -146,6 +148,7 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
       !isLedFromBucket(group) &&
       currentScenario.runningMembers.length === members.length &&
       coordinatorObstacle(currentScenario) !== '',
+    mayResume: hasResumingPrimary(currentScenario) && writeObstacle(currentScenario) === '',
     lacksVoters: electionObstacle(currentScenario) !== '',
     reachableCopies: copies.some(({ state }) => state === undefined)
       ? undefined
@@ -217,10 +220,18 @@ function canAcknowledge(member: MemberWithState): boolean {
   return countsInQuorumSize(member) && !member.state?.lacksData && !member.state?.diskFull;
 }
 
+/** Whether the last primary continues. That is never certain: it depends on which member gets a request. */
+function hasResumingPrimary(scenario: Scenario): boolean {
+  const { group, runningMembers, isBestCase } = scenario;
+  const isWilling = group.leader === '' && runningMembers.some(({ state }) => state?.mayResume);
+  return isBestCase && isWilling && coordinatorObstacle(scenario) === '';
+}
+
 /** Why writes fail; empty if they work. */
 function writeObstacle(scenario: Scenario): string {
   const { group, members, numbers, runningMembers, isBestCase } = scenario;
-  if (!runningMembers.some(({ nodeId }) => nodeId === group.leader) || (group.vacant && !isBestCase)) {
+  const hasPrimary = runningMembers.some(({ nodeId }) => nodeId === group.leader) || hasResumingPrimary(scenario);
+  if (!hasPrimary || (group.vacant && !isBestCase)) {
     return failoverObstacle(scenario);
   }
   const holders = runningMembers.filter(

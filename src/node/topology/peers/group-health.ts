@@ -137,6 +137,7 @@ function memberHealth(
     diskFull,
     lacksData: view && !witness && position === undefined,
     disconnected: view && primaryView?.quorum?.missing.includes(name),
+    mayResume: view?.mayResume,
   };
 }
 

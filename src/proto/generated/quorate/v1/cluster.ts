@@ -234,6 +234,10 @@ export interface MemberHealth {
   disconnected?:
     | boolean
     | undefined;
+  /** As in `MemberView`. */
+  mayResume?:
+    | boolean
+    | undefined;
   /** Absent if unknown. */
   versions?: NodeVersions | undefined;
 }
@@ -321,7 +325,14 @@ export interface MemberView {
   /** Whether writes to the database would fail on this member, because its disk is full or refuses writes. */
   diskFull: boolean;
   /** The oldest record in its log. Absent while the database is not open, and in earlier versions. */
-  firstTxId?: number | undefined;
+  firstTxId?:
+    | number
+    | undefined;
+  /**
+   * Set on the last primary of a group without one, if it was idle: it then tries to continue on its next request, even without automatic
+   * failover. Absent in earlier versions.
+   */
+  mayResume?: boolean | undefined;
   versions?: NodeVersions | undefined;
 }
 
@@ -2410,6 +2421,7 @@ function createBaseMemberHealth(): MemberHealth {
     lacksData: undefined,
     diskFull: undefined,
     disconnected: undefined,
+    mayResume: undefined,
     versions: undefined,
   };
 }
@@ -2442,6 +2454,9 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     }
     if (message.disconnected !== undefined) {
       writer.uint32(72).bool(message.disconnected);
+    }
+    if (message.mayResume !== undefined) {
+      writer.uint32(80).bool(message.mayResume);
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
@@ -2534,6 +2549,14 @@ export const MemberHealth: MessageFns<MemberHealth> = {
             message.disconnected = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.mayResume = reader.bool();
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -2589,6 +2612,11 @@ export const MemberHealth: MessageFns<MemberHealth> = {
         ? globalThis.Boolean(object.disk_full)
         : undefined,
       disconnected: isSet(object.disconnected) ? globalThis.Boolean(object.disconnected) : undefined,
+      mayResume: isSet(object.mayResume)
+        ? globalThis.Boolean(object.mayResume)
+        : isSet(object.may_resume)
+        ? globalThis.Boolean(object.may_resume)
+        : undefined,
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
   },
@@ -3096,6 +3124,7 @@ function createBaseMemberView(): MemberView {
     lagMs: undefined,
     diskFull: false,
     firstTxId: undefined,
+    mayResume: undefined,
     versions: undefined,
   };
 }
@@ -3137,6 +3166,9 @@ export const MemberView: MessageFns<MemberView> = {
     }
     if (message.firstTxId !== undefined) {
       writer.uint32(96).uint64(message.firstTxId);
+    }
+    if (message.mayResume !== undefined) {
+      writer.uint32(104).bool(message.mayResume);
     }
     if (message.versions !== undefined) {
       NodeVersions.encode(message.versions, writer.uint32(162).fork()).join();
@@ -3253,6 +3285,14 @@ export const MemberView: MessageFns<MemberView> = {
             message.firstTxId = longToNumber(reader.uint64());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.mayResume = reader.bool();
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -3318,6 +3358,11 @@ export const MemberView: MessageFns<MemberView> = {
         ? globalThis.Number(object.firstTxId)
         : isSet(object.first_tx_id)
         ? globalThis.Number(object.first_tx_id)
+        : undefined,
+      mayResume: isSet(object.mayResume)
+        ? globalThis.Boolean(object.mayResume)
+        : isSet(object.may_resume)
+        ? globalThis.Boolean(object.may_resume)
         : undefined,
       versions: isSet(object.versions) ? NodeVersions.fromJSON(object.versions) : undefined,
     };
