@@ -350,6 +350,7 @@ export class ApplyRound {
   #overwrite(rows: readonly string[], maxBytes = this.#context.maxBytes): number {
     const deferred: DeferredWrites = { updates: [], inserts: [] };
     const skipped: string[] = [];
+    const substitutes: string[] = [];
     let count = 0;
     for (const id of rows) {
       if (count > 0 && this.#writtenBytes >= maxBytes) {
@@ -358,9 +359,10 @@ export class ApplyRound {
       count += 1;
       const location = this.#overwrittenRows.has(id) ? undefined : this.#locationOf(id);
       this.#overwrittenRows.add(id);
-      skipped.push(
-        ...(location !== undefined && this.#context.pending.has(id) ? this.#sameKeyRows.hubRowsForLocalRow(id) : []),
-      );
+      if (location !== undefined && this.#context.pending.has(id)) {
+        const losesLocalContent = this.#context.pending.postponeIfPending(id);
+        (losesLocalContent ? substitutes : skipped).push(...this.#sameKeyRows.hubRowsForLocalRow(id));
+      }
       // If the row is pending, it follows the hub from now on, until a client changes it again.
       this.#context.pending.markDisplaced(id);
       if (location !== undefined) {
@@ -370,6 +372,9 @@ export class ApplyRound {
     for (const write of [...deferred.updates, ...deferred.inserts]) {
       write();
     }
+    // The hub's row with the key of a displaced row takes its place, even if an earlier pending write has removed that key or rowid.
+    // Otherwise a row that both sides have would be missing here.
+    this.#overwriteAll(substitutes);
     this.#overwriteAll(
       this.#insertNewRows(
         skipped.filter((id) => !this.#overwrittenRows.has(id)),
