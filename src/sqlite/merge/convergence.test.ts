@@ -15,6 +15,14 @@ test('a member that writes the value which the hub has already is its last write
   runWorlds(MergeWorld, [424_979_186]);
 });
 
+test('min decides without a conflict in a row that an update has restored', () => {
+  runWorlds(MergeWorld, [375_585_212]);
+});
+
+test('an insert that its transaction undoes leaves the row of another writer with that key', () => {
+  runWorlds(MergeWorld, [375_586_461]);
+});
+
 test('the hub decides as a model that knows who wrote what after having seen what', () => {
   runWorlds(VersionWorld, seeds);
 });

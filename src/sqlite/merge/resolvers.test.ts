@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { mergeAndCheck } from './testing/merge-check.ts';
 import { Trio } from './testing/merge-trio.ts';
 
 const items = `CREATE TABLE item (id INTEGER PRIMARY KEY, value, other INTEGER DEFAULT 0)`;
@@ -71,6 +72,30 @@ test('an update can win over a deletion, whichever the hub merges first', () => 
     ['{"id":2}', 'update-wins', null],
   ]);
 });
+
+const survivingWrites = {
+  'an update that wins': { rule: 'update-wins', statements: ['UPDATE t SET low = 12, high = 8, total = 12'] },
+  'a reinsertion': { rule: 'later', statements: ['DELETE FROM t', 'INSERT INTO t VALUES (1, 12, 8, 12)'] },
+};
+
+for (const [name, { rule, statements }] of Object.entries(survivingWrites)) {
+  test(`min, max and sum combine ${name} with a row that was deleted and is back, and the model agrees`, () => {
+    using trio = new Trio([
+      'CREATE TABLE t (id INTEGER PRIMARY KEY, low, high, total)',
+      'INSERT INTO t VALUES (1, 10, 10, 10)',
+      `INSERT INTO quorate_resolvers VALUES ('t', '*', '${rule}'), ('t', 'low', 'min'), ('t', 'high', 'max'), ('t', 'total', 'sum')`,
+    ]);
+    const { hub, berlin } = trio;
+    trio.write(hub, 'DELETE FROM t');
+    trio.write(hub, 'INSERT INTO t VALUES (1, 11, 11, 11)');
+    trio.write(berlin, ...statements);
+    for (const record of berlin.records(berlin.lastTxId)) {
+      mergeAndCheck(hub, berlin, record);
+    }
+    assert.deepEqual(trio.read('SELECT * FROM t', hub), [[1, 11, 11, 13]]);
+    assert.deepEqual(trio.read('SELECT * FROM quorate_conflicts', hub), []);
+  });
+}
 
 test('a counter that two members create at the same time has the counts of both', () => {
   using trio = new Trio(['CREATE TABLE hits (page TEXT PRIMARY KEY, count INTEGER)']);

@@ -17,7 +17,7 @@ import {
   type SourceRecord,
   tableOfRowId,
 } from '../../operations/row-changes.ts';
-import type { StoredRow } from '../../tables/stored-rows.ts';
+import { isSameRow, type StoredRow } from '../../tables/stored-rows.ts';
 import type { TableShape } from '../../tables/table-shape.ts';
 import { notesIn } from '../merge-notes.ts';
 import { readRules } from '../row-resolver.ts';
@@ -31,6 +31,9 @@ interface RowEffect {
   /** All values that the transaction has written, also for a moment, with their columns. */
   readonly allWrites: (readonly [column: number, value: StoredValue])[];
   isDeleted: boolean;
+  isInserted?: boolean;
+  /** Its first change is an insert, so the member had no row with this key. */
+  isNew?: boolean;
   /** The row that got this key. */
   movedFrom?: string;
   /** It got another key, and kept the values that others have written. */
@@ -50,12 +53,14 @@ function rowEffectsOf(record: SourceRecord): Map<string, RowEffect> {
     const old = effectOn(table.name, change.key);
     const target = isMoved ? effectOn(table.name, change.newKey) : old;
     old.isDeleted = isMoved || change.kind === rowItems.delete;
+    old.isNew ??= change.kind === rowItems.insert;
     recordValues(old, target, change);
     if (isMoved) {
       target.movedFrom = rowId(table.name, change.key);
       old.isMoved = true;
     }
     target.isDeleted = change.kind === rowItems.delete;
+    target.isInserted ||= change.kind === rowItems.insert;
   }
   return rows;
 }
@@ -97,11 +102,11 @@ export function mergeAndCheck(hub: MergeNode, member: MergeNode, record: SourceR
   const replaced = new Set([...changed.keys()].filter((id) => before.get(id) && wasDeleted(hub, id, seenTxId)));
   const winners = [...changed].flatMap(([id, effect]) => {
     const row = before.get(id);
-    if (row === undefined || effect.isDeleted || replaced.has(id)) {
+    if (row === undefined || effect.isDeleted || (replaced.has(id) && !survivesDeletion(hub, tableNamed(id), effect))) {
       return [];
     }
     const rules = rulesOf(hub, tableNamed(id));
-    const sums = expectedSums(rules, effect, row);
+    const combined = [...expectedSums(rules, effect, row), ...expectedExtremes(rules, effect, row)];
     const values = contestedColumns(effect, row).flatMap((column) => {
       const other = lastWrite(hub, id, column);
       const mine = effect.written.get(column) ?? null;
@@ -115,11 +120,11 @@ export function mergeAndCheck(hub: MergeNode, member: MergeNode, record: SourceR
         : [{ id, column, value: winner ? mine : theirs }];
     });
     const extremes = [...effect.written.keys()].filter((column) => /^(min|max)$/.test(rules[column] ?? ''));
-    for (const column of [...sums.map((sum) => sum.column), ...extremes]) {
+    for (const column of [...combined.map((each) => each.column), ...extremes]) {
       effect.seen.delete(column);
       effect.written.delete(column);
     }
-    return [...values, ...sums.map((sum) => ({ id, ...sum }))];
+    return [...values, ...combined.map((each) => ({ id, ...each }))];
   });
   hub.merge(member, record);
   if (hub.lastTxId === tip) {
@@ -136,7 +141,9 @@ export function mergeAndCheck(hub: MergeNode, member: MergeNode, record: SourceR
     );
   };
   for (const [id, effect] of changed) {
-    if (effect.isDeleted && replaced.has(id)) {
+    // An insert that its own transaction undoes leaves another writer's row with that key as it is.
+    const isUndone = effect.isNew && isSameRow(before.get(id), read(id));
+    if (effect.isDeleted && (replaced.has(id) || isUndone)) {
       continue;
     }
     assert.ok(
@@ -162,6 +169,11 @@ export function mergeAndCheck(hub: MergeNode, member: MergeNode, record: SourceR
 
 const decisionRules = /^(later|earlier|together|min|max|priority .*|.*\.ts)$/;
 
+/** Whether a write outlives a concurrent deletion, so that the rules of its columns merge it with the row that has its key now. */
+function survivesDeletion({ connection }: MergeNode, table: TableShape, { isInserted = false }: RowEffect): boolean {
+  return isInserted || readRules(connection.mergeConnection, table).updateWins;
+}
+
 /** The rule of each value column. */
 function rulesOf({ connection }: MergeNode, table: TableShape): string[] {
   const rules: string[] = [];
@@ -179,7 +191,6 @@ function expectedSums(
   { seen, written, allWrites, isMoved }: RowEffect,
   { values }: StoredRow,
 ) {
-  const isNumber = (value: StoredValue | undefined) => typeof value === 'bigint' || typeof value === 'number';
   return [...written].flatMap(([column, after]) => {
     const found = values[column] ?? 0n;
     const before = seen.get(column) ?? 0n;
@@ -187,6 +198,20 @@ function expectedSums(
     const isCounter = rules[column] === 'sum' && isMoved !== true && [found, before, ...steps].every(isNumber);
     return isCounter ? [{ column, value: Number(found) + Number(after) - Number(before) }] : [];
   });
+}
+
+/** What `min` and `max` must make of a contested number that the member has written once. */
+function expectedExtremes(rules: readonly string[], effect: RowEffect, row: StoredRow) {
+  return contestedColumns(effect, row).flatMap((column) => {
+    const rule = rules[column];
+    const values = [row.values[column], ...effect.allWrites.flatMap((each) => (each[0] === column ? [each[1]] : []))];
+    const isExtreme = (rule === 'min' || rule === 'max') && values.length === 2 && values.every(isNumber);
+    return isExtreme ? [{ column, value: Math[rule](...values.map(Number)) }] : [];
+  });
+}
+
+function isNumber(value: StoredValue | undefined): boolean {
+  return typeof value === 'bigint' || typeof value === 'number';
 }
 
 /** Columns that the member and another writer have changed to different values. */
