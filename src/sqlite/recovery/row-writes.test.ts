@@ -213,7 +213,9 @@ test('chosen rows become what plain SQL makes of them, and no other row changes'
     }),
     {
       numRuns: 200,
-      examples: [[[], ["UPDATE pair SET a = 'A' WHERE b = 1"], { keyed: pair, where: 'true', kinds: ['changed'] }]],
+      examples: [
+        [[], ["UPDATE pair SET a = 'A', data = 1 WHERE b = 1"], { keyed: pair, where: 'true', kinds: ['changed'] }],
+      ],
     },
   );
 });
