@@ -212,7 +212,7 @@ test('chosen rows become what plain SQL makes of them, and no other row changes'
       assert.deepEqual(content(files.live), content(expected.live));
     }),
     {
-      numRuns: 200,
+      numRuns: 201,
       examples: [
         [[], ["UPDATE pair SET a = 'A', data = 1 WHERE b = 1"], { keyed: pair, where: 'true', kinds: ['changed'] }],
       ],
