@@ -372,16 +372,29 @@ export class ApplyRound {
     for (const write of [...deferred.updates, ...deferred.inserts]) {
       write();
     }
-    // The hub's row with the key of a displaced row takes its place, even if an earlier pending write has removed that key or rowid.
-    // Otherwise a row that both sides have would be missing here.
-    this.#overwriteAll(substitutes);
+    this.#insertSubstitutes(substitutes);
     this.#overwriteAll(
       this.#insertNewRows(
-        skipped.filter((id) => !this.#overwrittenRows.has(id)),
+        [...substitutes, ...skipped].filter((id) => !this.#overwrittenRows.has(id)),
         new Map(),
       ),
     );
     return count;
+  }
+
+  /**
+   * Inserts the hub's row with the key of each displaced row, even if an earlier pending write has removed that key or rowid. Otherwise a
+   * row that both sides have would be missing here. It yields to a row with its rowid or a unique value, which may be a valid pending write.
+   */
+  #insertSubstitutes(rows: readonly string[]): void {
+    for (const id of rows) {
+      const row = this.#overwrittenRows.has(id) ? undefined : this.#readHubRow(id);
+      if (row !== undefined && this.#tryInsertNew(id, row)) {
+        this.#writtenBytes += rowSizeBytes(row) + rowCostFraction * this.#context.maxBytes;
+        this.#overwrittenRows.add(id);
+        this.#context.pending.markDisplaced(id);
+      }
+    }
   }
 
   /** Deletes a row if it cannot be updated, and adds the write that gives it the hub's content. */

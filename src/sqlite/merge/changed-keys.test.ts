@@ -207,32 +207,47 @@ test('keys are compared with the collation of the primary key, not that of the c
   assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [['ADA', 2]], lost: ['{"k":"ADA"} later'] });
 });
 
-const keyRemovals = { deleted: 'DELETE FROM invoice', changed: "UPDATE invoice SET k = 'b', parent = NULL" };
+const invoices = [
+  'CREATE TABLE customer (id INTEGER PRIMARY KEY)',
+  'CREATE TABLE invoice (k TEXT PRIMARY KEY, n UNIQUE, parent REFERENCES customer ON DELETE SET NULL)',
+  'INSERT INTO customer VALUES (3)',
+  "INSERT INTO invoice VALUES ('a', 1, 3)",
+];
 const violations = {
   'a foreign key': 'DELETE FROM customer',
   'a unique index': "INSERT INTO invoice VALUES ('c', 2, NULL)",
 };
+const validWrites = {
+  rowid: ["UPDATE invoice SET k = 'b', n = 4, parent = NULL"],
+  'unique value': ['DELETE FROM invoice', "INSERT INTO invoice VALUES ('b', 1, NULL)"],
+};
 
-for (const [removed, removal] of Object.entries(keyRemovals)) {
-  for (const [constraint, violation] of Object.entries(violations)) {
-    test(`a pending row that reuses a ${removed} key and violates ${constraint} shows the row of the hub`, () => {
-      using group = new Trio([
-        'CREATE TABLE customer (id INTEGER PRIMARY KEY)',
-        'CREATE TABLE invoice (k TEXT PRIMARY KEY, n UNIQUE, parent REFERENCES customer ON DELETE SET NULL)',
-        'INSERT INTO customer VALUES (3)',
-        "INSERT INTO invoice VALUES ('a', 1, 3)",
-      ]);
+for (const [constraint, violation] of Object.entries(violations)) {
+  test(`a pending row that reuses a deleted key and violates ${constraint} shows the row of the hub`, () => {
+    using group = new Trio(invoices);
+    const { hub, berlin } = group;
+    const sql = 'SELECT * FROM invoice ORDER BY k';
+    group.write(berlin, 'DELETE FROM invoice');
+    group.write(berlin, "INSERT INTO invoice VALUES ('a', 2, 3)");
+    for (const write of [violation, "UPDATE invoice SET n = 5 WHERE k = 'a'"]) {
+      group.write(hub, write);
+      berlin.pull(hub);
+      assert.deepEqual(group.read(sql, berlin), group.read(sql, hub));
+      berlin.restart();
+    }
+    assert.notDeepEqual(outcome(group, sql).lost, []);
+  });
+
+  for (const [shared, statements] of Object.entries(validWrites)) {
+    test(`the substitute for a row that violates ${constraint} does not hide a valid pending row with its ${shared}`, () => {
+      using group = new Trio(invoices);
       const { hub, berlin } = group;
-      const sql = 'SELECT * FROM invoice ORDER BY k';
-      group.write(berlin, removal);
+      group.write(berlin, ...statements);
       group.write(berlin, "INSERT INTO invoice VALUES ('a', 2, 3)");
-      for (const write of [violation, "UPDATE invoice SET n = 5 WHERE k = 'a'"]) {
-        group.write(hub, write);
-        berlin.pull(hub);
-        assert.deepEqual(group.read(sql, berlin), group.read(sql, hub));
-        berlin.restart();
-      }
-      assert.notDeepEqual(outcome(group, sql).lost, []);
+      group.write(hub, violation);
+      berlin.pull(hub);
+      group.write(berlin, "UPDATE invoice SET n = 7 WHERE k = 'b'");
+      assert.deepEqual(outcome(group, "SELECT k, n FROM invoice WHERE k < 'c'").rows, [['b', 7]]);
     });
   }
 }
