@@ -142,7 +142,9 @@ function useConsole({ database, tables, onSchemaChange }: ConsoleProps) {
 async function complete(database: string, editor: SqlEditor): Promise<void> {
   const { rows } = await query(
     database,
-    "SELECT t.name, c.name FROM pragma_table_list t, pragma_table_xinfo(t.name) c WHERE t.schema = 'main' AND t.type <> 'shadow' LIMIT 5000",
+    // A view whose table was dropped has an `ncol` of 0, and `pragma_table_xinfo` would fail on it.
+    `SELECT t.name, c.name FROM pragma_table_list t, pragma_table_xinfo(t.name) c
+      WHERE t.schema = 'main' AND t.type <> 'shadow' AND t.ncol > 0 LIMIT 5000`,
   ).catch(() => ({ rows: [] }));
   const schema: Record<string, string[]> = {};
   for (const [table, column] of rows) {

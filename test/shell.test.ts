@@ -492,6 +492,25 @@ EXPLAIN QUERY PLAN SELECT * FROM event WHERE end = ?;`;
     assert.equal(await terminal.ended, 0);
   });
 
+  test('a view whose table was dropped does not prevent the completion of other names', { skip }, async () => {
+    const name = await database(
+      'broken-view',
+      'CREATE TABLE dropped (id INTEGER)',
+      'CREATE VIEW broken AS SELECT id FROM dropped',
+      'CREATE VIEW intact AS SELECT 1 AS remark',
+      'DROP TABLE dropped',
+    );
+    const terminal = await open(name);
+    terminal.type('select rem');
+    await terminal.until('rem');
+    terminal.type('\t');
+    await terminal.until('ark');
+    terminal.type(' + 41 from intact;\n');
+    await terminal.until(' 42\n');
+    terminal.type('.quit\n');
+    assert.equal(await terminal.ended, 0);
+  });
+
   test('typed lines are kept in a file of the user alone, bounded, and come back', { skip }, async () => {
     const name = await database('remembered');
     const file = path.join(env['XDG_STATE_HOME'] as string, 'quorate', 'shell-history');

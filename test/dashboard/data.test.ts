@@ -140,6 +140,9 @@ describe('the data in the dashboard', { skip }, () => {
   });
 
   test('runs the statements of a script until one fails, and completes names', async (t) => {
+    // A view without its table must not prevent the completion of other names.
+    await server.query('defaultdb', 'CREATE VIEW broken AS SELECT id FROM dropped');
+    t.after(() => server.query('defaultdb', 'DROP VIEW broken'));
     const { page, faults } = await browser.logIn(t, server);
     await page.goto(`${server.httpUrl}/#/data/defaultdb/`);
     const editor = page.getByRole('textbox', { name: 'SQL' });

@@ -22,8 +22,10 @@ const maxNames = 20_000;
 export const userTables = `SELECT name FROM pragma_table_list
   WHERE schema = 'main' AND type <> 'shadow' AND name NOT GLOB 'sqlite_*'`;
 
+/** A view whose table was dropped has an `ncol` of 0, and `pragma_table_info` would fail on it. */
 const namesSql = `
-  SELECT t.name, c.name FROM (${userTables}) t JOIN pragma_table_info(t.name) c ORDER BY t.name, c.cid LIMIT ${maxNames}`;
+  SELECT t.name, c.name FROM (${userTables} AND ncol > 0) t JOIN pragma_table_info(t.name) c
+  ORDER BY t.name, c.cid LIMIT ${maxNames}`;
 
 interface Rows {
   readonly columns: readonly string[];
