@@ -8,16 +8,19 @@ import type { ChosenRows } from './chosen-rows.ts';
 import { type ChildRule, copyRowAlias, liveRowAlias } from './table-pair.ts';
 
 /** A foreign key between two compared tables. */
-interface Reference {
+export interface Reference {
   readonly child: ChosenRows;
   readonly parent: ChosenRows;
   readonly rule: ChildRule;
 }
 
-const parentRowAlias = '_quorate_parent';
+export const parentRowAlias = '_quorate_parent';
 
-function referencesIn(chosenByTable: ReadonlyMap<string, ChosenRows>): Reference[] {
-  return [...chosenByTable.values()].flatMap((child) =>
+export function referencesIn(
+  chosenByTable: ReadonlyMap<string, ChosenRows>,
+  children: Iterable<ChosenRows> = chosenByTable.values(),
+): Reference[] {
+  return [...children].flatMap((child) =>
     child.pair.foreignKeys.flatMap((rule): Reference[] => {
       const parent = chosenByTable.get(rule.parent);
       return parent === undefined || child.pair.isDropped ? [] : [{ child, parent, rule }];

@@ -93,9 +93,27 @@ export class ChosenRows {
 
   /** Adds changed rows that have another key now. */
   addRekeyed(columns: ReadonlySet<PairedColumn>, where: string): number {
-    const { pair, history } = this;
-    const renamed = `${history.rekeyedRowsSql('renamed')} ${joinSideSql(pair, 'copy', 'renamed')} ${joinSideSql(pair, 'live', 'renamed')}`;
-    return this.#addRowsOnBothSides(columns, `${renamed} WHERE ${where}`, 'changed');
+    return this.#addRowsOnBothSides(columns, `${this.#joinRekeyedSql} WHERE ${where}`, 'changed');
+  }
+
+  /**
+   * Treats a column as changed in rows that both sides have, even if its values are equal.
+   * @param where condition for `liveRowAlias` and `copyRowAlias`
+   * @returns the number of rows in which the column was not chosen before
+   */
+  addColumn(column: PairedColumn, where: string): number {
+    const { liveKey, copyKey, columns } = this.pair;
+    const keys = [
+      ...liveKey.map((name) => `${liveRowAlias}.${name}`),
+      ...copyKey.map((name) => `${copyRowAlias}.${name}`),
+    ];
+    const mask = columns.map((other) => (other === column ? '1' : '0')).join('');
+    const index = columns.indexOf(column);
+    const select = `SELECT ${keys}, 'changed', '${mask}', NULL`;
+    return this.#add(`${select} FROM ${this.#joinOnKeySql} WHERE NOT ${this.history.isDifferentRowSql} AND ${where}
+      UNION ALL ${select} FROM ${this.#joinRekeyedSql} WHERE ${where}
+      ON CONFLICT DO UPDATE SET mask = substr(mask, 1, ${index}) || '1' || substr(mask, ${index + 2})
+      WHERE kind = 'changed' AND substr(mask, ${index + 1}, 1) = '0'`);
   }
 
   /** Adds the rows that have the key of another row in the copy. */
@@ -110,6 +128,11 @@ export class ChosenRows {
   get #joinOnKeySql(): string {
     const { pair } = this;
     return `${pair.copy} AS ${copyRowAlias} CROSS JOIN ${pair.live} AS ${liveRowAlias} ON ${sameKeySql(pair)}`;
+  }
+
+  get #joinRekeyedSql(): string {
+    const { pair, history } = this;
+    return `${history.rekeyedRowsSql('renamed')} ${joinSideSql(pair, 'copy', 'renamed')} ${joinSideSql(pair, 'live', 'renamed')}`;
   }
 
   #addRowsOnBothSides(columns: ReadonlySet<PairedColumn>, from: string, kind: Difference): number {
@@ -270,7 +293,7 @@ export function joinSideSql({ live, copy, liveKey, copyKey }: TablePair, side: '
 }
 
 /** Whether a value differs in its type or bytes. A migration may have changed the type of all values. */
-function differsSql({ sql, hasSameAffinity }: PairedColumn): string {
+export function differsSql({ sql, hasSameAffinity }: PairedColumn): string {
   const live = `${liveRowAlias}.${sql}`;
   const copy = `${copyRowAlias}.${sql}`;
   const value = `${live} IS NOT ${copy} COLLATE BINARY`;

@@ -20,6 +20,7 @@ import { addChildRows } from './children.ts';
 import { type ChosenRow, ChosenRows, type Difference, type RowGroup } from './chosen-rows.ts';
 import { ComparedTables } from './compared-tables.ts';
 import { LaterChanges } from './later-changes.ts';
+import { addMovedReferences, type ComparedValues } from './moved-references.ts';
 import { type PresentNames, TableNameTracker } from './present-names.ts';
 import { copyRowAlias, liveRowAlias, type PairedColumn, type TablePair } from './table-pair.ts';
 
@@ -185,6 +186,7 @@ export class RowComparison implements Disposable {
     for (const { history } of this.chosenByTable.values()) {
       history.finish();
     }
+    const comparedValues = new Map<ChosenRows, ComparedValues>();
     for (const name of this.#candidateTables(tables)) {
       this.#selectedTables.add(name);
       const rows = this.chosenByTable.get(name) as ChosenRows;
@@ -201,7 +203,9 @@ export class RowComparison implements Disposable {
           [...wanted].filter(({ sql }) => this.#laterChanges.get(name)?.hasUpdated(sql) ?? true),
         );
         rows.addChanged(compared, condition(copyRowAlias));
-        rows.addRekeyed(compared, `(${condition(copyRowAlias)} OR ${condition(liveRowAlias)})`);
+        const underEitherKey = `(${condition(copyRowAlias)} OR ${condition(liveRowAlias)})`;
+        rows.addRekeyed(compared, underEitherKey);
+        comparedValues.set(rows, { columns: compared, where: underEitherKey });
       }
       const replaced = replacedKind(rows.pair, kinds);
       if (replaced !== undefined) {
@@ -214,7 +218,16 @@ export class RowComparison implements Disposable {
         rows.addRowsOnOneSide('new', condition(liveRowAlias));
       }
     }
-    this.#applyLaterChanges({ isUndo: this.#undoneTables !== undefined });
+    this.#resolveChoice(comparedValues);
+  }
+
+  /** Marks the conflicts among the differing rows, and extends the choice along foreign keys from the others. */
+  #resolveChoice(comparedValues: ReadonlyMap<ChosenRows, ComparedValues>): void {
+    const isUndo = this.#undoneTables !== undefined;
+    this.#applyLaterChanges({ isUndo });
+    if (addMovedReferences(this.chosenByTable, comparedValues)) {
+      this.#applyLaterChanges({ isUndo });
+    }
     addChildRows(this.chosenByTable);
     this.#applyLaterChanges({ isUndo: false });
   }
@@ -329,7 +342,9 @@ function toDifferentRow(
   { key, live, copy, changedBy }: ChosenRow,
 ): DifferentRow {
   const isDifferent = (i: number) => live.length === 0 || copy.length === 0 || !isSameStoredValue(live[i], copy[i]);
-  const differing = columns.flatMap((column, i) => (isDifferent(i) ? [[column.name, i] as const] : []));
+  // A moved reference has the same value on both sides, and is shown if nothing else explains the row.
+  const showsAll = !columns.some((_, i) => isDifferent(i));
+  const differing = columns.flatMap((column, i) => (showsAll || isDifferent(i) ? [[column.name, i] as const] : []));
   const side = (values: readonly StoredValue[]) =>
     values.length === 0
       ? null

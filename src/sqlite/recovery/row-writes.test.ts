@@ -263,6 +263,67 @@ test('children follow parents that get their old unique values back', () => {
   ]);
 });
 
+/** Changes after which another customer has the code 'a'. */
+const codeTransfers = {
+  'an exchange': `UPDATE customer SET code = 'x' WHERE id = 1; UPDATE customer SET code = 'a' WHERE id = 2;
+    UPDATE customer SET code = 'g' WHERE id = 1`,
+  'an insert': "UPDATE customer SET code = 'x' WHERE id = 1; INSERT INTO customer VALUES (3, 'a', 'New')",
+  'a deletion': "DELETE FROM customer WHERE id = 1; UPDATE customer SET code = 'a' WHERE id = 2",
+};
+
+for (const [transfer, sql] of Object.entries(codeTransfers)) {
+  for (const action of ['CASCADE', 'SET NULL']) {
+    test(`references with ON UPDATE ${action} keep a value that another parent has taken in ${transfer}`, () => {
+      const before = `${customers.replace('ON UPDATE CASCADE', `ON UPDATE ${action}`)};
+        ALTER TABLE orders ADD COLUMN note; INSERT INTO orders VALUES (3, 'a', 'old')`;
+      for (const note of ['NULL', "'new'"]) {
+        using files = new Files([before], [sql, `REPLACE INTO orders VALUES (1, 'a', ${note}), (3, 'a', 'new')`]);
+        files.restore({});
+        assert.deepEqual(content(files.live, ['customer', 'orders']), content(files.copy, ['customer', 'orders']));
+      }
+    });
+  }
+}
+
+test('a reference that is not compared follows its current parent', () => {
+  for (const choice of [{ tables: ['customer'] }, { where: 'id < 3' }]) {
+    using files = new Files(
+      [customers, "INSERT INTO orders VALUES (3, 'a')"],
+      [codeTransfers['an exchange'], "UPDATE orders SET code = 'a' WHERE id = 3"],
+    );
+    files.restore(choice);
+    assert.deepEqual(files.query('SELECT code FROM orders ORDER BY id'), [['a'], ['g'], ['g']]);
+  }
+});
+
+test('children follow their parents if the foreign key spells the column in another case', () => {
+  using files = new Files([customers.replace('customer (code)', 'customer (CODE)')], [codeTransfers['an exchange']]);
+  files.restore({ tables: ['customer'] });
+  assert.deepEqual(files.query('SELECT code FROM orders ORDER BY id'), [['a'], ['g']]);
+});
+
+test('composite, chained and recursive references to unique columns are restored', () => {
+  const before = `CREATE TABLE seat (id INTEGER PRIMARY KEY, a, b, UNIQUE (a, b));
+    CREATE TABLE ticket (id INTEGER PRIMARY KEY, a, b, UNIQUE (a, b), FOREIGN KEY (a, b) REFERENCES seat (a, b) ON UPDATE CASCADE);
+    CREATE TABLE scan (id INTEGER PRIMARY KEY, a, b, FOREIGN KEY (a, b) REFERENCES ticket (a, b) ON UPDATE CASCADE);
+    CREATE TABLE staff (id INTEGER PRIMARY KEY, a UNIQUE, b REFERENCES staff (a) ON UPDATE CASCADE);
+    INSERT INTO seat VALUES (1, 1, 1), (2, 1, 2), (3, 2, 1); INSERT INTO ticket VALUES (1, 1, 1), (2, 1, 2);
+    INSERT INTO scan SELECT * FROM ticket; INSERT INTO staff VALUES (1, 1, 2), (2, 2, 2)`;
+  const names = ['seat', 'ticket', 'scan', 'staff'];
+  const number = fc.integer({ min: 1, max: 3 });
+  const update = fc
+    .tuple(fc.constantFrom(...names), fc.constantFrom('a', 'b'), number, number)
+    .map(([table, column, to, id]) => `UPDATE ${table} SET ${column} = ${to} WHERE id = ${id}`);
+  fc.assert(
+    fc.property(fc.array(update, { maxLength: 200, size: 'max' }), (since) => {
+      using files = new Files([before], since);
+      files.restore({});
+      assert.deepEqual(content(files.live, names), content(files.copy, names));
+    }),
+    { numRuns: 200 },
+  );
+});
+
 test('later columns keep their values, and columns that are gone are reported', () => {
   const migration = `ALTER TABLE customer RENAME COLUMN name TO full_name; ALTER TABLE customer ADD COLUMN city TEXT DEFAULT 'Rome';
     UPDATE customer SET city = 'Oslo', code = 'z' WHERE id = 1; DELETE FROM customer WHERE id = 2`;

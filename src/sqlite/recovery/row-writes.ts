@@ -7,6 +7,7 @@ import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { triggerTraits } from '../tables/trigger-traits.ts';
 import { requireNoUnchosenChildren } from './children.ts';
 import type { ChosenRows } from './chosen-rows.ts';
+import { cascadedColumns } from './moved-references.ts';
 import type { RowComparison } from './row-comparison.ts';
 import { type RowWrite, TableWrites } from './table-writes.ts';
 import { requireNoUniqueConflicts } from './unique-conflicts.ts';
@@ -73,7 +74,10 @@ export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowCompar
   }
   const orderedTables = written.map((rows) => {
     const childRules = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
-    return new TableWrites(tables.db, rows, new Set(childRules.flatMap(({ parentColumns }) => parentColumns)));
+    return new TableWrites(tables.db, rows, {
+      referenced: new Set(childRules.flatMap(({ parentColumns }) => parentColumns.map(foldCase))),
+      cascaded: cascadedColumns(chosenByTable, rows),
+    });
   });
   const recreateStatements = (type: string) =>
     tables.schema.copy.flatMap(({ sql, ...row }) =>

@@ -1,5 +1,5 @@
 import type { DatabaseSync } from 'node:sqlite';
-import { quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
+import { foldCase, quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { batchByLength, maxInsertLength, valuesTupleSql } from '../import/dump.ts';
 import { type ChosenRow, type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
@@ -17,6 +17,14 @@ export interface RowWrite {
 
 type Write = Omit<RowWrite, 'unfinished'>;
 
+/** The columns of a table that take part in foreign keys, in SQL. */
+interface LinkedColumns {
+  /** Foreign keys refer to these columns, whose names are in lower case. */
+  readonly referenced: ReadonlySet<string>;
+  /** ON UPDATE actions can change these columns while their parents are restored. */
+  readonly cascaded: ReadonlySet<string>;
+}
+
 /**
  * Generates the statements that copy the chosen rows of one table back from a restored copy into the live database. Each public generator
  * is one phase, which the caller runs for all tables before the next. The statements override the conflict clauses of the table.
@@ -24,15 +32,14 @@ type Write = Omit<RowWrite, 'unfinished'>;
 export class TableWrites {
   readonly #db: DatabaseSync;
   readonly #chosenRows: ChosenRows;
-  readonly #referencedColumns: ReadonlySet<string>;
+  readonly #linkedColumns: LinkedColumns;
   /** In the live database. */
   readonly #quotedTable: string;
   /** Columns whose old values were already compared. */
   readonly #verifiedColumns = new Set<string>();
 
-  /** @param referencedColumns columns of this table to which foreign keys refer */
-  constructor(db: DatabaseSync, rows: ChosenRows, referencedColumns: ReadonlySet<string>) {
-    this.#referencedColumns = referencedColumns;
+  constructor(db: DatabaseSync, rows: ChosenRows, linkedColumns: LinkedColumns) {
+    this.#linkedColumns = linkedColumns;
     this.#db = db;
     this.#chosenRows = rows;
     this.#quotedTable = quoteIdentifier(rows.pair.name);
@@ -58,11 +65,13 @@ export class TableWrites {
 
   /**
    * Gives chosen rows other unique values for a moment, if one of them has the value that another one gets back. SQLite checks each row
-   * at once, so two rows could not exchange their values.
+   * at once, so two rows could not exchange their values. A cascade can cause such a collision during the restore.
    */
   *free(): Generator<Write> {
     const freed = new Set<string>();
-    for (const names of this.#uniqueColumns().filter((columns) => this.#hasUniqueCollision(columns))) {
+    const mayCollide = (columns: readonly string[]) =>
+      columns.some((name) => this.#linkedColumns.cascaded.has(name)) || this.#hasUniqueCollision(columns);
+    for (const names of this.#uniqueColumns().filter(mayCollide)) {
       const remainingColumns = names.filter((name) => !freed.has(name) && !this.#isKey(name));
       yield* this.#setInterimValues(
         remainingColumns,
@@ -83,7 +92,7 @@ export class TableWrites {
    * back.
    */
   #placeholder({ sql, isNullable, freshValue }: PairedColumn): string {
-    return isNullable && !this.#referencedColumns.has(sql) ? 'NULL' : freshValue;
+    return isNullable && !this.#linkedColumns.referenced.has(foldCase(sql)) ? 'NULL' : freshValue;
   }
 
   /** Sets columns to interim values. These updates also verify the compared values, so later ones need not. */
