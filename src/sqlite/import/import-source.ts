@@ -8,6 +8,7 @@ import { requireCapturable } from '../capture/capture-triggers.ts';
 import { mapSqliteError, resultCodeOf, withErrorsOf } from '../driver/sqlite-errors.ts';
 import { createScratchFolder } from '../driver/temporary-files.ts';
 import type { SqlValue } from '../driver/types.ts';
+import type { StoredValue } from '../encoding/byte-reader.ts';
 import { copyDatabase, findDamage, initializeOrClose, openDatabaseFile } from '../files/database-file.ts';
 import { defaultBusyTimeoutMs } from '../files/primary-options.ts';
 import { multiPrimaryTables } from '../merge/part.ts';
@@ -17,14 +18,14 @@ import { hasHiddenTables } from '../tables/hidden-tables.ts';
 import { hasTable, requireUtf8, suspendedTriggersTable } from '../tables/internal-schema.ts';
 import type { SchemaRow } from '../tables/schema-hash.ts';
 import { statisticsSql } from '../tables/sqlite-tables.ts';
-import { readRows, type StoredRow } from '../tables/stored-rows.ts';
+import { readCells, readRows, type StoredRow } from '../tables/stored-rows.ts';
 import { TableCatalogue } from '../tables/table-catalogue.ts';
 import type { TableShape } from '../tables/table-shape.ts';
 import { convertLibsqlIndexes, hasLibsqlIndexes } from '../vectors/libsql-file.ts';
 
 interface VirtualTableRow {
   readonly columns: readonly string[];
-  readonly values: readonly SqlValue[];
+  readonly values: readonly StoredValue[];
 }
 
 /** A SQLite file to import, read in one snapshot. */
@@ -125,11 +126,8 @@ export class ImportSource implements Disposable {
   *virtualTableRows(table: TableShape, { withRowid }: { readonly withRowid: boolean }): Generator<VirtualTableRow> {
     const found = this.#db.prepare("SELECT name FROM pragma_table_xinfo(?, 'main') WHERE hidden = 0").all(table.name);
     const columns = [...(withRowid ? ['rowid'] : []), ...found.map(({ name }) => name as string)];
-    const list = columns.map(quoteIdentifier).join(', ');
-    const select = `SELECT ${list} FROM main.${quoteIdentifier(table.name)}`;
-    const rows = this.#db.prepare(select, { readBigInts: true, returnArrays: true }).iterate();
-    for (const values of rows as Iterable<unknown>) {
-      yield { columns, values: values as readonly SqlValue[] };
+    for (const values of readCells(this.#db, columns.map(quoteIdentifier), `main.${quoteIdentifier(table.name)}`)) {
+      yield { columns, values };
     }
   }
 
