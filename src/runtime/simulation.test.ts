@@ -52,6 +52,19 @@ describe('a simulated file system', () => {
     assert.deepEqual([...outcomes(replace, (disk) => disk.listSync('/old').join())], ['file']);
   });
 
+  it('does not rename a removed file in place of a later one with its name', () => {
+    const replace = (disk: SimulatedFileSystem) => {
+      disk.removeSync(file);
+      using handle = disk.openSync(file, 'create');
+      handle.writeSync(Buffer.from('new'), 0);
+      handle.syncSync();
+      disk.renameSync(file, '/data/final');
+    };
+    const read = (disk: SimulatedFileSystem) =>
+      disk.existsSync('/data/final') ? Buffer.from(disk.readFileSync('/data/final')).toString() : 'absent';
+    assert.deepEqual(outcomes(replace, read), new Set(['new', 'absent']));
+  });
+
   it('keeps synced bytes and names, and may lose each sector that was not synced', () => {
     const overwrite = (disk: SimulatedFileSystem) =>
       disk.openSync(file, 'readwrite').writeSync(Buffer.alloc(600, 'b'), 300);

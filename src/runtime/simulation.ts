@@ -25,7 +25,8 @@ type Node = SimulatedFile | 'directory';
 type NameChange =
   | { readonly kind: 'link'; readonly path: string; readonly node: Node }
   | { readonly kind: 'unlink'; readonly path: string }
-  | { readonly kind: 'rename' | 'rename-directory'; readonly path: string; readonly from: string };
+  | { readonly kind: 'rename'; readonly path: string; readonly from: string; readonly node: Node }
+  | { readonly kind: 'rename-directory'; readonly path: string; readonly from: string };
 
 /**
  * Files in memory that behave like a disk with a page cache. A power loss may drop each sector that was not fsynced, and each change
@@ -126,9 +127,9 @@ export class SimulatedFileSystem implements FileSystem {
     if (this.#names.get(from) === 'directory') {
       return this.#renameDirectory(from, to);
     }
-    this.#fileAt(from, this.#names.get(from));
+    const node = this.#fileAt(from, this.#names.get(from));
     this.#begin('rename', from);
-    this.#change({ kind: 'rename', path: to, from });
+    this.#change({ kind: 'rename', path: to, from, node });
   }
 
   /** As in a file system with a journal, the names inside the directory reach the disk before its new name does. */
@@ -321,12 +322,10 @@ function applyNameChange(names: Map<string, Node>, change: NameChange): void {
       names.delete(name);
       names.set(change.path + name.slice(change.from.length), node);
     }
-  } else {
-    const node = names.get(change.from);
-    if (node !== undefined) {
-      names.delete(change.from);
-      names.set(change.path, node);
-    }
+  } else if (names.has(change.from)) {
+    // A directory entry names an inode, so the new name never leads to an earlier file that had the old name.
+    names.delete(change.from);
+    names.set(change.path, change.node);
   }
 }
 
