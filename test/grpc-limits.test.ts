@@ -8,8 +8,9 @@ import { asQuorateError } from '../src/errors/interface.ts';
 import { NodeClient, RemoteTransaction } from '../src/grpc-client/interface.ts';
 import { AdminService, QueryService } from '../src/proto/interface.ts';
 import { errorFromGrpc } from '../src/replication/interface.ts';
+import { pingIntervalMs } from '../src/server/grpc/keepalive.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from './server-process.ts';
-import { until } from './until.ts';
+import { until, within } from './until.ts';
 
 const maxConnections = 4;
 const maxCalls = 5;
@@ -286,4 +287,31 @@ test('thousands of cancelled calls do not end the other calls of their connectio
     await transaction.run({ sql: 'SELECT 1' });
   }
   await transaction.commit();
+});
+
+test('calls with an unknown method or content type do not stay in memory with their connection', async (t) => {
+  const server = await new ServerFixture(t).start('server');
+  const { token } = await (await server.client()).users.createToken({ user: 'admin', scope: [], ttlMs: 0 });
+  const connections = await metric(server, 'quorate_grpc_connections');
+  const session = http2.connect(`http://127.0.0.1:${server.port}`);
+  t.after(() => session.destroy());
+  const call = async (path: string, type: string) => {
+    const stream = session.request({
+      ':method': 'POST',
+      ':path': path,
+      'content-type': type,
+      authorization: `Bearer ${token}`,
+    });
+    stream.end(Buffer.alloc(5)).resume();
+    const [[headers]] = await Promise.all([once(stream, 'response'), once(stream, 'close')]);
+    return headers;
+  };
+  // These are more logins than a connection may have at once.
+  for (let round = 0; round < 40; round += 1) {
+    assert.equal((await call(AdminService.login.path, 'text/html'))[':status'], 415);
+    assert.equal((await call('/quorate.v1.Admin/Nothing', 'application/grpc'))['grpc-status'], '12');
+  }
+  session.close();
+  // A call that remains would keep the connection until its first ping.
+  await within(pingIntervalMs / 2, untilMetric(server, 'quorate_grpc_connections', connections));
 });

@@ -58,6 +58,10 @@ export function admitCalls(context: RpcContext, server: Http2Server): void {
       return;
     }
     serve(stream, headers, ...more);
+    // gRPC answers an unknown method or content type without reading the request. Node.js keeps a paused stream until it has been read.
+    if (stream.writableEnded) {
+      stream.resume();
+    }
   };
   server.on('stream', admit as () => void);
 }
