@@ -7,6 +7,7 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { findFreePorts } from '../demo/free-port.ts';
+import { untilEtcdHasEnded } from './cluster/etcd-end.ts';
 import { etcdMissing } from './coordinators/etcd-cluster.ts';
 import { type Block, readPage, Sandbox } from './docs-page.ts';
 
@@ -112,7 +113,9 @@ class Cluster {
       await this.#sandbox.stop(before, isNew ? 'SIGKILL' : 'SIGTERM');
     }
     if (isNew) {
-      rmSync(path.join(machine.folder, 'var', 'lib', 'quorate'), { recursive: true });
+      const dataFolder = path.join(machine.folder, 'var', 'lib', 'quorate');
+      await untilEtcdHasEnded(dataFolder);
+      rmSync(dataFolder, { recursive: true });
     }
     for (const [file, config] of this.#configs) {
       writeFileSync(path.join(machine.folder, file), localized(JSON.stringify(config), machine));

@@ -95,7 +95,7 @@ test('a machine is replaced at another address, moves, gets certificates in time
   const shop = await Shop.open(t);
   const { machines } = shop;
   // The new machine has the name of the lost one.
-  await machines.stop('three', 'SIGKILL');
+  await machines.lose('three');
   machines.loseDisk('three');
   await shop.write('one');
   await machines.join('four', 'two', await machines.newToken('one'), '--node-name', 'three');
@@ -133,7 +133,7 @@ test('one machine goes on alone when two are lost for good, and others join it',
   const { machines } = shop;
   await shop.write('two');
   await shop.check('one');
-  await Promise.all([machines.stop('two', 'SIGKILL'), machines.stop('three', 'SIGKILL')]);
+  await Promise.all([machines.lose('two'), machines.lose('three')]);
   machines.loseDisk('two');
   await assert.rejects(machines.run('one', 'cluster', 'recover', '--dir', machines.folder('one')), {
     code: 'DATABASE_LOCKED',

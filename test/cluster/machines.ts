@@ -10,6 +10,7 @@ import { SmallDisk } from '../exhaustion/small-disk.ts';
 import type { NetworkNamespaces } from '../faults/namespaces.ts';
 import { serverCommand, type TestScope } from '../server-process.ts';
 import { eventually, patienceMs } from '../until.ts';
+import { untilEtcdHasEnded } from './etcd-end.ts';
 
 const application = fileURLToPath(new URL('application.ts', import.meta.url));
 const applicationFlags = process.execArgv.filter((flag) => flag.startsWith('--conditions'));
@@ -259,6 +260,12 @@ export class Machines {
   async stop(name: MachineName, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     const { child } = this.#machine(name);
     await (child && end(child, signal));
+  }
+
+  /** Kills a node, and waits until its member of etcd has ended too. */
+  async lose(name: MachineName): Promise<void> {
+    await this.stop(name, 'SIGKILL');
+    await untilEtcdHasEnded(this.folder(name));
   }
 
   /** The machine has a new, empty disk. */

@@ -99,12 +99,7 @@ test('a cluster with five machines and three copies', { skip }, async (t) => {
   });
 
   await t.test('does not deny a database on a node that has restarted without a majority of etcd', async () => {
-    await Promise.all([machines.stop('two', 'SIGKILL'), machines.stop('three', 'SIGKILL')]);
-    // A member of etcd outlives its killed node by a second.
-    await eventually(
-      () => voters(four),
-      (names) => names.length === 0,
-    );
+    await Promise.all([machines.lose('two'), machines.lose('three')]);
     await machines.stop('one');
     await machines.start('one');
     const restarted = await connect(t, machines, 'one');
