@@ -1,17 +1,14 @@
 /** A cluster as `quorate cluster` makes it, with default options, and a program with a client for each of 100 tenants. */
 import assert from 'node:assert/strict';
-import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { mkdtempSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
-import type { ClientRequest } from 'node:http';
-import type { Socket } from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { BenchCluster } from '../../bench/nodes/cluster.ts';
 import { connect } from '../../src/client/interface.ts';
 import { mapConcurrently } from '../../src/runtime/interface.ts';
 import { etcdMissing } from '../coordinators/etcd-cluster.ts';
-import { eventually, until } from '../until.ts';
+import { until } from '../until.ts';
 import { ThreadWatch } from './thread-bounds.ts';
 
 const names = Array.from({ length: 100 }, (_, index) => `tenant-${index}`);
@@ -30,20 +27,6 @@ function socketCount(processId: number): number {
   return targets.filter((target) => target.startsWith('socket:')).length;
 }
 
-/** Returns a function that counts the open connections on which this process has polled a node. */
-function watchPollSockets(t: TestContext): () => number {
-  const sockets = new Set<Socket>();
-  const onResponse = (message: unknown) => {
-    const { request } = message as { request: ClientRequest };
-    if (request.path.startsWith('/v1/cluster/') && request.socket !== null) {
-      sockets.add(request.socket);
-    }
-  };
-  subscribe('http.client.response.finish', onResponse);
-  t.after(() => unsubscribe('http.client.response.finish', onResponse));
-  return () => [...sockets].filter(({ destroyed }) => !destroyed).length;
-}
-
 /** A node begins a comparison every two seconds, so all would take minutes. `thousand-databases.test.ts` waits for a whole round. */
 const comparedCount = 15;
 
@@ -57,7 +40,6 @@ test('a hundred tenants need few threads and connections, and no lease expires w
     cluster.nodes.flatMap((node) => node.logLines()).filter((line) => /lease.*expired/.test(line));
   const expiredBefore = expiredLeases();
   const socketsBefore = socketCount(process.pid);
-  const pollSockets = watchPollSockets(t);
   using watch = new ThreadWatch(cluster.nodes.map(({ processId }) => processId));
   await using clients = new AsyncDisposableStack();
   await mapConcurrently(names, 2, async (database) => {
@@ -77,16 +59,9 @@ test('a hundred tenants need few threads and connections, and no lease expires w
   watch.assertWithinBounds();
   assert.equal(watch.most('slots'), 0);
   assert.ok(watch.most('threads') - watch.most('quorate data') <= maxOtherThreads, `${watch.most('threads')} threads`);
-  const clientSockets = () => socketCount(process.pid) - socketsBefore;
-  const counts = `the clients have ${clientSockets()} connections, ${pollSockets()} of them for polls`;
-  assert.ok(clientSockets() - pollSockets() <= 2 * cluster.nodes.length, counts);
-  assert.ok(pollSockets() <= 16 * cluster.nodes.length, counts);
+  const clientSockets = socketCount(process.pid) - socketsBefore;
+  assert.ok(clientSockets <= 4 * cluster.nodes.length, `the clients have ${clientSockets} connections`);
   for (const { name, processId } of cluster.nodes) {
     assert.ok(socketCount(processId) < names.length, `${name} has ${socketCount(processId)} sockets`);
   }
-  // Polls that happen to overlap open further connections, which close after a minute without use.
-  await eventually(
-    async () => clientSockets(),
-    (count) => count <= 4 * cluster.nodes.length,
-  );
 });
