@@ -3,6 +3,7 @@
  * parents have exchanged their unique values. Restoring the parents changes such a value through the ON UPDATE action, so it must be copied
  * back although it does not differ.
  */
+import type { DatabaseSync } from 'node:sqlite';
 import { foldCase } from '../../sql-text/interface.ts';
 import { parentRowAlias, type Reference, referencesIn } from './children.ts';
 import { type ChosenRows, differsSql, joinSideSql } from './chosen-rows.ts';
@@ -41,14 +42,32 @@ export function addMovedReferences(
   return total > 0;
 }
 
-/** The columns of a table that ON UPDATE actions can change while the unique values of its parents are restored. */
-export function cascadedColumns(chosenByTable: ReadonlyMap<string, ChosenRows>, rows: ChosenRows): Set<string> {
+/** The columns of a table in which an ON UPDATE action can give a row the value that another row gets back. */
+export function cascadedColumns(
+  db: DatabaseSync,
+  chosenByTable: ReadonlyMap<string, ChosenRows>,
+  rows: ChosenRows,
+): Set<string> {
   const restoresParents = ({ parent, referenced }: MovableReference) =>
     parent
       .restorableGroups()
       .some(({ kind, columns }) => kind === 'changed' && referenced.some((column) => columns.includes(column)));
   const references = movableReferences(chosenByTable, [rows]);
-  return new Set(references.filter(restoresParents).flatMap(({ rule }) => rule.columns));
+  const colliding = references.filter((reference) => restoresParents(reference) && regainsChild(db, reference));
+  return new Set(colliding.flatMap(({ rule }) => rule.columns));
+}
+
+/** Whether a live parent had a chosen child in the copy that it does not have now. */
+function regainsChild(db: DatabaseSync, { child, parent, rule }: Reference): boolean {
+  const oldParent = '_quorate_old_parent';
+  const isOldParent = columnsEqualSql(oldParent, rule.parentColumns, copyRowAlias, rule.columns);
+  const isSameParent = columnsEqualSql(parentRowAlias, parent.pair.liveKey, oldParent, parent.pair.copyKey);
+  const isParent = columnsEqualSql(parentRowAlias, rule.parentColumns, liveRowAlias, rule.columns);
+  const select = `SELECT 1 FROM ${child.tempTable} AS chosen ${joinSideSql(child.pair, 'copy', 'chosen')}
+    CROSS JOIN ${parent.pair.copy} AS ${oldParent} ON ${isOldParent}
+    CROSS JOIN ${parent.pair.live} AS ${parentRowAlias} ON ${isSameParent}
+    WHERE NOT EXISTS (SELECT 1 FROM ${child.pair.live} AS ${liveRowAlias} WHERE ${sameKeySql(child.pair)} AND ${isParent}) LIMIT 1`;
+  return db.prepare(select).get() !== undefined;
 }
 
 function movableReferences(

@@ -302,6 +302,13 @@ test('children follow their parents if the foreign key spells the column in anot
   assert.deepEqual(files.query('SELECT code FROM orders ORDER BY id'), [['a'], ['g']]);
 });
 
+test('a unique reference that only follows its parent gets no temporary value, which a CHECK could refuse', () => {
+  const before = customers.replace('TEXT REFERENCES', 'TEXT NOT NULL UNIQUE CHECK (length(code) = 1) REFERENCES');
+  using files = new Files([before], ["UPDATE customer SET code = 'x' WHERE id = 1"]);
+  files.restore({});
+  assert.deepEqual(files.query('SELECT code FROM orders ORDER BY id'), [['a'], ['g']]);
+});
+
 test('composite, chained and recursive references to unique columns are restored', () => {
   const before = `CREATE TABLE seat (id INTEGER PRIMARY KEY, a, b, UNIQUE (a, b));
     CREATE TABLE ticket (id INTEGER PRIMARY KEY, a, b, UNIQUE (a, b), FOREIGN KEY (a, b) REFERENCES seat (a, b) ON UPDATE CASCADE);

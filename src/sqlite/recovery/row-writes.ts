@@ -76,7 +76,7 @@ export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowCompar
     const childRules = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
     return new TableWrites(tables.db, rows, {
       referenced: new Set(childRules.flatMap(({ parentColumns }) => parentColumns.map(foldCase))),
-      cascaded: cascadedColumns(chosenByTable, rows),
+      cascaded: cascadedColumns(tables.db, chosenByTable, rows),
     });
   });
   const recreateStatements = (type: string) =>

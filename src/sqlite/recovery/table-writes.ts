@@ -21,7 +21,7 @@ type Write = Omit<RowWrite, 'unfinished'>;
 interface LinkedColumns {
   /** Foreign keys refer to these columns, whose names are in lower case. */
   readonly referenced: ReadonlySet<string>;
-  /** ON UPDATE actions can change these columns while their parents are restored. */
+  /** ON UPDATE actions can cause collisions in these columns while their parents are restored. */
   readonly cascaded: ReadonlySet<string>;
 }
 
