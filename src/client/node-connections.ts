@@ -1,18 +1,10 @@
-import { Agent as HttpAgent } from 'node:http';
-import { Agent as HttpsAgent } from 'node:https';
 import { asQuorateError, isQuorateError, type QuorateError } from '../errors/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { type Borrower, ConnectionStreams, type Stream } from './connection-streams.ts';
 import type { Credentials } from './credentials.ts';
 import { HranaConnection } from './hrana-connection.ts';
-import { requestJson } from './http-json.ts';
+import { PollConnections } from './poll-connections.ts';
 import type { ClientLimits } from './types.ts';
-
-/**
- * Maximum number of HTTP connections for polls to one node. Further polls wait, within their time limit. Each stays open until it is idle,
- * because the polls of many clients come in bursts, which would otherwise repeat their TLS handshakes.
- */
-const maxPollConnections = 16;
 
 /** The limits that belong to a connection instead of a client. */
 export type ConnectionLimits = Pick<ClientLimits, 'connectTimeoutMs' | 'pingIntervalMs' | 'idleTimeoutMs'>;
@@ -40,7 +32,7 @@ interface Dial {
  */
 export class NodeConnections {
   readonly #options: NodeConnectionsOptions;
-  readonly #agent: HttpAgent;
+  readonly #polls: PollConnections;
   /** The oldest is first and is preferred, so that the others become idle. */
   readonly #connections = new Set<ConnectionStreams>();
   readonly #dials = new Map<Borrower, Dial>();
@@ -50,12 +42,7 @@ export class NodeConnections {
 
   constructor(options: NodeConnectionsOptions) {
     this.#options = options;
-    const Agent = options.url.startsWith('https:') ? HttpsAgent : HttpAgent;
-    this.#agent = new Agent({
-      keepAlive: true,
-      maxSockets: maxPollConnections,
-      timeout: options.limits.idleTimeoutMs,
-    });
+    this.#polls = new PollConnections(options.url, options.limits.idleTimeoutMs, options.runtime.timers);
   }
 
   /** How many streams the node allows on one connection; infinite if it has not told. */
@@ -67,7 +54,7 @@ export class NodeConnections {
   async poll(database: string, token: string): Promise<unknown> {
     const { url, limits, ca } = this.#options;
     const address = new URL(`/v1/cluster/${database}`, url);
-    return await requestJson({ url: address, token, timeoutMs: limits.connectTimeoutMs, ca, agent: this.#agent });
+    return await this.#polls.request({ url: address, token, timeoutMs: limits.connectTimeoutMs, ca });
   }
 
   /** Returns a stream to the database of a client; undefined if that needs another connection. */
@@ -170,9 +157,6 @@ export class NodeConnections {
 
   /** Closes the connections for polls, each when its poll has ended. The WebSockets have ended when their last client left. */
   close(): void {
-    this.#agent.maxFreeSockets = 0;
-    for (const socket of Object.values(this.#agent.freeSockets).flat()) {
-      socket?.destroy();
-    }
+    this.#polls.close();
   }
 }
