@@ -31,7 +31,12 @@ for (const way of ['by its id', 'among all threads']) {
     Atomics.store(control, 0, 1);
     Atomics.notify(control, 0);
     await until('its work is counted', () => threadActivity(threadId).workCount >= last.workCount + 3);
-    assert.equal(threadActivity(threadId).isRunnable, threadId !== 0);
+    if (threadId === 0) {
+      assert.equal(threadActivity(threadId).isRunnable, false);
+    } else {
+      // Even a thread that only computes sleeps at times, for example during a page fault.
+      await until('it is runnable', () => threadActivity(threadId).isRunnable);
+    }
     Atomics.store(control, 0, 2);
   });
 }
