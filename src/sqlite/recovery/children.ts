@@ -3,9 +3,10 @@
  * undone together with the deletion of their parent. `missing` rows are only in the copy, `new` ones only in the live database.
  */
 import { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { changesChildren } from '../tables/table-shape.ts';
 import type { ChosenRows } from './chosen-rows.ts';
-import { type ChildRule, copyRowAlias, liveRowAlias } from './table-pair.ts';
+import { type ChildRule, copyRowAlias, liveRowAlias, type PairedColumn } from './table-pair.ts';
 
 /** A foreign key between two compared tables. */
 export interface Reference {
@@ -26,6 +27,12 @@ export function referencesIn(
       return parent === undefined || child.pair.isDropped ? [] : [{ child, parent, rule }];
     }),
   );
+}
+
+/** The parent's columns in the order of the foreign key, without those that the copy lacks. */
+export function referencedColumns({ parent: { pair }, rule }: Reference): PairedColumn[] {
+  const names = rule.parentColumns.length === 0 ? pair.primaryKey : rule.parentColumns;
+  return names.flatMap((name) => pair.columns.filter(({ sql }) => foldCase(sql) === foldCase(name)));
 }
 
 /**

@@ -46,7 +46,7 @@ export interface ChosenRow {
   readonly changedBy: number | undefined;
 }
 
-/** With more combinations of differing columns than this, all changed rows are treated as one group. */
+/** With more combinations of differing columns than this, the groups of changed rows are merged. */
 const maxGroups = 20;
 
 /** Flags are concatenated in chunks, because SQLite limits the number of arguments of a function. */
@@ -228,7 +228,10 @@ export class ChosenRows {
       });
   }
 
-  /** Merges the groups of changed rows into one if there are more than `maxGroups`. */
+  /**
+   * Merges the groups of changed rows if there are more than `maxGroups`. Each row keeps its own flags for unique columns, because a
+   * temporary value in an unchanged one would run the ON UPDATE actions of its children.
+   */
   #mergeGroupsIfTooMany(): void {
     const masks = this.#db.prepare(`SELECT DISTINCT mask FROM ${this.tempTable} WHERE kind = 'changed'`);
     const all = this.pair.columns.map(() => '0');
@@ -240,7 +243,11 @@ export class ChosenRows {
       }
     }
     if (count > maxGroups) {
-      this.#db.prepare(`UPDATE ${this.tempTable} SET mask = ? WHERE kind = 'changed'`).run(all.join(''));
+      const unique = new Set(this.pair.uniqueColumns.flat());
+      const flags = this.pair.columns.map(({ sql }, i) =>
+        unique.has(sql) ? `substr(mask, ${i + 1}, 1)` : `${all[i]}`,
+      );
+      this.#db.exec(`UPDATE ${this.tempTable} SET mask = ${concatSql(flags)} WHERE kind = 'changed'`);
     }
   }
 

@@ -4,8 +4,7 @@
  * back although it does not differ.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { foldCase } from '../../sql-text/interface.ts';
-import { parentRowAlias, type Reference, referencesIn } from './children.ts';
+import { parentRowAlias, type Reference, referencedColumns, referencesIn } from './children.ts';
 import { type ChosenRows, differsSql, joinSideSql } from './chosen-rows.ts';
 import { columnsEqualSql, copyRowAlias, liveRowAlias, type PairedColumn, sameKeySql } from './table-pair.ts';
 
@@ -48,25 +47,22 @@ export function cascadedColumns(
   chosenByTable: ReadonlyMap<string, ChosenRows>,
   rows: ChosenRows,
 ): Set<string> {
-  const restoresParents = ({ parent, referenced }: MovableReference) =>
-    parent
-      .restorableGroups()
-      .some(({ kind, columns }) => kind === 'changed' && referenced.some((column) => columns.includes(column)));
-  const references = movableReferences(chosenByTable, [rows]);
-  const colliding = references.filter((reference) => restoresParents(reference) && regainsChild(db, reference));
+  const colliding = movableReferences(chosenByTable, [rows]).filter((reference) => regainsChild(db, reference));
   return new Set(colliding.flatMap(({ rule }) => rule.columns));
 }
 
-/** Whether a live parent had a chosen child in the copy that it does not have now. */
-function regainsChild(db: DatabaseSync, { child, parent, rule }: Reference): boolean {
+/** Whether a live parent gets its value back, and had a chosen child in the copy that it does not have now. */
+function regainsChild(db: DatabaseSync, { child, parent, rule, referenced }: MovableReference): boolean {
   const oldParent = '_quorate_old_parent';
   const isOldParent = columnsEqualSql(oldParent, rule.parentColumns, copyRowAlias, rule.columns);
   const isSameParent = columnsEqualSql(parentRowAlias, parent.pair.liveKey, oldParent, parent.pair.copyKey);
   const isParent = columnsEqualSql(parentRowAlias, rule.parentColumns, liveRowAlias, rule.columns);
+  const oldKey = parent.pair.copyKey.map((name) => `${oldParent}.${name}`);
   const select = `SELECT 1 FROM ${child.tempTable} AS chosen ${joinSideSql(child.pair, 'copy', 'chosen')}
     CROSS JOIN ${parent.pair.copy} AS ${oldParent} ON ${isOldParent}
     CROSS JOIN ${parent.pair.live} AS ${parentRowAlias} ON ${isSameParent}
-    WHERE NOT EXISTS (SELECT 1 FROM ${child.pair.live} AS ${liveRowAlias} WHERE ${sameKeySql(child.pair)} AND ${isParent}) LIMIT 1`;
+    WHERE ((${oldKey}) IN (${restoredParentsSql(parent, referenced)})) IS TRUE
+      AND NOT EXISTS (SELECT 1 FROM ${child.pair.live} AS ${liveRowAlias} WHERE ${sameKeySql(child.pair)} AND ${isParent}) LIMIT 1`;
   return db.prepare(select).get() !== undefined;
 }
 
@@ -76,11 +72,10 @@ function movableReferences(
 ): MovableReference[] {
   return referencesIn(chosenByTable, children).flatMap((reference) => {
     const { parent, rule } = reference;
-    const referenced = rule.parentColumns.flatMap((name) =>
-      parent.pair.columns.filter(({ sql }) => foldCase(sql) === foldCase(name)),
-    );
+    const referenced = referencedColumns(reference);
     // A key identifies its row, so a reference with the same value cannot have moved.
-    const refersToKey = referenced.every(({ sql }) => parent.pair.liveKey.includes(sql));
+    const refersToKey =
+      rule.parentColumns.length === 0 || referenced.every(({ sql }) => parent.pair.liveKey.includes(sql));
     const isInCopy = referenced.length === rule.columns.length;
     return rule.changesOnParentUpdate && isInCopy && !refersToKey ? [{ ...reference, referenced }] : [];
   });
@@ -90,7 +85,7 @@ function addMovedColumns(
   { child, parent, rule, referenced }: MovableReference,
   { columns, where }: ComparedValues,
 ): number {
-  const referring = [...columns].filter(({ sql }) => rule.columns.includes(sql) && !child.pair.liveKey.includes(sql));
+  const referring = [...columns].filter(({ sql }) => rule.columns.includes(sql));
   const isParent = columnsEqualSql(parentRowAlias, rule.parentColumns, liveRowAlias, rule.columns);
   const hasParent = `EXISTS (SELECT 1 FROM ${parent.pair.live} AS ${parentRowAlias} WHERE ${isParent})`;
   const isOldParent = columnsEqualSql(parentRowAlias, rule.parentColumns, copyRowAlias, rule.columns);

@@ -226,3 +226,31 @@ test('rows come back to tables and columns that were renamed since', () => {
     assert.deepEqual(pair.rows('SELECT id FROM customer').flat(), [1]);
   }
 });
+
+for (const referenced of ['team', 'team (code)']) {
+  test(`a new child whose key follows ${referenced} is refused, and the steps of the hint restore it`, () => {
+    using pair = new CopiedPair(
+      [
+        [
+          'CREATE TABLE team (id INTEGER PRIMARY KEY, code INT UNIQUE)',
+          `CREATE TABLE member (team INT REFERENCES ${referenced} ON UPDATE CASCADE, name, note, PRIMARY KEY (team, name))`,
+          'INSERT INTO team VALUES (1, 1)',
+          "INSERT INTO member VALUES (1, 'Ada', 'old')",
+        ],
+      ],
+      [
+        ['UPDATE team SET id = 9, code = 9'],
+        ["UPDATE member SET note = 'new'"],
+        ["INSERT INTO member VALUES (9, 'Grace', 'new')"],
+      ],
+    );
+    assert.throws(() => pair.restore({}), {
+      code: 'INVALID_ARGUMENT',
+      message: /primary key of selected rows of member/,
+    });
+    pair.restore({ tables: ['member'], kinds: ['new'] });
+    pair.restore({ tables: ['team'] });
+    pair.restore({});
+    assert.deepEqual(pair.rows('SELECT * FROM member'), [[1, 'Ada', 'old']]);
+  });
+}

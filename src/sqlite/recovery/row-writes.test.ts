@@ -304,9 +304,38 @@ test('children follow their parents if the foreign key spells the column in anot
 
 test('a unique reference that only follows its parent gets no temporary value, which a CHECK could refuse', () => {
   const before = customers.replace('TEXT REFERENCES', 'TEXT NOT NULL UNIQUE CHECK (length(code) = 1) REFERENCES');
-  using files = new Files([before], ["UPDATE customer SET code = 'x' WHERE id = 1"]);
+  for (const unrelated of [[], ['DELETE FROM orders WHERE id = 2']]) {
+    using files = new Files([before], ["UPDATE customer SET code = 'x' WHERE id = 1", ...unrelated]);
+    files.restore({});
+    assert.deepEqual(files.query('SELECT code FROM orders ORDER BY id'), [['a'], ['g']]);
+  }
+});
+
+test('among many combinations of changed columns, parents whose unique value is unchanged keep their children', () => {
+  const before = `CREATE TABLE parent (id INTEGER PRIMARY KEY, code INT UNIQUE, a, b, c, d, e);
+    CREATE TABLE child (id INTEGER PRIMARY KEY, code REFERENCES parent (code) ON UPDATE SET NULL);
+    WITH n (i) AS (SELECT 1 UNION SELECT i + 1 FROM n LIMIT 31) INSERT INTO parent SELECT i, i, 0, 0, 0, 0, 0 FROM n;
+    INSERT INTO child SELECT id, code FROM parent`;
+  const since = `UPDATE parent SET a = id & 1, b = id & 2, c = id & 4, d = id & 8, e = id & 16;
+    UPDATE parent SET code = 99 WHERE id = 1; UPDATE parent SET code = 1 WHERE id = 2`;
+  using files = new Files([before], [since]);
   files.restore({});
-  assert.deepEqual(files.query('SELECT code FROM orders ORDER BY id'), [['a'], ['g']]);
+  assert.deepEqual(content(files.live, ['parent', 'child']), content(files.copy, ['parent', 'child']));
+});
+
+test('a restore is refused if it would move the primary key of a compared child to another parent', () => {
+  const before = customers.replace(
+    '(id INTEGER PRIMARY KEY, code TEXT REFERENCES',
+    '(id, code TEXT PRIMARY KEY REFERENCES',
+  );
+  using files = new Files([before], [codeTransfers['an exchange'], 'UPDATE orders SET id = 3 - id']);
+  assert.throws(() => files.restore({}), {
+    code: 'INVALID_ARGUMENT',
+    message: /primary key of selected rows of orders/,
+  });
+  files.restore({ tables: ['customer'] });
+  files.restore({});
+  assert.deepEqual(content(files.live, ['customer', 'orders']), content(files.copy, ['customer', 'orders']));
 });
 
 test('composite, chained and recursive references to unique columns are restored', () => {

@@ -5,7 +5,8 @@
 
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
 import { triggerTraits } from '../tables/trigger-traits.ts';
-import { requireNoUnchosenChildren } from './children.ts';
+import { requireNoCascadedKeys } from './cascaded-keys.ts';
+import { referencesIn, requireNoUnchosenChildren } from './children.ts';
 import type { ChosenRows } from './chosen-rows.ts';
 import { cascadedColumns } from './moved-references.ts';
 import type { RowComparison } from './row-comparison.ts';
@@ -61,7 +62,8 @@ function writtenTables(chosen: RowComparison['chosenByTable']): ReadonlySet<stri
 /**
  * Statements that make the chosen rows as they are in the copy. Foreign keys must be deferred. They only update, insert and delete the
  * chosen rows, so foreign keys delete no others.
- * @throws QuorateError INVALID_ARGUMENT if a deletion would change older rows; CONSTRAINT_VIOLATION if another row has a unique value
+ * @throws QuorateError INVALID_ARGUMENT if a deletion would change older rows, or an update the keys of chosen ones;
+ *   CONSTRAINT_VIOLATION if another row has a unique value
  */
 export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowComparison): Generator<RowWrite> {
   requireNoUnchosenChildren(chosenByTable);
@@ -79,6 +81,10 @@ export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowCompar
       cascaded: cascadedColumns(tables.db, chosenByTable, rows),
     });
   });
+  for (const reference of referencesIn(chosenByTable)) {
+    const parentWrites = orderedTables[written.indexOf(reference.parent)];
+    requireNoCascadedKeys(tables.db, reference, parentWrites?.collidingColumns.flat() ?? []);
+  }
   const recreateStatements = (type: string) =>
     tables.schema.copy.flatMap(({ sql, ...row }) =>
       row.type === type && sql !== null && recreatedTables.has(foldCase(row.tbl_name))

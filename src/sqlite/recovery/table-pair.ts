@@ -50,6 +50,8 @@ export interface TablePair {
   /** Names of the live key, for people. */
   readonly keyNames: readonly string[];
   readonly primaryKey: readonly string[];
+  /** The columns of each unique index of the live table, without expressions. */
+  readonly uniqueColumns: readonly (readonly string[])[];
   readonly columns: readonly PairedColumn[];
   /** Name of the rowid if it is not a column. Restored rows get it back, because other tables can refer to it. */
   readonly rowid: string | undefined;
@@ -93,12 +95,21 @@ export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy:
     logValues: { live: logValuesOf(liveShape), copy: logValuesOf(copy) },
     isDropped: live === undefined,
     primaryKey: liveShape.primaryKey.map(quoteIdentifier),
+    uniqueColumns: live === undefined ? [] : uniqueColumnsOf(db, live.name),
     columns,
     rowid: hiddenRowid(liveShape) === hiddenRowid(copy) ? hiddenRowid(liveShape) : undefined,
     droppedColumns: [...copyColumns].flatMap(([folded, { name }]) => (liveNames.has(folded) ? [] : [name])),
     autoincrement: liveShape.autoincrement,
     foreignKeys: liveShape.foreignKeys.map(childRuleOf).filter((rule) => rule.columns.every((name) => names.has(name))),
   };
+}
+
+function uniqueColumnsOf(db: DatabaseSync, table: string): string[][] {
+  const select = `SELECT list.name AS list, info.name FROM pragma_index_list(?, 'main') AS list, pragma_index_info(list.name, 'main') AS info
+    WHERE list."unique" ORDER BY list.name, info.seqno`;
+  return [...Map.groupBy(db.prepare(select).all(table), ({ list }) => list).values()].map((columns) =>
+    columns.flatMap((column) => (column['name'] === null ? [] : [quoteIdentifier(column['name'] as string)])),
+  );
 }
 
 interface TableLocation {

@@ -30,6 +30,8 @@ interface LinkedColumns {
  * is one phase, which the caller runs for all tables before the next. The statements override the conflict clauses of the table.
  */
 export class TableWrites {
+  /** The columns of each unique index that needs temporary values. */
+  readonly collidingColumns: readonly (readonly string[])[];
   readonly #db: DatabaseSync;
   readonly #chosenRows: ChosenRows;
   readonly #linkedColumns: LinkedColumns;
@@ -43,6 +45,9 @@ export class TableWrites {
     this.#db = db;
     this.#chosenRows = rows;
     this.#quotedTable = quoteIdentifier(rows.pair.name);
+    this.collidingColumns = rows.pair.uniqueColumns.filter(
+      (columns) => columns.some((name) => linkedColumns.cascaded.has(name)) || this.#hasUniqueCollision(columns),
+    );
   }
 
   /**
@@ -69,9 +74,7 @@ export class TableWrites {
    */
   *free(): Generator<Write> {
     const freed = new Set<string>();
-    const mayCollide = (columns: readonly string[]) =>
-      columns.some((name) => this.#linkedColumns.cascaded.has(name)) || this.#hasUniqueCollision(columns);
-    for (const names of this.#uniqueColumns().filter(mayCollide)) {
+    for (const names of this.collidingColumns) {
       const remainingColumns = names.filter((name) => !freed.has(name) && !this.#isKey(name));
       yield* this.#setInterimValues(
         remainingColumns,
@@ -247,17 +250,6 @@ export class TableWrites {
 
   #groups(...kinds: readonly RowGroup['kind'][]): RowGroup[] {
     return this.#chosenRows.restorableGroups().filter(({ kind }) => kinds.includes(kind));
-  }
-
-  /** The columns of each unique index, in SQL. */
-  #uniqueColumns(): (readonly string[])[] {
-    const { name, isDropped } = this.#chosenRows.pair;
-    const select = `SELECT list.name AS list, info.name FROM pragma_index_list(?, 'main') AS list, pragma_index_info(list.name, 'main') AS info
-      WHERE list."unique" ORDER BY list.name, info.seqno`;
-    const rows = isDropped ? [] : this.#db.prepare(select).all(name);
-    return [...Map.groupBy(rows, ({ list }) => list).values()].map((columns) =>
-      columns.flatMap((column) => (column['name'] === null ? [] : [quoteIdentifier(column['name'] as string)])),
-    );
   }
 
   /** Whether a live row has the values that another row gets back. */
