@@ -4,7 +4,7 @@
  * the third. The planner therefore simulates the later plans, and sends each database straight to its final nodes if they have room now.
  */
 import { balanceSpareBytes } from './balance.ts';
-import { createLayout, isInService, type Layout, mayLead, type NodeLoad, type PlacedDatabase } from './layout.ts';
+import { createLayout, isInService, isZoneAllowed, type Layout, mayLead, type NodeLoad, type PlacedDatabase } from './layout.ts';
 import type { Obstacle } from './types.ts';
 
 /** Limits the time of a plan. Clusters hardly ever need more than three further plans. */
@@ -86,9 +86,14 @@ function directPrimary(
   outcome: PlacedDatabase,
 ): NodeLoad | undefined {
   const keepsCopies = members.every((node) => placed.hasCopyNow(node));
-  return (
+  const present = members.find((node) => node.id === placed.database.primary && isInService(node));
+  const chosen =
     members.find((node) => node.id === outcome.primary?.id && mayLead(placed, node)) ??
     members.find((node) => node === placed.primary) ??
-    members.find((node) => keepsCopies && node.id === placed.database.primary && isInService(node))
-  );
+    (keepsCopies ? present : undefined);
+  if (chosen === undefined || present === undefined || !isZoneAllowed(placed.database, present)) {
+    return chosen;
+  }
+  // A primary that would have left and returned now stays, so it has no reason to yield to a lower priority.
+  return placed.priorityOf(chosen) < placed.priorityOf(present) ? present : chosen;
 }

@@ -420,6 +420,11 @@ describe('random clusters', () => {
     });
   });
 
+  test('a primary that keeps its copy after all does not yield to a lower priority', () => {
+    const random = new RandomSource(986_401_132);
+    assert.doesNotThrow(() => converge(randomCluster(random), random, 1));
+  });
+
   test('clusters that are known to miss a goal miss it by only one return or one plan', () => {
     const withRoom = new RandomSource(1_002_331);
     const { returns } = converge(randomCluster(withRoom, 0), withRoom, 1);
