@@ -56,10 +56,12 @@ test('long bursts open 16 connections once', async (t) => {
   }
 });
 
-test('polls that wait when the pool is closed leave no connection open', async (t) => {
+test('polls that wait when the pool is closed are cancelled, and running ones close their connections', async (t) => {
   const { sockets, pool, poll } = await start(t);
-  const polls = poll('/fast', 5);
+  const running = poll('/fast', 2);
+  const waiting = poll('/fast', 30);
   pool.close();
-  await polls;
+  await Promise.all([running, assert.rejects(waiting, { code: 'CANCELLED' })]);
+  assert.equal(sockets.length, 2);
   await until('all connections are closed', () => sockets.every(({ destroyed }) => destroyed));
 });

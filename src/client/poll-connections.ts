@@ -1,6 +1,7 @@
 import { Agent as HttpAgent } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
 import type { Socket } from 'node:net';
+import { QuorateError } from '../errors/interface.ts';
 import { Slots, type Timers } from '../runtime/interface.ts';
 import { type JsonRequest, requestJson } from './http-json.ts';
 
@@ -21,6 +22,7 @@ export class PollConnections {
   readonly #agent: HttpAgent;
   readonly #timers: Timers;
   readonly #slots = new Slots(baseConnections);
+  #isClosed = false;
 
   constructor(url: string, idleTimeoutMs: number, timers: Timers) {
     const Agent = url.startsWith('https:') ? HttpsAgent : HttpAgent;
@@ -28,10 +30,13 @@ export class PollConnections {
     this.#timers = timers;
   }
 
-  /** @throws QuorateError as `requestJson` does */
+  /** @throws QuorateError CANCELLED if the pool is closed; otherwise as `requestJson` does */
   async request(request: Omit<JsonRequest, 'agent'>): Promise<unknown> {
     const mustWait = this.#slots.isFull && this.#freeSockets().length === 0;
     using _slot = mustWait ? await this.#awaitSlot() : this.#slots.tryAcquire();
+    if (this.#isClosed) {
+      throw new QuorateError('CANCELLED', 'the client was closed');
+    }
     return await requestJson({ ...request, agent: this.#agent });
   }
 
@@ -50,6 +55,7 @@ export class PollConnections {
 
   /** Closes each connection when its poll has ended. */
   close(): void {
+    this.#isClosed = true;
     this.#agent.maxFreeSockets = 0;
     for (const socket of this.#freeSockets()) {
       socket.destroy();
