@@ -38,7 +38,7 @@ export function requireNoCascadedKeys(db: DatabaseSync, reference: Reference, fr
   if (db.prepare(select).get() !== undefined) {
     const message = `restoring ${parent.pair.name} would change the primary key of selected rows of ${child.pair.name} through ON UPDATE`;
     throw new QuorateError('INVALID_ARGUMENT', message, {
-      hint: `Restore in steps, with --table and --apply: any new rows of ${child.pair.name}, then ${parent.pair.name}, then the rest.`,
+      hint: `Restore ${parent.pair.name} alone first, with --table; its children follow. Then compare the other tables again, with --before-tx instead of --undo-tx.`,
     });
   }
 }

@@ -248,7 +248,6 @@ for (const referenced of ['team', 'team (code)']) {
       code: 'INVALID_ARGUMENT',
       message: /primary key of selected rows of member/,
     });
-    pair.restore({ tables: ['member'], kinds: ['new'] });
     pair.restore({ tables: ['team'] });
     pair.restore({});
     assert.deepEqual(pair.rows('SELECT * FROM member'), [[1, 'Ada', 'old']]);

@@ -65,26 +65,9 @@ function writtenTables(chosen: RowComparison['chosenByTable']): ReadonlySet<stri
  * @throws QuorateError INVALID_ARGUMENT if a deletion would change older rows, or an update the keys of chosen ones;
  *   CONSTRAINT_VIOLATION if another row has a unique value
  */
-export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowComparison): Generator<RowWrite> {
-  requireNoUnchosenChildren(chosenByTable);
-  const rules = [...chosenByTable.values()].flatMap(({ pair }) => pair.foreignKeys);
-  const written = parentsFirst(chosenByTable).filter(
-    ({ pair }) => !pair.isDropped || recreatedTables.has(foldCase(pair.name)),
-  );
-  for (const rows of written) {
-    requireNoUniqueConflicts(tables.db, rows);
-  }
-  const orderedTables = written.map((rows) => {
-    const childRules = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
-    return new TableWrites(tables.db, rows, {
-      referenced: new Set(childRules.flatMap(({ parentColumns }) => parentColumns.map(foldCase))),
-      cascaded: cascadedColumns(tables.db, chosenByTable, rows),
-    });
-  });
-  for (const reference of referencesIn(chosenByTable)) {
-    const parentWrites = orderedTables[written.indexOf(reference.parent)];
-    requireNoCascadedKeys(tables.db, reference, parentWrites?.collidingColumns.flat() ?? []);
-  }
+export function* rowWrites(comparison: RowComparison): Generator<RowWrite> {
+  const { tables, recreatedTables } = comparison;
+  const orderedTables = checkedTables(comparison);
   const recreateStatements = (type: string) =>
     tables.schema.copy.flatMap(({ sql, ...row }) =>
       row.type === type && sql !== null && recreatedTables.has(foldCase(row.tbl_name))
@@ -111,6 +94,30 @@ export function* rowWrites({ tables, chosenByTable, recreatedTables }: RowCompar
     }
   }
   yield* recreateStatements('trigger');
+}
+
+/** The tables to write, with parents first. @throws QuorateError as `rowWrites` does */
+function checkedTables({ tables, chosenByTable, recreatedTables }: RowComparison): TableWrites[] {
+  requireNoUnchosenChildren(chosenByTable);
+  const rules = [...chosenByTable.values()].flatMap(({ pair }) => pair.foreignKeys);
+  const written = parentsFirst(chosenByTable).filter(
+    ({ pair }) => !pair.isDropped || recreatedTables.has(foldCase(pair.name)),
+  );
+  for (const rows of written) {
+    requireNoUniqueConflicts(tables.db, rows);
+  }
+  const orderedTables = written.map((rows) => {
+    const childRules = rules.filter(({ parent }) => parent === foldCase(rows.pair.name));
+    return new TableWrites(tables.db, rows, {
+      referenced: new Set(childRules.flatMap(({ parentColumns }) => parentColumns.map(foldCase))),
+      cascaded: cascadedColumns(tables.db, chosenByTable, rows),
+    });
+  });
+  for (const reference of referencesIn(chosenByTable)) {
+    const parentWrites = orderedTables[written.indexOf(reference.parent)];
+    requireNoCascadedKeys(tables.db, reference, parentWrites?.collidingColumns.flat() ?? []);
+  }
+  return orderedTables;
 }
 
 /** Parents before their children, as far as possible, because a large restore needs several transactions. */

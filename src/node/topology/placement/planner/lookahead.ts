@@ -4,7 +4,15 @@
  * the third. The planner therefore simulates the later plans, and sends each database straight to its final nodes if they have room now.
  */
 import { balanceSpareBytes } from './balance.ts';
-import { createLayout, isInService, isZoneAllowed, type Layout, mayLead, type NodeLoad, type PlacedDatabase } from './layout.ts';
+import {
+  createLayout,
+  isInService,
+  isZoneAllowed,
+  type Layout,
+  mayLead,
+  type NodeLoad,
+  type PlacedDatabase,
+} from './layout.ts';
 import type { Obstacle } from './types.ts';
 
 /** Limits the time of a plan. Clusters hardly ever need more than three further plans. */
