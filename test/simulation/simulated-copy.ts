@@ -3,7 +3,7 @@ import { type ExportSnapshotRequest, ExportSnapshotResponse } from '../../src/pr
 import type { Wire } from './simulated-stream.ts';
 import type { Owner } from './simulated-time.ts';
 
-/** How an upstream sends a snapshot: `send` resolves when the receiver takes more. */
+/** How an upstream sends a snapshot: `send` resolves when the receiver takes more, or is gone. */
 export type SnapshotSender = (
   request: ExportSnapshotRequest,
   send: (message: NonNullable<ExportSnapshotResponse['message']>) => Promise<void>,
@@ -24,6 +24,7 @@ export class SimulatedCopy {
   readonly #stop = new AbortController();
   #arrived: Uint8Array | undefined;
   #taken: () => void = () => {};
+  #endSend: () => void = () => {};
   #wake: () => void = () => {};
   #over: { readonly error: QuorateError | undefined } | undefined;
   #broken = false;
@@ -33,6 +34,7 @@ export class SimulatedCopy {
     this.#wire = wire;
     this.#ends = ends;
     ends.signal.addEventListener('abort', () => this.#finish(new QuorateError('CANCELLED', 'the copy was ended')));
+    this.#stop.signal.addEventListener('abort', () => this.#endSend());
   }
 
   get upstream(): Owner {
@@ -68,8 +70,12 @@ export class SimulatedCopy {
   }
 
   #send(message: NonNullable<ExportSnapshotResponse['message']>): Promise<void> {
+    if (this.#stop.signal.aborted) {
+      return Promise.resolve();
+    }
     const bytes = ExportSnapshotResponse.encode({ message }).finish();
     return new Promise((resolve) => {
+      this.#endSend = resolve;
       this.#taken = () => this.#after(this.upstream, resolve);
       this.#after(this.replica, () => {
         this.#arrived = bytes;
