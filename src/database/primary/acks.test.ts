@@ -170,6 +170,17 @@ test('clients that wait until replicas show a transaction are released by new se
   assert.equal((await pending.result).acks, 1);
 });
 
+test('a delayed answer counts a replica that has acknowledged the write and then disconnected', async () => {
+  using folder = new TestFolder();
+  await using database = await open(folder, { level: { kind: 'applied', acks: 1 } });
+  const pending = write(database);
+  await logged(database, 2);
+  await acknowledge(database, [2], [1]);
+  await acknowledge(database, []);
+  await database.updateSettings(withAcks({ level: { kind: 'sync', acks: 1 } }));
+  assert.equal((await pending.result).acks, 1);
+});
+
 test('a database that may degrade goes on without replicas, says so, and asks for them again when they are back', async () => {
   using folder = new TestFolder();
   const acks = { level: { kind: 'sync', acks: 1 }, whenShort: 'degrade' } as const;

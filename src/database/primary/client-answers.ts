@@ -51,7 +51,8 @@ export class ClientAnswers {
     const awaitsRenewal = hasRecords && this.#lease.remainingGraceMs > 0;
     for (const transaction of executed) {
       if (awaitsRenewal || transaction.pending.acks.applied > 0) {
-        this.#awaitingApply.push({ transaction, sinceMs });
+        const acksAtCommit = this.#acks.countDurableReplicas(transaction.txId);
+        this.#awaitingApply.push({ transaction: { ...transaction, acksAtCommit }, sinceMs });
       } else {
         this.answer(transaction, sinceMs, { hasRecords });
       }
@@ -89,7 +90,7 @@ export class ClientAnswers {
     if (pending.sinceMs !== undefined) {
       this.#services.positions.timings.observeMs('write', pending.sinceMs, nowMs);
     }
-    const durableReplicaCount = this.#acks.countDurableReplicas(txId);
+    const durableReplicaCount = Math.max(transaction.acksAtCommit ?? 0, this.#acks.countDurableReplicas(txId));
     if (pending.trace === undefined) {
       pending.succeed(term, txId, results, durableReplicaCount);
     } else {

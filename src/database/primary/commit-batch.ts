@@ -36,6 +36,8 @@ export interface ExecutedTransaction {
   readonly txId: number;
   /** Term of the earlier transaction that it repeats. */
   readonly term?: number | undefined;
+  /** For a delayed answer: the replicas that had it on disk at its commit. They count even if they have disconnected since. */
+  readonly acksAtCommit?: number;
 }
 
 export function failAll(executed: readonly ExecutedTransaction[], error: QuorateError): void {
