@@ -12,7 +12,7 @@ import { rowItems } from '../encoding/operation-format.ts';
 import { ownersTableSql } from '../merge/client-rules.ts';
 import { conflictsTableSql, membersTableSql } from '../merge/conflict-log.ts';
 import { MergeNode } from '../merge/testing/merge-node.ts';
-import { hasLocalChanges } from '../operations/row-changes.ts';
+import { hasLocalChanges, rowChanges } from '../operations/row-changes.ts';
 import type { TableShape } from '../tables/table-shape.ts';
 import type { PublishedTable } from './publication.ts';
 import { subscriberScope, withSubscriberTables } from './subscribers.ts';
@@ -53,6 +53,32 @@ const hidden = {
   secret: 'SELECT * FROM secret',
   orders: `SELECT rowid, * FROM orders WHERE rowid NOT IN (SELECT rowid FROM (${expected.orders}))`,
 };
+
+/**
+ * The passports that each customer id may have after a record, whose changes the hub can accept or refuse. A passport moves with its row,
+ * and only to an id that was free or that the record has vacated. A new row has none.
+ */
+function possiblePassports(
+  before: readonly Record<string, unknown>[],
+  operations: Uint8Array,
+): Map<unknown, unknown[]> {
+  const possible = new Map(before.map(({ id, passport }) => [id, [passport]]));
+  const occupied = new Set(possible.keys());
+  const at = (id: unknown) => possible.get(id) ?? [null];
+  const arrive = (id: unknown, passports: unknown[]) => occupied.has(id) || possible.set(id, [...at(id), ...passports]);
+  for (const { change } of rowChanges(operations).filter(({ table }) => table.name === 'customer')) {
+    const [id, newId] = [...change.key, ...change.newKey];
+    if (change.kind === rowItems.insert) {
+      arrive(id, [null]);
+    } else if (change.kind === rowItems.delete) {
+      occupied.delete(id);
+    } else if (newId !== undefined) {
+      occupied.delete(id);
+      arrive(newId, at(id));
+    }
+  }
+  return possible;
+}
 
 /** A hub, a publication of it, and its subscribers. */
 class Region implements Disposable {
@@ -105,11 +131,11 @@ class Region implements Disposable {
       const before = this.#hidden();
       this.shop.merge(subscriber, record);
       const after = this.#hidden();
-      const kept = before.passports.filter((row) => after.passports.some(({ id }) => id === row['id']));
-      const same = after.passports.filter((row) => before.passports.some(({ id }) => id === row['id']));
+      const possible = possiblePassports(before.passports, record.operations);
+      const changed = after.passports.filter(({ id, passport }) => !(possible.get(id) ?? [null]).includes(passport));
       // Foreign key actions also delete rows that are not published.
       const orders = before.orders.filter((row) => after.orders.some(({ rowid }) => rowid === row['rowid']));
-      assert.deepEqual({ ...after, passports: same }, { ...before, passports: kept, orders });
+      assert.deepEqual({ ...after, passports: changed }, { ...before, passports: [], orders });
     }
   }
 
@@ -231,6 +257,14 @@ const customers = [
   "INSERT INTO customer VALUES (1, 'eu', 'a', 'secret 1', 1), (2, 'us', 'taken', 'secret 2', 2), (3, 'eu', 'c', 'secret 3', 3)",
   "INSERT INTO tag VALUES ('x', 'us', 'secret')",
 ];
+
+test('a hidden column moves with its row to the key of a deleted one', () => {
+  using region = new Region(customers);
+  const [subscriber] = region.subscribers as [MergeNode];
+  region.write(subscriber, 'DELETE FROM customer WHERE id = 1', 'UPDATE customer SET id = 1 WHERE id = 3');
+  region.converge();
+  assert.equal(select(region.shop, 'SELECT passport FROM customer WHERE id = 1')[0]?.['passport'], 'secret 3');
+});
 
 test('a subscriber refuses writes that its publication would not show', () => {
   using region = new Region(customers);
