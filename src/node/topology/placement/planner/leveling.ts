@@ -2,8 +2,9 @@
  * Evens out one kind of load, copies or primaries, by steps that each take one unit from a node to another.
  *
  * Moving whatever makes two nodes more equal would move something after each new database. So nothing moves while the nodes are within a
- * tolerance; once they are not, they are made as equal as the rules allow. Each step goes to a node with at least two fewer, which lowers
- * the sum of the squares of the loads, so the steps end. The fullest node always gives first, so that none gives what it must get back.
+ * tolerance; once they are not, they are made as equal as the rules allow. Each step, or pair of steps, goes to a node with at least two
+ * fewer, which lowers the sum of the squares of the loads, so the steps end. The fullest node always gives first, so that none gives what
+ * it must get back.
  */
 import { isInService, type Layout, type NodeLoad, type PlacedDatabase } from './layout.ts';
 
@@ -26,6 +27,14 @@ const minTolerance = 2;
 /** Whether a step is wanted, by the loads of its nodes. It must not turn false for a target with less load. */
 type StepRule = (sourceLoad: number, targetLoad: number) => boolean;
 
+const evensOut: StepRule = (source, target) => source - target > 1;
+
+interface Step {
+  readonly placed: PlacedDatabase;
+  readonly source: NodeLoad;
+  readonly target: NodeLoad;
+}
+
 /** See the top of this file. */
 export function level(layout: Layout, leveling: Leveling): void {
   const nodes = layout.nodes.filter(isInService);
@@ -40,19 +49,21 @@ export function level(layout: Layout, leveling: Leveling): void {
   }
   // Zones and pins can keep nodes unequal forever. Those that could be more equal then still have a tolerance.
   const stepTolerance = Math.max(smallest, tolerance / 2);
-  if (!hasStep(layout, leveling, (source, target) => source - target > stepTolerance, least)) {
+  const exceedsTolerance: StepRule = (source, target) => source - target > stepTolerance;
+  if (
+    !hasStep(layout, leveling, exceedsTolerance, least) &&
+    findTwoSteps(layout, leveling, exceedsTolerance).length === 0
+  ) {
     return;
   }
   // Steps across the mean come first, because any other step passes load through a third node. A target that lacks less than one
   // unit has its share already.
-  const rules: readonly StepRule[] = [
-    (source, target) => source > mean && target + 1 <= mean,
-    (source, target) => source - target > 1,
-  ];
-  for (const isWanted of rules) {
-    while (takeSteps(nodes, layout.databases, leveling, isWanted)) {
-      // A step can make another one possible for a database that was passed over.
-    }
+  const crossesMean: StepRule = (source, target) => source > mean && target + 1 <= mean;
+  while (takeSteps(nodes, layout.databases, leveling, crossesMean)) {
+    // A step can make another one possible for a database that was passed over.
+  }
+  while (takeSteps(nodes, layout.databases, leveling, evensOut) || takeTwoSteps(layout, leveling)) {
+    // Each round lowers the sum of the squares of the loads.
   }
 }
 
@@ -61,6 +72,44 @@ function hasStep({ databases }: Layout, leveling: Leveling, isWanted: StepRule, 
   return databases.some((placed) =>
     leveling.sourcesOf(placed).some((source) => mayGive(source) && wantedTarget(placed, source, leveling, isWanted)),
   );
+}
+
+/**
+ * Finds two steps that together act as a wanted one; empty if there are none. A primary can move only to a member of its database, so
+ * its load may have to pass through a third node. Copies are too costly for that.
+ */
+function findTwoSteps({ databases }: Layout, { load, sourcesOf, chooseTarget }: Leveling, isWanted: StepRule): Step[] {
+  if (load === 'copies') {
+    return [];
+  }
+  const steps = databases.flatMap((placed) =>
+    sourcesOf(placed).flatMap((source) => {
+      const target = isInService(source) ? chooseTarget(placed, source) : undefined;
+      return target === undefined || target === source ? [] : [{ placed, source, target }];
+    }),
+  );
+  const bestBySource = new Map<NodeLoad, Step>();
+  for (const step of steps) {
+    if (step.target[load] < (bestBySource.get(step.source)?.target[load] ?? Infinity)) {
+      bestBySource.set(step.source, step);
+    }
+  }
+  for (const first of steps) {
+    const second = bestBySource.get(first.target);
+    if (second !== undefined && isWanted(first.source[load], second.target[load])) {
+      return [first, second];
+    }
+  }
+  return [];
+}
+
+/** Returns whether there were two such steps. */
+function takeTwoSteps(layout: Layout, leveling: Leveling): boolean {
+  const steps = findTwoSteps(layout, leveling, evensOut);
+  for (const { placed, source, target } of steps) {
+    leveling.takeStep(placed, source, target);
+  }
+  return steps.length > 0;
 }
 
 function wantedTarget(

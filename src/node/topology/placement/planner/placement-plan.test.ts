@@ -153,6 +153,16 @@ describe('primaries', () => {
     assert.deepEqual([cluster.loads('copies').get('n0'), cluster.loads('primaries').get('n0')], [30, 30]);
   });
 
+  test('primaries are evened out through a third node if the fullest shares no database with the emptiest', () => {
+    const groups = ['ab', 'ab', 'ab', 'ab', 'bc', 'bc', 'bc', 'cb'];
+    const cluster = new ModelCluster(
+      [...'abc'].map((id) => plannedNode(id)),
+      groups.map((members, index) => plannedDatabase(`db${index}`, [...members], { copies: 'unchanged' })),
+    );
+    cluster.settle();
+    assert.deepEqual([...cluster.loads('primaries').values()], [3, 3, 2]);
+  });
+
   test('a new node that must not lead gets copies, but no primary', () => {
     const cluster = new ModelCluster(equalNodes(4), manyDatabases(60, firstThree));
     cluster.changeNode('n3', { priority: -Infinity });
