@@ -376,6 +376,17 @@ test('later columns keep their values, and columns that are gone are reported', 
   ]);
 });
 
+test('rows are restored under a unique index on an added or generated column', () => {
+  const generated = 'ALTER TABLE customer ADD COLUMN folded AS (lower(name))';
+  for (const columns of ['mail', 'name, mail', 'folded']) {
+    const since = `UPDATE customer SET name = 'oops' WHERE id = 1; DELETE FROM customer WHERE id = 2;
+      ALTER TABLE customer ADD COLUMN mail; CREATE UNIQUE INDEX later ON customer (${columns})`;
+    using files = new Files([customers, generated], [since]);
+    files.restore({});
+    assert.deepEqual(files.query('SELECT name FROM customer ORDER BY id'), [['Ada'], ['Grace']]);
+  }
+});
+
 test('a dropped table returns with its indexes, triggers, counter and the children that were deleted with it', () => {
   const before = `CREATE TABLE customer (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT);
     CREATE INDEX names ON customer (name); CREATE TABLE orders (id INTEGER PRIMARY KEY, customer REFERENCES customer ON DELETE CASCADE);

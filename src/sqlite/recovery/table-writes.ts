@@ -252,9 +252,14 @@ export class TableWrites {
     return this.#chosenRows.restorableGroups().filter(({ kind }) => kinds.includes(kind));
   }
 
-  /** Whether a live row has the values that another row gets back. */
+  /** Whether a live row has the values that another row gets back. False if one of the columns was added since the copy. */
   #hasUniqueCollision(columns: readonly string[]): boolean {
     const { pair, tempTable } = this.#chosenRows;
+    const copyColumns = this.#db.prepare(`SELECT * FROM ${pair.copy}`).columns();
+    const copyNames = new Set(copyColumns.map(({ name }) => foldCase(quoteIdentifier(name))));
+    if (!columns.every((name) => copyNames.has(foldCase(name)))) {
+      return false;
+    }
     const match = columnsEqualSql(liveRowAlias, columns, copyRowAlias, columns);
     const from = `${tempTable} AS chosen ${joinSideSql(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRowAlias} ON ${match}`;
     const isItself = columnsEqualSql(liveRowAlias, pair.liveKey, 'chosen', keyColumnNames('k', pair.liveKey));

@@ -21,8 +21,7 @@ const otherRowAlias = '_quorate_other';
  */
 export function requireNoUniqueConflicts(db: DatabaseSync, rows: ChosenRows): void {
   for (const columns of rows.pair.isDropped ? [] : uniqueIndexes(db, rows.pair.name)) {
-    // `new` rows are deleted and `kept` rows stay as they are, so neither gets a value back.
-    for (const group of rows.restorableGroups().filter(({ kind }) => kind !== 'new' && kind !== 'kept')) {
+    for (const group of rows.restorableGroups().filter((candidate) => getsKnownValues(candidate, columns))) {
       const conflict = db.prepare(conflictQuerySql(rows, group, columns)).get();
       if (conflict !== undefined) {
         const names = columns.map(({ name }) => `${rows.pair.name}.${name}`).join(', ');
@@ -33,6 +32,14 @@ export function requireNoUniqueConflicts(db: DatabaseSync, rows: ChosenRows): vo
       }
     }
   }
+}
+
+/** `new` rows are deleted, and `kept` rows stay as they are. In a missing row, SQLite computes and checks added and generated columns. */
+function getsKnownValues({ kind, columns }: RowGroup, index: UniqueColumns): boolean {
+  if (kind === 'missing') {
+    return index.every(({ name }) => columns.some((column) => column.name === name));
+  }
+  return kind !== 'new' && kind !== 'kept';
 }
 
 /** The unique indexes of a table, except partial indexes and those on expressions. */
