@@ -29,7 +29,8 @@ test('the pieces of a file of any size are accepted', () => {
 test('only pages that differ are sent, also when the file has grown or shrunk or a copy continues', async () => {
   const before = randomBytes(600 * page);
   const now = Buffer.concat([before, randomBytes(2 * page)]);
-  now.fill(1, 300 * page + 5, 300 * page + 6);
+  const changedOffset = 300 * page + 5;
+  now.writeUInt8(now.readUInt8(changedOffset) ^ 1, changedOffset);
   assert.deepEqual(await compare(now, before), [
     { offset: 0, sizeBytes: 300 * page, isEqual: true },
     { offset: 300 * page, sizeBytes: page, isEqual: false },
