@@ -6,7 +6,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import { foldCase } from '../../sql-text/interface.ts';
 import { changesChildren } from '../tables/table-shape.ts';
 import type { ChosenRows } from './chosen-rows.ts';
-import { type ChildRule, copyRowAlias, liveRowAlias, type PairedColumn } from './table-pair.ts';
+import { type ChildRule, copyRowAlias, liveRowAlias, type PairedColumn, type TablePair } from './table-pair.ts';
 
 /** A foreign key between two compared tables. */
 export interface Reference {
@@ -29,9 +29,13 @@ export function referencesIn(
   );
 }
 
+function referencedNames(parent: TablePair, rule: ChildRule): readonly string[] {
+  return rule.parentColumns.length === 0 ? parent.primaryKey : rule.parentColumns;
+}
+
 /** The parent's columns in the order of the foreign key, without those that the copy lacks. */
 export function referencedColumns({ parent: { pair }, rule }: Reference): PairedColumn[] {
-  const names = rule.parentColumns.length === 0 ? pair.primaryKey : rule.parentColumns;
+  const names = referencedNames(pair, rule);
   return names.flatMap((name) => pair.columns.filter(({ sql }) => foldCase(sql) === foldCase(name)));
 }
 
@@ -95,7 +99,7 @@ function refersToChosenParentSql({ parent, rule }: Reference, kind: 'missing' | 
   const { pair } = parent;
   const [table, child, key] =
     kind === 'new' ? [pair.live, liveRowAlias, pair.liveKey] : [pair.copy, copyRowAlias, pair.copyKey];
-  const names = rule.parentColumns.length === 0 ? pair.primaryKey : rule.parentColumns;
+  const names = referencedNames(pair, rule);
   const match = rule.columns.map((name, i) => `${parentRowAlias}.${names[i]} = ${child}.${name}`).join(' AND ');
   return `EXISTS (SELECT 1 FROM ${table} AS ${parentRowAlias} WHERE ${match} AND ${parent.isChosenSql(kind, parentRowAlias, key)})`;
 }
