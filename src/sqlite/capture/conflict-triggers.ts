@@ -7,21 +7,14 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Affinity } from '../../formats/interface.ts';
-import { foldCase, identifierOf, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
+import { foldCase, quoteIdentifier, tokenize } from '../../sql-text/interface.ts';
 import { rowItems } from '../encoding/operation-format.ts';
 import { mayReplaceFunctionName } from '../statements/internal-functions.ts';
-import { parseTableDefinition } from '../tables/schema-statements.ts';
+import { defaultExpression } from '../tables/schema-statements.ts';
 import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import { columnNames, type TableShape } from '../tables/table-shape.ts';
+import { type IndexColumn, mentionedNames, uniqueIndexes } from '../tables/unique-indexes.ts';
 import { type CapturedRows, type CaptureTrigger, captureSql } from './capture-triggers.ts';
-
-/** A key column of an index. */
-interface IndexColumn {
-  /** Null for an expression. */
-  readonly name: string | null;
-  readonly expression: string;
-  readonly collation: string;
-}
 
 /**
  * The triggers that report the rows of a table before a statement changes them, so that its net effect can be computed afterwards.
@@ -127,24 +120,11 @@ function rowidColumnSql({ keyColumns }: TableShape): string {
 /** Whether a unique index has an expression or a generated column that depends on the rowid. */
 export function computesUniqueFromRowid(db: DatabaseSync, table: TableShape): boolean {
   const storedColumns = new Set([...table.keyColumns, ...table.valueColumns].map(({ name }) => foldCase(name)));
-  const generated = parseTableDefinition(table.sql).parts.filter(
-    ({ column }) => column !== undefined && !storedColumns.has(column),
-  );
-  const rowidDependent = new Set(table.keyColumns.map(({ name }) => foldCase(name)));
-  for (const name of rowidDependent) {
-    for (const { column = '' } of generated.filter(({ names }) => names.includes(name))) {
-      rowidDependent.add(column);
-    }
-  }
-  const mentionsDependent = (sql: string) =>
-    tokenize(sql).some((token) => rowidDependent.has(foldCase(identifierOf(sql, token))));
-  return uniqueIndexes(db, table).some((columns) =>
-    columns.some(({ name, expression }) =>
-      name === null
-        ? mentionsDependent(expression)
-        : rowidDependent.has(foldCase(name)) && !storedColumns.has(foldCase(name)),
-    ),
-  );
+  return uniqueIndexes(db, table)
+    .flatMap(({ columns }) => columns)
+    .filter(({ name }) => name === null || !storedColumns.has(foldCase(name)))
+    .map(({ expression }) => mentionedNames(table, expression))
+    .some((mentioned) => table.keyColumns.some(({ name }) => mentioned.has(foldCase(name))));
 }
 
 /** Whether `replacedRowsTrigger` finds exactly the replaced rows: no unique index contains only some rows, or expressions. */
@@ -210,7 +190,7 @@ function conflictConditions(
           `t.${quoteIdentifier(name)}`,
           `${storedValueSql(defaults, name)} COLLATE ${quoteIdentifier(collation)}`,
         );
-  const conflicts = uniqueIndexes(db, table).map((columns) => ({
+  const conflicts = uniqueIndexes(db, table).map(({ columns }) => ({
     condition: columns.map(isSame).join(' AND '),
     hasRowid: columns.some(({ name }) => name === rowidName),
   }));
@@ -219,23 +199,6 @@ function conflictConditions(
     hasRowid: true,
   };
   return rowidName === undefined ? conflicts : [...conflicts, sameRowid];
-}
-
-/** The key columns of each unique index. */
-function uniqueIndexes(db: DatabaseSync, table: TableShape): IndexColumn[][] {
-  const indexes = db
-    .prepare(
-      `SELECT l.name, s.sql FROM pragma_index_list(?, 'main') l
-       LEFT JOIN main.sqlite_schema s ON s.name = l.name AND s.type = 'index' WHERE l."unique"`,
-    )
-    .all(table.name) as unknown as { name: string; sql: string | null }[];
-  return indexes.map((index) => {
-    const columns = db
-      .prepare("SELECT name, coll AS collation FROM pragma_index_xinfo(?, 'main') WHERE key ORDER BY seqno")
-      .all(index.name) as unknown as Omit<IndexColumn, 'expression'>[];
-    const expressions = columns.some(({ name }) => name === null) ? indexExpressions(index.sql ?? '') : [];
-    return columns.map((column, i) => ({ ...column, expression: expressions[i] ?? '' }));
-  });
 }
 
 /** Defaults of the columns that cannot be NULL. */
@@ -269,20 +232,4 @@ function withAffinity(value: string, affinity: Affinity | undefined): string {
     affinity === 'REAL' ? `CAST(${value} AS REAL)` : `iif(${number} = ${asInteger}, ${asInteger}, ${number})`;
   // The comparison is true for numbers, and for text that is a number.
   return `iif(typeof${value} <> 'blob' AND ${number} = ${value}, ${stored}, ${value})`;
-}
-
-/** DEFAULT "new" and DEFAULT new are strings; in an expression they would be columns. */
-function defaultExpression(sql: string): string {
-  const [firstToken, ...others] = tokenize(sql);
-  const isName =
-    firstToken?.kind === 'quoted' ||
-    (firstToken?.kind === 'word' && !/^(NULL|TRUE|FALSE|CURRENT_\w+)$/.test(firstToken.text));
-  return firstToken === undefined || others.length > 0 || !isName
-    ? sql
-    : `'${identifierOf(sql, firstToken).replaceAll("'", "''")}'`;
-}
-
-/** The expressions in `CREATE UNIQUE INDEX name ON table (expression [ASC | DESC], …)`. */
-function indexExpressions(sql: string): string[] {
-  return parseTableDefinition(sql).parts.map((part) => part.sql.replace(/\b(ASC|DESC)$/i, ''));
 }

@@ -100,6 +100,10 @@ function refersToChosenParentSql({ parent, rule }: Reference, kind: 'missing' | 
   const [table, child, key] =
     kind === 'new' ? [pair.live, liveRowAlias, pair.liveKey] : [pair.copy, copyRowAlias, pair.copyKey];
   const names = referencedNames(pair, rule);
+  if (kind === 'missing' && !names.every((name) => pair.copyColumns.has(foldCase(name)))) {
+    // No row of the copy refers to a column that was added later.
+    return 'false';
+  }
   const match = rule.columns.map((name, i) => `${parentRowAlias}.${names[i]} = ${child}.${name}`).join(' AND ');
   return `EXISTS (SELECT 1 FROM ${table} AS ${parentRowAlias} WHERE ${match} AND ${parent.isChosenSql(kind, parentRowAlias, key)})`;
 }

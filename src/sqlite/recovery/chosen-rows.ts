@@ -243,7 +243,7 @@ export class ChosenRows {
       }
     }
     if (count > maxGroups) {
-      const unique = new Set(this.pair.uniqueColumns.flat());
+      const unique = new Set(this.pair.uniqueIndexes.flatMap(({ sourceColumns }) => sourceColumns));
       const flags = this.pair.columns.map(({ sql }, i) =>
         unique.has(sql) ? `substr(mask, ${i + 1}, 1)` : `${all[i]}`,
       );

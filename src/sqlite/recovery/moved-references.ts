@@ -4,6 +4,8 @@
  * back although it does not differ.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import { QuorateError } from '../../errors/interface.ts';
+import { foldCase } from '../../sql-text/interface.ts';
 import { parentRowAlias, type Reference, referencedColumns, referencesIn } from './children.ts';
 import { type ChosenRows, differsSql, joinSideSql } from './chosen-rows.ts';
 import { columnsEqualSql, copyRowAlias, liveRowAlias, type PairedColumn, sameKeySql } from './table-pair.ts';
@@ -39,6 +41,25 @@ export function addMovedReferences(
     }
   }
   return total > 0;
+}
+
+/**
+ * Refuses a restore in which a reference to a generated column may have moved. Such columns are not compared, so the ON UPDATE action would
+ * leave children with the wrong parent.
+ * @param freedColumns the columns of the parent whose values pass from one row to another
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+export function requireNoMovedGeneratedValues(
+  { child, parent, rule }: Reference,
+  freedColumns: readonly string[],
+): void {
+  const sources = rule.parentColumns.flatMap((name) => parent.pair.generatedColumns.get(foldCase(name)) ?? []);
+  if (rule.changesOnParentUpdate && sources.some((name) => freedColumns.includes(name))) {
+    const message = `a generated value that ${child.pair.name} refers to with ON UPDATE would pass from one row of ${parent.pair.name} to another`;
+    throw new QuorateError('INVALID_ARGUMENT', message, {
+      hint: `Give the rows of ${parent.pair.name} that have taken such values other ones with UPDATE. Then restore again, with --before-tx instead of --undo-tx.`,
+    });
+  }
 }
 
 /** The columns of a table in which an ON UPDATE action can give a row the value that another row gets back. */

@@ -387,6 +387,58 @@ test('rows are restored under a unique index on an added or generated column', (
   }
 });
 
+const people = `CREATE TABLE person (id INTEGER PRIMARY KEY, name TEXT, team DEFAULT 1, folded AS (lower(name)));
+  INSERT INTO person (name) VALUES ('a'), ('b')`;
+
+const takenNames = {
+  exchanged: "UPDATE person SET name = iif(id = 1, 'B', 'A')",
+  'taken by a new row': "DELETE FROM person WHERE id = 1; INSERT INTO person (id, name) VALUES (3, 'A')",
+};
+
+for (const index of [
+  '(lower(name))',
+  '(name COLLATE NOCASE)',
+  '(folded)',
+  '(tenant, lower(name) DESC)',
+  '(upper(folded)) WHERE person.team = 1 -- comment',
+]) {
+  for (const [how, change] of Object.entries(takenNames)) {
+    test(`a value that was ${how} returns under a unique index on ${index}`, () => {
+      const migration = `ALTER TABLE person ADD tenant DEFAULT acme; CREATE UNIQUE INDEX names ON person ${index}`;
+      using files = new Files([people], [change, migration]);
+      files.restore({});
+      assert.deepEqual(files.query('SELECT id || name FROM person ORDER BY id'), [['1a'], ['2b']]);
+    });
+  }
+}
+
+test('the live value of a generated column causes no conflict for a row that gets another one', () => {
+  const before = [people, 'CREATE UNIQUE INDEX names ON person (team, folded)'];
+  using files = new Files(before, ["UPDATE person SET name = 'b', team = 2 WHERE id = 1"]);
+  files.restore({});
+  assert.deepEqual(content(files.live, ['person']), content(files.copy, ['person']));
+});
+
+test('a moved reference to a generated column is refused, and restored after the remedy', () => {
+  const pets = `CREATE UNIQUE INDEX names ON person (folded);
+    CREATE TABLE pet (owner REFERENCES person (folded) ON UPDATE CASCADE); INSERT INTO pet VALUES ('b')`;
+  const since = `UPDATE person SET name = 'z' WHERE id = 2; UPDATE person SET name = 'b' WHERE id = 1;
+    UPDATE pet SET owner = 'b'`;
+  using files = new Files([people, pets], [since]);
+  assert.throws(() => files.restore({}), { code: 'INVALID_ARGUMENT', message: /generated value that pet refers to/ });
+  write(files.live, ["UPDATE person SET name = 'y' WHERE id = 1"]);
+  files.restore({});
+  assert.deepEqual(content(files.live, ['person', 'pet']), content(files.copy, ['person', 'pet']));
+});
+
+test('a parent returns although a foreign key refers to its added column', () => {
+  const since = `ALTER TABLE person ADD code; CREATE UNIQUE INDEX codes ON person (code); DROP TABLE pet;
+    CREATE TABLE pet (owner REFERENCES person (code) ON DELETE CASCADE); DELETE FROM person WHERE id = 1`;
+  using files = new Files([people, 'CREATE TABLE pet (owner)'], [since]);
+  files.restore({ tables: ['person'] });
+  assert.deepEqual(files.query('SELECT name FROM person ORDER BY id'), [['a'], ['b']]);
+});
+
 test('a dropped table returns with its indexes, triggers, counter and the children that were deleted with it', () => {
   const before = `CREATE TABLE customer (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT);
     CREATE INDEX names ON customer (name); CREATE TABLE orders (id INTEGER PRIMARY KEY, customer REFERENCES customer ON DELETE CASCADE);

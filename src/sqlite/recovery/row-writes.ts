@@ -8,7 +8,7 @@ import { triggerTraits } from '../tables/trigger-traits.ts';
 import { requireNoCascadedKeys } from './cascaded-keys.ts';
 import { referencesIn, requireNoUnchosenChildren } from './children.ts';
 import type { ChosenRows } from './chosen-rows.ts';
-import { cascadedColumns } from './moved-references.ts';
+import { cascadedColumns, requireNoMovedGeneratedValues } from './moved-references.ts';
 import type { RowComparison } from './row-comparison.ts';
 import { type RowWrite, TableWrites } from './table-writes.ts';
 import { requireNoUniqueConflicts } from './unique-conflicts.ts';
@@ -62,7 +62,7 @@ function writtenTables(chosen: RowComparison['chosenByTable']): ReadonlySet<stri
 /**
  * Statements that make the chosen rows as they are in the copy. Foreign keys must be deferred. They only update, insert and delete the
  * chosen rows, so foreign keys delete no others.
- * @throws QuorateError INVALID_ARGUMENT if a deletion would change older rows, or an update the keys of chosen ones;
+ * @throws QuorateError INVALID_ARGUMENT if a deletion would change older rows, or an ON UPDATE action cannot be followed;
  *   CONSTRAINT_VIOLATION if another row has a unique value
  */
 export function* rowWrites(comparison: RowComparison): Generator<RowWrite> {
@@ -114,8 +114,9 @@ function checkedTables({ tables, chosenByTable, recreatedTables }: RowComparison
     });
   });
   for (const reference of referencesIn(chosenByTable)) {
-    const parentWrites = orderedTables[written.indexOf(reference.parent)];
-    requireNoCascadedKeys(tables.db, reference, parentWrites?.collidingColumns.flat() ?? []);
+    const freedColumns = orderedTables[written.indexOf(reference.parent)]?.collidingColumns.flat() ?? [];
+    requireNoCascadedKeys(tables.db, reference, freedColumns);
+    requireNoMovedGeneratedValues(reference, freedColumns);
   }
   return orderedTables;
 }

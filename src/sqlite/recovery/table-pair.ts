@@ -4,7 +4,15 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier } from '../../sql-text/interface.ts';
-import { type ColumnShape, changesChildren, type ForeignKeyShape, type TableShape } from '../tables/table-shape.ts';
+import { defaultExpression } from '../tables/schema-statements.ts';
+import {
+  type ColumnShape,
+  changesChildren,
+  columnNames,
+  type ForeignKeyShape,
+  type TableShape,
+} from '../tables/table-shape.ts';
+import { mentionedNames, type UniqueIndex, uniqueIndexes } from '../tables/unique-indexes.ts';
 
 /** A column that both sides store. */
 export interface PairedColumn {
@@ -18,6 +26,14 @@ export interface PairedColumn {
   readonly freshValue: string;
   /** The same value has the same type on both sides. */
   readonly hasSameAffinity: boolean;
+}
+
+/** A unique index of the live table. */
+export interface PairedIndex extends UniqueIndex {
+  /** The quoted names of the stored columns that its entries may depend on. */
+  readonly sourceColumns: readonly string[];
+  /** Whether it has an expression or a generated column. */
+  readonly isComputed: boolean;
 }
 
 /** What happens to children when their parent is deleted. */
@@ -50,8 +66,11 @@ export interface TablePair {
   /** Names of the live key, for people. */
   readonly keyNames: readonly string[];
   readonly primaryKey: readonly string[];
-  /** The columns of each unique index of the live table, without expressions. */
-  readonly uniqueColumns: readonly (readonly string[])[];
+  readonly uniqueIndexes: readonly PairedIndex[];
+  /** All columns of the copy in lower case, including generated ones. */
+  readonly copyColumns: ReadonlySet<string>;
+  /** The stored columns that each generated column of the live table may depend on, by its name in lower case. */
+  readonly generatedColumns: ReadonlyMap<string, readonly string[]>;
   readonly columns: readonly PairedColumn[];
   /** Name of the rowid if it is not a column. Restored rows get it back, because other tables can refer to it. */
   readonly rowid: string | undefined;
@@ -95,7 +114,9 @@ export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy:
     logValues: { live: logValuesOf(liveShape), copy: logValuesOf(copy) },
     isDropped: live === undefined,
     primaryKey: liveShape.primaryKey.map(quoteIdentifier),
-    uniqueColumns: live === undefined ? [] : uniqueColumnsOf(db, live.name),
+    uniqueIndexes: live === undefined ? [] : pairedIndexes(db, live),
+    copyColumns: copyColumnsOf(db, copy),
+    generatedColumns: live === undefined ? new Map() : generatedColumnsOf(db, live),
     columns,
     rowid: hiddenRowid(liveShape) === hiddenRowid(copy) ? hiddenRowid(liveShape) : undefined,
     droppedColumns: [...copyColumns].flatMap(([folded, { name }]) => (liveNames.has(folded) ? [] : [name])),
@@ -104,12 +125,31 @@ export function pairTables(db: DatabaseSync, live: TableShape | undefined, copy:
   };
 }
 
-function uniqueColumnsOf(db: DatabaseSync, table: string): string[][] {
-  const select = `SELECT list.name AS list, info.name FROM pragma_index_list(?, 'main') AS list, pragma_index_info(list.name, 'main') AS info
-    WHERE list."unique" ORDER BY list.name, info.seqno`;
-  return [...Map.groupBy(db.prepare(select).all(table), ({ list }) => list).values()].map((columns) =>
-    columns.flatMap((column) => (column['name'] === null ? [] : [quoteIdentifier(column['name'] as string)])),
-  );
+function pairedIndexes(db: DatabaseSync, table: TableShape): PairedIndex[] {
+  return uniqueIndexes(db, table).map((index) => ({
+    ...index,
+    sourceColumns: sourceColumnsOf(table, index.columns.map(({ expression }) => expression).join(', ')),
+    isComputed: index.columns.some(({ name }) => !isStored(table, name)),
+  }));
+}
+
+function copyColumnsOf(db: DatabaseSync, table: TableShape): Set<string> {
+  const rows = db.prepare('SELECT name FROM pragma_table_xinfo(?, ?)').all(table.name, copySchema);
+  return new Set(rows.map(({ name }) => foldCase(quoteIdentifier(String(name)))));
+}
+
+function generatedColumnsOf(db: DatabaseSync, table: TableShape): Map<string, string[]> {
+  const names = columnNames(db, table).filter((name) => !isStored(table, name));
+  return new Map(names.map(quoteIdentifier).map((name) => [foldCase(name), sourceColumnsOf(table, name)]));
+}
+
+function sourceColumnsOf(table: TableShape, expression: string): string[] {
+  const mentioned = mentionedNames(table, expression);
+  return storedColumns(table).flatMap(({ name }) => (mentioned.has(foldCase(name)) ? [quoteIdentifier(name)] : []));
+}
+
+function isStored(table: TableShape, column: string | null): boolean {
+  return storedColumns(table).some(({ name }) => name === column);
 }
 
 interface TableLocation {
@@ -137,7 +177,7 @@ function pairColumns(
     const paired = {
       name: column.name,
       sql: quoteIdentifier(column.name),
-      defaultSql: (initial as string | null) ?? 'NULL',
+      defaultSql: defaultExpression((initial as string | null) ?? 'NULL'),
       isNullable: Number(nullable) === 1,
       freshValue: freshValue(column),
       hasSameAffinity: copyColumn?.affinity === column.affinity,

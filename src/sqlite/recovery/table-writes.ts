@@ -2,9 +2,9 @@ import type { DatabaseSync } from 'node:sqlite';
 import { foldCase, quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { batchByLength, maxInsertLength, valuesTupleSql } from '../import/dump.ts';
-import { type ChosenRow, type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
-import { keyColumnNames } from './row-history.ts';
-import { columnsEqualSql, copyRowAlias, copySchema, liveRowAlias, type PairedColumn } from './table-pair.ts';
+import type { ChosenRow, ChosenRows, RowGroup } from './chosen-rows.ts';
+import { copyRowAlias, copySchema, type PairedColumn } from './table-pair.ts';
+import { hasUniqueCollision } from './unique-collisions.ts';
 
 /** A statement for the live database. */
 export interface RowWrite {
@@ -45,9 +45,12 @@ export class TableWrites {
     this.#db = db;
     this.#chosenRows = rows;
     this.#quotedTable = quoteIdentifier(rows.pair.name);
-    this.collidingColumns = rows.pair.uniqueColumns.filter(
-      (columns) => columns.some((name) => linkedColumns.cascaded.has(name)) || this.#hasUniqueCollision(columns),
-    );
+    this.collidingColumns = rows.pair.uniqueIndexes
+      .filter(
+        (index) =>
+          index.sourceColumns.some((name) => linkedColumns.cascaded.has(name)) || hasUniqueCollision(db, rows, index),
+      )
+      .map(({ sourceColumns }) => sourceColumns);
   }
 
   /**
@@ -250,21 +253,6 @@ export class TableWrites {
 
   #groups(...kinds: readonly RowGroup['kind'][]): RowGroup[] {
     return this.#chosenRows.restorableGroups().filter(({ kind }) => kinds.includes(kind));
-  }
-
-  /** Whether a live row has the values that another row gets back. False if one of the columns was added since the copy. */
-  #hasUniqueCollision(columns: readonly string[]): boolean {
-    const { pair, tempTable } = this.#chosenRows;
-    const copyColumns = this.#db.prepare(`SELECT * FROM ${pair.copy}`).columns();
-    const copyNames = new Set(copyColumns.map(({ name }) => foldCase(quoteIdentifier(name))));
-    if (!columns.every((name) => copyNames.has(foldCase(name)))) {
-      return false;
-    }
-    const match = columnsEqualSql(liveRowAlias, columns, copyRowAlias, columns);
-    const from = `${tempTable} AS chosen ${joinSideSql(pair, 'copy', 'chosen')} CROSS JOIN ${pair.live} AS ${liveRowAlias} ON ${match}`;
-    const isItself = columnsEqualSql(liveRowAlias, pair.liveKey, 'chosen', keyColumnNames('k', pair.liveKey));
-    const select = `SELECT 1 FROM ${from} WHERE NOT (${isItself}) LIMIT 1`;
-    return columns.length > 0 && this.#db.prepare(select).get() !== undefined;
   }
 }
 

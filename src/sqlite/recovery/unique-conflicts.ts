@@ -4,23 +4,22 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
+import { quoteString } from '../../sql-text/interface.ts';
+import type { IndexColumn } from '../tables/unique-indexes.ts';
 import { type ChosenRows, joinSideSql, type RowGroup } from './chosen-rows.ts';
 import { keyColumnNames } from './row-history.ts';
 import { copyRowAlias, keyMatchesSql, liveRowAlias } from './table-pair.ts';
-
-/** The columns of a unique index. */
-type UniqueColumns = readonly { readonly name: string; readonly collation: string }[];
 
 const otherRowAlias = '_quorate_other';
 
 /**
  * Refuses a restore if a row that was not chosen has a unique value which a chosen row gets back. SQLite would refuse this, too, but
- * without naming the rows.
+ * without naming the rows. Partial and computed indexes are left to SQLite.
  * @throws QuorateError CONSTRAINT_VIOLATION
  */
 export function requireNoUniqueConflicts(db: DatabaseSync, rows: ChosenRows): void {
-  for (const columns of rows.pair.isDropped ? [] : uniqueIndexes(db, rows.pair.name)) {
+  const plainIndexes = rows.pair.uniqueIndexes.filter(({ where, isComputed }) => where === undefined && !isComputed);
+  for (const { columns } of plainIndexes) {
     for (const group of rows.restorableGroups().filter((candidate) => getsKnownValues(candidate, columns))) {
       const conflict = db.prepare(conflictQuerySql(rows, group, columns)).get();
       if (conflict !== undefined) {
@@ -34,34 +33,22 @@ export function requireNoUniqueConflicts(db: DatabaseSync, rows: ChosenRows): vo
   }
 }
 
-/** `new` rows are deleted, and `kept` rows stay as they are. In a missing row, SQLite computes and checks added and generated columns. */
-function getsKnownValues({ kind, columns }: RowGroup, index: UniqueColumns): boolean {
+/** `new` rows are deleted, and `kept` rows stay as they are. In a missing row, SQLite fills and checks added columns. */
+function getsKnownValues({ kind, columns }: RowGroup, index: readonly IndexColumn[]): boolean {
   if (kind === 'missing') {
     return index.every(({ name }) => columns.some((column) => column.name === name));
   }
   return kind !== 'new' && kind !== 'kept';
 }
 
-/** The unique indexes of a table, except partial indexes and those on expressions. */
-function uniqueIndexes(db: DatabaseSync, table: string): UniqueColumns[] {
-  const select = `SELECT list.name AS list, info.name, info.coll AS collation
-    FROM pragma_index_list(?, 'main') AS list, pragma_index_xinfo(list.name, 'main') AS info
-    WHERE list."unique" AND NOT list.partial AND info.key ORDER BY list.name, info.seqno`;
-  const columns = db.prepare(select).all(table) as { list: string; name: string | null; collation: string }[];
-  return [...Map.groupBy(columns, ({ list }) => list).values()].flatMap((index) => {
-    const named = index.flatMap(({ name, collation }) => (name === null ? [] : [{ name, collation }]));
-    return named.length === index.length ? [named] : [];
-  });
-}
-
 function conflictQuerySql(
   { pair, tempTable }: ChosenRows,
   { kind, columnMask, columns: restoredColumns }: RowGroup,
-  columns: UniqueColumns,
+  columns: readonly IndexColumn[],
 ): string {
-  const isRestored = (column: string) => restoredColumns.some((candidate) => candidate.name === column);
+  const isRestored = (column: string | null) => restoredColumns.some((candidate) => candidate.name === column);
   const match = columns.map((column) => {
-    const sql = quoteIdentifier(column.name);
+    const sql = column.expression;
     return `${otherRowAlias}.${sql} = ${isRestored(column.name) ? copyRowAlias : liveRowAlias}.${sql} COLLATE ${column.collation}`;
   });
   const keyDescriptionSql = (alias: string, names: readonly string[]) =>

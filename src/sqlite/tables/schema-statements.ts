@@ -301,3 +301,14 @@ type Definition = Pick<TableShape, 'name' | 'sql'>;
 function schemaRowUpdateSql({ name, sql }: Definition): string {
   return `UPDATE main.sqlite_schema SET sql = ${quoteString(sql)} WHERE type = 'table' AND name = ${quoteString(name)}`;
 }
+
+/** DEFAULT "new" and DEFAULT new are strings; in an expression they would be columns. */
+export function defaultExpression(sql: string): string {
+  const [firstToken, ...others] = tokenize(sql);
+  const isName =
+    firstToken?.kind === 'quoted' ||
+    (firstToken?.kind === 'word' && !/^(NULL|TRUE|FALSE|CURRENT_\w+)$/.test(firstToken.text));
+  return firstToken === undefined || others.length > 0 || !isName
+    ? sql
+    : `'${identifierOf(sql, firstToken).replaceAll("'", "''")}'`;
+}
