@@ -50,11 +50,17 @@ export function addMovedReferences(
  * @throws QuorateError INVALID_ARGUMENT
  */
 export function requireNoMovedGeneratedValues(
+  db: DatabaseSync,
   { child, parent, rule }: Reference,
   freedColumns: readonly string[],
 ): void {
   const sources = rule.parentColumns.flatMap((name) => parent.pair.generatedColumns.get(foldCase(name)) ?? []);
-  if (rule.changesOnParentUpdate && sources.some((name) => freedColumns.includes(name))) {
+  if (!rule.changesOnParentUpdate || !sources.some((name) => freedColumns.includes(name))) {
+    return;
+  }
+  const select = `SELECT 1 FROM ${parent.tempTable} AS chosen ${joinSideSql(parent.pair, 'live', 'chosen')}
+    JOIN ${child.pair.live} AS child ON ${columnsEqualSql(liveRowAlias, rule.parentColumns, 'child', rule.columns)} LIMIT 1`;
+  if (db.prepare(select).get() !== undefined) {
     const message = `a generated value that ${child.pair.name} refers to with ON UPDATE would pass from one row of ${parent.pair.name} to another`;
     throw new QuorateError('INVALID_ARGUMENT', message, {
       hint: `Give the rows of ${parent.pair.name} that have taken such values other ones with UPDATE. Then restore again, with --before-tx instead of --undo-tx.`,

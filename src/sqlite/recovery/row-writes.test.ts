@@ -412,6 +412,25 @@ for (const index of [
   }
 }
 
+for (const [name, index, since, columns] of [
+  ['outside a partial index', "(desc ->> 'k') WHERE json_valid(desc)", 'UPDATE note SET place = place + 5', []],
+  ['beside a plain column', "(place, '' || desc)", 'UPDATE note SET id = 3 WHERE id = 1', []],
+  [
+    'that is not restored',
+    '(place, lower(desc))',
+    "UPDATE note SET place = 3 - place; UPDATE note SET desc = 'z'",
+    ['place'],
+  ],
+] as const) {
+  test(`an index expression gets no other value for a column ${name}`, () => {
+    const before = `CREATE TABLE note (id INTEGER PRIMARY KEY, place, desc TEXT NOT NULL CHECK (length(desc) = 1));
+      CREATE UNIQUE INDEX notes ON note ${index}; INSERT INTO note VALUES (1, 1, 'x'), (2, 2, 'y')`;
+    using files = new Files([before], [since]);
+    files.restore({ tables: ['note'], columns });
+    assert.deepEqual(files.query('SELECT id || place FROM note ORDER BY id'), [['11'], ['22']]);
+  });
+}
+
 test('the live value of a generated column causes no conflict for a row that gets another one', () => {
   const before = [people, 'CREATE UNIQUE INDEX names ON person (team, folded)'];
   using files = new Files(before, ["UPDATE person SET name = 'b', team = 2 WHERE id = 1"]);

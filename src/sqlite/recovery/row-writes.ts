@@ -114,9 +114,9 @@ function checkedTables({ tables, chosenByTable, recreatedTables }: RowComparison
     });
   });
   for (const reference of referencesIn(chosenByTable)) {
-    const freedColumns = orderedTables[written.indexOf(reference.parent)]?.collidingColumns.flat() ?? [];
+    const freedColumns = orderedTables[written.indexOf(reference.parent)]?.collidingColumns ?? [];
     requireNoCascadedKeys(tables.db, reference, freedColumns);
-    requireNoMovedGeneratedValues(reference, freedColumns);
+    requireNoMovedGeneratedValues(tables.db, reference, freedColumns);
   }
   return orderedTables;
 }

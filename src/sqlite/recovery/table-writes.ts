@@ -3,7 +3,7 @@ import { foldCase, quoteIdentifier, quoteString } from '../../sql-text/interface
 import { RawText, type StoredValue } from '../encoding/byte-reader.ts';
 import { batchByLength, maxInsertLength, valuesTupleSql } from '../import/dump.ts';
 import type { ChosenRow, ChosenRows, RowGroup } from './chosen-rows.ts';
-import { copyRowAlias, copySchema, type PairedColumn } from './table-pair.ts';
+import { copyRowAlias, copySchema, type PairedColumn, type PairedIndex } from './table-pair.ts';
 import { hasUniqueCollision } from './unique-collisions.ts';
 
 /** A statement for the live database. */
@@ -30,8 +30,8 @@ interface LinkedColumns {
  * is one phase, which the caller runs for all tables before the next. The statements override the conflict clauses of the table.
  */
 export class TableWrites {
-  /** The columns of each unique index that needs temporary values. */
-  readonly collidingColumns: readonly (readonly string[])[];
+  /** The unique indexes that need temporary values. */
+  readonly #collidingIndexes: readonly PairedIndex[];
   readonly #db: DatabaseSync;
   readonly #chosenRows: ChosenRows;
   readonly #linkedColumns: LinkedColumns;
@@ -45,12 +45,15 @@ export class TableWrites {
     this.#db = db;
     this.#chosenRows = rows;
     this.#quotedTable = quoteIdentifier(rows.pair.name);
-    this.collidingColumns = rows.pair.uniqueIndexes
-      .filter(
-        (index) =>
-          index.sourceColumns.some((name) => linkedColumns.cascaded.has(name)) || hasUniqueCollision(db, rows, index),
-      )
-      .map(({ sourceColumns }) => sourceColumns);
+    this.#collidingIndexes = rows.pair.uniqueIndexes.filter(
+      (index) =>
+        index.sourceColumns.some((name) => linkedColumns.cascaded.has(name)) || hasUniqueCollision(db, rows, index),
+    );
+  }
+
+  /** The columns that may get temporary values. */
+  get collidingColumns(): string[] {
+    return this.#collidingIndexes.flatMap(({ sourceColumns }) => sourceColumns);
   }
 
   /**
@@ -76,21 +79,26 @@ export class TableWrites {
    * at once, so two rows could not exchange their values. A cascade can cause such a collision during the restore.
    */
   *free(): Generator<Write> {
-    const freed = new Set<string>();
-    for (const names of this.collidingColumns) {
-      const remainingColumns = names.filter((name) => !freed.has(name) && !this.#isKey(name));
-      yield* this.#setInterimValues(
-        remainingColumns,
-        (column) => this.#placeholder(column),
-        'changed',
-        'replaced',
-        'unlinked',
-        'new',
-      );
-      for (const name of remainingColumns) {
-        freed.add(name);
-      }
-    }
+    yield* this.#setInterimValues(
+      this.collidingColumns.filter((name) => !this.#isKey(name)),
+      (column, group) =>
+        this.#freedColumns(group).includes(column.sql)
+          ? this.#placeholder(column)
+          : `${this.#quotedTable}.${column.sql}`,
+      'changed',
+      'replaced',
+      'unlinked',
+      'new',
+    );
+  }
+
+  /** Prefers the plain columns of each index, because an expression may refuse a temporary value. */
+  #freedColumns(group: RowGroup): string[] {
+    const writable = group.columns.map(({ sql }) => sql).filter((name) => !this.#isKey(name));
+    return this.#collidingIndexes.flatMap(({ columns, sourceColumns }) => {
+      const plain = writable.filter((name) => columns.some(({ expression }) => expression === name));
+      return plain.length > 0 ? plain : sourceColumns;
+    });
   }
 
   /**
@@ -104,12 +112,12 @@ export class TableWrites {
   /** Sets columns to interim values. These updates also verify the compared values, so later ones need not. */
   *#setInterimValues(
     names: readonly string[],
-    newValue: (column: PairedColumn) => string,
+    newValue: (column: PairedColumn, group: RowGroup) => string,
     ...kinds: readonly RowGroup['kind'][]
   ): Generator<Write> {
     for (const group of this.#groups(...kinds)) {
       const columns = group.columns.filter(({ sql }) => names.includes(sql));
-      yield* this.#updates(group, columns, newValue);
+      yield* this.#updates(group, columns, (column) => newValue(column, group));
     }
     for (const name of names) {
       this.#verifiedColumns.add(name);

@@ -11,14 +11,16 @@ const chosenAlias = '_quorate_chosen';
 
 /** Whether a live row has the entry in this index that another row gets back. */
 export function hasUniqueCollision(db: DatabaseSync, { pair, tempTable }: ChosenRows, index: UniqueIndex): boolean {
-  const restoredRow = restoredRowSql(db, pair);
+  const isIndexed = index.where ?? '1';
+  // Both rows have the name of the table, because the condition of a partial index can use it.
+  const restoredRow = `(${restoredRowSql(db, pair)}) AS ${quoteIdentifier(pair.name)} WHERE ${isIndexed}`;
+  // Without `+`, the affinity of the copy's column could keep SQLite from using the index.
   const matches = index.columns.map(
     ({ expression, collation }) =>
-      `(${expression}) = (SELECT ${expression} FROM (${restoredRow})) COLLATE ${quoteIdentifier(collation)}`,
+      `(${expression}) COLLATE ${quoteIdentifier(collation)} = +(SELECT ${expression} FROM ${restoredRow})`,
   );
-  // The live table has no alias, because the condition of a partial index can name it.
   const holder = `SELECT 1 FROM ${pair.live}
-    WHERE ${matches.join(' AND ')} AND (${index.where ?? '1'}) AND NOT (${isChosenRowSql(pair)})`;
+    WHERE (${isIndexed}) AND ${matches.join(' AND ')} AND NOT (${isChosenRowSql(pair)})`;
   const select = `SELECT 1 FROM ${tempTable} AS ${chosenAlias} ${joinSideSql(pair, 'copy', chosenAlias)}
     WHERE EXISTS (${holder}) LIMIT 1`;
   return db.prepare(select).get() !== undefined;
@@ -29,11 +31,14 @@ function restoredRowSql(db: DatabaseSync, pair: TablePair): string {
   const select = db.prepare("SELECT name, coalesce(dflt_value, 'NULL') AS initial FROM pragma_table_xinfo(?, 'main')");
   const values = (select.all(pair.name) as { name: string; initial: string }[]).map(({ name, initial }) => {
     const column = quoteIdentifier(name);
-    if (pair.copyColumns.has(foldCase(column))) {
-      return `${copyRowAlias}.${column} AS ${column}`;
-    }
     const liveValue = `(SELECT ${column} FROM ${pair.live} WHERE ${isChosenRowSql(pair)})`;
-    return `iif(${chosenAlias}.kind = 'missing', ${defaultExpression(initial)}, ${liveValue}) AS ${column}`;
+    if (!pair.copyColumns.has(foldCase(column))) {
+      // The default can end with a comment.
+      return `iif(${chosenAlias}.kind = 'missing', ${defaultExpression(initial)}\n, ${liveValue}) AS ${column}`;
+    }
+    const position = pair.columns.findIndex(({ sql }) => sql === column);
+    const isKept = position < 0 ? '0' : `substr(${chosenAlias}.mask, ${position + 1}, 1) = '0'`;
+    return `iif(${isKept}, ${liveValue}, ${copyRowAlias}.${column}) AS ${column}`;
   });
   return `SELECT ${values.join(', ')}`;
 }

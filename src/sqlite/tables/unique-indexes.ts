@@ -28,23 +28,23 @@ export function uniqueIndexes(db: DatabaseSync, table: TableShape): UniqueIndex[
     .all(table.name) as unknown as { name: string; partial: number | bigint; sql: string }[];
   return indexes.map((index) => {
     const columns = db
-      .prepare("SELECT name, coll AS collation FROM pragma_index_xinfo(?, 'main') WHERE key ORDER BY seqno")
-      .all(index.name) as unknown as Omit<IndexColumn, 'expression'>[];
-    const expressions = columns.some(({ name }) => name === null) ? indexExpressions(index.sql) : [];
+      .prepare("SELECT name, coll AS collation, desc FROM pragma_index_xinfo(?, 'main') WHERE key ORDER BY seqno")
+      .all(index.name) as unknown as { name: string | null; collation: string; desc: number | bigint }[];
+    const terms = columns.some(({ name }) => name === null) ? parseTableDefinition(index.sql).parts : [];
     return {
-      columns: columns.map(({ name, collation }, i) => ({
+      columns: columns.map(({ name, collation, desc }, i) => ({
         name,
         collation,
-        expression: name === null ? (expressions[i] ?? '') : quoteIdentifier(name),
+        expression: name === null ? withoutSortOrder(terms[i]?.sql ?? '', Boolean(desc)) : quoteIdentifier(name),
       })),
       where: index.partial ? indexCondition(index.sql) : undefined,
     };
   });
 }
 
-/** The expressions in `CREATE UNIQUE INDEX name ON table (expression [ASC | DESC], …)`. */
-function indexExpressions(sql: string): string[] {
-  return parseTableDefinition(sql).parts.map((part) => part.sql.replace(/\b(ASC|DESC)$/i, ''));
+/** An ascending expression can end with a column that is named `desc`. */
+function withoutSortOrder(term: string, isDescending: boolean): string {
+  return term.replace(isDescending ? /\bDESC$/i : /\bASC$/i, '');
 }
 
 /** The text after WHERE, without a final comment. */
