@@ -344,3 +344,15 @@ test('a value that a STRICT table does not store can have any type, also after a
   assert.throws(() => pair.run("REPLACE INTO t VALUES (1, 'x')"), /cannot store TEXT/);
   assert.deepEqual(pair.queryReplica('SELECT n FROM t'), [{ n: 11 }, { n: 2 }]);
 });
+
+test('an exhausted AUTOINCREMENT counter undoes its whole statement, and keeps the earlier ones', () => {
+  using comparison = new SqliteComparison();
+  comparison.runAndCompare('CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, a)');
+  const outcomes = comparison.run([
+    'INSERT INTO t VALUES (9223372036854775806, 1)',
+    'INSERT OR IGNORE INTO t (a) VALUES (2), (3)',
+    'INSERT INTO t VALUES (1, 4)',
+  ]);
+  assert.deepEqual(outcomes, [1, 'database or disk is full', 1, 0]);
+  comparison.assertEqual();
+});

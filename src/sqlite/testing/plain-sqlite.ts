@@ -34,6 +34,8 @@ export class PlainSqlite implements Disposable {
   /** The file before the first commit of the open batch. */
   #beforeBatch: Uint8Array | undefined;
   #hasSeenLargestInteger = false;
+  /** The pragmas and the successful statements of the latest client transaction. */
+  #transaction: { pragmas: TransactionPragmas; statements: Statement[] } = { pragmas: {}, statements: [] };
 
   constructor(file: string) {
     this.#file = file;
@@ -44,7 +46,9 @@ export class PlainSqlite implements Disposable {
     return this.#db.isTransaction;
   }
 
-  begin({ foreignKeys = true, legacyAlterTable = false, deferForeignKeys = false }: TransactionPragmas): void {
+  begin(pragmas: TransactionPragmas): void {
+    const { foreignKeys = true, legacyAlterTable = false, deferForeignKeys = false } = pragmas;
+    this.#transaction = { pragmas, statements: [] };
     this.#beforeBatch ??= readFileSync(this.#file);
     this.#db.exec(`PRAGMA foreign_keys = ${foreignKeys}; PRAGMA legacy_alter_table = ${legacyAlterTable}; BEGIN`);
     if (deferForeignKeys) {
@@ -59,6 +63,23 @@ export class PlainSqlite implements Disposable {
    * rows that a REPLACE writes, unless the table has a trigger for updates. Its answer with such a trigger counts then.
    */
   run(statement: Statement, onPrimary: Outcome): Outcome {
+    const outcome = this.#runAtomically(statement, onPrimary);
+    if (typeof outcome !== 'string') {
+      this.#transaction.statements.push(statement);
+    }
+    return outcome;
+  }
+
+  /** Brings back a transaction that an error has ended, as if only the failed statement had been undone. */
+  repeatTransaction(): void {
+    const { pragmas, statements } = this.#transaction;
+    this.begin(pragmas);
+    for (const statement of statements) {
+      this.run(statement, noChanges);
+    }
+  }
+
+  #runAtomically(statement: Statement, onPrimary: Outcome): Outcome {
     const db = this.#db;
     this.#hasSeenLargestInteger ||=
       statement.sql.includes(String(largestInteger)) ||

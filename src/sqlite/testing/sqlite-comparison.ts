@@ -141,6 +141,11 @@ export class SqliteComparison implements Disposable {
     const outcome = isQuorateError(result) ? result.message : result;
     if (this.#plainSqlite !== undefined && !this.#isRefusal(result)) {
       const onPlainSqlite = this.#plainSqlite.run(statement, outcome);
+      if (onPlainSqlite === 'database or disk is full' && this.inBatch && !this.#plainSqlite.inTransaction) {
+        // SQLITE_FULL undoes only the statement if that has a journal, which the capture triggers of a primary can cause.
+        // https://sqlite.org/lang_transaction.html allows both outcomes.
+        this.#plainSqlite.repeatTransaction();
+      }
       if (
         typeof outcome !== 'string' ||
         typeof onPlainSqlite !== 'string' ||
