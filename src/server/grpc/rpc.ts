@@ -178,7 +178,9 @@ export async function statusAfter(
 
 /** Counts an error, logs it if it is a bug, and returns it in the form for callers. */
 export function noteFailure(context: RpcContext, thrown: unknown): QuorateError {
-  const error = asQuorateError(thrown);
+  // Work that is aborted because its caller has gone throws the reason of the signal.
+  const isAborted = thrown instanceof Error && thrown.name === 'AbortError';
+  const error = asQuorateError(thrown, isAborted ? 'CANCELLED' : 'INTERNAL');
   tracing()?.fail(error);
   context.errors.set(error.code, (context.errors.get(error.code) ?? 0) + 1);
   if (error.code === 'INTERNAL') {
