@@ -5,6 +5,7 @@ import { createServer } from 'node:net';
 import path from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { type GroupConfig, GroupStore, type ManagedEtcd, openCoordinator } from '../../src/cluster/interface.ts';
+import { MemberFile } from '../../src/cluster/managed-etcd/member-file.ts';
 import { createNodeRuntime } from '../../src/runtime/interface.ts';
 import { quorate } from '../command-line.ts';
 import { SmallDisk } from '../exhaustion/small-disk.ts';
@@ -69,6 +70,22 @@ describe('managed etcd', { skip: etcdMissing }, () => {
     await one.removeMember('three');
     await until('the fourth node runs a member', () => four.processId !== undefined);
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
+  });
+
+  test('a node that was killed while it filled a vacancy starts without the others, and fills it later', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.start('one', { found: true });
+    const { directory, host, peerPort } = await cluster.options('two');
+    const { members = [] } = new MemberFile((await cluster.options('one')).directory, runtime).content ?? {};
+    const begin = await one.addMember({ name: 'two', peerUrl: `https://${host}:${peerPort}` });
+    mkdirSync(directory, { recursive: true });
+    new MemberFile(directory, runtime).write({ members, begin });
+    await cluster.stop('one');
+    await cluster.change('two', { belongsToCluster: async () => true });
+    await cluster.start('two');
+    await cluster.stop('two');
+    await cluster.start('two');
+    await cluster.untilRoles(await cluster.start('one'), ['leader', 'learner']);
   });
 
   test('a node that has lost its disk founds no second cluster', async (t) => {

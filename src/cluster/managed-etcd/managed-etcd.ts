@@ -620,9 +620,13 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Starts a member on this node when the cluster has fewer than it may have, to restore its fault tolerance. */
   async #fillVacancy(): Promise<void> {
     const members = this.#memberFile.content?.members ?? [];
-    const hasVacancy = hasVacancyFor(this.#options.name, this.#seating);
+    const { name, host, peerPort, directory } = this.#options;
+    const peerUrl = urlOf(host, peerPort);
+    const hasVacancy = hasVacancyFor(name, this.#seating);
     // A node without a process can still be listed, if its folder is an old copy that lacks the member that it has had since.
-    const isListed = this.#ownMember !== undefined;
+    // An interrupted attempt leaves a learner without a name.
+    const isListed =
+      this.#ownMember !== undefined || members.some((member) => member.name === '' && member.peerUrl === peerUrl);
     const mayServe = (hasVacancy || isListed) && (await this.#belongsToCluster());
     this.#vacantRounds = mayServe ? this.#vacantRounds + 1 : 0;
     if (this.#vacantRounds < minVacantRounds || this.#runtime.clock.monotonicMs() < this.#nextVacancyFillAtMs) {
@@ -635,8 +639,6 @@ export class ManagedEtcd implements AsyncDisposable {
     if (incompatibility !== undefined) {
       return this.#postponeVacancyFill(incompatibility);
     }
-    const { name, host, peerPort, directory } = this.#options;
-    const peerUrl = urlOf(host, peerPort);
     const begin = this.#buildInvitation(name, peerUrl, await this.#administration.addLearner(peerUrl));
     this.#isJoining = true;
     try {
@@ -866,10 +868,10 @@ async function requireNoMajority(
   }
 }
 
-/** Stores how a member without data begins. Returns whether it has none. @throws QuorateError MEMBER_NOT_FOUND */
+/** Stores how a member without data begins. Returns whether its node cannot start without it. @throws QuorateError MEMBER_NOT_FOUND */
 function prepareMemberFolder({ directory, begin }: ManagedEtcdOptions, file: MemberFile, runtime: Runtime): boolean {
   runtime.files.makeDirectorySync(directory);
-  const { removed = false, begin: earlier } = file.content ?? {};
+  const { removed = false, begin: earlier, members = [] } = file.content ?? {};
   const joinsAgain = removed && begin !== undefined && 'initialCluster' in begin;
   if (joinsAgain) {
     runtime.files.removeSync(dataFolder(directory));
@@ -880,6 +882,11 @@ function prepareMemberFolder({ directory, begin }: ManagedEtcdOptions, file: Mem
   const first = begin ?? earlier;
   if (first === undefined) {
     throw dataMissingError(directory);
+  }
+  if (begin === undefined && 'initialCluster' in first && members.length > 0) {
+    // The node has stopped while it filled a vacancy. That invitation may no longer hold, so maintenance begins again.
+    file.write({ members, removed: true });
+    return false;
   }
   const isMember = 'found' in first || first.initialCluster !== '';
   file.write({ members: [], begin: first, ...(!isMember && { removed: true }) });
