@@ -105,6 +105,19 @@ test('a tail that is older than the end of a replica is not ahead of it, and may
   assert.equal((await findCommonPosition(later, ends)).txId, 3);
 });
 
+for (const [outcome, committedTxId, firstTxId] of [
+  ['called diverged', 4, 1],
+  ['truncated', 3, 1],
+  ['replaced by a snapshot', 4, 7],
+] as const) {
+  test(`a log of a later term is not ${outcome} for an upstream that has only promised that term`, async () => {
+    const source = upstream('abcdefgh', 'replica', 8, firstTxId);
+    const promised: ReplicationSource = { ...source, positions: () => ({ ...source.positions(), term: 2 }) };
+    const later = { durable: { ...at('abcx', 4), term: 2 }, committed: at('abcx', committedTxId), between: [] };
+    await assert.rejects(findCommonPosition(promised, later), { code: 'UNAVAILABLE' });
+  });
+}
+
 /** A history whose transactions after `common` are its own, and which has dropped those before `first`. */
 function history(tipTxId: number, common: number, own: string, first = 1): HashedHistory & { rounds: number } {
   return {

@@ -16,24 +16,39 @@ import { genesisHash, type LogPosition } from '../log/interface.ts';
  * diverged, which is always an error.
  */
 export async function findCommonPosition(source: ReplicationSource, ends: LogEnds): Promise<LogPosition> {
+  if (source.role !== 'primary') {
+    await requireRecordsOfTerm(source, ends.durable.term);
+  }
   requireInLog(source, ends.durable.txId);
   if (await hasPosition(source, ends.durable)) {
     return ends.durable;
   }
   if (await maySourceBeBehind(source, ends.durable)) {
-    throw new QuorateError(
-      'UNAVAILABLE',
-      `this upstream is itself a replica and is behind: it is at transaction ${source.exportableTxId()}, the replica at ${ends.durable.txId}`,
-      {
-        hint: 'It catches up automatically. If that takes too long, follow the primary directly.',
-      },
-    );
+    throw sourceBehindError(`it is at transaction ${source.exportableTxId()}, the replica at ${ends.durable.txId}`);
   }
   requireInLog(source, ends.committed.txId);
   if (!(await hasPosition(source, ends.committed))) {
     throw divergenceError(source, ends.committed);
   }
   return findNewestCommonPosition(source, [...ends.between, ends.committed]);
+}
+
+/**
+ * A fenced primary, or a candidate that has not caught up, reports the term that it has promised, and so passes the check of terms. However
+ * long its log is, it must not replace records of a later term than its own, because those may be acknowledged.
+ * @throws QuorateError UNAVAILABLE
+ */
+async function requireRecordsOfTerm(source: ReplicationSource, term: number): Promise<void> {
+  const end = await source.positionOf(source.exportableTxId());
+  if (end !== undefined && end.term < term && term <= source.positions().term) {
+    throw sourceBehindError(`its log ends in term ${end.term}, that of the replica in term ${term}`);
+  }
+}
+
+function sourceBehindError(positions: string): QuorateError {
+  return new QuorateError('UNAVAILABLE', `this upstream is itself a replica and is behind: ${positions}`, {
+    hint: 'It catches up automatically. If that takes too long, follow the primary directly.',
+  });
 }
 
 /**
