@@ -308,7 +308,5 @@ export function defaultExpression(sql: string): string {
   const isName =
     firstToken?.kind === 'quoted' ||
     (firstToken?.kind === 'word' && !/^(NULL|TRUE|FALSE|CURRENT_\w+)$/.test(firstToken.text));
-  return firstToken === undefined || others.length > 0 || !isName
-    ? sql
-    : `'${identifierOf(sql, firstToken).replaceAll("'", "''")}'`;
+  return firstToken === undefined || others.length > 0 || !isName ? sql : quoteString(identifierOf(sql, firstToken));
 }
