@@ -28,23 +28,25 @@ export function uniqueIndexes(db: DatabaseSync, table: TableShape): UniqueIndex[
     .all(table.name) as unknown as { name: string; partial: number | bigint; sql: string }[];
   return indexes.map((index) => {
     const columns = db
-      .prepare("SELECT name, coll AS collation, desc FROM pragma_index_xinfo(?, 'main') WHERE key ORDER BY seqno")
-      .all(index.name) as unknown as { name: string | null; collation: string; desc: number | bigint }[];
+      .prepare("SELECT name, coll AS collation FROM pragma_index_xinfo(?, 'main') WHERE key ORDER BY seqno")
+      .all(index.name) as unknown as Omit<IndexColumn, 'expression'>[];
     const terms = columns.some(({ name }) => name === null) ? parseTableDefinition(index.sql).parts : [];
     return {
-      columns: columns.map(({ name, collation, desc }, i) => ({
+      columns: columns.map(({ name, collation }, i) => ({
         name,
         collation,
-        expression: name === null ? withoutSortOrder(terms[i]?.sql ?? '', Boolean(desc)) : quoteIdentifier(name),
+        expression: name === null ? withoutSortOrder(terms[i]?.sql ?? '') : quoteIdentifier(name),
       })),
       where: index.partial ? indexCondition(index.sql) : undefined,
     };
   });
 }
 
-/** An ascending expression can end with a column that is named `desc`. */
-function withoutSortOrder(term: string, isDescending: boolean): string {
-  return term.replace(isDescending ? /\bDESC$/i : /\bASC$/i, '');
+/** After an operator, `desc` is a column. The flag in `index_xinfo` cannot decide that, because old file formats ignore DESC. */
+function withoutSortOrder(term: string): string {
+  const previous = tokenize(term).at(-2);
+  const endsWithOperand = previous?.kind === 'symbol' && previous.text !== ')';
+  return endsWithOperand ? term : term.replace(/\b(ASC|DESC)$/i, '');
 }
 
 /** The text after WHERE, without a final comment. */
