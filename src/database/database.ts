@@ -97,6 +97,7 @@ export class Database implements AsyncDisposable {
   #isOpen = false;
   readonly #watchdog: WriterWatchdog;
   #failure: DatabaseFailure | undefined;
+  #hasClosedCleanly = false;
   readonly #ackRelay = new AckRelay((update) => this.#send('acksChanged', update));
   readonly uploadAcks: UploadAcks = {
     awaitedTxId: () => this.#ackRelay.awaitedUploadTxId,
@@ -614,6 +615,11 @@ export class Database implements AsyncDisposable {
     return this.#failure;
   }
 
+  /** Whether the database is closed, without a failure, and its writer did not crash before it had finished. */
+  get hasClosedCleanly(): boolean {
+    return this.#hasClosedCleanly;
+  }
+
   /** Whether reads on this node include the transaction. */
   isVisible(position: Position): boolean {
     return this.#positions.presenceOf(position) === 'shown';
@@ -767,6 +773,7 @@ export class Database implements AsyncDisposable {
     this.#replicaHolds.close();
     await this.#snapshotInbox.pause();
     await this.#writer?.stop();
+    this.#hasClosedCleanly = this.#writer?.client.hasFailed === false && this.#failure === undefined;
     this.#writer = undefined;
     this.#snapshots.closeFiles();
     if (!this.#isDiscarded) {

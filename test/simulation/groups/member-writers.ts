@@ -65,7 +65,8 @@ export class MemberWriters
       client,
       blockedMs: () => (this.#time.nowMs < life.stall.untilMs ? this.#time.nowMs - life.stall.sinceMs : 0),
       stop: async () => {
-        await (life.hasEnded ? undefined : Promise.race([crashed.promise, stop()]));
+        // As with a real thread, the host learns of a crash only from its report.
+        await Promise.race([crashed.promise, stop()]);
         if (this.#writers.get(start.name) === writer) {
           this.#writers.delete(start.name);
         }

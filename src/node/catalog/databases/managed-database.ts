@@ -652,7 +652,7 @@ export class ManagedDatabase {
     this.#keepsTerm = this.specification.isInGroup && database?.settings.role === 'primary';
     try {
       await this.#close('idle');
-      isClean = database?.positions().tip === tip && database?.failure() === undefined;
+      isClean = database?.positions().tip === tip && database?.hasClosedCleanly === true;
     } finally {
       this.#keepsTerm &&= isClean;
       this.#services.groups()?.onDatabaseClosed(this.name);
