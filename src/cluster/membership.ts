@@ -382,11 +382,15 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (local === undefined) {
       throw new QuorateError('WRONG_ROLE', 'a witness has no data and cannot promise a term');
     }
-    // A primary that promises a higher term must stop committing in its own.
+    this.#withdrawBefore(term);
+    return await local.promise(term, candidate);
+  }
+
+  /** A primary that promises or confirms a later term must stop committing in its own. */
+  #withdrawBefore(term: number): void {
     if (this.#term !== undefined && this.#term.number < term) {
       this.#term.lease.withdraw();
     }
-    return await local.promise(term, candidate);
   }
 
   get #mayVote(): boolean {
@@ -411,6 +415,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (term < promised) {
       throw new QuorateError('STALE_TERM', `this member follows term ${promised}, not ${term}`);
     }
+    this.#withdrawBefore(term);
     this.#confirmation = { term, untilMs: this.#nowMs + forMs };
   }
 

@@ -76,6 +76,8 @@ export class NodeLease {
    */
   #nextEpochNotBeforeMs = -Infinity;
   #renewalsOnTimeSinceMs = Infinity;
+  /** The latest period in which the lease has not lapsed for longer than its duration, for any holder. */
+  #continuous = { sinceMs: -Infinity, untilMs: -Infinity };
   #isRenewing = false;
   #isFailsafe = false;
   #isExpired = false;
@@ -106,6 +108,13 @@ export class NodeLease {
   /** Since when all renewals have reached the coordinator in time; Infinity after one that has not. */
   get renewalsOnTimeSinceMs(): number {
     return this.#renewalsOnTimeSinceMs;
+  }
+
+  /** Since when the lease has not lapsed for longer than its duration, for any holder. During such a lapse, this is the current time. */
+  get continuousSinceMs(): number {
+    const { sinceMs, untilMs } = this.#continuous;
+    const nowMs = this.#nowMs;
+    return nowMs - untilMs > this.#options.leaseMs ? nowMs : sinceMs;
   }
 
   get #nowMs(): number {
@@ -358,6 +367,9 @@ export class NodeLease {
     const latestMs = Math.max(this.#renewedUntilMs, this.#confirmationLimitMs);
     const isConfirming = latestMs > this.#renewedUntilMs;
     this.#setExpired(isConfirming ? !this.#isValidForAllHolders : this.#nowMs >= latestMs);
+    if (!this.#isExpired) {
+      this.#continuous = { sinceMs: this.continuousSinceMs, untilMs: latestMs };
+    }
     this.#schedule.after(latestMs - this.#nowMs + 1, () => this.#setExpired(!this.#isValidForAllHolders), 'expiry');
   }
 

@@ -11,11 +11,12 @@ import { countsInQuorumSize, mayLeadFromBucket } from '../promotion-rules.ts';
 import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase, PlannedSwitch } from '../types.ts';
 import { GroupHeartbeat } from './group-heartbeat.ts';
 import type { LeaseHolder, NodeLease } from './node-lease.ts';
+import { SuccessorCheck } from './successor-check.ts';
 import { fixedLease, leaseEnd, type TermLease } from './term-lease.ts';
 
 export interface PrimaryLeaseOptions {
   readonly store: GroupStore;
-  readonly peers: Pick<GroupPeers, 'confirmPrimary'>;
+  readonly peers: Pick<GroupPeers, 'confirmPrimary' | 'requestView'>;
   /** This node's copy of the database. */
   readonly local: MemberDatabase;
   readonly runtime: Runtime;
@@ -41,11 +42,14 @@ export interface PrimaryLeaseOptions {
  */
 export class PrimaryLease implements LeaseHolder {
   readonly #options: PrimaryLeaseOptions;
+  readonly #successorCheck: SuccessorCheck;
   #lease: TermLease;
   #nodeLease: NodeLease | undefined;
   #acquiredRevision: number;
   #leaseMs: number;
   #publishedUntilMs = -Infinity;
+  /** The end of the lease when it was last seen to be valid. */
+  #lastValidUntilMs: number;
   #isWithdrawn = false;
   #isReplaceableByAnyNode = false;
   /** The last transaction of the log before this term, as far as known. */
@@ -60,6 +64,12 @@ export class PrimaryLease implements LeaseHolder {
     this.#leaseMs = options.leaseMs;
     // A fixed lease is one that nothing renews. One that ends at -Infinity allows no commits.
     this.#lease = fixedLease(leaseEnd(options.sinceMs, options.leaseMs));
+    this.#lastValidUntilMs = this.#lease.untilMs;
+    this.#successorCheck = new SuccessorCheck({
+      ...options,
+      onSuccessor: () => this.#onReplaced(),
+      onEnded: () => this.#isWithdrawn || this.onLeaseEndChanged(),
+    });
     this.#publishEnd();
   }
 
@@ -78,7 +88,16 @@ export class PrimaryLease implements LeaseHolder {
   }
 
   get isValid(): boolean {
-    return this.#options.runtime.clock.monotonicMs() < this.#lease.untilMs;
+    return this.#options.runtime.clock.monotonicMs() < this.#usableUntilMs;
+  }
+
+  /** Whether the lease has returned after a long lapse, and the other members are being asked for a later term. */
+  get isCheckingForSuccessor(): boolean {
+    return this.#successorCheck.isRunning;
+  }
+
+  get #usableUntilMs(): number {
+    return this.isCheckingForSuccessor ? -Infinity : this.#lease.untilMs;
   }
 
   get isWithdrawn(): boolean {
@@ -118,7 +137,7 @@ export class PrimaryLease implements LeaseHolder {
 
   /** Starts heartbeats, unless they run. */
   useHeartbeat(): void {
-    const { store, local, runtime, database, term, onLost } = this.#options;
+    const { store, local, runtime, database, term } = this.#options;
     if (this.#isWithdrawn || this.hasHeartbeat) {
       return;
     }
@@ -138,13 +157,18 @@ export class PrimaryLease implements LeaseHolder {
         // The writer rejects writes by itself. Ending the streams tells replicas of earlier versions that there is no primary.
         local.endStreams();
       },
-      onLost: () => {
-        this.withdraw();
-        onLost();
-      },
+      onLost: () => this.#onReplaced(),
     });
     this.#replaceLease(heartbeat);
     heartbeat.start();
+  }
+
+  /** Ends this term. One that has already ended must leave the database alone, which may have the lease of a later term by now. */
+  #onReplaced(): void {
+    if (!this.#isWithdrawn) {
+      this.withdraw();
+      this.#options.onLost();
+    }
   }
 
   /**
@@ -225,10 +249,26 @@ export class PrimaryLease implements LeaseHolder {
    */
   #publishEnd(): void {
     const { local, runtime } = this.#options;
-    const { untilMs } = this.#lease;
+    this.#checkAfterLongLapse();
+    const untilMs = this.#usableUntilMs;
     const mayReturn = untilMs === -Infinity && !this.#isWithdrawn;
     this.#publishedUntilMs = mayReturn ? Math.min(this.#publishedUntilMs, runtime.clock.monotonicMs()) : untilMs;
     local.setLease(this.#publishedUntilMs);
+  }
+
+  /** Starts a `SuccessorCheck` if the lease has returned after more than its duration. A coordinator is not restored faster than that. */
+  #checkAfterLongLapse(): void {
+    const nowMs = this.#options.runtime.clock.monotonicMs();
+    const { untilMs } = this.#lease;
+    if (nowMs >= untilMs) {
+      return;
+    }
+    // An idle database is not told of renewals, so only the lease of its node knows whether there was a lapse.
+    const lapseMs = (this.#nodeLease?.continuousSinceMs ?? nowMs) - this.#lastValidUntilMs;
+    this.#lastValidUntilMs = untilMs;
+    if (lapseMs > this.#leaseMs) {
+      this.#successorCheck.start();
+    }
   }
 
   #leaderEntry(): LeaderEntry {

@@ -525,7 +525,7 @@ export class Groups implements AsyncDisposable {
       if (primary === undefined || isDetached) {
         membership.requestPrimary();
       }
-      return primary !== undefined && !isDetached;
+      return primary !== undefined && !isDetached && term?.lease.isCheckingForSuccessor !== true;
     });
   }
 
