@@ -703,7 +703,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       sinceMs,
       leaseMs: config.failover.leaseMs,
       slackMs: () => coordination.slackMs,
-      onLost: () => local.isOpen && this.scheduleReconcile(),
+      onStateChanged: () => local.isOpen && this.scheduleReconcile(),
     });
     if (this.#schedule.hasEnded) {
       lease.withdraw();

@@ -30,7 +30,7 @@ test('heartbeats say where the log ended before the term, also when it has grown
     leaseMs: 60_000,
     config: () => undefined,
     slackMs: () => 0,
-    onLost: () => {},
+    onStateChanged: () => {},
   });
   lease.useHeartbeat();
   durable = { term: 2, txId: 75 };
@@ -65,7 +65,7 @@ test('after a long silence, no heartbeat overwrites a later term that a restored
     leaseMs: 60_000,
     config: () => undefined,
     slackMs: () => 0,
-    onLost: lost.resolve,
+    onStateChanged: lost.resolve,
   });
   lease.useHeartbeat();
   await lost.promise;

@@ -10,7 +10,7 @@ test('the database sees the end of an epoch as an expiry that never moves, until
     leaseMs: 1_000,
     runtime: { clock: { monotonicMs: () => nowMs } },
     local: { isOpen: true, setLease: (untilMs: number) => ends.push(untilMs) },
-    onLost: () => {},
+    onStateChanged: () => {},
   } as unknown as PrimaryLeaseOptions);
   lease.onEpochEnded();
   assert.equal(lease.isValid, false);

@@ -31,8 +31,8 @@ export interface PrimaryLeaseOptions {
   readonly config: () => GroupConfig | undefined;
   /** Extra milliseconds for timeouts while this node is short of processor time. */
   readonly slackMs: () => number;
-  /** Called when another member has become primary, or the epoch of the node has ended. */
-  readonly onLost: () => void;
+  /** Called when another member has become primary, or the epoch of the node or a `SuccessorCheck` has ended. */
+  readonly onStateChanged: () => void;
 }
 
 /**
@@ -68,7 +68,7 @@ export class PrimaryLease implements LeaseHolder {
     this.#successorCheck = new SuccessorCheck({
       ...options,
       onSuccessor: () => this.#onReplaced(),
-      onEnded: () => this.#isWithdrawn || this.onLeaseEndChanged(),
+      onEnded: () => this.#onCheckEnded(),
     });
     this.#publishEnd();
   }
@@ -167,7 +167,7 @@ export class PrimaryLease implements LeaseHolder {
   #onReplaced(): void {
     if (!this.#isWithdrawn) {
       this.withdraw();
-      this.#options.onLost();
+      this.#options.onStateChanged();
     }
   }
 
@@ -271,6 +271,13 @@ export class PrimaryLease implements LeaseHolder {
     }
   }
 
+  #onCheckEnded(): void {
+    if (!this.#isWithdrawn) {
+      this.onLeaseEndChanged();
+      this.#options.onStateChanged();
+    }
+  }
+
   #leaderEntry(): LeaderEntry {
     const { nodeId, term, local, runtime } = this.#options;
     const tip = local.position()?.durable ?? { txId: 0, term };
@@ -324,7 +331,7 @@ export class PrimaryLease implements LeaseHolder {
 
   onEpochEnded(): void {
     this.#replaceLease(fixedLease(-Infinity));
-    this.#options.onLost();
+    this.#options.onStateChanged();
   }
 }
 
