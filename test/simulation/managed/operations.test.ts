@@ -43,6 +43,10 @@ test('status predicts truly, and its advice repairs the cluster', async () => {
   }
 });
 
+test('a primary that has just been killed is removed from all of its groups', async () => {
+  assert.deepEqual((await simulations.run(51_230_154)).defects, []);
+});
+
 for (const mutation of operationMutations) {
   test(`the random operations notice ${mutation.name}`, async (context) => {
     const others = Array.from({ length: seedsPerMutation }, (_, index) => index + 1);

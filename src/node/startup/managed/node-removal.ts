@@ -73,8 +73,9 @@ function withPrimary(group: Group, groups: Groups): Group {
 }
 
 /**
- * Removes the node through the primary of a group. Where databases are spread, a move can change that group or its primary at any moment,
- * and can take the node out first. A move that still names the node ends by itself (`nextMoveStep`).
+ * Removes the node through the primary of a group, which may be that node itself until its lease has ended. Where databases are spread, a
+ * move can change the group or its primary at any moment, and can take the node out first. A move that still names the node ends by itself
+ * (`nextMoveStep`).
  * @throws QuorateError as `Groups.leave` does
  */
 async function removeSafely({ name, groups, runtime }: Removal, database: string): Promise<void> {
@@ -84,9 +85,6 @@ async function removeSafely({ name, groups, runtime }: Removal, database: string
       await groups.leave(database, name);
       return;
     } catch (error) {
-      if (groups.placement?.isEnabled !== true) {
-        throw error;
-      }
       const { config } = await new GroupStore(groups.coordinator, database).read();
       if (config?.members.some((member) => member.name === name) !== true) {
         return;
