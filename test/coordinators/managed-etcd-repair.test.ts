@@ -244,6 +244,19 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await put(coordinator, 'after');
   });
 
+  test('a node takes the last place from one that has not started, which can still start later', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.start('one', { found: true });
+    await cluster.join('two', one);
+    const { host, peerPort } = await cluster.options('three');
+    const invitation = await one.addMember({ name: 'three', peerUrl: `https://${host}:${peerPort}` });
+    await cluster.join('four', one);
+    await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
+    const three = await cluster.start('three', invitation);
+    assert.equal(three.processId, undefined);
+    assert.deepEqual(three.endpoints().sort(), one.endpoints().sort());
+  });
+
   test('a node whose data is unusable founds a new cluster, which the old members follow', async (t) => {
     const cluster = new ManagedCluster(t);
     await put(await coordinatorOf(t, await cluster.foundThree()), 'before');

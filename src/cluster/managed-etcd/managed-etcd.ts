@@ -163,13 +163,33 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     const managed = new ManagedEtcd(options, file, runtime);
     const problem = await managed.#process?.awaitStart(options.signal);
-    if (problem !== undefined && (isNew || isConfigurationError(problem) || problem.code === 'CANCELLED')) {
-      await managed[Symbol.asyncDispose]();
-      throw problem;
+    if (problem !== undefined) {
+      const isFatal = isConfigurationError(problem) || problem.code === 'CANCELLED';
+      if (isFatal || (isNew && !(await managed.#giveUpWithdrawnInvitation()))) {
+        await managed[Symbol.asyncDispose]();
+        throw problem;
+      }
     }
     managed.#schedule.every(maintenanceIntervalMs, () => void managed.#runMaintenance());
     await managed.#runMaintenance();
     return managed;
+  }
+
+  /** Continues without a member if another node has taken its place before its first start. Returns whether that is so. */
+  async #giveUpWithdrawnInvitation(): Promise<boolean> {
+    const { begin } = this.#memberFile.content ?? {};
+    if (begin === undefined || 'found' in begin) {
+      return false;
+    }
+    const members = await this.#administration.listMembers().catch(() => undefined);
+    const peerUrl = urlOf(this.#options.host, this.#options.peerPort);
+    if (members === undefined || members.some(({ peerUrls }) => peerUrls.includes(peerUrl))) {
+      return false;
+    }
+    await this.#process?.[Symbol.asyncDispose]();
+    this.#memberFile.write({ members: members.map(toStoredMember), removed: true });
+    this.#markRemoved();
+    return true;
   }
 
   /**
@@ -329,7 +349,9 @@ export class ManagedEtcd implements AsyncDisposable {
         await this.#administration.removeMember(former.ID);
         return undefined;
       }
-      if (members.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
+      // A learner has no name until it has started. One that never does must not keep the last place.
+      const started = members.filter(({ name, isLearner }) => name !== '' || !isLearner);
+      if (started.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
         // An empty `initialCluster` tells the new node to run no member, and only to use the endpoints.
         return { answer: { initialCluster: '', endpoints: this.endpoints() } };
       }
