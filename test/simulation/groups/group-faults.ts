@@ -57,7 +57,8 @@ export class GroupFaults {
     const { groups, world: shared } = this.#options;
     for (const { plan, copies } of groups) {
       for (const copy of copies.filter(() => chance.happens(plan.isRarelyUsed ? 0.3 : 0.03))) {
-        shared.nodes.time.after(0, copy.node.process ?? world, () => copy.closeIfUnused());
+        // A pause of the node can delay this fault until after the end of all faults.
+        shared.nodes.time.after(0, copy.node.process ?? world, () => this.#stopped || copy.closeIfUnused());
       }
     }
   }
