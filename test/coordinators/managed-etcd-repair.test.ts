@@ -48,6 +48,9 @@ async function storedVersion(cluster: ManagedCluster, name: string): Promise<unk
 /** Folders with etcd in the minor versions after the installed one, in ascending order and separated by colons. */
 const laterVersions = process.env['QUORATE_LATER_ETCD']?.split(':');
 
+/** A node waits half a minute for a learner that is in its way. */
+const blockedLimitMs = 90_000;
+
 describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
   test('a recovery refuses an etcd that is too new for its data, and leaves that data as it is', async (t) => {
     const cluster = new ManagedCluster(t);
@@ -250,11 +253,25 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     await cluster.join('two', one);
     const { host, peerPort } = await cluster.options('three');
     const invitation = await one.addMember({ name: 'three', peerUrl: `https://${host}:${peerPort}` });
-    await cluster.join('four', one);
+    await cluster.change('four', { belongsToCluster: async () => true });
+    const four = await cluster.join('four', one);
+    await until('the fourth node runs a member', () => four.processId !== undefined, blockedLimitMs);
     await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
     const three = await cluster.start('three', invitation);
     assert.equal(three.processId, undefined);
     assert.deepEqual(three.endpoints().sort(), one.endpoints().sort());
+  });
+
+  test('all three nodes get a vote if the third has joined before the second has started', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const one = await cluster.start('one', { found: true });
+    const { host, peerPort } = await cluster.options('two');
+    const invitation = await one.addMember({ name: 'two', peerUrl: `https://${host}:${peerPort}` });
+    await cluster.join('three', one);
+    await cluster.change('two', { belongsToCluster: async () => true });
+    const two = await cluster.start('two', invitation);
+    await until('the second node runs a member', () => two.processId !== undefined, blockedLimitMs);
+    await cluster.untilRoles(one, ['leader', 'voter', 'voter']);
   });
 
   test('a node whose data is unusable founds a new cluster, which the old members follow', async (t) => {

@@ -35,7 +35,14 @@ import {
   urlOf,
   warnIfAddressMissing,
 } from './member-options.ts';
-import { hasVacancyFor, isDrained, type Seating, shouldPromote, surplusMember } from './member-seats.ts';
+import {
+  blockingLearner,
+  hasVacancyFor,
+  isDrained,
+  type Seating,
+  shouldPromote,
+  surplusMember,
+} from './member-seats.ts';
 import { newClusterToken, setDataAside } from './restored-data.ts';
 
 /** A member of the managed etcd with its health. */
@@ -65,6 +72,8 @@ const maintenanceIntervalMs = 2_000;
 const memberChangePolling = { limitMs: 30_000, tickMs: 200 } as const;
 /** A node without a member fills a vacancy only after this many rounds in a row, so that a new node that is joining comes first. */
 const minVacantRounds = 3;
+/** A node without a member waits this many rounds for a learner that keeps it from starting one. */
+const maxBlockedRounds = 15;
 /**
  * A member is replaced when it is missing from this many lists in a row. One list proves nothing, because the member that answers may lag.
  */
@@ -106,6 +115,8 @@ export class ManagedEtcd implements AsyncDisposable {
   /** Whether the member of this node has no data yet, and still needs the stored invitation. */
   #isJoining = false;
   #vacantRounds = 0;
+  /** The learner that keeps this node from starting a member, and for how many rounds in a row it has. */
+  #blockedBy: { readonly id: string; readonly rounds: number } | undefined;
   /** The member that is to be removed, and for how many rounds in a row this node, as the leader, has found that. */
   #surplus: { readonly id: string; readonly rounds: number } | undefined;
   /** How many lists of the members in a row have lacked the member of this node. */
@@ -187,7 +198,6 @@ export class ManagedEtcd implements AsyncDisposable {
       return false;
     }
     await this.#process?.[Symbol.asyncDispose]();
-    this.#memberFile.write({ members: members.map(toStoredMember), removed: true });
     this.#markRemoved();
     return true;
   }
@@ -349,9 +359,7 @@ export class ManagedEtcd implements AsyncDisposable {
         await this.#administration.removeMember(former.ID);
         return undefined;
       }
-      // A learner has no name until it has started. One that never does must not keep the last place.
-      const started = members.filter(({ name, isLearner }) => name !== '' || !isLearner);
-      if (started.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
+      if (members.length >= this.#maxVoters || !(await this.#hasCompatibleVersion(member))) {
         // An empty `initialCluster` tells the new node to run no member, and only to use the endpoints.
         return { answer: { initialCluster: '', endpoints: this.endpoints() } };
       }
@@ -494,7 +502,9 @@ export class ManagedEtcd implements AsyncDisposable {
     this.#stuckRounds = undefined;
     this.#loggedDiscardReason = undefined;
     this.#hasDiverged = false;
-    this.#memberFile.write({ members: this.#memberFile.content?.members ?? [], removed: true });
+    const { members = [], begin } = this.#memberFile.content ?? {};
+    // Until a node has read the list of members, only its invitation says where they are.
+    this.#memberFile.write({ members, removed: true, ...(members.length === 0 && begin && { begin }) });
     this.#addresses = this.#currentAddresses();
   }
 
@@ -510,7 +520,8 @@ export class ManagedEtcd implements AsyncDisposable {
         await this.#adoptLatestGeneration();
       }
       if (this.#process === undefined) {
-        return await this.#fillVacancy();
+        await this.#fillVacancy();
+        return await this.#clearBlockingLearner();
       }
       const reason = this.#reasonToReplace;
       if (reason === undefined) {
@@ -676,6 +687,29 @@ export class ManagedEtcd implements AsyncDisposable {
       }
     } finally {
       this.#isJoining = false;
+    }
+  }
+
+  /** Creates a vacancy for this node, as `addMember` does for a new one: a learner that runs gets a vote, and any other is removed. */
+  async #clearBlockingLearner(): Promise<void> {
+    const learner = blockingLearner(this.#options.name, this.#seating);
+    const rounds = learner?.id === this.#blockedBy?.id ? (this.#blockedBy?.rounds ?? 0) + 1 : 1;
+    this.#blockedBy = learner && { id: learner.id, rounds };
+    if (learner === undefined || rounds < maxBlockedRounds) {
+      return;
+    }
+    this.#blockedBy = undefined;
+    if (!(await this.#belongsToCluster())) {
+      return;
+    }
+    const incompatibility = await this.#installedVersionProblem();
+    if (incompatibility !== undefined) {
+      return this.#postponeVacancyFill(incompatibility);
+    }
+    if (await this.#isFollowingLeader(learner)) {
+      await this.#administration.promote(BigInt(`0x${learner.id}`));
+    } else {
+      await this.#administration.removeMember(BigInt(`0x${learner.id}`));
     }
   }
 

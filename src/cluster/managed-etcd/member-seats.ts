@@ -35,6 +35,16 @@ export function hasVacancyFor(name: string, seating: Seating): boolean {
   return isFree && !isDrained(name, seating);
 }
 
+/** The learner that keeps a node without a member from a place that no started member has. A learner has no name until it has started. */
+export function blockingLearner(name: string, seating: Seating): StoredEtcdMember | undefined {
+  const { members, maxVoters } = seating;
+  const started = members.filter((member) => member.name !== '');
+  const isWanted = started.length < maxVoters && !isDrained(name, seating);
+  return isWanted && !started.some((member) => member.name === name)
+    ? members.find(({ learner }) => learner)
+    : undefined;
+}
+
 /** Whether the learner should get a vote: to let the cluster survive more, to take over from another node, or to make way for the next. */
 export function shouldPromote(learner: StoredEtcdMember, seating: Seating): boolean {
   const { members, maxVoters } = seating;
