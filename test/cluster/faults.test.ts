@@ -89,6 +89,32 @@ test('a cluster survives the loss of each machine, of two, and of all, and a mac
   await shop.check('one');
 });
 
+async function move(machines: Machines, from: MachineName, to: MachineName): Promise<void> {
+  await machines.stop(from);
+  cpSync(machines.folder(from), machines.folder(to), { recursive: true });
+  const config = path.join(machines.folder(to), 'quorate.json');
+  const moved = readFileSync(config, 'utf8')
+    .replaceAll(machines.folder(from), machines.folder(to))
+    .replaceAll(machines.address(from), machines.address(to));
+  writeFileSync(config, moved);
+  await machines.start(to);
+}
+
+test('the second of two machines finds the first at a new address', { skip }, async (t) => {
+  const network = NetworkNamespaces.open(['one', 'two', 'three', 'four']);
+  t.after(() => network[Symbol.dispose]());
+  const machines = Machines.inNetwork(t, network);
+  const [token = ''] = await machines.create('one');
+  await machines.join('two', 'one', token);
+  await machines.logIn('one');
+  await machines.run('one', 'database', 'create', 'shop');
+  await move(machines, 'one', 'three');
+  await eventually(
+    () => machines.query('two', 'CREATE TABLE IF NOT EXISTS orders (id INTEGER PRIMARY KEY)').then(() => '', String),
+    (failure) => failure === '',
+  );
+});
+
 test('a machine is replaced at another address, moves, gets certificates in time, and is removed', {
   skip,
 }, async (t) => {
@@ -103,14 +129,7 @@ test('a machine is replaced at another address, moves, gets certificates in time
   await shop.check('four');
 
   // Its folder moves to the address of the lost machine.
-  await machines.stop('four');
-  cpSync(machines.folder('four'), machines.folder('three'), { recursive: true });
-  const config = path.join(machines.folder('three'), 'quorate.json');
-  const moved = readFileSync(config, 'utf8')
-    .replaceAll(machines.folder('four'), machines.folder('three'))
-    .replaceAll(machines.address('four'), machines.address('three'));
-  writeFileSync(config, moved);
-  await machines.start('three');
+  await move(machines, 'four', 'three');
   await machines.untilComplete('one', 3);
 
   // It was off for so long that its certificate has expired.

@@ -112,13 +112,18 @@ export function membershipService({ node }: RpcContext): Omit<Methods<Membership
     },
     views: {
       may,
-      run: async ({ databases, unsharedWith }) => ({
-        nodeId: node.identity.nodeId,
-        views: await node.requireGroups().commands.views(databases),
-        ...(unsharedWith === undefined
-          ? { unshared: undefined }
-          : await new GroupSurveyor(node).reportFor(unsharedWith)),
-      }),
+      async run({ databases, unsharedWith, callerHost }) {
+        if (callerHost !== undefined) {
+          node.requireGroups().policy.onAddressHint(callerHost);
+        }
+        return {
+          nodeId: node.identity.nodeId,
+          views: await node.requireGroups().commands.views(databases),
+          ...(unsharedWith === undefined
+            ? { unshared: undefined }
+            : await new GroupSurveyor(node).reportFor(unsharedWith)),
+        };
+      },
     },
     forgetDatabase: {
       may,

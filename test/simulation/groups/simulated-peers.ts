@@ -80,6 +80,10 @@ export class SimulatedPeers implements Pick<GrpcGroupPeers, keyof GrpcGroupPeers
     await this.#views(node, [], limitMs);
   }
 
+  async sendAddressHint(node: NodeContact, callerHost: string): Promise<void> {
+    await this.#askNode(node, { databases: [], callerHost }, callLimitMs);
+  }
+
   async confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
     const request = { ...confirmation, member: node.nodeId };
     await this.#query(node, ({ membership }) => membership.confirmLease.run(request, caller));

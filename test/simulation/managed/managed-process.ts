@@ -67,7 +67,9 @@ export class ManagedProcess extends MemberProcess {
   override async open(): Promise<void> {
     await super.open();
     if (this.#mustJoin) {
-      await joinCluster((this.server as MemberServer).node, this.#stopping.signal);
+      const node = Object.assign((this.server as MemberServer).node, { isJoining: true });
+      await joinCluster(node, this.#stopping.signal);
+      Object.assign(node, { isJoining: false });
     }
     this.#hasStarted = true;
   }

@@ -43,9 +43,18 @@ test('status predicts truly, and its advice repairs the cluster', async () => {
   }
 });
 
-test('a primary that has just been killed is removed from all of its groups', async () => {
-  assert.deepEqual((await simulations.run(51_230_154)).defects, []);
-});
+/** Seeds with rare sequences of operations. */
+const rareSeeds = {
+  'a primary that has just been killed is removed from all of its groups': 51_230_154,
+  'an old disk image finds the others, which have all moved since': 71_230_012,
+  'so does an image from the first seconds of its node': 71_230_480,
+  'a node that cannot join does not say that writes work': 71_230_268,
+  'an idle database does not lag behind a primary that a recovery has removed': 71_230_460,
+};
+
+for (const [name, seed] of Object.entries(rareSeeds)) {
+  test(name, async () => assert.deepEqual((await simulations.run(seed)).defects, []));
+}
 
 for (const mutation of operationMutations) {
   test(`the random operations notice ${mutation.name}`, async (context) => {

@@ -3,6 +3,7 @@ import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import type { ManagedDatabase } from '../../catalog/databases/managed-database.ts';
 import { GroupPolicy, type PolicyContext } from '../../topology/groups/group-policy.ts';
 import { detectDuplicateNodeId } from '../../topology/peers/group-peers.ts';
+import { AddressHints } from './address-hints.ts';
 import { LeftBehindWrites } from './left-behind-writes.ts';
 import { RememberedGroups } from './remembered-groups.ts';
 import { RollbackGuard } from './rollback-guard.ts';
@@ -13,6 +14,7 @@ export class ManagedPolicy extends GroupPolicy {
   readonly #rollbackGuard: RollbackGuard;
   readonly #rememberedGroups: RememberedGroups;
   readonly #leftBehindWrites: LeftBehindWrites;
+  readonly #addressHints: AddressHints;
 
   /** @param directory the data directory */
   constructor(context: PolicyContext, directory: string) {
@@ -29,10 +31,12 @@ export class ManagedPolicy extends GroupPolicy {
     });
     this.#rememberedGroups = new RememberedGroups(directory, runtime);
     this.#leftBehindWrites = new LeftBehindWrites({ ...context, map: coordination.map });
+    this.#addressHints = new AddressHints(context);
   }
 
   override start(startCoordination: () => void): void {
     this.#rollbackGuard.start(startCoordination);
+    this.#addressHints.start(() => this.rememberedCluster());
   }
 
   override get mayVote(): boolean {
@@ -63,6 +67,14 @@ export class ManagedPolicy extends GroupPolicy {
     return this.#rememberedGroups.get(systemDatabaseName);
   }
 
+  override get hintedHosts(): readonly string[] {
+    return this.#addressHints.hosts;
+  }
+
+  override onAddressHint(host: string): void {
+    this.#addressHints.receive(host);
+  }
+
   override beforeLeaving(copy: ManagedDatabase, config: GroupConfig): Promise<void> {
     return this.#leftBehindWrites.save(copy, config);
   }
@@ -71,5 +83,6 @@ export class ManagedPolicy extends GroupPolicy {
     this.#rollbackGuard[Symbol.dispose]();
     this.#rememberedGroups[Symbol.dispose]();
     this.#leftBehindWrites[Symbol.dispose]();
+    this.#addressHints[Symbol.dispose]();
   }
 }

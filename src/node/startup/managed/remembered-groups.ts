@@ -7,6 +7,7 @@ import * as v from 'valibot';
 import { type GroupConfig, groupConfigSchema } from '../../../cluster/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
 import { OptionalFile, type Runtime, Schedule } from '../../../runtime/interface.ts';
+import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 
 /** Milliseconds for which changes are collected: the file has all groups, and thousands of them can change in a row. */
 const saveDelayMs = 5_000;
@@ -51,6 +52,10 @@ export class RememberedGroups implements Disposable {
     const liveConfig = config?.deleted ? undefined : config;
     // Comparing by identity is enough: the map parses each configuration once, so a heartbeat yields the same object.
     if (liveConfig !== this.#configs.get(database)) {
+      if (database === systemDatabaseName && !this.#configs.has(database) && !this.#isSaving) {
+        // Without this group, a node that restarts cannot recognize the etcd of its cluster at another address.
+        this.#schedule.after(0, () => void this.#save());
+      }
       if (liveConfig === undefined) {
         this.#configs.delete(database);
       } else {

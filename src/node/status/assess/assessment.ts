@@ -292,6 +292,7 @@ function scopeOf(
     selfName: status.nodeName,
     hasCoordinator,
     hasBucket,
+    isJoining: survey?.isJoining === true,
     databases,
     otherNodes: others,
     placement: survey?.placement,

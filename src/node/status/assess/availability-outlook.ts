@@ -21,6 +21,8 @@ export interface OutlookScope {
   readonly hasCoordinator: boolean;
   /** Whether the coordinator is a bucket. Default: false. */
   readonly hasBucket?: boolean;
+  /** Whether this node waits to join its cluster, and refuses writes until then. Default: false. */
+  readonly isJoining?: boolean;
   readonly databases: readonly OutlookDatabase[];
   /**
    * The other members of its groups, unless they are known to be unreachable. `unshared` lists their databases that are in no group with
@@ -93,13 +95,11 @@ export function writesOutlook(scope: OutlookScope): Finding {
   }
   if (count('unknown') > 0) {
     const which = count('unknown') === all.length ? 'the primary accepts' : `${share('unknown')} accept`;
-    // An idle group that has lost its primary may need an election. If its rules forbid one, that is more urgent than any redundancy.
-    const blocked = groupsOf(scope).find(
-      ({ vacant, automatic, forecast }) => vacant && forecast.writes === 'unknown' && (!automatic || forecast.isPaused),
-    );
-    const leaderless = groupsOf(scope).find(({ forecast }) => forecast.mayResume);
-    const hint = leaderless ? writesAdvice(leaderless) : blocked && failoverAdvice(blocked);
-    return finding('at-risk', `it is unknown whether ${which} writes`, hint);
+    return finding('at-risk', `it is unknown whether ${which} writes`, unknownWritesAdvice(scope));
+  }
+  if (scope.isJoining) {
+    const hint = 'If this lasts, see the log of this server.';
+    return finding('at-risk', 'this node takes no writes until it has joined its cluster', hint);
   }
   const unknownHint = scope.placement && unknownGroupsHint(scope);
   if (unknownHint !== undefined) {
@@ -112,6 +112,15 @@ export function writesOutlook(scope: OutlookScope): Finding {
     'fine',
     count('yes') === 0 ? 'writes belong on the primary' : `writes work on ${share('yes')}, the others are replicas`,
   );
+}
+
+function unknownWritesAdvice(scope: OutlookScope): string | undefined {
+  // An idle group that has lost its primary may need an election. If its rules forbid one, that is more urgent than any redundancy.
+  const blocked = groupsOf(scope).find(
+    ({ vacant, automatic, forecast }) => vacant && forecast.writes === 'unknown' && (!automatic || forecast.isPaused),
+  );
+  const leaderless = groupsOf(scope).find(({ forecast }) => forecast.mayResume);
+  return leaderless ? writesAdvice(leaderless) : blocked && failoverAdvice(blocked);
 }
 
 /** The databases with data that take writes only on one node of the cluster, by the name of that node. */

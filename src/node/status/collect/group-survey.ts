@@ -19,6 +19,7 @@ interface GroupSurveyorOptions {
   readonly databases: DatabaseCatalog;
   readonly peers: GrpcGroupPeers;
   readonly nodeId: string;
+  readonly isJoining: boolean;
   readonly runtime: Runtime;
 }
 
@@ -44,6 +45,7 @@ export class GroupSurveyor {
       databases,
       peers,
       nodeId: identity.nodeId,
+      isJoining: node.isJoining,
       runtime,
     };
   }
@@ -58,7 +60,7 @@ export class GroupSurveyor {
    * @param etcd members of the managed etcd
    */
   async survey(etcd: Promise<readonly wire.EtcdMember[]>): Promise<wire.ListGroupsResponse> {
-    const { groups, health, nodeId } = this.#options;
+    const { groups, health, nodeId, isJoining } = this.#options;
     const idleGroups = groups.listIdle();
     // The empty name lists all groups that are not idle.
     const active = await groups.list('');
@@ -76,7 +78,7 @@ export class GroupSurveyor {
       this.#surveyPlacement(),
     ]);
     const survey = { idleGroups, nodes, coordinatorLost: isUnreachable, transactions: this.#durableTransactionTotal };
-    return { groups: examined, survey: { ...survey, ...placement } };
+    return { groups: examined, survey: { ...survey, ...placement, ...(isJoining && { isJoining }) } };
   }
 
   /** What each node has, and, if the cluster spreads its databases, the groups that this one is not in. */

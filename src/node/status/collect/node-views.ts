@@ -119,7 +119,7 @@ function observationsOfDatabase(
   const isUndelayed = replicator?.refresh === undefined && replicator?.delayMs === 0;
   const address = upstream.split('/')[0] as string;
   // An idle group gets no writes, and keeps a lost primary until it is used: the silence of that primary is no lag.
-  const isInIdleGroup = state === 'idle' && lagTransactions === 0 && members.has(address);
+  const isInIdleGroup = state === 'idle' && lagTransactions === 0 && (inGroup === true || members.has(address));
   const lagMs = isUndelayed && !isInIdleGroup ? replicator?.lagMs : undefined;
   const isReachable = state === 'streaming' || (state === 'idle' && reason === '');
   const isFormerMember = inGroup === true && !isReachable && !members.has(address);

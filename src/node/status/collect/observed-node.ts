@@ -10,6 +10,7 @@ export interface ObservedNode {
   readonly runtime: Runtime;
   readonly databases: DatabaseCatalog;
   readonly groups: Groups | undefined;
+  readonly isJoining: boolean;
   requireGroups(): Groups;
   status(database?: string): StatusResponse;
   etcdMembers(): Promise<EtcdMember[]>;

@@ -22,7 +22,7 @@ import type { GrpcGroupPeers } from '../peers/group-peers.ts';
 export interface PolicyContext {
   readonly coordinator: CoordinatorClient;
   readonly coordination: NodeCoordination;
-  readonly peers: Pick<GrpcGroupPeers, 'prepareTakeOver' | 'takeOver' | 'requestView' | 'upstream'>;
+  readonly peers: Pick<GrpcGroupPeers, 'prepareTakeOver' | 'takeOver' | 'requestView' | 'sendAddressHint' | 'upstream'>;
   readonly databases: DatabaseCatalog;
   readonly identity: NodeIdentity;
   readonly history: Pick<NodeHistory, 'record'>;
@@ -103,6 +103,13 @@ export class GroupPolicy implements AsyncDisposable {
   rememberedCluster(): GroupConfig | undefined {
     return undefined;
   }
+
+  /** The hosts that other nodes have named as their own, which `rememberedCluster` may lack. */
+  get hintedHosts(): readonly string[] {
+    return [];
+  }
+
+  onAddressHint(_host: string): void {}
 
   /** Proves before a linearizable read that this node is the primary, where its lease does not. @throws QuorateError LEASE_LOST */
   async confirmTerm(_database: string): Promise<void> {}

@@ -206,6 +206,10 @@ export class GrpcGroupPeers implements GroupPeers, Disposable {
     await this.#requestViews(node, [], limitMs);
   }
 
+  async sendAddressHint(node: NodeContact, callerHost: string): Promise<void> {
+    await this.#askNode(node, { databases: [], callerHost }, queryTimeoutMs);
+  }
+
   async confirmLease(node: NodeContact, confirmation: LeaseConfirmation): Promise<void> {
     const request = { ...confirmation, member: node.nodeId };
     await this.#call<unknown>(

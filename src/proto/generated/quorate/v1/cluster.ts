@@ -262,7 +262,11 @@ export interface ViewsRequest {
   /** At most 1,000. */
   databases: string[];
   /** Id of the asking node, if it wants `unshared`. */
-  unsharedWith?: string | undefined;
+  unsharedWith?:
+    | string
+    | undefined;
+  /** Advertised host of the asking node, where a node that has lost track of the managed etcd can look for it. Earlier versions ignore it. */
+  callerHost?: string | undefined;
 }
 
 export interface ViewsResponse {
@@ -466,7 +470,11 @@ export interface GroupSurvey {
     | PlacementSurvey
     | undefined;
   /** What each node has, in a cluster with a copy of each database on every node. Without a plan; absent if it took too long. */
-  layout?: PlacementStatus | undefined;
+  layout?:
+    | PlacementStatus
+    | undefined;
+  /** True while the node waits to join its cluster. Earlier versions do not send it. */
+  isJoining?: boolean | undefined;
 }
 
 export interface PlacementSurvey {
@@ -2767,7 +2775,7 @@ export const MemberRequest: MessageFns<MemberRequest> = {
 };
 
 function createBaseViewsRequest(): ViewsRequest {
-  return { databases: [], unsharedWith: undefined };
+  return { databases: [], unsharedWith: undefined, callerHost: undefined };
 }
 
 export const ViewsRequest: MessageFns<ViewsRequest> = {
@@ -2777,6 +2785,9 @@ export const ViewsRequest: MessageFns<ViewsRequest> = {
     }
     if (message.unsharedWith !== undefined) {
       writer.uint32(18).string(message.unsharedWith);
+    }
+    if (message.callerHost !== undefined) {
+      writer.uint32(26).string(message.callerHost);
     }
     return writer;
   },
@@ -2810,6 +2821,14 @@ export const ViewsRequest: MessageFns<ViewsRequest> = {
             message.unsharedWith = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.callerHost = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2831,6 +2850,11 @@ export const ViewsRequest: MessageFns<ViewsRequest> = {
         ? globalThis.String(object.unsharedWith)
         : isSet(object.unshared_with)
         ? globalThis.String(object.unshared_with)
+        : undefined,
+      callerHost: isSet(object.callerHost)
+        ? globalThis.String(object.callerHost)
+        : isSet(object.caller_host)
+        ? globalThis.String(object.caller_host)
         : undefined,
     };
   },
@@ -4535,6 +4559,7 @@ function createBaseGroupSurvey(): GroupSurvey {
     transactions: undefined,
     placement: undefined,
     layout: undefined,
+    isJoining: undefined,
   };
 }
 
@@ -4557,6 +4582,9 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
     }
     if (message.layout !== undefined) {
       PlacementStatus.encode(message.layout, writer.uint32(50).fork()).join();
+    }
+    if (message.isJoining !== undefined) {
+      writer.uint32(56).bool(message.isJoining);
     }
     return writer;
   },
@@ -4622,6 +4650,14 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
             message.layout = PlacementStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isJoining = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4650,6 +4686,11 @@ export const GroupSurvey: MessageFns<GroupSurvey> = {
       transactions: isSet(object.transactions) ? globalThis.Number(object.transactions) : undefined,
       placement: isSet(object.placement) ? PlacementSurvey.fromJSON(object.placement) : undefined,
       layout: isSet(object.layout) ? PlacementStatus.fromJSON(object.layout) : undefined,
+      isJoining: isSet(object.isJoining)
+        ? globalThis.Boolean(object.isJoining)
+        : isSet(object.is_joining)
+        ? globalThis.Boolean(object.is_joining)
+        : undefined,
     };
   },
 };
