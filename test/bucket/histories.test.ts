@@ -70,18 +70,25 @@ class Trial {
     this.#server(primary).resume();
   }
 
-  /** @param options.cutsBucket whether the primary also loses the bucket, so that the other one takes over */
-  async partition({ cutsBucket }: { readonly cutsBucket: boolean }): Promise<void> {
-    const { primary, other, links } = await this.#roles();
-    links[0]?.toBucket.set({ outage: cutsBucket ? 'silent' : 'none' });
-    for (const { inbound } of links) {
-      inbound.cut();
+  /** The primary keeps its role in a partition as long as the bucket renews its lease in time. */
+  async partitionWithHealthyBucket(): Promise<void> {
+    for (const name of names) {
+      (await this.#fixture.links(name)).toBucket.set({ delayMs: [0, 0], failureRate: 0, lostAnswerRate: 0 });
     }
-    await this.#continuesOn(cutsBucket ? other : primary);
-    for (const { inbound, toBucket } of links) {
-      inbound.heal();
-      toBucket.set({ outage: 'none' });
-    }
+    const { primary, links } = await this.#roles();
+    await partition(links, () => this.#continuesOn(primary));
+  }
+
+  /** The faults of the bucket can cost the primary its lease, so either machine may continue. */
+  async partitionWithUnreliableBucket(): Promise<void> {
+    const { links } = await this.#roles();
+    await partition(links, async () => await this.#workload?.moreOnAny(answers, names));
+  }
+
+  async isolatePrimary(): Promise<void> {
+    const { other, links } = await this.#roles();
+    links[0]?.toBucket.set({ outage: 'silent' });
+    await partition(links, () => this.#continuesOn(other));
   }
 
   async judge(recorder: HistoryRecorder): Promise<void> {
@@ -93,6 +100,18 @@ class Trial {
 
   async stop(): Promise<void> {
     await this.#workload?.stop();
+  }
+}
+
+/** Cuts the machines off from each other during an action. Afterwards, both reach the unreliable bucket. */
+async function partition(links: readonly Links[], action: () => Promise<void>): Promise<void> {
+  for (const { inbound } of links) {
+    inbound.cut();
+  }
+  await action();
+  for (const { inbound, toBucket } of links) {
+    inbound.heal();
+    toBucket.set({ ...unreliable, outage: 'none' });
   }
 }
 
@@ -109,8 +128,9 @@ for (const flags of levels.flatMap((level) => [[level], [level, '--output-gate']
         await trial.begin(recorder);
         await trial.replacePrimary('SIGTERM');
         await trial.pausePrimary();
-        await trial.partition({ cutsBucket: false });
-        await trial.partition({ cutsBucket: true });
+        await trial.partitionWithHealthyBucket();
+        await trial.partitionWithUnreliableBucket();
+        await trial.isolatePrimary();
         await trial.replacePrimary('SIGKILL');
         await trial.judge(recorder);
       }),

@@ -133,6 +133,14 @@ export class HistoryWorkload {
     );
   }
 
+  /** Like `more`, but the clients of one of these members are enough. */
+  async moreOnAny(count: number, names: readonly string[]): Promise<void> {
+    const total = (name: string) =>
+      this.#used.reduce((sum, { database }) => sum + this.#count(`${name}/${database}`), 0);
+    const wanted = names.map((name) => [name, total(name) + count] as const);
+    await until('the clients of a member get answers', () => wanted.some(([name, least]) => total(name) >= least));
+  }
+
   #count(counter: string): number {
     return this.#answered.get(counter) ?? 0;
   }
