@@ -72,8 +72,8 @@ const maintenanceIntervalMs = 2_000;
 const memberChangePolling = { limitMs: 30_000, tickMs: 200 } as const;
 /** A node without a member fills a vacancy only after this many rounds in a row, so that a new node that is joining comes first. */
 const minVacantRounds = 3;
-/** A node without a member waits this many rounds for a learner that keeps it from starting one. */
-const maxBlockedRounds = 15;
+/** A node without a member first waits this many rounds for a learner that keeps it from starting one. */
+const initialBlockedRounds = 15;
 /**
  * A member is replaced when it is missing from this many lists in a row. One list proves nothing, because the member that answers may lag.
  */
@@ -117,6 +117,8 @@ export class ManagedEtcd implements AsyncDisposable {
   #vacantRounds = 0;
   /** The learner that keeps this node from starting a member, and for how many rounds in a row it has. */
   #blockedBy: { readonly id: string; readonly rounds: number } | undefined;
+  /** Doubles with each removal, so that nodes whose members start slowly do not displace each other forever. */
+  #maxBlockedRounds = initialBlockedRounds;
   /** The member that is to be removed, and for how many rounds in a row this node, as the leader, has found that. */
   #surplus: { readonly id: string; readonly rounds: number } | undefined;
   /** How many lists of the members in a row have lacked the member of this node. */
@@ -690,16 +692,16 @@ export class ManagedEtcd implements AsyncDisposable {
     }
   }
 
-  /** Creates a vacancy for this node, as `addMember` does for a new one: a learner that runs gets a vote, and any other is removed. */
+  /** Creates a vacancy for this node: a learner that runs gets a vote, and one that has never started is removed. */
   async #clearBlockingLearner(): Promise<void> {
     const learner = blockingLearner(this.#options.name, this.#seating);
     const rounds = learner?.id === this.#blockedBy?.id ? (this.#blockedBy?.rounds ?? 0) + 1 : 1;
     this.#blockedBy = learner && { id: learner.id, rounds };
-    if (learner === undefined || rounds < maxBlockedRounds) {
+    if (learner === undefined || rounds < this.#maxBlockedRounds) {
       return;
     }
     this.#blockedBy = undefined;
-    if (!(await this.#belongsToCluster())) {
+    if (this.#runtime.clock.monotonicMs() < this.#nextVacancyFillAtMs || !(await this.#belongsToCluster())) {
       return;
     }
     const incompatibility = await this.#installedVersionProblem();
@@ -708,8 +710,13 @@ export class ManagedEtcd implements AsyncDisposable {
     }
     if (await this.#isFollowingLeader(learner)) {
       await this.#administration.promote(BigInt(`0x${learner.id}`));
-    } else {
+    } else if (learner.name === '') {
       await this.#administration.removeMember(BigInt(`0x${learner.id}`));
+      this.#maxBlockedRounds *= 2;
+      this.#runtime.logger.warn(
+        { peerUrl: learner.peerUrl },
+        'removed a member of the managed etcd that has never started',
+      );
     }
   }
 
@@ -755,7 +762,9 @@ export class ManagedEtcd implements AsyncDisposable {
     const isNewer = ({ generation, clusterId }: EtcdClusterDescription) =>
       generation > known || (generation === known && ownClusterId !== undefined && clusterId !== ownClusterId);
     const newer = found.find(isNewer);
-    const latest = newer ?? found.find(({ generation }) => generation === known);
+    // A hinted host never counts as newer: a copy that was recovered elsewhere, as in a drill, must not take over this cluster.
+    const hinted = found.length === 0 ? await this.#findHintedClusters() : [];
+    const latest = newer ?? [...found, ...hinted].find(({ generation }) => generation === known);
     if (latest === undefined || this.#schedule.hasEnded || this.#isJoining) {
       return;
     }
@@ -775,6 +784,13 @@ export class ManagedEtcd implements AsyncDisposable {
     const others = hosts.map((host) => urlOf(host, this.#options.clientPort)).filter((url) => !members.has(url));
     const addressesOf = (urls: Iterable<string>) => [...urls].map((url) => this.#addressOf(url));
     return findClusters(this.#administration, { members: addressesOf(members), others: addressesOf(others), owner });
+  }
+
+  #findHintedClusters(): Promise<readonly EtcdClusterDescription[]> {
+    const { cluster, hintedHosts, clientPort } = this.#options;
+    const urls = (hintedHosts?.() ?? []).map((host) => urlOf(host, clientPort)).filter((url) => URL.canParse(url));
+    const others = urls.map((url) => this.#addressOf(url));
+    return findClusters(this.#administration, { members: [], others, owner: cluster?.()?.id });
   }
 
   /** Whether a cluster lists this node's member: by id, or by address if the member has just begun and does not know its id yet. */

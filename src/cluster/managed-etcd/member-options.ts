@@ -35,6 +35,8 @@ export interface ManagedEtcdOptions {
   readonly belongsToCluster?: (() => boolean | Promise<boolean>) | undefined;
   /** The cluster of nodes, once the node has joined it. Any of its hosts may run a member of which this node does not know. */
   readonly cluster?: (() => { readonly id: string; readonly hosts: readonly string[] } | undefined) | undefined;
+  /** Hosts that other nodes have named as their own. They are searched only while no known member answers. */
+  readonly hintedHosts?: (() => readonly string[]) | undefined;
   /** The nodes of a cluster that spreads its databases, so that drained ones hand over their votes. Default: none. */
   readonly nodes?: (() => readonly ClusterNodeState[]) | undefined;
   /** Cancels `open`, which then throws CANCELLED. */

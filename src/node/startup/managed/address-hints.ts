@@ -1,7 +1,7 @@
 /**
  * Tells nodes that have lost their lease where the cluster is. A node learns addresses from etcd, so it is stranded if all voters that it
  * knows have moved: the first of two machines, or all of them since its disk image was made. A hint only says where to look; the etcd
- * found there must still have a certificate and the id of this cluster.
+ * found there must still have a certificate, the id and the known generation of this cluster.
  */
 import type { GroupConfig } from '../../../cluster/interface.ts';
 import { Schedule } from '../../../runtime/interface.ts';
@@ -12,6 +12,9 @@ const hintIntervalMs = 5_000;
 
 /** Number of received hosts that are kept. */
 const maxHosts = 100;
+
+/** The limit of DNS, in characters. */
+const maxHostLength = 253;
 
 /** Sends the address of this node, and keeps those that it receives. */
 export class AddressHints implements Disposable {
@@ -43,6 +46,9 @@ export class AddressHints implements Disposable {
   }
 
   receive(host: string): void {
+    if (host.length > maxHostLength) {
+      return;
+    }
     this.#hosts = [...this.#hosts.filter((known) => known !== host), host].slice(-maxHosts);
   }
 

@@ -56,12 +56,12 @@ export async function openClusterEtcd(node: ClusterNode): Promise<ManagedEtcd> {
   const { options, identity, runtime, groups, signal, program } = node;
   const mayServe = () => belongsToCluster(node);
   const systemGroupAtStart = readRememberedGroups(options.directory, runtime).get(systemDatabaseName);
-  const cluster = () =>
-    clusterOf(groups()?.policy.rememberedCluster() ?? systemGroupAtStart, groups()?.policy.hintedHosts);
+  const cluster = () => clusterOf(groups()?.policy.rememberedCluster() ?? systemGroupAtStart);
   const localEtcdOptions = etcdOptions(options, identity.nodeName);
+  const hintedHosts = () => groups()?.policy.hintedHosts ?? [];
   const nodes = () => nodeStatesOf(node);
   return await ManagedEtcd.open(
-    { ...localEtcdOptions, belongsToCluster: mayServe, cluster, nodes, signal, program },
+    { ...localEtcdOptions, belongsToCluster: mayServe, cluster, hintedHosts, nodes, signal, program },
     runtime,
   );
 }
@@ -86,11 +86,10 @@ function nodeStatesOf(node: ClusterNode): readonly ClusterNodeState[] {
 /** Identifies a cluster by the group of `systemdb`, of which every node is a member. */
 function clusterOf(
   systemGroup: GroupConfig | undefined,
-  hintedHosts: readonly string[] = [],
 ): { readonly id: string; readonly hosts: string[] } | undefined {
-  const memberHosts = systemGroup?.members.map(({ host }) => host) ?? [];
-  const hosts = [...new Set([...memberHosts, ...hintedHosts])].filter(Boolean);
-  return systemGroup && { id: systemGroup.databaseId, hosts };
+  return (
+    systemGroup && { id: systemGroup.databaseId, hosts: systemGroup.members.map(({ host }) => host).filter(Boolean) }
+  );
 }
 
 /**

@@ -92,7 +92,7 @@ function recoveryStep(nodes: readonly KnownNode[]): string {
 function votersAdvice(etcd: readonly EtcdMember[]): string {
   const [learner] = etcd.filter(({ role }) => role === 'learner');
   if (learner?.name === '') {
-    return 'A machine has begun to join. If its server does not start, another node takes its place within a minute, or logs why it cannot.';
+    return 'A machine has begun to join. If its server does not start, another node takes its place. If this lasts, see the logs of the servers.';
   }
   return learner === undefined
     ? 'Wait until another node has started a member of etcd. If none does, the logs of their servers say why.'
