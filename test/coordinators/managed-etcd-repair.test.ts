@@ -206,6 +206,24 @@ describe('repairs of a managed etcd', { skip: etcdMissing }, () => {
     assert.deepEqual(await (await coordinatorOf(t, one)).keys(''), ['own']);
   });
 
+  test('a node that reaches no member does not yield to a recovered copy at a hinted address', async (t) => {
+    const cluster = new ManagedCluster(t);
+    const shop = () => ({ id: 'shop', hosts: [] });
+    const { clientPort } = await cluster.options('two');
+    await cluster.change('four', { cluster: shop, host: '127.0.0.2', clientPort });
+    await cluster.recover('four');
+    await cluster.start('four');
+    const hintedHosts = t.mock.fn(() => ['not a host', '127.0.0.2']);
+    await cluster.change('two', { cluster: shop, hintedHosts });
+    const one = await cluster.start('one', { found: true });
+    const two = await cluster.join('two', one);
+    await cluster.stop('one');
+    hintedHosts.mock.resetCalls();
+    await until('a search of the hinted hosts has ended', () => hintedHosts.mock.callCount() >= 2);
+    assert.notEqual(two.processId, undefined);
+    assert.deepEqual(two.endpoints(), one.endpoints());
+  });
+
   test('members that join after the recovery of a killed one have the same data as that one', async (t) => {
     const cluster = new ManagedCluster(t);
     const killed = await cluster.foundThree();
