@@ -6,7 +6,7 @@ import { executeOverGrpc, HistoryWorkload, judgeHistory, prepareHistory } from '
 import { assertNoViolations, type HistoryRecorder, withHistory } from '../histories/recorder.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { BucketFixture, destroy, type Links, untilVoters } from './bucket-fixture.ts';
-import { unreliable } from './s3-proxy.ts';
+import { noFaults, unreliable } from './s3-proxy.ts';
 
 const names = ['one', 'two'] as const;
 const answers = 10;
@@ -73,7 +73,7 @@ class Trial {
   /** The primary keeps its role in a partition as long as the bucket renews its lease in time. */
   async partitionWithHealthyBucket(): Promise<void> {
     for (const name of names) {
-      (await this.#fixture.links(name)).toBucket.set({ delayMs: [0, 0], failureRate: 0, lostAnswerRate: 0 });
+      (await this.#fixture.links(name)).toBucket.set(noFaults);
     }
     const { primary, links } = await this.#roles();
     await partition(links, () => this.#continuesOn(primary));
