@@ -150,3 +150,11 @@ test('a primary gives up its term if its writer crashes while the database close
     first.crashWriter();
     assert.ok((await clients.probeWrite()).term > firstTerm);
   }));
+
+test('a primary that confirms a later term gives up its lease at once', () =>
+  play(0, async ({ first, firstTerm }) => {
+    const membership = first.node.requireServer().node.requireGroups().get(first.name);
+    assert.equal(first.leads, true);
+    membership.confirmPrimary(firstTerm + 1, leaseMs);
+    assert.equal(first.leads, false);
+  }));
