@@ -8,7 +8,7 @@ import type { Row, RowName } from './content.ts';
 import type { HubEvent, HubModel } from './hub-model.ts';
 import type { Merge, Outcome } from './merge.ts';
 import { findTable, valueColumns } from './tables.ts';
-import { describeWrite, rowOf, type Write } from './writes.ts';
+import { describeWrite, namesOf, rowOf, type Write } from './writes.ts';
 
 /** @param hub as it was before the merge */
 export function checkMerge(hub: HubModel, merge: Merge): void {
@@ -141,7 +141,15 @@ class MergeRule {
     const isOtherRow = this.#hub.writesSince(last.seen, [name]).some(isCreation);
     const wasRefused = this.#conflictsSince(last.seen, [name]).some((rule) => rule !== 'later');
     const isExplained = this.#merge.observed.before.has(name) && (isOtherRow || wasRefused || last.isBlind);
-    assert.ok(isExplained, `a deletion is lost silently: ${describeWrite(last)}`);
+    assert.ok(isExplained || this.#sparesHiddenRow(name, last), `a deletion is lost silently: ${describeWrite(last)}`);
+  }
+
+  /** Whether a transaction has removed only its own insert, while the member did not show an earlier row of this merge with that key. */
+  #sparesHiddenRow(name: RowName, removal: Write): boolean {
+    const writes = this.#merge.writesOf(name).filter((write) => namesOf(write).includes(name));
+    const first = writes.find(({ time }) => time === removal.time);
+    const isWrittenEarlier = writes.some(({ time, after }) => time < removal.time && after?.name === name);
+    return removal.isBlind && first?.kind === 'insert' && isWrittenEarlier;
   }
 
   /** The rules of earlier conflicts of some rows. */

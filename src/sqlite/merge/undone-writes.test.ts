@@ -55,6 +55,20 @@ for (const [kind, columns] of Object.entries(tables)) {
       assert.deepEqual(merged(columns, [], writes), { rows: ['1 a'], lost: [] });
     });
 
+    test('an insert that its own transaction undoes leaves an unmerged row that a migration has hidden', () => {
+      using group = new Trio([`CREATE TABLE t ${columns}`]);
+      const { hub, berlin } = group;
+      group.write(berlin, insert('a'));
+      group.write(hub, 'ALTER TABLE t RENAME TO u');
+      berlin.pull(hub);
+      group.write(berlin, "INSERT INTO u VALUES (1, 'b')", 'DELETE FROM u');
+      group.exchange();
+      for (const node of [hub, berlin]) {
+        assert.deepEqual(group.read('SELECT v FROM u', node), [['a']]);
+      }
+      assert.deepEqual(group.read('SELECT rule FROM quorate_conflicts'), []);
+    });
+
     test('a new key logs the row of another that it moves away', () => {
       const writes = [
         ['berlin', insert('a')],
