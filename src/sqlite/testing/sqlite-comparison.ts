@@ -61,6 +61,11 @@ export class SqliteComparison implements Disposable {
   #foreignKeys = true;
   #inClient = false;
   #replayDifference: QuorateError | undefined;
+  /**
+   * What became of the last ANALYZE. SQLite plans with statistics that were rolled back until it reloads the schema. A primary does that
+   * at other times than SQLite alone, because the clients of a commit batch share one transaction.
+   */
+  #statistics: 'committed' | 'uncommitted' | 'rolled back' = 'committed';
 
   constructor({ limits = {}, parent }: ComparisonOptions = {}) {
     const onDifference = (difference: QuorateError) => {
@@ -151,13 +156,18 @@ export class SqliteComparison implements Disposable {
         typeof onPlainSqlite !== 'string' ||
         !this.#mayReportEitherError(outcome, onPlainSqlite, schema)
       ) {
-        this.#compare(this.#plainSqlite, outcome, onPlainSqlite);
+        this.#compare(this.#plainSqlite, this.#ordered(statement, outcome), this.#ordered(statement, onPlainSqlite));
       }
       expectEqual(
         'outcome',
         { inTransaction: this.inBatch },
         { inTransaction: this.#plainSqlite?.inTransaction ?? this.inBatch },
       );
+    }
+    if (/^ANALYZE/.test(statement.sql)) {
+      this.#statistics = 'uncommitted';
+    } else if (/^ROLLBACK/.test(statement.sql)) {
+      this.#settleStatistics('rolled back');
     }
     if (!this.inBatch) {
       this.rollback();
@@ -199,6 +209,7 @@ export class SqliteComparison implements Disposable {
 
   abortClient(): void {
     this.pair.primary.abortClient();
+    this.#settleStatistics('rolled back');
     this.#plainSqlite?.rollback();
     this.#inClient = false;
     if (!this.inBatch) {
@@ -212,6 +223,7 @@ export class SqliteComparison implements Disposable {
     if (this.inBatch) {
       runCheck('primary', () => this.#commitPrimary());
       this.#plainSqlite?.keepBatch();
+      this.#settleStatistics('committed');
       for (const records of this.#batch.splice(0).filter(({ length }) => length > 0)) {
         this.pair.captured.push(...records);
         runCheck('replica', () => this.pair.apply(...records));
@@ -219,6 +231,12 @@ export class SqliteComparison implements Disposable {
     }
     if (this.#replayDifference !== undefined) {
       throw new Difference('replay', this.#replayDifference);
+    }
+  }
+
+  #settleStatistics(state: 'committed' | 'rolled back'): void {
+    if (this.#statistics === 'uncommitted') {
+      this.#statistics = state;
     }
   }
 
@@ -247,6 +265,7 @@ export class SqliteComparison implements Disposable {
   /** Rolls back the batch with its completed client transactions, as after a failed write to the log. */
   rollback(): void {
     this.pair.primary.rollback();
+    this.#settleStatistics('rolled back');
     this.#plainSqlite?.undoBatch();
     this.#batch = [];
     this.#inClient = false;
@@ -297,6 +316,15 @@ export class SqliteComparison implements Disposable {
 
   #isRefusal(result: unknown): boolean {
     return isQuorateError(result) && this.#allowedRefusals.has(result.code);
+  }
+
+  /** Sorts the rows of a query without ORDER BY, if the two databases may have planned it with different statistics. */
+  #ordered({ sql }: Statement, outcome: Outcome): Outcome {
+    const isUnordered = this.#statistics === 'rolled back' && /^SELECT/.test(sql) && !/ORDER BY/.test(sql);
+    if (typeof outcome === 'string' || !isUnordered) {
+      return outcome;
+    }
+    return { ...outcome, rows: outcome.rows.toSorted((a, b) => inspect(a).localeCompare(inspect(b))) };
   }
 
   #compare(plain: PlainSqlite, onPrimary: Outcome, onPlainSqlite: Outcome): void {
