@@ -15,6 +15,8 @@ class Members {
   silent: readonly number[] = [];
   refusing: readonly number[] = [];
   dead: readonly number[] = [];
+  /** Members whose connection another call closes, from their second attempt on. */
+  interrupted: readonly number[] = [];
   #nowMs = 0;
   readonly #session: EtcdSession;
 
@@ -38,7 +40,11 @@ class Members {
   request(): Promise<number> {
     return this.#session.withFailover(async ({ member }) => {
       const port = Number(member.name.split(':')[1]);
+      const isInterrupted = this.interrupted.includes(port) && this.asked.includes(port);
       this.asked.push(port);
+      if (isInterrupted) {
+        throw failure(status.UNAVAILABLE, 'Channel closed before call started');
+      }
       if (this.silent.includes(port)) {
         this.pass(this.#session.memberTimeoutMs);
         throw failure(status.DEADLINE_EXCEEDED, 'Deadline exceeded');
@@ -99,4 +105,11 @@ test('a call whose connection is closed after the failure of another call report
   const waiting = member.send(rangeRequest({ key: Buffer.from('key'), limit: 1n }), new Metadata(), timeoutMs);
   member.disconnect(failure(status.UNAVAILABLE, 'connect ECONNREFUSED'));
   await assert.rejects(waiting, { details: 'connect ECONNREFUSED' });
+});
+
+test('a connection that another call has closed does not hide why the member failed before', async () => {
+  const members = new Members();
+  members.dead = [1, 2, 3];
+  members.interrupted = [1];
+  await assert.rejects(members.request(), { message: /127.0.0.1:1: [^;]*ECONNREFUSED;/ });
 });

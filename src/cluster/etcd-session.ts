@@ -166,8 +166,9 @@ export class EtcdSession implements Disposable {
     if (isRequestError(error)) {
       throw error;
     }
-    // A timeout does not replace an earlier error of the same member, which is more informative.
-    if (!(isTimeout(error) && reasons.has(member.name))) {
+    // An error that names no cause does not replace an earlier one of the same member.
+    const namesCause = !isTimeout(error) && !isClosedChannel(error);
+    if (namesCause || !reasons.has(member.name)) {
       reasons.set(member.name, error);
     }
     if (failureKind(error) !== 'elsewhere') {
@@ -354,7 +355,7 @@ export class EtcdMember implements Disposable {
 
   /** A call that was waiting when another one closed the connection learns only that. The user needs to know why it was closed. */
   #rootCause(error: ServiceError): EtcdError {
-    return closedChannelText.test(error.details) ? (this.#disconnectCause ?? error) : error;
+    return isClosedChannel(error) ? (this.#disconnectCause ?? error) : error;
   }
 }
 
@@ -516,6 +517,10 @@ function isUnreachable(error: EtcdError): boolean {
 
 function isTimeout(error: EtcdError): boolean {
   return !(error instanceof QuorateError) && error.code === status.DEADLINE_EXCEEDED;
+}
+
+function isClosedChannel(error: EtcdError): boolean {
+  return !(error instanceof QuorateError) && closedChannelText.test(error.details);
 }
 
 export function describeEtcdError(error: EtcdError): string {
