@@ -26,6 +26,8 @@ export class CascadeTracker {
   #memberUpdates: ReadonlyMap<string, readonly TableChange[]> | undefined;
   /** How often foreign-key actions on the hub have already made each of the member's updates. */
   readonly #appliedUpdates = new Map<string, number>();
+  /** The identities of the rows that foreign-key actions on the hub have deleted, or have given another key. */
+  readonly #removedRows = new Set<string>();
 
   /** @param hasUnseenWrites whether others have written what a change affects, and the member had not seen that */
   constructor(memberChanges: () => Iterable<TableChange>, hasUnseenWrites: (change: TableChange) => boolean) {
@@ -81,6 +83,9 @@ export class CascadeTracker {
    */
   conflictOf(cascaded: TableChange): Conflict | undefined {
     const { table, change } = cascaded;
+    if (change.kind === rowItems.delete || isRekeyed(change)) {
+      this.#removedRows.add(identityBefore(cascaded));
+    }
     if ((this.#hasMemberMade(cascaded) || this.#hasMemberMoved(cascaded)) && !this.#hasUnseenWrites(cascaded)) {
       if (change.kind === rowItems.update) {
         const effect = effectOf(cascaded);
@@ -106,6 +111,11 @@ export class CascadeTracker {
           lost: { ...key, ...lost },
         }
       : { ...conflict, kept, lost };
+  }
+
+  /** Whether a foreign-key action of this transaction has removed the row that a change names. */
+  hasRemovedRowOf(change: TableChange): boolean {
+    return this.#removedRows.has(identityBefore(change));
   }
 
   /**

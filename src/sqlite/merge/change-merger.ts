@@ -311,10 +311,11 @@ export class ChangeMerger {
 
   /**
    * Handles a deletion that finds no row. A table rebuild may have given the row another key, which the log does not show. Then the row
-   * would survive unnoticed, so this is a conflict unless the log explains why the row is missing.
+   * would survive unnoticed, so this is a conflict unless a foreign-key action or the log explains why the row is missing.
    */
   #mergeDeleteOfMissingRow(table: TableShape, change: MergedChange): undefined {
-    if (change.keyMayHaveChanged && !this.#resolver.explainsMissingRow({ table, key: change.key })) {
+    const mayHaveSurvived = change.keyMayHaveChanged && !this.#cascades.hasRemovedRowOf({ table, change });
+    if (mayHaveSurvived && !this.#resolver.explainsMissingRow({ table, key: change.key })) {
       const conflict = renumberedRowConflict(table.name, { table, change });
       // Subscribers do not see the rule `schema`. It would tell them which keys belong to no hidden row.
       this.conflicts.push(this.#subscriberLimits === undefined ? conflict : { ...conflict, rule: 'schema' });
