@@ -201,3 +201,28 @@ test('a column that triggers change on both sides fills no conflict log with the
   assert.deepEqual(group.read('SELECT * FROM item'), [[1, 'b', 2, 30]]);
   assert.deepEqual(group.read(conflicts), []);
 });
+
+const renumberings = [
+  { what: 'rowid', columns: '(k, v)' },
+  { what: 'integer key', columns: '(k INTEGER PRIMARY KEY, v)' },
+  { what: 'key beside a hidden rowid', columns: '(k INT PRIMARY KEY, v)' },
+];
+
+for (const { what, columns } of renumberings) {
+  test(`the later write wins after a rebuild has given its row the ${what} of a deleted one`, () => {
+    using group = new Trio([`CREATE TABLE t ${columns}`, "INSERT INTO t VALUES (1, 'open'), (2, 'open')"]);
+    const { hub, berlin, paris } = group;
+    group.write(berlin, 'DELETE FROM t WHERE k = 1');
+    group.write(berlin, "UPDATE t SET v = 'new'");
+    group.exchange();
+    const copy = [`CREATE TABLE u ${columns}`, 'INSERT INTO u SELECT k - 1, v FROM t'];
+    group.write(hub, ...copy, 'DROP TABLE t', 'ALTER TABLE u RENAME TO t');
+    group.exchange();
+    group.write(paris, "UPDATE t SET v = 'paid'");
+    group.write(paris, "UPDATE t SET v = 'open'");
+    group.write(hub, "UPDATE t SET v = 'paid'");
+    group.exchange();
+    assert.deepEqual(group.read('SELECT v FROM t'), [['paid']]);
+    assert.deepEqual(group.read("SELECT rule, lost ->> 'v' FROM quorate_conflicts"), [['later', 'open']]);
+  });
+}
