@@ -228,11 +228,15 @@ class MergeRule {
     return [...(isGone || !merge.observed.after.has(name) ? [] : columns)].every(([column, last]) => {
       const value = rowOf(last).values[column];
       const hasLost = column in lost && lost[column] === value && !merge.isValuePresent(name, column, value);
-      // The entry may be that of an earlier write of the same value.
+      // The entry may be that of an earlier write of the same value, also if a constraint has refused the last one.
       const same = merge
         .writesOf(name)
         .filter((write) => write.columns.includes(column) && write.after?.values[column] === value);
-      return !hasLost || same.some((write) => isOutdated(write, column));
+      const isRefused = merge
+        .conflictsOf(name)
+        .some((other) => /constraint/i.test(other.rule) && column in other.lost && other.lost[column] === value);
+      const isRepeated = same.length > 1 || merge.rowsBefore(name).some(({ values }) => values[column] === value);
+      return !hasLost || (isRefused && isRepeated) || same.some((write) => isOutdated(write, column));
     });
   }
 }
