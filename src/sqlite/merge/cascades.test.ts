@@ -8,13 +8,19 @@ const childColumns =
 const writes = [
   { name: 'deletes it', sql: 'DELETE FROM parents', children: [] },
   { name: 'changes its key', sql: "UPDATE parents SET id = 'b'", children: [['b', 1]] },
+  {
+    name: 'changes its key without a rowid',
+    sql: "UPDATE parents SET id = 'b'",
+    children: [['b', 1]],
+    options: 'WITHOUT ROWID',
+  },
 ];
 
-for (const { name, sql, children } of writes) {
+for (const { name, sql, children, options = '' } of writes) {
   test(`a child of a rebuilt table causes no conflict when a foreign-key action ${name}`, () => {
     using group = new Trio([
       'CREATE TABLE parents (id TEXT NOT NULL PRIMARY KEY)',
-      `CREATE TABLE children ${childColumns}`,
+      `CREATE TABLE children ${childColumns} ${options}`,
       "INSERT INTO parents VALUES ('a')",
     ]);
     // After a REPLACE, the member logs the changes of the children after those of their parent.
@@ -22,7 +28,7 @@ for (const { name, sql, children } of writes) {
     group.write(group.berlin, sql);
     group.write(
       group.hub,
-      `CREATE TABLE rebuilt ${childColumns}`,
+      `CREATE TABLE rebuilt ${childColumns} ${options}`,
       'INSERT INTO rebuilt SELECT * FROM children',
       'DROP TABLE children',
       'ALTER TABLE rebuilt RENAME TO children',
