@@ -24,9 +24,11 @@ export class CascadeTracker {
   #memberEffects: ReadonlySet<string> | undefined;
   /** The updates of the member, by the identity that the row had before; read when needed. */
   #memberUpdates: ReadonlyMap<string, readonly TableChange[]> | undefined;
+  /** The identities of the rows that the member inserts. */
+  #memberInserts: ReadonlySet<string> | undefined;
   /** How often foreign-key actions on the hub have already made each of the member's updates. */
   readonly #appliedUpdates = new Map<string, number>();
-  /** The identities of the rows that foreign-key actions on the hub have deleted, or have given another key. */
+  /** The identities of the rows that foreign-key actions on the hub have deleted, or have moved to a key that the member inserts. */
   readonly #removedRows = new Set<string>();
 
   /** @param hasUnseenWrites whether others have written what a change affects, and the member had not seen that */
@@ -67,6 +69,13 @@ export class CascadeTracker {
     return this.#memberEffects.has(effectOf(change));
   }
 
+  #hasMemberInserted(row: string): boolean {
+    this.#memberInserts ??= new Set(
+      [...this.#memberChanges()].filter(({ change }) => change.kind === rowItems.insert).map(identityBefore),
+    );
+    return this.#memberInserts.has(row);
+  }
+
   /** Whether the member has logged this change of a key as a deletion and an insert. */
   #hasMemberMoved({ table, change }: TableChange): boolean {
     const { key, newKey, before, after } = change;
@@ -83,7 +92,7 @@ export class CascadeTracker {
    */
   conflictOf(cascaded: TableChange): Conflict | undefined {
     const { table, change } = cascaded;
-    if (change.kind === rowItems.delete || isRekeyed(change)) {
+    if (change.kind === rowItems.delete || (isRekeyed(change) && this.#hasMemberInserted(identityAfter(cascaded)))) {
       this.#removedRows.add(identityBefore(cascaded));
     }
     if ((this.#hasMemberMade(cascaded) || this.#hasMemberMoved(cascaded)) && !this.#hasUnseenWrites(cascaded)) {
