@@ -277,10 +277,14 @@ export class ChangeMerger {
     unseen: UnseenChanges | undefined,
   ): QuorateError | undefined {
     const table = this.#withAllColumns(memberTable);
+    const current = this.#hubRow(table, change);
     if (unseen?.isReplaced || keyLeadsToOtherRow(change, unseen)) {
+      // The hub cannot tell which of the two rows the member showed, so it keeps the new one and logs the deletion.
+      if (unseen?.isRowReceived && current !== undefined) {
+        this.conflicts.push(this.#lostDeletionConflict(table, current, 'deleted'));
+      }
       return undefined;
     }
-    const current = this.#hubRow(table, change);
     if (current === undefined) {
       return this.#mergeDeleteOfMissingRow(memberTable, change);
     }
@@ -292,14 +296,7 @@ export class ChangeMerger {
     // The member has deleted its own new row, and has never seen the one that it was merged with.
     const isHubRowNewer = unseen?.isJoined && !unseen.hasOwnValues && this.#resolver.isOlderThanRow(row);
     if (isHubRowNewer || (isChangedByOthers && this.#resolver.updateWins(table))) {
-      this.conflicts.push({
-        table: table.name,
-        key: readableValues(table.keyColumns, current.key),
-        rule: isHubRowNewer ? 'later' : 'update-wins',
-        kept: readableRowValues(table, current),
-        lost: null,
-        writers: this.#resolver.writersOf(row, { isMemberKept: false }),
-      });
+      this.conflicts.push(this.#lostDeletionConflict(table, current, isHubRowNewer ? 'later' : 'update-wins'));
       return undefined;
     }
     return this.#writeResolved(
@@ -321,6 +318,18 @@ export class ChangeMerger {
       this.conflicts.push(this.#subscriberLimits === undefined ? conflict : { ...conflict, rule: 'schema' });
     }
     return undefined;
+  }
+
+  /** The conflict of a row that the member has deleted, and the hub keeps. */
+  #lostDeletionConflict(table: TableShape, row: StoredRow, rule: Conflict['rule']): Conflict {
+    return {
+      table: table.name,
+      key: readableValues(table.keyColumns, row.key),
+      rule,
+      kept: readableRowValues(table, row),
+      lost: null,
+      writers: this.#resolver.writersOf({ table, key: row.key }, { isMemberKept: false }),
+    };
   }
 
   /** The conflict of a row that others have written, and the member removes. */

@@ -62,7 +62,7 @@ export interface Conflict {
   readonly table: string;
   readonly key: ReadableRow;
   /**
-   * Why the write was lost. `later`: another write of the same values was later. `deleted`: the row was deleted. `foreign key`: it
+   * Why the write was lost. `later`: another write of the same values was later. `deleted`: the row was deleted or replaced. `foreign key`: it
    * belonged to a deleted row. `schema`: the table no longer exists, or has another key. `dropped column`: only these columns no
    * longer exist. `rebuilt`: a migration has changed the rowid or the key by which the change names its row.
    * `publication`: a subscriber may not write this row. Otherwise the violated constraint.

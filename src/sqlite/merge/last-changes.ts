@@ -35,6 +35,8 @@ export interface UnseenChanges {
   readonly isReplaced: boolean;
   /** They have created a row with this key, by an insert or a new key. */
   readonly isKeyCreated: boolean;
+  /** The member had received their row while its own was pending. After a migration or a constraint violation, it shows their row. */
+  readonly isRowReceived: boolean;
   /** They have inserted the row that has this key now. */
   readonly isInserted: boolean;
   /** The member has inserted the row, too, and both were merged into one. */
@@ -128,6 +130,7 @@ export class LastChanges {
     return {
       isReplaced: (isRefused || (isUnseen(lastDeletion) && Number(lastDeletion?.txId) > joinedTxId)) && !hasOwnValues,
       isKeyCreated: isJoined || isUnseen(wholeRowChange) || isUnseen(lastMergedInsert),
+      isRowReceived: isUnseen(wholeRowChange) && Number(wholeRowChange?.txId) <= appliedTxId,
       isInserted: !isRekeyed && isUnseen(wholeRowChange),
       isJoined,
       hasOwnValues,

@@ -218,11 +218,12 @@ export function appendRowHistory(rows: Map<string, RowWriteHistory>, row: string
 function combineHistories(before: RowWriteHistory, after: RowWriteHistory): RowWriteHistory {
   if (after.wholeRowChange === undefined) {
     const columns = new Map([...(before.columns ?? []), ...(after.columns ?? [])]);
-    // An update under a key that was gone shows that a table rebuild has given the key or rowid to another row.
+    // An update under a key that was gone shows that a table rebuild has given the key or rowid to a row. That may be a copy of
+    // the deleted row, so it does not count as a replacement.
     const isKeyReused = before.isGone === true && after.columns !== undefined;
     return {
       ...before,
-      ...(isKeyReused && { isGone: false, lastDeletion: before.wholeRowChange }),
+      ...(isKeyReused && { isGone: false }),
       last: after.last,
       lastMergedInsert: after.lastMergedInsert ?? before.lastMergedInsert,
       columns,

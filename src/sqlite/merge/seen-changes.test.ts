@@ -226,3 +226,56 @@ for (const { what, columns } of renumberings) {
     assert.deepEqual(group.read("SELECT rule, lost ->> 'v' FROM quorate_conflicts"), [['later', 'open']]);
   });
 }
+
+for (const key of ['INTEGER', 'INT']) {
+  const columns = `(k ${key} PRIMARY KEY, v, w)`;
+  const schema = [`CREATE TABLE t ${columns}`, "INSERT INTO t VALUES (1, 'a', 'a'), (2, 'b', 'b')"];
+  const copyRows = (values = '*') => [`CREATE TABLE u ${columns}`, `INSERT INTO u SELECT ${values} FROM t`];
+  const replaceTable = ['DROP TABLE t', 'ALTER TABLE u RENAME TO t'];
+
+  test(`rows stay the same rows in a rebuild that empties the old table, with an ${key} key`, () => {
+    using group = new Trio(schema);
+    group.write(group.hub, ...copyRows(), 'DELETE FROM t', ...replaceTable);
+    group.write(group.hub, "UPDATE t SET v = 'hub'");
+    group.write(group.berlin, 'DELETE FROM t WHERE k = 1', "UPDATE t SET w = 'berlin'");
+    group.exchange();
+    assert.deepEqual(group.read('SELECT * FROM t'), [[2, 'hub', 'berlin']]);
+    assert.deepEqual(group.read("SELECT rule, lost ->> 'v' FROM quorate_conflicts"), [['deleted', 'hub']]);
+  });
+
+  test(`a member deletes the row to which a rebuild has given the ${key} key of its unmerged row`, () => {
+    using group = new Trio(schema);
+    const { hub, berlin } = group;
+    group.write(berlin, "UPDATE t SET v = 'berlin' WHERE k = 1");
+    group.write(hub, 'DELETE FROM t WHERE k = 1');
+    group.write(hub, ...copyRows('k - 1, v, w'), ...replaceTable);
+    group.write(hub, "UPDATE t SET v = 'hub'");
+    berlin.pull(hub);
+    group.write(berlin, 'DELETE FROM t');
+    group.exchange();
+    assert.deepEqual(group.read('SELECT * FROM t'), []);
+  });
+
+  for (const [migration, statements] of Object.entries({
+    rebuild: [...copyRows(), ...replaceTable, 'ALTER TABLE t RENAME TO renamed'],
+    rename: ['ALTER TABLE t RENAME TO renamed'],
+  })) {
+    test(`a deletion is logged if a ${migration} has shown the member a new row with the ${key} key of its unmerged row`, () => {
+      using group = new Trio(schema);
+      const { hub, berlin } = group;
+      group.write(berlin, "UPDATE t SET v = 'berlin' WHERE k = 1");
+      group.write(hub, 'DELETE FROM t');
+      group.write(hub, "INSERT INTO t VALUES (1, 'new', 'new')");
+      group.write(hub, ...statements);
+      berlin.pull(hub);
+      assert.deepEqual(group.read('SELECT v FROM renamed', berlin), [['new']]);
+      group.write(berlin, 'DELETE FROM renamed');
+      group.exchange();
+      assert.deepEqual(group.read('SELECT v FROM renamed'), [['new']]);
+      assert.deepEqual(group.read("SELECT rule, kept ->> 'v', lost FROM quorate_conflicts"), [
+        ['deleted', null, '{"v":"berlin"}'],
+        ['deleted', 'new', null],
+      ]);
+    });
+  }
+}
