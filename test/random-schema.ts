@@ -2,6 +2,9 @@ import type { RandomChanges } from './random-changes.ts';
 import { column, type RandomColumn, type RandomModel, type RandomTable } from './random-model.ts';
 import type { RandomSource } from './random-source.ts';
 
+/** A trigger that inserts rows for each updated or deleted one stops at this size of its table, which could otherwise grow exponentially. */
+const maxMultipliedRows = 2000;
+
 /** A statement, and what to call when the database took it. */
 export interface RandomStatement {
   readonly sql: string;
@@ -203,7 +206,9 @@ export class RandomSchema {
     const event = this.#source.pick(['INSERT', 'UPDATE', 'DELETE']);
     const time = this.#source.pick(['AFTER', 'AFTER', 'BEFORE']);
     const body = this.#triggerBody(table, event);
-    const sql = `CREATE TRIGGER ${name} ${time} ${event} ON ${table.name} BEGIN ${body}; END`;
+    const multipliesRows = event !== 'INSERT' && body.startsWith('INSERT');
+    const condition = multipliesRows ? ` WHEN (SELECT count(*) FROM ${table.name}) < ${maxMultipliedRows}` : '';
+    const sql = `CREATE TRIGGER ${name} ${time} ${event} ON ${table.name}${condition} BEGIN ${body}; END`;
     return { sql, succeeded: () => this.#model.triggers.push(name) };
   }
 
