@@ -3,6 +3,7 @@ import {
   type DatabasePositions,
   decodeDirectAck,
   type ReplicationSink,
+  type SnapshotHeader,
   type SnapshotInbox,
   secretHalfBytes,
 } from '../../src/database/interface.ts';
@@ -26,8 +27,8 @@ export class NodeWatch {
   #vouched = 0;
   /** A snapshot is being put in the place of what there was. */
   #isInstalling = false;
-  /** Whether the snapshot that was received last has transactions that were not committed yet. */
-  #isSnapshotProvisional = false;
+  /** The snapshot that was received last. */
+  #snapshot: SnapshotHeader | undefined;
   /** A person has said that a snapshot may take the place of all that there is. */
   #isGivenUp = false;
   /** Transactions are being taken back. */
@@ -52,6 +53,11 @@ export class NodeWatch {
   /** Highest transaction that readers of this node could ever see. */
   get shown(): number {
     return this.#shown;
+  }
+
+  /** The last transaction of the snapshot that is being installed. Undefined if there is none, or if it is provisional. */
+  get installingTxId(): number | undefined {
+    return this.#isInstalling && !this.#snapshot?.isProvisional ? this.#snapshot?.position.txId : undefined;
   }
 
   /** How often a snapshot was installed. */
@@ -108,7 +114,7 @@ export class NodeWatch {
     this.#expect(ordered, `applied ${applied} <= commit ${commit} <= durable ${durable} <= tip ${tip} does not hold`);
     this.#expect(applied >= last.applied, `applied went back from ${last.applied} to ${applied}`);
     // A provisional snapshot resets the commit position, as a restart does, but must contain all that was committed.
-    const isReset = this.#isInstalling && this.#isSnapshotProvisional && applied >= last.commit;
+    const isReset = this.#isInstalling && this.#snapshot?.isProvisional === true && applied >= last.commit;
     this.#expect(commit >= last.commit || isReset, `commit went back from ${last.commit} to ${commit}`);
     const isCut = durable < last.durable && (durable === this.#cutTo || (this.#isInstalling && durable >= this.#kept));
     this.#expect(durable >= last.durable || isCut, `durable went back from ${last.durable} to ${durable}`);
@@ -184,7 +190,7 @@ export class NodeWatch {
       history: inbox.history,
       resumePoint: () => inbox.resumePoint(),
       begin: (header, offset, term) => {
-        this.#isSnapshotProvisional = header.isProvisional === true;
+        this.#snapshot = header;
         return inbox.begin(header, offset, term);
       },
       write: (offset, content) => inbox.write(offset, content),

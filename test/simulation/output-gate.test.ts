@@ -27,6 +27,10 @@ test('a replica with committed transactions loses none when it installs a provis
   assert.deepEqual((await clusters.run(30_315_208)).defects, []);
 });
 
+test('a read during the installation of a snapshot sees only committed transactions', async () => {
+  assert.deepEqual((await clusters.run(494_658_228)).defects, []);
+});
+
 for (const mutation of gateMutations) {
   test(`the simulation notices ${mutation.name}`, async () => {
     for (const seed of gatedSeeds(40)) {

@@ -258,8 +258,21 @@ export class Simulation {
   #observe(node: SimulatedNode, { txId, digest }: ReturnType<typeof logicalDigest>): void {
     const hex = Buffer.from(digest).toString('hex');
     this.#testbed.trace.add(node.name, `shows ${txId} ${hex.slice(0, 12)}`);
-    this.#expect(txId <= (node.database?.positions().commit ?? txId), `${node.name} shows ${txId} before its commit`);
+    this.#expect(this.#isCommitted(node, txId), `${node.name} shows ${txId} before its commit`);
     this.#history.observe({ node: node.name, txId, digest: hex });
+  }
+
+  /**
+   * Whether a transaction that a reader of `node` has seen is committed. Readers get the file of a snapshot before the writer has opened it
+   * and moved the commit position. In that interval, another node must have committed the snapshot's last transaction.
+   */
+  #isCommitted(node: SimulatedNode, txId: number): boolean {
+    if (txId <= (node.database?.positions().commit ?? txId)) {
+      return true;
+    }
+    return (
+      txId === node.watch.installingTxId && this.#nodes.some((other) => other !== node && other.watch.shown >= txId)
+    );
   }
 
   /** Whether every node holds and shows what the primary has, no more and no less, and is acknowledged. */
