@@ -59,6 +59,29 @@ test('racing nodes lose no commit and repeat none on a store that loses answers,
   assert.ok(world.bucket.size < 200, `${world.bucket.size} objects are left`);
 });
 
+test('a read sees the commits of other nodes without waiting for a commit that loses its races', async () => {
+  const world = new BackupWorld();
+  const slow = await open(world);
+  const fast = await open(world);
+  const create = slow.store.create.bind(slow.store);
+  let lostRaces = 0;
+  slow.store.create = async (...request) => {
+    if (lostRaces < 10) {
+      await raise(fast.coordinator, 1);
+      lostRaces += 1;
+    }
+    return await create(...request);
+  };
+  const commit = slow.coordinator.commit([], [{ key: 'slow', value: 'written' }]);
+  const read = slow.coordinator
+    .list('')
+    .then(({ entries }) => ({ lostRaces, values: entries.map(({ value }) => value) }));
+  const check = slow.coordinator.commit([{ key, changedRevision: 0 }], []);
+  assert.deepEqual(await settle(world, read), { lostRaces: 1, values: ['1'] });
+  assert.equal((await settle(world, check)).done, false);
+  assert.deepEqual(await settle(world, commit), { done: true, revision: 11 });
+});
+
 test('a writer that was suspended until its number was free again does not take its commit for done', async () => {
   const world = new BackupWorld();
   const suspended = await open(world);

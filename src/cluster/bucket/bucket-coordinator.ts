@@ -217,7 +217,7 @@ export class BucketCoordinator implements Coordinator {
     return calls;
   }
 
-  /** Answers calls after one request that was sent later than all of them. Those that lose a race stay queued for the next round. */
+  /** Answers calls after one request that was sent later than all of them. Commits that lose a race stay queued for the next round. */
   async #answer(calls: readonly WaitingCall[]): Promise<void> {
     const follower = this.#follower;
     const isGuessing = follower.isLoaded && this.#decide(calls).commits.length > 0;
@@ -232,7 +232,9 @@ export class BucketCoordinator implements Coordinator {
       const message = 'this node was so far behind the bucket that its last request may not count';
       return this.#failAll(waiting, new QuorateError('COORDINATOR_UNAVAILABLE', message, { hint: 'Try again.' }));
     }
-    for (const [call, answer] of outcome === 'lost' ? [] : answers) {
+    // A lost race has brought the entries up to date, so reads need not wait until this node wins one.
+    const reads = waiting.filter(({ changes }) => changes.length === 0);
+    for (const [call, answer] of outcome === 'lost' ? this.#decide(reads).answers : answers) {
       this.#dequeue(call).resolve(answer);
     }
   }
