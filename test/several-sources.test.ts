@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict';
+import { globSync, readFileSync } from 'node:fs';
+import path from 'node:path';
 import { test } from 'node:test';
+import { Quorate } from '../src/embedded/interface.ts';
 import { loggedIn } from './command-line.ts';
 import { attempt, command } from './failover/group-fixture.ts';
 import { adminPassword, ServerFixture, type ServerProcess } from './server-process.ts';
@@ -73,4 +76,40 @@ test('a source whose replica was left by an interrupted command can be added', a
   await command(server, 'subscription', 'create', 'all-shops', '--source', 'berlin', ...from);
   const again = await attempt(server, 'subscription', 'create', 'all-shops', '--source', 'berlin', ...from);
   assert.match(again.stderr, /DATABASE_EXISTS/);
+});
+
+test('a database that cannot take a source is refused before a replica exists, which a crash would leave behind', async (t) => {
+  const server = await new ServerFixture(t).start('all');
+  const client = await server.client();
+  await client.createDatabase({ database: 'shop', role: 'primary' });
+  const from = ['--from', `127.0.0.1:${server.port}/defaultdb`, '--from-password', adminPassword];
+  const add = () => attempt(server, 'subscription', 'create', 'shop', '--source', 'berlin', ...from);
+  assert.match((await add()).stderr, /does not collect several sources.*WRONG_ROLE/s);
+  await client.unloadDatabase('shop');
+  assert.match((await add()).stderr, /DATABASE_UNLOADED/);
+  await server.stop('SIGTERM');
+  const files = globSync(path.join(server.directory, 'audit', '*.jsonl'));
+  const audit = files.map((file) => readFileSync(file, 'utf8')).join('');
+  assert.match(audit, /database\.create/);
+  assert.doesNotMatch(audit, /shop-berlin/);
+});
+
+test('the library collects sources, also after a restart, and keeps no replica of one that it refuses', async (t) => {
+  const fixture = new ServerFixture(t);
+  const server = await fixture.start('berlin');
+  const table = 'CREATE TABLE customer (id INTEGER PRIMARY KEY, name TEXT)';
+  await server.execute('defaultdb', table, "INSERT INTO customer VALUES (1, 'Ada')");
+  const credentials = { username: 'admin', password: adminPassword };
+  const upstream = { host: '127.0.0.1', port: server.port, database: 'defaultdb', ...credentials };
+  for (const sources of [['berlin'], ['berlin', 'paris']]) {
+    await using node = await Quorate.open({ directory: path.join(fixture.root, 'library') });
+    for (const source of sources) {
+      const all = await node.replica('all', { ...upstream, source });
+      const rows = () => all.all('SELECT name FROM customer WHERE source = ?', [source]).catch(() => []);
+      await until(`the row of ${source} arrives`, async () => (await rows()).length === 1);
+    }
+    await node.openOrCreate('shop');
+    await assert.rejects(node.replica('shop', { ...upstream, source: 'berlin' }), { code: 'WRONG_ROLE' });
+    await assert.rejects(node.database('shop-berlin'), { code: 'DATABASE_NOT_FOUND' });
+  }
 });

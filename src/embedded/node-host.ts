@@ -315,13 +315,29 @@ export class NodeHost {
     return undefined;
   }
 
+  /** Adds a source to a collection. If that fails, a replica that this call has created for the source is deleted. */
+  async #addSource(name: string, source: string, upstream: UpstreamOptions): Promise<undefined> {
+    const { databases } = this.#node;
+    const replica = sourceDatabaseOf({ database: name, source });
+    const isNew = !databases.has(replica);
+    await this.#follow(replica, upstream);
+    try {
+      await this.#collections.add({ database: name, source });
+    } catch (error) {
+      if (isNew) {
+        // The catalog refuses the deletion if the collection has the source in spite of the error.
+        await databases.delete(replica).catch(() => {});
+      }
+      throw error;
+    }
+    return undefined;
+  }
+
   /** Makes the database a replica of `upstream`, unless it already is one. Never demotes a primary. */
   async #follow(name: string, upstream: UpstreamOptions): Promise<undefined> {
     const { source, database = name, ...others } = upstream;
     if (source !== undefined) {
-      await this.#follow(sourceDatabaseOf({ database: name, source }), { ...others, database });
-      await this.#collections.add({ database: name, source });
-      return undefined;
+      return await this.#addSource(name, source, { ...others, database });
     }
     if (!this.#node.databases.has(name)) {
       return await this.#create(name, upstream);

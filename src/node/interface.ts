@@ -9,6 +9,7 @@ export {
   refuseSystemDatabase,
   systemDatabaseName,
 } from './basics/settings/database-names.ts';
+export { notOpenError } from './basics/settings/database-state.ts';
 export type { NodeAddress } from './basics/settings/follow-settings.ts';
 export { decodeAckLevel, firstTerm, newDatabaseSettings } from './basics/settings/follow-settings.ts';
 export type { RoleEvent } from './basics/settings/node-options.ts';
@@ -89,6 +90,7 @@ export {
 } from './requests/administration/placed-lifecycle.ts';
 export {
   CollectionAdministration,
+  notCollectionError,
   PublicationAdministration,
 } from './requests/administration/publication-administration.ts';
 export { handleSubscribeRequest } from './requests/administration/subscriptions.ts';

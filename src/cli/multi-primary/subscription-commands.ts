@@ -2,7 +2,8 @@ import type { Command } from 'commander';
 import { defineOptions, option } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import type { ReplicationSettings } from '../../proto/interface.ts';
+import { notCollectionError, notOpenError } from '../../node/interface.ts';
+import type { DatabaseStatus, ReplicationSettings } from '../../proto/interface.ts';
 import { type CommandContext, onServer } from '../command-context.ts';
 import { type DatabaseAddress, parseDatabaseAddress } from '../databases/database-options.ts';
 import { waitForPublication, waitForReplica } from '../databases/replica-wait.ts';
@@ -107,7 +108,12 @@ async function addSource(
 ): Promise<void> {
   const replica = databaseOf(database, source);
   const { primaryUsername, primaryPassword } = replication;
-  if (await isUnused(client, database, replica, replication)) {
+  const { databases } = await client.status();
+  const existing = databases.find((one) => one.database === database);
+  if (existing !== undefined) {
+    requireCollection(existing);
+  }
+  if (isUnused(databases, database, replica, replication)) {
     await client.updateDatabase({ database: replica, primaryUsername, primaryPassword });
   } else {
     await client.createDatabase({ database: replica, role: 'replica', replication });
@@ -120,14 +126,24 @@ async function addSource(
   }
 }
 
+/** The server would refuse this database only when the replica of the source exists, and a crash could then leave that replica behind. */
+function requireCollection({ database, state, publication }: DatabaseStatus): void {
+  if (state === 'unloaded') {
+    throw notOpenError(database, state, undefined);
+  }
+  const isKindKnown = state === 'open' || state === 'idle';
+  if (isKindKnown && (publication?.sources.length ?? 0) === 0) {
+    throw notCollectionError(database);
+  }
+}
+
 /** Whether there is the replica of a source that the database does not collect yet. */
-async function isUnused(
-  client: NodeClient,
+function isUnused(
+  databases: readonly DatabaseStatus[],
   database: string,
   replica: string,
   { primaryHost, primaryPort, primaryDatabase }: ReplicationSettings,
-): Promise<boolean> {
-  const { databases } = await client.status();
+): boolean {
   const find = (name: string) => databases.find((one) => one.database === name);
   const isCollected = find(database)?.publication?.sources.some((one) => one.source === replica) === true;
   return !isCollected && find(replica)?.replicator?.upstream === `${primaryHost}:${primaryPort}/${primaryDatabase}`;

@@ -156,6 +156,13 @@ function publicationOf({ source, tables }: PublicationRequest): Publication {
   };
 }
 
+/** Error for a change of the sources of a database that is no collection. */
+export function notCollectionError(name: string): QuorateError {
+  return new QuorateError('WRONG_ROLE', `${name} on this server does not collect several sources`, {
+    hint: 'Use the name of a new database, or the server that collects them.',
+  });
+}
+
 /** Adds and removes the sources of databases that collect several. */
 export class CollectionAdministration {
   readonly #node: Pick<Node, 'databases' | 'groups' | 'backupExpiry'>;
@@ -232,9 +239,7 @@ export class CollectionAdministration {
     return managed.reconfigure(async (database) => {
       const { part } = managed.specification;
       if (part?.kind !== 'collection') {
-        throw new QuorateError('WRONG_ROLE', `${name} on this server does not collect several sources`, {
-          hint: 'Use the name of a new database, or the server that collects them.',
-        });
+        throw notCollectionError(name);
       }
       // Adding or removing a source reads no rows from it, so the collection itself is passed in its place.
       return await action(
