@@ -78,12 +78,15 @@ test('a node that was away keeps the source of its publication, and serves no re
     await one.execute(name, 'CREATE TABLE t (id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES (1)');
     await untilOn(cluster, name, 'one,three,two');
   }
+  const untilRestorable = (txId: number) =>
+    eventually(
+      () => Promise.all(cluster.running.map((server) => server.database('restored'))),
+      (all) => all.some(({ backups: [backup] }) => (backup?.restorable?.lastTxId ?? 0) >= txId),
+    );
   const good = await one.execute('restored', 'INSERT INTO t VALUES (2)');
-  await one.execute('restored', 'INSERT INTO t VALUES (3)');
-  await eventually(
-    () => Promise.all(cluster.running.map((server) => server.database('restored'))),
-    (all) => all.some(({ backups: [backup] }) => (backup?.restorable?.lastTxId ?? 0) > good),
-  );
+  // A backup begins with its first snapshot, which must not contain the next write.
+  await untilRestorable(good);
+  await untilRestorable(await one.execute('restored', 'INSERT INTO t VALUES (3)'));
   await run(cluster.server('three'), 'publication create source all --table t');
   await cluster.stop('three', 'SIGTERM');
   for (const name of ['restored', 'left']) {
