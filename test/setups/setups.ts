@@ -82,8 +82,7 @@ export class Cluster {
     }
     await this.untilEverywhere('systemdb');
     // All nodes accept the tokens of the primary of systemdb.
-    const { leader } = await untilGroup(this.server('one'), (group) => group.leader !== '', 'systemdb');
-    const primary = this.#servers.values().find(({ ready }) => ready.nodeId === leader) as ServerProcess;
+    const primary = this.server(await this.primaryOf('systemdb'));
     this.#token = (await (await primary.client()).login('admin', adminPassword)).token;
     if (this.setup === '--copies') {
       // The planner is paused, so that it does not undo what a test has arranged.
@@ -130,11 +129,11 @@ export class Cluster {
     );
   }
 
-  /** Runs a command on a node. */
-  async attempt(name: NodeName, line: string): ReturnType<typeof runHere> {
+  /** Runs a command on a node. @param words further arguments, which may contain spaces */
+  async attempt(name: NodeName, line: string, ...words: string[]): ReturnType<typeof runHere> {
     const server = this.server(name);
     const token = this.#token ?? (await (await server.client()).login('admin', adminPassword)).token;
-    return await runHere([...line.split(' '), ...server.connectionFlags, `--token=${token}`]);
+    return await runHere([...line.split(' '), ...words, ...server.connectionFlags, `--token=${token}`]);
   }
 
   /** The same for a command that succeeds. Returns what it prints. */
@@ -151,10 +150,14 @@ export class Cluster {
     return await this.server('one').execute(database, table, `INSERT INTO t VALUES (1, '${value}')`);
   }
 
+  async primaryOf(database: string): Promise<NodeName> {
+    const { leader } = await untilGroup(this.server('one'), (group) => group.leader !== '', database);
+    return nodeNames.find((name) => this.server(name).ready.nodeId === leader) ?? assert.fail(`no node is ${leader}`);
+  }
+
   /** Takes the copy of a node out of its group, after moving the primary away from it. */
   async leave(name: NodeName, database: string): Promise<void> {
-    const { leader } = await untilGroup(this.server('one'), (group) => group.leader !== '', database);
-    if (leader === this.server(name).ready.nodeId) {
+    if ((await this.primaryOf(database)) === name) {
       await this.run(name, `switchover ${database} --to one`);
     }
     await this.run(name, `group leave ${database}`);

@@ -47,7 +47,8 @@ export async function createEmptyInGroup(
   await createWithLearners(context, name, async () => void (await databases.create(name, request)), rule);
 }
 
-async function checkCreation({ node }: Context, name: string, rule: PlacementRule | undefined): Promise<void> {
+/** Checks that the cluster lets this node create a database. @throws QuorateError DATABASE_EXISTS, UNAVAILABLE … */
+export async function checkCreation({ node }: Context, name: string, rule?: PlacementRule): Promise<void> {
   requireJoined(node);
   await node.groups?.creator.awaitOwnPromotion();
   await checkNewDatabase(node, name, rule);

@@ -9,7 +9,7 @@ import {
 import type { MultiServer, PushRequest, PushResponse, PushStart } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import { hubReplicaNameOf } from '../../sqlite/interface.ts';
-import { includeInGroup } from './grouped-databases.ts';
+import { checkCreation, includeInGroup } from './grouped-databases.ts';
 import {
   authenticate,
   callerGone,
@@ -41,9 +41,9 @@ export function multiService(context: RpcContext): Methods<MultiServer> {
       audit: 'multi.join',
       async run(request) {
         const { database } = request;
-        await node.groups?.creator.awaitOwnPromotion();
-        await commands.join(request);
-        return await statusAfter(context, database, includeInGroup(context, database));
+        await checkCreation(context, database);
+        const createGroup = () => includeInGroup(context, database);
+        return await statusAfter(context, database, commands.join(request, createGroup));
       },
     },
     leave: {

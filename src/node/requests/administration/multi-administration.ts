@@ -103,10 +103,11 @@ export class MultiAdministration {
 
   /**
    * Creates a member with the content of the hub's replica on this node.
+   * @param createGroup gives the member its group, and may delete the member if that fails
    * @throws QuorateError DATABASE_EXISTS, WRONG_ROLE, UNAVAILABLE …; with the detail `isCopying` if all is well, but the replica has
    * no content yet
    */
-  async join(request: JoinMultiRequest): Promise<void> {
+  async join(request: JoinMultiRequest, createGroup: () => Promise<void>): Promise<void> {
     const { databases } = this.#node;
     databases.checkNewName(request.database);
     if (this.#joiningNames.has(request.database)) {
@@ -116,14 +117,18 @@ export class MultiAdministration {
     }
     this.#joiningNames.add(request.database);
     try {
-      await databases.get(hubReplicaNameOf(request.database)).use((hub) => this.#join(hub, request));
+      await databases.get(hubReplicaNameOf(request.database)).use((hub) => this.#join(hub, request, createGroup));
     } finally {
       this.#joiningNames.delete(request.database);
     }
   }
 
-  async #join(hub: Database, { database: name, member, isSubscriber }: JoinMultiRequest): Promise<void> {
-    const { runtime, upstreams, identity } = this.#node;
+  async #join(
+    hub: Database,
+    { database: name, member, isSubscriber }: JoinMultiRequest,
+    createGroup: () => Promise<void>,
+  ): Promise<void> {
+    const { databases, runtime, upstreams, identity } = this.#node;
     const databaseId = runtime.random.bytes(16);
     const newMember = { name: member || identity.nodeName, databaseId, nowMs: runtime.clock.nowMs() };
     const file = newMemberFile(runtime, hub);
@@ -146,6 +151,16 @@ export class MultiAdministration {
       file.write('');
     } catch (error) {
       await this.#rollBackJoin(hub, databaseId);
+      throw error;
+    }
+    const created = databases.get(name);
+    try {
+      await createGroup();
+    } catch (error) {
+      // After a lost race for the name, this node may already have a copy of the winner's database.
+      if (databases.find(name) !== created) {
+        await this.#rollBackJoin(hub, databaseId);
+      }
       throw error;
     }
   }
