@@ -86,6 +86,8 @@ class Hub {
   copy = 0;
   isDown = false;
   losesAnswers = false;
+  /** A push arrives when this resolves. */
+  arrival: Promise<void> = Promise.resolve();
 
   readonly #database = {
     name: 'shop',
@@ -102,6 +104,7 @@ class Hub {
 
   readonly connection: HubLinkOptions['connection'] = {
     push: async (_hub, pushed) => {
+      await this.arrival;
       if (this.isDown) {
         throw new QuorateError('UNAVAILABLE', 'the hub is down');
       }
@@ -202,6 +205,32 @@ test('writes wait while the hub is down, and the status shows how many and since
   hub.isDown = false;
   await until(() => link.status().pendingTransactions === 0);
   assert.deepEqual(hub.merged, [2, 3]);
+});
+
+test('a write is pending from its commit until the hub answers, also if no push has failed', async (t) => {
+  const { member, hub, link, until } = linked(t);
+  member.write('local');
+  await until(() => link.status().mergedTxId === 1);
+  const arrival = Promise.withResolvers<void>();
+  hub.arrival = arrival.promise;
+  const counts = [link.status().pendingTransactions];
+  member.write('local');
+  counts.push(link.status().pendingTransactions);
+  await until(() => link.status().pendingSinceMs > 0);
+  counts.push(link.status().pendingTransactions);
+
+  // The record of a pull neither counts nor hides the write before it.
+  member.write('taken');
+  member.taken = { ...member.taken, hub: at(1) };
+  member.hubChanged();
+  await until(() => link.status().takenTxId === 1);
+  counts.push(link.status().pendingTransactions);
+  member.write('local');
+  counts.push(link.status().pendingTransactions);
+
+  arrival.resolve();
+  await until(() => link.status().mergedTxId === 4);
+  assert.deepEqual([...counts, link.status().pendingTransactions], [0, 1, 1, 1, 2, 0]);
 });
 
 for (const count of [1, 2, 3]) {

@@ -105,6 +105,10 @@ export class HubLink implements AsyncDisposable {
    * whose rows were already pulled.
    */
   #rejoinsAtLastPull: number;
+  /** The transactions that the current push carries. */
+  #pushing: Pick<LocalRecords, 'count' | 'end'> | undefined;
+  /** The end of the member's log after the last pull, which only clients extend. Undefined while a pull may write. */
+  #tipAfterPull: number | undefined;
   readonly #pendingCount: PendingCount;
   readonly #seenPositions: SeenPositions;
 
@@ -146,11 +150,21 @@ export class HubLink implements AsyncDisposable {
     return {
       state: isRefused ? 'refused' : isConnected ? 'connected' : 'unreachable',
       error: error ?? this.#pullTask.error,
-      pendingTransactions: this.#pendingCount.transactions,
+      pendingTransactions: Math.max(this.#pendingCount.transactions, error ? 0 : this.#transactionsUnderWay),
       pendingSinceMs: this.#pendingCount.oldestAtMs,
       takenTxId: this.#lastPull?.hub.txId ?? 0,
       mergedTxId: this.#pushCursor.txId,
     };
+  }
+
+  /**
+   * The transactions of the current push, and those that wait for the next. The log is counted only after a push has failed, so this omits
+   * waiting transactions that lie between the records of pulls.
+   */
+  get #transactionsUnderWay(): number {
+    const { tip } = this.#options.database.positions();
+    const { count = 0, end = this.#pushCursor } = this.#pushing ?? {};
+    return count + Math.max(0, tip - Math.max(end.txId, this.#tipAfterPull ?? tip));
   }
 
   /** Whether the replica follows the hub now, or has replaced it. */
@@ -221,6 +235,7 @@ export class HubLink implements AsyncDisposable {
       // Fail before reading the log if the hub's replica is not open, because reading it on every retry would slow clients down.
       const hub = this.#requireHub();
       const batch = await this.#nextBatch();
+      this.#pushing = batch && { count: batch.count, end: batch.end };
       if (batch === undefined && !this.#mustQueryHub) {
         return;
       }
@@ -319,7 +334,9 @@ export class HubLink implements AsyncDisposable {
     if (isRewound ? !this.#isHubReachable : txId === this.#lastPull?.hub.txId && term === this.#lastPull.hub.term) {
       return;
     }
+    this.#tipAfterPull = undefined;
     const report = await database.merging.pullChanges(hub, { isRewound });
+    this.#tipAfterPull = database.positions().tip;
     this.#rejoinsAtLastPull = rejoinCount;
     if (this.#lastPull === undefined) {
       const mergedInReplica = await hub.merging.lastMergedOf(database.databaseId ?? new Uint8Array());
