@@ -52,6 +52,11 @@ test('a process may stop in the failing fsync of a received snapshot', async () 
   assert.deepEqual(result.defects, [], describeFailure(result));
 });
 
+test('an asynchronous replica that is promoted with only the first chunk of a transaction shows none of it', async () => {
+  const result = await clusters.run(210_615_683);
+  assert.deepEqual(result.defects, [], describeFailure(result));
+});
+
 test('enough has happened under these seeds', { skip: !hasDefaultSeeds }, () => {
   assert.ok(total.acknowledged > seeds * 50, `only ${total.acknowledged} writes were acknowledged`);
   assert.ok(total.observations > seeds * 30, `only ${total.observations} reads were made`);

@@ -13,7 +13,7 @@ import type { NodeWorld } from './node-world.ts';
 import { Operator } from './operator.ts';
 import { PublishedPart } from './publications/published-part.ts';
 import { ShopStatements } from './publications/published-shop.ts';
-import { namesIn } from './record-names.ts';
+import { namesIn, transactionsIn } from './record-names.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedNode } from './simulated-node.ts';
 import { world } from './simulated-time.ts';
@@ -216,7 +216,9 @@ export class Simulation {
       this.#testbed.defect(defect);
     }
     this.#history.forgetAfter(kept.length);
-    for (const name of lost.flatMap(namesIn)) {
+    // A transaction is lost with its last chunk, even if the new primary has the chunk with its name.
+    const lostTransactions = transactionsIn([...kept, ...lost]).slice(transactionsIn(kept).length);
+    for (const name of lostTransactions.flat().flatMap(namesIn)) {
       this.#history.lose(name);
     }
   }
