@@ -55,6 +55,10 @@ test('what a member went back to is on its disk before its log is cut', async (c
   assert.deepEqual((await groups.run(seed)).defects, []);
 });
 
+test('a former primary that follows a failed candidate does not block elections', async () => {
+  assert.deepEqual((await groups.run(210_615_712)).defects, []);
+});
+
 suite('the simulation of groups notices', () => {
   for (const mutation of groupMutations) {
     test(mutation.name, async (context) => void (await firstToNotice(mutation, context)));

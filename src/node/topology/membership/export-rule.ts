@@ -4,7 +4,7 @@ import { type Database, nodeIdOf, type ReplicaUser, replicaIdOf } from '../../..
 import { QuorateError } from '../../../errors/interface.ts';
 
 export interface ExportRequest {
-  readonly database: Pick<Database, 'name' | 'settings' | 'leadership'>;
+  readonly database: Pick<Database, 'name' | 'settings' | 'leadership' | 'positions'>;
   readonly membership: Pick<Membership, 'config' | 'isLeading'>;
   /** Id of the replica: its node id and database name. */
   readonly replicaId: string;
@@ -19,6 +19,12 @@ function memberOwningReplica(
   return config.members.find(({ nodeId }) => replicaIdOf(nodeId, database) === replicaId);
 }
 
+/** The node to which this member has promised a term that has not started in its log. A promise stays on disk after its election. */
+function pendingCandidate(database: ExportRequest['database']): string | undefined {
+  const { promisedTerm, promisedTo } = database.leadership;
+  return database.positions().term < promisedTerm ? promisedTo : undefined;
+}
+
 /**
  * Decides which replicas a group member serves. The primary serves all. A replica serves nodes outside the group and, of the
  * members, only the candidate that it has promised a term to: other members would take it for a live primary. A primary without
@@ -29,7 +35,7 @@ export function checkExport({ database, membership, replicaId }: ExportRequest):
   const { config, isLeading } = membership;
   const { role } = database.settings;
   const isMember = config === undefined || memberOwningReplica(config, database.name, replicaId) !== undefined;
-  const isCandidate = database.leadership.promisedTo === nodeIdOf(replicaId);
+  const isCandidate = pendingCandidate(database) === nodeIdOf(replicaId);
   const isServed = role === 'primary' ? isLeading : !isMember || isCandidate;
   if (!isServed) {
     throw new QuorateError('LEASE_LOST', `this node is not the primary of the group ${database.name} now`, {
