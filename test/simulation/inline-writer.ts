@@ -38,6 +38,8 @@ class Hop {
   readonly #sender: Owner;
   readonly #receiver: Owner;
   readonly #receive: (message: unknown) => void;
+  /** Each event delivers the oldest message, because the events themselves change their order when a pause ends early. */
+  readonly #messages: unknown[] = [];
   #lastAtMs = 0;
 
   constructor(options: InlineWriterOptions, from: Owner, to: Owner, receive: (message: unknown) => void) {
@@ -56,10 +58,11 @@ class Hop {
       transfer.length === 0
         ? copyOfMessage(message)
         : structuredClone(message, { transfer: [...transfer] as Transferable[] });
+    this.#messages.push(copy);
     this.#lastAtMs = Math.max(this.#lastAtMs, time.nowMs + chance.between(0, hopMs));
     time.after(this.#lastAtMs - time.nowMs, this.#receiver, () => {
       try {
-        this.#receive(copy);
+        this.#receive(this.#messages.shift());
       } catch (error) {
         onDefect(error);
       }

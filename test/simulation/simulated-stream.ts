@@ -34,6 +34,8 @@ class Pipe<T> {
   readonly #wire: Wire;
   readonly #ends: Ends<T>;
   readonly #arrived: Item[] = [];
+  /** Each event takes the oldest item, because the events themselves change their order when a pause ends early. */
+  readonly #underWay: Item[] = [];
   #lastAtMs = 0;
   #bytesUnderWay = 0;
   #isFull = false;
@@ -90,8 +92,9 @@ class Pipe<T> {
   #carry(item: Item): void {
     const { time, chance, maxDelayMs } = this.#wire;
     this.#lastAtMs = Math.max(this.#lastAtMs, time.nowMs + chance.between(0.05, maxDelayMs));
+    this.#underWay.push(item);
     time.after(this.#lastAtMs - time.nowMs, this.#ends.receiver, () => {
-      this.#arrived.push(item);
+      this.#arrived.push(this.#underWay.shift() as Item);
       this.read(this.#reading);
     });
   }
