@@ -13,7 +13,14 @@ interface Closable {
 /** Frees a statement immediately if node:sqlite supports it; otherwise the garbage collector does so later. */
 export function closeStatement(statement: StatementSync): void {
   const closable = statement as StatementSync & { close?: () => void };
-  closable.close?.();
+  try {
+    closable.close?.();
+  } catch (error) {
+    // A connection that was closed first has freed its statements already.
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_INVALID_STATE') {
+      throw error;
+    }
+  }
 }
 
 export function descriptionOf(statement: StatementSync): StatementDescription {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
@@ -413,4 +413,19 @@ test('a publication stops when a column of a condition that can fail is renamed,
   shop.write('ALTER TABLE c RENAME COLUMN j TO k');
   assert.throws(() => shop.publication.pull(shop.source), /no such column: j/);
   assert.equal(ids(), 1);
+});
+
+test('a publication of related tables continues when its source gets a new file, as after a snapshot', () => {
+  using shop = new PublishedShop(1, schema);
+  shop.publication.pull(shop.source, publications[0]);
+  shop.write("UPDATE customer SET region = 'eu' WHERE id = 2");
+  shop.publication.pull(shop.source);
+  shop.write("UPDATE customer SET region = 'eu' WHERE id = 4");
+  const { databaseId, term, firstTxId, lastTxId, log } = shop.source;
+  const file = `${shop.source.file}-snapshot`;
+  for (const suffix of ['', '-wal']) {
+    copyFileSync(shop.source.file + suffix, file + suffix);
+  }
+  shop.publication.pull({ databaseId, term, firstTxId, lastTxId, log, file });
+  assert.equal(select(shop.publication, 'SELECT id FROM part WHERE id IN (2, 4)').length, 2);
 });
