@@ -93,6 +93,7 @@ export class WriterCore {
   /** The last transaction for whose acknowledgements this thread has blocked. */
   #blockedForTxId: number | undefined;
   #isStopped = false;
+  #hasReportedFailure = false;
   #keptWal: Disposable | undefined;
   readonly #backgroundTimers: Schedule;
   readonly #handover: Handover;
@@ -360,6 +361,10 @@ export class WriterCore {
 
   #openContent(role: RoleSettings): void {
     this.#handover.role = role;
+    if (this.#hasReportedFailure) {
+      // The node forgets a failure when it asks for a new role, but a report may have crossed that request.
+      this.#reportFailure(undefined);
+    }
     this.#storageWait.openOrRetry(role, () => {
       const log = this.#log ?? openLog(this.#services, this.#handover.directory);
       if (log !== undefined) {
@@ -775,6 +780,7 @@ export class WriterCore {
 
   #reportFailure(error: QuorateError | undefined): void {
     const failure = this.#toFailure(error);
+    this.#hasReportedFailure = failure !== undefined;
     this.#feeds.setFailure(failure);
     this.#emit(['failure', failure]);
   }

@@ -59,6 +59,10 @@ test('a former primary that follows a failed candidate does not block elections'
   assert.deepEqual((await groups.run(210_615_712)).defects, []);
 });
 
+test('a full disk that is reported during a change of the role is forgotten when there is room again', async () => {
+  assert.deepEqual((await groups.run(310_000_003)).defects, []);
+});
+
 suite('the simulation of groups notices', () => {
   for (const mutation of groupMutations) {
     test(mutation.name, async (context) => void (await firstToNotice(mutation, context)));
