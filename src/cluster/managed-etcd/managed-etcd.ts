@@ -761,9 +761,10 @@ export class ManagedEtcd implements AsyncDisposable {
     // A recovery by an earlier version has stored no generation.
     const isNewer = ({ generation, clusterId }: EtcdClusterDescription) =>
       generation > known || (generation === known && ownClusterId !== undefined && clusterId !== ownClusterId);
-    const newer = found.find(isNewer);
-    // A hinted host never counts as newer: a copy that was recovered elsewhere, as in a drill, must not take over this cluster.
     const hinted = found.length === 0 ? await this.#findHintedClusters() : [];
+    // A copy that was recovered elsewhere, as in a drill, must not take over this cluster. It has no member at this node's address.
+    const newer =
+      found.find(isNewer) ?? hinted.find((cluster) => cluster.generation > known && this.#hasAddressIn(cluster));
     const latest = newer ?? [...found, ...hinted].find(({ generation }) => generation === known);
     if (latest === undefined || this.#schedule.hasEnded || this.#isJoining) {
       return;
@@ -794,10 +795,14 @@ export class ManagedEtcd implements AsyncDisposable {
   }
 
   /** Whether a cluster lists this node's member: by id, or by address if the member has just begun and does not know its id yet. */
-  #isListedIn({ members }: EtcdClusterDescription): boolean {
+  #isListedIn(cluster: EtcdClusterDescription): boolean {
     const own = this.#ownMember;
+    return own ? cluster.members.map(toStoredMember).some(({ id }) => id === own.id) : this.#hasAddressIn(cluster);
+  }
+
+  #hasAddressIn({ members }: EtcdClusterDescription): boolean {
     const peerUrl = urlOf(this.#options.host, this.#options.peerPort);
-    return members.map(toStoredMember).some((member) => (own ? member.id === own.id : member.peerUrl === peerUrl));
+    return members.map(toStoredMember).some((member) => member.peerUrl === peerUrl);
   }
 
   /** Does the maintenance for the whole cluster, which only the node of etcd's leader does. */

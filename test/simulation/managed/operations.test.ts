@@ -48,6 +48,7 @@ const rareSeeds = {
   'a primary that has just been killed is removed from all of its groups': 51_230_154,
   'an old disk image finds the others, which have all moved since': 71_230_012,
   'so does an image from the first seconds of its node': 71_230_480,
+  'so does an image from before a recovery': 330_000_119,
   'a node that cannot join does not say that writes work': 71_230_268,
   'an idle database does not lag behind a primary that a recovery has removed': 71_230_460,
 };
