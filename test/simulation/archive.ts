@@ -1,9 +1,13 @@
+import path from 'node:path';
 import { decodeRecords, type LogPosition, LogReader, type LogRecord } from '../../src/log/interface.ts';
+import { createSeededRandom, SimulatedFileSystem } from '../../src/runtime/simulation.ts';
 import type { SimulatedNode } from './simulated-node.ts';
 
 const readBytes = 1_000_000;
 
-type WithFolder = Pick<SimulatedNode, 'folder'>;
+interface WithFolder {
+  readonly folder: Pick<SimulatedNode['folder'], 'files' | 'logDirectory'>;
+}
 
 /** A record with its bytes as they stand in a log. */
 export interface ArchivedRecord extends LogRecord {
@@ -18,9 +22,23 @@ export class Archive {
   /** `records[n]` is transaction `n + 1`. */
   readonly records: ArchivedRecord[] = [];
   #primary: SimulatedNode;
+  /** A copy of the log with records that are not archived yet. A primary can write and drop them within one event. */
+  #savedLog: (WithFolder & { readonly durable: number }) | undefined;
 
   constructor(primary: SimulatedNode) {
     this.#primary = primary;
+    primary.machine.watchRemovals(() => this.#saveLog());
+  }
+
+  get #durable(): number {
+    const { database } = this.#primary;
+    return database?.settings.role === 'primary' ? database.positions().durable : 0;
+  }
+
+  #saveLog(): void {
+    if (this.#durable > this.tip) {
+      this.#savedLog ??= { ...copyOfLog(this.#primary), durable: this.#durable };
+    }
   }
 
   get tip(): number {
@@ -33,8 +51,11 @@ export class Archive {
 
   /** Takes over what has become durable on the primary. */
   async update(): Promise<void> {
-    const { database } = this.#primary;
-    const durable = database?.settings.role === 'primary' ? database.positions().durable : 0;
+    if (this.#savedLog !== undefined) {
+      this.records.push(...(await recordsOf(this.#savedLog, this.tip + 1, this.#savedLog.durable)));
+      this.#savedLog = undefined;
+    }
+    const durable = this.#durable;
     if (durable > this.tip) {
       this.records.push(...(await recordsOf(this.#primary, this.tip + 1, durable)));
     }
@@ -53,8 +74,19 @@ export class Archive {
     const lost = this.records.splice(common);
     this.records.push(...(different < 0 ? [] : own.slice(different)));
     this.#primary = node;
+    node.machine.watchRemovals(() => this.#saveLog());
     return lost;
   }
+}
+
+function copyOfLog({ folder: { files, logDirectory } }: WithFolder): WithFolder {
+  const copy = new SimulatedFileSystem(createSeededRandom(1));
+  copy.makeDirectorySync(logDirectory);
+  for (const name of files.listSync(logDirectory)) {
+    const file = path.join(logDirectory, name);
+    copy.writeFileAtomicSync(file, files.readFileSync(file));
+  }
+  return { folder: { files: copy, logDirectory } };
 }
 
 /** Reads a part of the log of a node, as it stands on its disk. */

@@ -14,6 +14,12 @@ class DiskWithSqlite extends SimulatedFileSystem {
   onSqliteFile: (filePath: string) => void = () => {};
   onSqliteSync: (filePath: string) => void = () => {};
   onRenamed: (path: string) => void = () => {};
+  beforeRemoval: () => void = () => {};
+
+  override removeSync(filePath: string): void {
+    this.beforeRemoval();
+    super.removeSync(filePath);
+  }
 
   override renameSync(from: string, to: string): void {
     super.renameSync(from, to);
@@ -70,6 +76,11 @@ export class SimulatedMachine {
     const folder = this.#folders.get(directory) ?? new DatabaseFolder(directory, this.#disk);
     this.#folders.set(directory, folder);
     return folder;
+  }
+
+  /** Sets the function that is called before any file is removed. */
+  watchRemovals(listener: () => void): void {
+    this.#disk.beforeRemoval = listener;
   }
 
   /** From now on nothing more can be written. */

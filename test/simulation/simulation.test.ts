@@ -57,6 +57,11 @@ test('an asynchronous replica that is promoted with only the first chunk of a tr
   assert.deepEqual(result.defects, [], describeFailure(result));
 });
 
+test('a primary may drop records in the event in which it has written them', async () => {
+  const result = await clusters.run(320_000_253);
+  assert.deepEqual(result.defects, [], describeFailure(result));
+});
+
 test('enough has happened under these seeds', { skip: !hasDefaultSeeds }, () => {
   assert.ok(total.acknowledged > seeds * 50, `only ${total.acknowledged} writes were acknowledged`);
   assert.ok(total.observations > seeds * 30, `only ${total.observations} reads were made`);
