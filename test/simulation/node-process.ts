@@ -60,7 +60,7 @@ export class NodeProcess implements HostedProcess {
     const { role, acks } = database.settings;
     // What is not acknowledged, and what is committed upstream, a node may have to learn again.
     const knowsAll = role === 'primary' && (acks === undefined || acks.level.kind === 'async');
-    watch.opened(database.positions(), knowsAll || !folder.takeLossOfPower());
+    watch.opened(database, () => knowsAll || !folder.takeLossOfPower());
     if (!fits(database.settings, settings)) {
       await database.updateSettings(settings);
     }

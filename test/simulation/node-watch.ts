@@ -38,6 +38,8 @@ export class NodeWatch {
   #cuts = 0;
   /** Where a cut that is under way will end. */
   #cutTo: number | undefined;
+  /** On a full disk, a database opens without its log, and shows the position of its SQLite file. Its check then waits for room. */
+  #uncheckedOpening: { readonly showsAll: () => boolean } | undefined;
 
   /** @param hasGate whether SQLite may be ahead of the commit position */
   constructor(onDefect: (what: string) => void, hasGate: () => boolean = () => false) {
@@ -84,7 +86,16 @@ export class NodeWatch {
    * A new life has opened the database. `showsAll`: readers see at least what they saw before; only a replica that lost
    * its power may need its upstream to know again what is committed.
    */
-  opened(positions: DatabasePositions, showsAll: boolean): void {
+  opened(database: Database, showsAll: () => boolean): void {
+    if (database.failure() === undefined) {
+      this.#checkOpening(database.positions(), showsAll());
+    } else {
+      this.#uncheckedOpening = { showsAll };
+    }
+  }
+
+  #checkOpening(positions: DatabasePositions, showsAll: boolean): void {
+    this.#uncheckedOpening = undefined;
     this.#startOver();
     const shown = this.#last?.applied ?? 0;
     this.#expect(!showsAll || positions.applied >= shown, `${shown} was shown, and only ${positions.applied} is now`);
@@ -100,11 +111,19 @@ export class NodeWatch {
       positions.durable >= this.#confirmed,
       `${this.#confirmed} was confirmed to the upstream, but the log ends at ${positions.durable}`,
     );
-    this.check(positions);
+    this.#checkPositions(positions);
   }
 
   /** To be called after every event. */
-  check(positions: DatabasePositions): void {
+  check(database: Database): void {
+    if (this.#uncheckedOpening === undefined) {
+      this.#checkPositions(database.positions());
+    } else if (database.failure() === undefined && database.databaseId !== undefined) {
+      this.#checkOpening(database.positions(), this.#uncheckedOpening.showsAll());
+    }
+  }
+
+  #checkPositions(positions: DatabasePositions): void {
     if (this.#isRewinding || this.#isGivenUp) {
       return;
     }

@@ -47,20 +47,20 @@ for (let first = firstSeed; first < firstSeed + seeds; first += seedsPerTest) {
   });
 }
 
-test('a process may stop in the failing fsync of a received snapshot', async () => {
-  const result = await clusters.run(375_585_201);
-  assert.deepEqual(result.defects, [], describeFailure(result));
-});
+/** Seeds with rare sequences of events. */
+const rareSeeds = {
+  'a process may stop in the failing fsync of a received snapshot': 375_585_201,
+  'an asynchronous replica that is promoted with only the first chunk of a transaction shows none of it': 210_615_683,
+  'a primary may drop records in the event in which it has written them': 320_000_253,
+  'a replica that has opened on a full disk has its whole log when there is room': 320_000_371,
+};
 
-test('an asynchronous replica that is promoted with only the first chunk of a transaction shows none of it', async () => {
-  const result = await clusters.run(210_615_683);
-  assert.deepEqual(result.defects, [], describeFailure(result));
-});
-
-test('a primary may drop records in the event in which it has written them', async () => {
-  const result = await clusters.run(320_000_253);
-  assert.deepEqual(result.defects, [], describeFailure(result));
-});
+for (const [name, seed] of Object.entries(rareSeeds)) {
+  test(name, async () => {
+    const result = await clusters.run(seed);
+    assert.deepEqual(result.defects, [], describeFailure(result));
+  });
+}
 
 test('enough has happened under these seeds', { skip: !hasDefaultSeeds }, () => {
   assert.ok(total.acknowledged > seeds * 50, `only ${total.acknowledged} writes were acknowledged`);

@@ -190,10 +190,9 @@ export class Simulation {
   }
 
   async #watch(): Promise<void> {
-    for (const node of this.#nodes) {
-      const positions = node.database?.positions();
-      if (positions !== undefined && node.isHealthy) {
-        node.watch.check(positions);
+    for (const { database, isHealthy, watch } of this.#nodes) {
+      if (database !== undefined && isHealthy) {
+        watch.check(database);
       }
     }
     await this.#published?.watch();

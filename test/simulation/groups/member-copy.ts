@@ -32,8 +32,6 @@ export class MemberCopy {
     (what) => this.#defect(what),
     () => this.#world.databaseLimits.outputGate,
   );
-  /** On a full disk, a database opens without its log, and shows the position of its SQLite file until there is room. */
-  #lacksLog = false;
   /** The highest term that this member was heard to promise. */
   #promisedTerm = 0;
   /** The last term in which it answered as primary, and the opening in which it did. */
@@ -72,10 +70,7 @@ export class MemberCopy {
     const watch = this.#watch;
     const { tip, commit, applied } = database.positions();
     this.#trace(`is open at tip ${tip} commit ${commit} applied ${applied}`);
-    this.#lacksLog = database.failure() !== undefined;
-    if (!this.#lacksLog) {
-      this.#checkOpening(database);
-    }
+    watch.opened(database, () => !this.folder.takeLossOfPower());
     const { sink, inbox } = database;
     const rejoin = database.rejoin.bind(database);
     Object.defineProperties(database, {
@@ -88,11 +83,6 @@ export class MemberCopy {
       this.#trace('is closed');
     });
     return watch.transport(mutation.transport(transport), database);
-  }
-
-  #checkOpening(database: Database): void {
-    this.#lacksLog = false;
-    this.#watch.opened(database.positions(), !this.folder.takeLossOfPower());
   }
 
   /** Nothing of a term is taken after a later one was promised (invariant I5). */
@@ -133,11 +123,7 @@ export class MemberCopy {
 
   /** Call this after every event, with the open database. */
   check(database: Database): void {
-    if (!this.#lacksLog) {
-      this.#watch.check(database.positions());
-    } else if (database.failure() === undefined && database.databaseId !== undefined) {
-      this.#checkOpening(database);
-    }
+    this.#watch.check(database);
     const { promisedTerm } = database.leadership;
     if (promisedTerm < this.#promisedTerm) {
       this.#defect(`promised term ${this.#promisedTerm}, and now ${promisedTerm}`);

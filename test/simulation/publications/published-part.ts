@@ -87,7 +87,7 @@ export class PublishedPart {
   async watch(): Promise<void> {
     for (const { database, isHealthy, watch } of this.nodes) {
       if (database !== undefined && isHealthy) {
-        watch.check(database.positions());
+        watch.check(database);
       }
     }
     await this.#archive.update();
