@@ -22,6 +22,7 @@ export class Ledger {
   /** The rows of removed machines that they have not saved. */
   #unsaved: readonly number[] = [];
   #diskLosses = 0;
+  #recoveries = 0;
   lostRows = 0;
   savedRows = 0;
 
@@ -59,6 +60,12 @@ export class Ledger {
     this.#wasWarned ||= report?.mayLoseWrites.includes('shop') ?? true;
   }
 
+  /** Call this with what a recovery has reported. */
+  recovered(report: LossReport): void {
+    this.#recoveries += 1;
+    this.warn(report);
+  }
+
   /** Call this before the folder of a removed machine is given up. */
   async retire(name: MachineName): Promise<void> {
     const { cluster } = this.#fleet;
@@ -86,6 +93,7 @@ export class Ledger {
     this.#wasWarned = false;
     this.#unsaved = [];
     this.#diskLosses = 0;
+    this.#recoveries = 0;
   }
 
   /** Call this when a disk loses data. Returns how often that has happened since the last audit. */
@@ -96,7 +104,7 @@ export class Ledger {
 
   /** The cluster may have had the rows of a removed machine when that one compared, and lost them later. */
   get #hasLostAgain(): boolean {
-    return this.#diskLosses > 1;
+    return this.#diskLosses > 1 || (this.#diskLosses > 0 && this.#recoveries > 1);
   }
 
   /** Waits until all machines have the same rows. */

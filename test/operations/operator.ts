@@ -182,7 +182,7 @@ export class Operator {
     const fleet = this.#fleet;
     await fleet.stop(name, 'orderly');
     fleet.cluster.trace(`recover ${name}`);
-    this.#ledger.warn(await fleet.cluster.recover(name));
+    this.#ledger.recovered(await fleet.cluster.recover(name));
     await fleet.start([name]);
   }
 

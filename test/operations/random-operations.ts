@@ -264,7 +264,7 @@ export class RandomOperations {
     await this.#ledger.write(fleet.named('running'), refusalMs);
     await Promise.all(others.map((other) => fleet.stop(other, 'kill')));
     this.#ledger.excuse(`a recovery on ${name}`);
-    this.#ledger.warn(await this.#cluster.recover(name));
+    this.#ledger.recovered(await this.#cluster.recover(name));
     this.#intact = new Set([name]);
     const returning = others.filter(() => this.#chance.happens(0.6));
     for (const lost of others.filter((other) => !returning.includes(other))) {
