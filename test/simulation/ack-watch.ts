@@ -37,6 +37,8 @@ export class AckWatch {
   #primary: SimulatedNode;
   /** The life of the primary in which this was looked at last. */
   #life: unknown;
+  /** The settings that the primary had stored at that time. */
+  #storedSettings: unknown;
   readonly #answers: Answer[] = [];
   /** Highest transaction that any node has shown. */
   #shown = 0;
@@ -82,6 +84,7 @@ export class AckWatch {
 
   /** To be called after every event. */
   async check(): Promise<void> {
+    this.#noticeLateChange();
     if (this.#primary.isSettled) {
       this.#inForce = this.#inForce.slice(-1);
     }
@@ -107,6 +110,15 @@ export class AckWatch {
         onDefect(`${node.name} shows ${record.txId}, which ${held} replicas hold and ${needed} should`);
       }
     }
+  }
+
+  /** A change can take effect late, as on a full disk. It then also releases the writes that were sent meanwhile. */
+  #noticeLateChange(): void {
+    const stored = this.#primary.database?.settings;
+    if (stored !== this.#storedSettings && this.#inForce.length > 1) {
+      this.#lower();
+    }
+    this.#storedSettings = stored;
   }
 
   /** What a transaction asked for is not in the log: after a restart the level of the database counts. */

@@ -87,7 +87,7 @@ export class NodeWatch {
    * its power may need its upstream to know again what is committed.
    */
   opened(database: Database, showsAll: () => boolean): void {
-    if (database.failure() === undefined) {
+    if (database.failure() === undefined || database.databaseId !== undefined) {
       this.#checkOpening(database.positions(), showsAll());
     } else {
       this.#uncheckedOpening = { showsAll };

@@ -50,9 +50,11 @@ class Pipe<T> {
   send(message: T): boolean {
     const bytes = this.#ends.codec.encode(message).finish();
     this.#bytesUnderWay += bytes.length;
-    this.#isFull = this.#bytesUnderWay > this.#wire.windowBytes;
+    const hasRoom = this.#bytesUnderWay <= this.#wire.windowBytes;
+    // As in a stream of Node.js, a sender that was told to wait gets its drain event, whatever it sends meanwhile.
+    this.#isFull ||= !hasRoom;
     this.#carry({ bytes });
-    return !this.#isFull;
+    return hasRoom;
   }
 
   end(error: QuorateError | undefined): void {

@@ -53,6 +53,8 @@ const rareSeeds = {
   'an asynchronous replica that is promoted with only the first chunk of a transaction shows none of it': 210_615_683,
   'a primary may drop records in the event in which it has written them': 320_000_253,
   'a replica that has opened on a full disk has its whole log when there is room': 320_000_371,
+  'a lower level that a full disk has delayed releases the writes that wait by then': 350_000_194,
+  'a congested stream continues although a small message has passed meanwhile': 360_000_469,
 };
 
 for (const [name, seed] of Object.entries(rareSeeds)) {
