@@ -171,6 +171,12 @@ export class ReplicaPipeline {
     this.#options.positions.set('unappliedBytes', this.#unapplied.sizeBytes);
   }
 
+  /** Logs everything that has arrived. */
+  logWithoutApplying(): void {
+    this.#logArrivals();
+    this.#advanceCommit();
+  }
+
   /**
    * Applies everything that is committed in one SQLite transaction, so that readers see all of it at once. Stops at a marker
    * that a verification waits for; call this again when the marker is released.
@@ -178,8 +184,7 @@ export class ReplicaPipeline {
    * @throws QuorateError DIVERGED, SCHEMA_MISMATCH, DISK_FULL …; nothing was applied then
    */
   applyAllCommitted(): boolean {
-    this.#logArrivals();
-    this.#advanceCommit();
+    this.logWithoutApplying();
     if (this.#failure !== undefined) {
       throw this.#failure;
     }

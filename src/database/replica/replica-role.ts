@@ -322,6 +322,10 @@ export class ReplicaRole implements WriterRole {
       const zeroPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
       return { durable: zeroPosition, committed: zeroPosition, between: [] };
     }
+    if (this.#pipeline?.hasUnloggedRecords) {
+      // If records of the previous connection were logged after this answer, the upstream would seem to lack them.
+      this.#pipeline.logWithoutApplying();
+    }
     const commitTxId = this.#services.positions.get('commit');
     // After a provisional snapshot, the log has no record that is known to be committed.
     return logEnds(this.#log, commitTxId + 1 < this.#log.firstTxId ? 0 : commitTxId);

@@ -63,6 +63,10 @@ test('a full disk that is reported during a change of the role is forgotten when
   assert.deepEqual((await groups.run(310_000_003)).defects, []);
 });
 
+test('a replica that reconnects while its writer is stalled does not take its waiting records for a divergence', async () => {
+  assert.deepEqual((await groups.run(380_000_104)).defects, []);
+});
+
 suite('the simulation of groups notices', () => {
   for (const mutation of groupMutations) {
     test(mutation.name, async (context) => void (await firstToNotice(mutation, context)));
