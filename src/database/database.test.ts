@@ -218,6 +218,17 @@ test('a replica does not take a record for committed because a former primary ha
   assert.equal(replica.positions().commit, 3);
 });
 
+test('the end of the log that a replica reports includes all records that it has received before', async () => {
+  using folder = new TestFolder();
+  await using primary = await withTable(folder);
+  await using replica = await Database.create(folder.context('replica'), replicaSettings);
+  await replica.sink.initialize(primary.databaseId ?? new Uint8Array());
+  const { bytes } = await primary.source.read(1, 1024);
+  const [, ends] = await Promise.all([replica.sink.append(Uint8Array.from(bytes), 1, 1), replica.sink.logEnds()]);
+  assert.equal(ends.durable.txId, 1);
+  await replica.waitFor(1, 10_000);
+});
+
 test('a replica saves and cuts what it does not know to be committed, and refuses to cut what was', async () => {
   using folder = new TestFolder();
   await using primary = await withTable(folder);
