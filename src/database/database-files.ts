@@ -298,6 +298,7 @@ export class DatabaseFiles {
       delayMs,
       appliesOnlyOnRefresh,
       isWholeLogCommitted: this.#isWholeLogCommitted,
+      wasPromoted: this.#promotedFrom !== undefined,
     };
   }
 

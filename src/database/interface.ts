@@ -51,6 +51,7 @@ export { indirectReplicasToReport, sanitizeIndirectReplicas, sanitizeVersions } 
 export { forwardingLogger, type LogEntry, writeLogEntry } from './forwarding-logger.ts';
 export { diskSpaceFailure, logBudgetError, requireFreeBytes } from './free-space-guard.ts';
 export { Leadership, type UpdateOptions } from './leadership/leadership.ts';
+export { firstTerm } from './leadership/terms.ts';
 export { ResolverFunction } from './merge/resolver-functions.ts';
 export type { LocalRecords, MergeContext, Merging, PullOptions, PullReport } from './merge/types.ts';
 export { outdatedCopyError, unreachableInstancesHint } from './outdated-copy.ts';

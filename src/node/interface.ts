@@ -11,7 +11,7 @@ export {
 } from './basics/settings/database-names.ts';
 export { notOpenError } from './basics/settings/database-state.ts';
 export type { NodeAddress } from './basics/settings/follow-settings.ts';
-export { decodeAckLevel, firstTerm, newDatabaseSettings } from './basics/settings/follow-settings.ts';
+export { decodeAckLevel, newDatabaseSettings } from './basics/settings/follow-settings.ts';
 export type { RoleEvent } from './basics/settings/node-options.ts';
 export {
   type FollowRequest,

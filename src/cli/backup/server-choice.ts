@@ -1,5 +1,6 @@
+import { firstTerm } from '../../database/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
-import { type BackupWithTerm, firstTerm, systemDatabaseName } from '../../node/interface.ts';
+import { type BackupWithTerm, systemDatabaseName } from '../../node/interface.ts';
 import { isoTime } from '../../runtime/interface.ts';
 
 interface RestoredServer {

@@ -248,6 +248,23 @@ test('a promotion that records of a later term overtake leaves a replica, which 
   assert.equal((await replica.writer.transact(insert('a'))).position.term, 8);
 });
 
+test('an empty replica whose promotion was interrupted starts a term above that of its upstream, once', async (t) => {
+  using folder = new TestFolder();
+  {
+    await using replica = await Database.create(folder.context('replica'), replicaSettings);
+    await replica.sink.initialize(new Uint8Array(16).fill(1));
+    // `discard` is called when the new role is on disk, before the writer has it.
+    t.mock.method(replica.inbox, 'discard').mock.mockImplementationOnce(() => Promise.reject(new Error('crash')));
+    await assert.rejects(replica.updateSettings(primarySettings), /crash/);
+    assert.equal(replica.positions().tip, 0);
+  }
+  for (const start of ['first start', 'second start']) {
+    await using promoted = await Database.open(folder.context('replica'));
+    const { tip, term } = promoted.positions();
+    assert.deepEqual({ tip, term }, { tip: 1, term: 2 }, start);
+  }
+});
+
 test('a member of a group is not promoted by hand', async () => {
   using folder = new TestFolder();
   await using pair = await Pair.open(folder);

@@ -9,7 +9,7 @@ import type { DatabaseSettings, LeadRequest, MemberPosition, PauseOptions, Pause
 import type { SharedPositions } from '../writer/shared-positions.ts';
 import type { WriterClient } from '../writer/writer-client.ts';
 import { AnswerLease } from './answer-lease.ts';
-import { Lease, staleTerm } from './terms.ts';
+import { firstTerm, Lease, staleTerm } from './terms.ts';
 
 export interface LeadershipOptions {
   readonly context: Pick<DatabaseContext, 'name' | 'runtime'>;
@@ -63,6 +63,12 @@ export class Leadership {
     return Math.max(files.promise?.term ?? 0, positions.get('term'));
   }
 
+  get #termOfPromotion(): Term {
+    // A replica gets its database id from a primary, which has used the first term even if none of its records has arrived.
+    const impliedTerm = this.#options.databaseId() === undefined ? 0 : firstTerm;
+    return Math.max(this.#settings.term, this.#latestTerm, impliedTerm) + 1;
+  }
+
   /** The highest term that this database has promised; 0 if none. */
   get promisedTerm(): Term {
     return this.#options.positions.get('promised');
@@ -93,7 +99,7 @@ export class Leadership {
         // Outside of a group, the lease has no end.
         this.#lease.set(undefined);
       }
-      const term = isPromoted ? Math.max(before.term, this.#latestTerm) + 1 : before.term;
+      const term = isPromoted ? this.#termOfPromotion : before.term;
       const ignoredFields = {
         term: 0,
         acks: undefined,

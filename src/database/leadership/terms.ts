@@ -11,6 +11,9 @@ import type { SharedPositions } from '../writer/shared-positions.ts';
 /** The writer's answer when it promises a term. */
 export type WriterPosition = Omit<MemberPosition, 'promisedTerm' | 'databaseId'>;
 
+/** Term of a new primary; each promotion starts a higher one. */
+export const firstTerm = 1;
+
 /** The end of a missing log. */
 const noPosition: LogPosition = { txId: 0, term: 0, hash: new Uint8Array(32) };
 

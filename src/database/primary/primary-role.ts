@@ -121,9 +121,10 @@ export class PrimaryRole implements WriterRole {
   }
 
   /** Starts the term, also after a crash before the log had its first record. A new database starts without one. */
-  #startTerm({ term, beginsTerm = false }: RoleSettings): void {
+  #startTerm({ term, beginsTerm = false, wasPromoted = false }: RoleSettings): void {
     const { tip } = this.#log;
-    if (beginsTerm || (tip.txId > 0 && tip.term < term)) {
+    const isNewDatabase = tip.txId === 0 && !wasPromoted;
+    if (beginsTerm || (!isNewDatabase && tip.term < term)) {
       startTerm(this.#services, { log: this.#log, term, acks: this.#acks.rule(undefined).durable });
     }
   }

@@ -209,6 +209,8 @@ export interface RoleSettings {
   readonly appliesOnlyOnRefresh?: boolean | undefined;
   /** Whether a new primary must start its term. */
   readonly beginsTerm?: boolean | undefined;
+  /** Whether a primary had an upstream before, so that an empty log does not mean a new database. */
+  readonly wasPromoted?: boolean | undefined;
   /** Whether it last ran as a primary that waited for no replicas, so that its whole log is committed. */
   readonly isWholeLogCommitted?: boolean | undefined;
 }

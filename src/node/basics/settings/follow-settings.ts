@@ -12,6 +12,7 @@ import {
   checkAckSettings,
   type DatabaseSettings,
   defaultAckSettings,
+  firstTerm,
   type Role,
   type Upstream,
 } from '../../../database/interface.ts';
@@ -34,8 +35,6 @@ export interface NodeAddress {
 /** Host of an upstream on this node itself, whatever address it listens on after the next start. */
 export const thisNodeHost = '';
 
-/** Term of a new primary; each promotion starts a higher one. */
-export const firstTerm = 1;
 const namePattern = /^[a-z0-9][a-z0-9_-]{0,62}$/;
 
 /** @throws QuorateError INVALID_ARGUMENT */

@@ -2,7 +2,13 @@
  * The commands that create, change and verify publications, and that add and remove the sources of collections. Both get their rows by
  * pulling them from a source (`Merging.pullChanges`).
  */
-import { Database, type DatabaseContext, type PullOptions, type PullReport } from '../../../database/interface.ts';
+import {
+  Database,
+  type DatabaseContext,
+  firstTerm,
+  type PullOptions,
+  type PullReport,
+} from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import type {
   PublicationRequest,
@@ -18,7 +24,7 @@ import {
   publicationStatements,
   withSubscriberTables,
 } from '../../../sqlite/interface.ts';
-import { checkDatabaseName, firstTerm } from '../../basics/settings/follow-settings.ts';
+import { checkDatabaseName } from '../../basics/settings/follow-settings.ts';
 import { sourceDatabaseOf } from '../../basics/settings/specification.ts';
 import type { Node } from '../../startup/lifecycle/node.ts';
 

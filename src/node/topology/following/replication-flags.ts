@@ -3,11 +3,11 @@
  * data folder.
  */
 import { lookup } from 'node:dns/promises';
-import { type DatabaseSettings, readSettings } from '../../../database/interface.ts';
+import { type DatabaseSettings, firstTerm, readSettings } from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import type { Runtime } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
-import { firstTerm, type NodeAddress, newDatabaseSettings } from '../../basics/settings/follow-settings.ts';
+import { type NodeAddress, newDatabaseSettings } from '../../basics/settings/follow-settings.ts';
 import { type FollowRequest, type NodeOptions, standalonePrimary } from '../../basics/settings/node-options.ts';
 import type { DatabaseCatalog } from '../../catalog/databases/database-catalog.ts';
 import type { NodeServices } from '../../catalog/services/node-services.ts';
