@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import type { ReadableStream } from 'node:stream/web';
@@ -87,4 +89,24 @@ test('a member with automatic failover loses no acknowledged write, and its new 
   for (const server of all) {
     await assert.rejects(server.database('shop-hub'), { code: 'DATABASE_NOT_FOUND' });
   }
+});
+
+test('a join does not remove the member of an interrupted one from the hub if that member has a group', async (t) => {
+  const fixture = new GroupFixture(t);
+  const [one, two] = await Promise.all([fixture.start('one'), fixture.start('two')]);
+  await createItems(one, 'main');
+  await command(one, 'multi', 'create', 'main');
+  await command(one, 'multi', 'join', 'shop', '--from', `127.0.0.1:${one.port}/main`, '--from-password', adminPassword);
+  await formGroup([one], 'shop');
+  // The second node gets the files of one that was killed at the end of that join, and has left the group since.
+  const client = await two.client();
+  const upstream = { primaryHost: '127.0.0.1', primaryPort: one.port, primaryDatabase: 'main' };
+  const replication = { enabled: true, ...upstream, primaryUsername: 'admin', primaryPassword: adminPassword };
+  await client.createDatabase({ database: 'shop-hub', role: 'replica', replication });
+  await two.until('shop-hub', streams);
+  const memberId = Buffer.from((await one.database('shop')).databaseId).toString('hex');
+  writeFileSync(path.join(two.directory, 'databases', 'shop-hub', 'new-member.json'), JSON.stringify(memberId));
+
+  await client.multi.join({ database: 'shop', member: 'second' });
+  assert.deepEqual(await one.query('main', 'SELECT name FROM quorate_members ORDER BY name'), [['one'], ['second']]);
 });

@@ -6,6 +6,7 @@ import {
   sourceDatabaseOf,
 } from '../../node/interface.ts';
 import type { PublicationRequest, PublicationsServer, SourceRequest } from '../../proto/interface.ts';
+import { createInGroup } from './grouped-databases.ts';
 import { type Access, type Methods, onDatabase, type RpcContext, statusAfter } from './rpc.ts';
 
 /** The Publications service. */
@@ -19,7 +20,11 @@ export function publicationsService(context: RpcContext): Methods<PublicationsSe
       async run(request) {
         // A copy of the source that has yet to move into its zones would stay here for the publication.
         requireNodeInZones(context.node, request.source, await inheritedRule(context.node, request.source));
-        return await statusAfter(context, request.database, commands.create(request));
+        const create = () => commands.create(request);
+        // On a bucket, a publication without a group would be lost with a disk that does not last.
+        const needsGroup = context.node.groups?.policy.automaticMembership;
+        const created = needsGroup ? createInGroup(context, request.database, create) : create();
+        return await statusAfter(context, request.database, created);
       },
     },
     change: {

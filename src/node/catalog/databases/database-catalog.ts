@@ -323,8 +323,16 @@ export class DatabaseCatalog {
       await create();
     } finally {
       this.creations.delete(name);
+      // A database that has its group stays after an error, and needs its backups too.
+      this.find(name)?.onCreated();
     }
-    this.get(name).onCreated();
+  }
+
+  /** The databases whose groups a starting node may create. `GroupReconciler` completes or undoes those with a crash marker instead. */
+  namesThatMayGetGroup(): string[] {
+    return this.list()
+      .filter(({ name, specification }) => specification.mayCreateGroup && this.creations.stateOf(name) === undefined)
+      .map(({ name }) => name);
   }
 
   /** Checks that a name is valid and free. @throws QuorateError as `create` does */

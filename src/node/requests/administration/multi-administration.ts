@@ -108,7 +108,7 @@ export class MultiAdministration {
    * no content yet
    */
   async join(request: JoinMultiRequest, createGroup: () => Promise<void>): Promise<void> {
-    const { databases } = this.#node;
+    const { databases, groups, runtime } = this.#node;
     databases.checkNewName(request.database);
     if (this.#joiningNames.has(request.database)) {
       throw new QuorateError('OVERLOADED', `this server is already joining the hub of ${request.database}`, {
@@ -117,7 +117,16 @@ export class MultiAdministration {
     }
     this.#joiningNames.add(request.database);
     try {
-      await databases.get(hubReplicaNameOf(request.database)).use((hub) => this.#join(hub, request, createGroup));
+      await databases.get(hubReplicaNameOf(request.database)).use(async (hub) => {
+        const create = () => this.#join(hub, request, createGroup);
+        if (groups === undefined) {
+          await create();
+        } else {
+          // While the marker exists, writes are refused: they would be deleted with a member that gets no group.
+          await databases.createWithCrashMarker(request.database, create);
+        }
+        newMemberFile(runtime, hub).write('');
+      });
     } finally {
       this.#joiningNames.delete(request.database);
     }
@@ -133,7 +142,7 @@ export class MultiAdministration {
     const newMember = { name: member || identity.nodeName, databaseId, nowMs: runtime.clock.nowMs() };
     const file = newMemberFile(runtime, hub);
     const unfinishedMemberId = file.read();
-    if (unfinishedMemberId) {
+    if (unfinishedMemberId && !(await this.#hasGroup(name, unfinishedMemberId))) {
       await this.#rollBackJoin(hub, Buffer.from(unfinishedMemberId, 'hex'));
     }
     await this.#requireHubAcceptsJoin(hub, newMember, { isSubscriber });
@@ -148,7 +157,6 @@ export class MultiAdministration {
         : { ...(await registerMember(writer, newMember)), lastKeys: [] };
       await hub.waitFor(position, registrationTimeoutMs);
       await this.#createMemberFromHub(name, hub, { databaseId, lastKeys });
-      file.write('');
     } catch (error) {
       await this.#rollBackJoin(hub, databaseId);
       throw error;
@@ -163,6 +171,12 @@ export class MultiAdministration {
       }
       throw error;
     }
+  }
+
+  /** Whether an interrupted `join` has created the group of its member, which may then be in use on other nodes. */
+  async #hasGroup(name: string, hexDatabaseId: string): Promise<boolean> {
+    const group = await this.#node.groups?.storeOf(name).read();
+    return group?.config?.databaseId === hexDatabaseId && !group.config.deleted;
   }
 
   /** Removes the member of a failed or interrupted `join` from the hub. If the hub cannot be reached, the next attempt does it. */
@@ -415,7 +429,7 @@ function leaveRefusedError(
 }
 
 /**
- * Keeps the database id of a new member, in hexadecimal, in the folder of the hub's replica until the member exists. If this is
+ * Keeps the database id of a new member, in hexadecimal, in the folder of the hub's replica until the join has ended. If it is
  * interrupted, the next attempt removes that member from the hub, whose name would be taken otherwise. Empty if there is none.
  */
 function newMemberFile(runtime: Runtime, { directory }: Pick<Database, 'directory'>): OptionalFile<string> {

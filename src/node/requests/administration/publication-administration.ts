@@ -76,10 +76,6 @@ export class PublicationAdministration {
       databases.add(request.database, 'importing', (context) => createPublication(source, context)),
     );
     await this.#node.groups?.placement?.recordLinks();
-    // Without a group, the publication would be lost with a disk that does not last.
-    if (this.#node.groups?.policy.automaticMembership) {
-      await this.#node.groups.creator.createInheritedGroup(request.database);
-    }
   }
 
   /** Changes what a publication contains. @throws QuorateError WRONG_ROLE, INVALID_ARGUMENT … */

@@ -256,7 +256,7 @@ export async function enterBucket(
       await groups.creator.create(bucket.requestFor(database)).then(() => created.add(database), ignoreLostRace);
     }
   };
-  const names = databases.list().flatMap(({ name, specification }) => (specification.mayCreateGroup ? [name] : []));
+  const names = databases.namesThatMayGetGroup();
   // The group of the users shows that all data has arrived, so it is the last. Empty nodes that start together race for it instead.
   const isEmpty = names.every((name) => builtInDatabases.has(name)) && (await hasNoTables(node));
   if (isEmpty && names.includes(systemDatabaseName)) {

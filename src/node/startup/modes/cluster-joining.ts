@@ -100,9 +100,7 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
   if (existingGroups.some((group) => group.database === defaultDatabaseName && !findOwnMember(group, identity))) {
     throw new QuorateError('UNAVAILABLE', 'another node is creating the cluster');
   }
-  const own = databases
-    .list()
-    .filter(({ name, specification }) => specification.mayCreateGroup && !builtInDatabases.has(name));
+  const own = databases.namesThatMayGetGroup().filter((name) => !builtInDatabases.has(name));
   const create = async (database: string) => {
     if (!groupedNames.has(database)) {
       // With `newDatabases`, each database that is created later gets a group with the members and rules of this one.
@@ -112,7 +110,7 @@ async function createGroups(node: JoiningNode, signal: AbortSignal | undefined):
     }
   };
   await create(defaultDatabaseName);
-  const names = [...own.map(({ name }) => name), systemDatabaseName];
+  const names = [...own, systemDatabaseName];
   await forEachGroup({ runtime, signal, activity: 'creating the groups of the cluster' }, names, create);
   return true;
 }
