@@ -253,7 +253,7 @@ export class NodeWatch {
           const channel = openDirect(upstream, offer, listener);
           const send = (frame: Uint8Array) => {
             if (frame.length < secretHalfBytes) {
-              this.#confirm(decodeDirectAck(frame), database.positions().durable);
+              this.#confirm(decodeDirectAck(frame), database.positions());
             }
             channel.send(frame);
           };
@@ -265,9 +265,9 @@ export class NodeWatch {
         return {
           send: (request) => {
             if (request.message?.$case === 'start') {
-              this.#confirm(request.message.value.durable?.txId ?? 0, database.positions().durable);
+              this.#confirm(request.message.value.durable?.txId ?? 0, database.positions());
             } else if (request.message?.$case === 'acknowledgement') {
-              this.#confirm(request.message.value.durableTxId, database.positions().durable);
+              this.#confirm(request.message.value.durableTxId, database.positions());
             }
             return stream.send(request);
           },
@@ -279,9 +279,13 @@ export class NodeWatch {
     };
   }
 
-  #confirm(txId: number, durable: number): void {
+  #confirm(txId: number, { durable, commit, applied }: DatabasePositions): void {
     this.#expect(txId <= durable, `${txId} is confirmed to the upstream, but only ${durable} is durable`);
     this.#confirmed = Math.max(this.#confirmed, txId);
+    // The writer may stop in the event in which it has applied and reported. `check` is not called after such an event.
+    if (!this.#isRewinding && !this.#isGivenUp) {
+      this.#shown = Math.max(this.#shown, Math.min(applied, commit));
+    }
   }
 
   #expect(holds: boolean, otherwise: string): void {

@@ -55,6 +55,8 @@ const rareSeeds = {
   'a replica that has opened on a full disk has its whole log when there is room': 320_000_371,
   'a lower level that a full disk has delayed releases the writes that wait by then': 350_000_194,
   'a congested stream continues although a small message has passed meanwhile': 360_000_469,
+  'a former primary whose log is as long as that of its successor rejoins': 173_646_465,
+  'a replica whose writer stops right after it has reported a write shows that write': 173_646_504,
 };
 
 for (const [name, seed] of Object.entries(rareSeeds)) {

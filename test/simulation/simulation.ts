@@ -285,6 +285,8 @@ export class Simulation {
       return (
         node.isHealthy &&
         node.isSettled &&
+        // The log of a former primary can have the same length, but other records.
+        !this.#hasParted(node) &&
         positions?.tip === tip &&
         positions?.applied === tip &&
         positions?.commit === tip
