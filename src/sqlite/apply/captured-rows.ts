@@ -136,7 +136,7 @@ export class CapturedRows {
     if (change.kind !== rowItems.update) {
       return this.#apply(table, change);
     }
-    const to = stored && this.#requestedRowidIfFree(stored, change);
+    const to = stored && this.#newRowidOf(table, stored, change);
     if (stored !== undefined && to !== undefined) {
       const [from] = this.storedKey(table, change.key) ?? [];
       return from !== undefined && this.#apply(stored.table, toRowidUpdate(stored, change, { from, to }));
@@ -161,6 +161,18 @@ export class CapturedRows {
       table,
       toRowidInsert(stored, change, this.#connection.capture.keyBlocks?.allocateRowid(table) ?? null),
     );
+  }
+
+  /**
+   * The rowid to which an update moves its row, if any. A row whose key becomes NULL needs the member's rowid, by which later changes name
+   * it. If another row has that rowid, the update therefore violates a constraint.
+   */
+  #newRowidOf(table: MergeTableShape, stored: StoredLayout, change: MergedChange): StoredValue | undefined {
+    const { key, rowidAsKey } = change;
+    if (rowidAsKey === undefined) {
+      return this.#requestedRowidIfFree(stored, change);
+    }
+    return this.storedKey(table, key)?.[0] === rowidAsKey ? undefined : rowidAsKey;
   }
 
   #requestedRowidIfFree({ table }: StoredLayout, { rowid }: MergedChange): bigint | undefined {

@@ -16,6 +16,7 @@ import { type Conflict, ConflictLog } from '../merge/conflict-log.ts';
 import { LastChanges } from '../merge/last-changes.ts';
 import { toMergedTransaction } from '../merge/member-history.ts';
 import { encodeNotes } from '../merge/merge-notes.ts';
+import { isNoOpUpdate } from '../merge/net-changes.ts';
 import { type ResolverCallback, RowResolver } from '../merge/row-resolver.ts';
 import { SchemaTranslator } from '../merge/schema-translator.ts';
 import { type SubscriberLimits, SubscriberLimitsCache } from '../merge/subscriber-limits.ts';
@@ -314,7 +315,11 @@ export class RecordMerger {
       seenTxId: this.#seenTxId(record),
     };
     const all = schemas.changesOf(versioned, (...conflicts) => this.#excludedConflicts.push(...conflicts));
-    const changes = limits?.filterAllowed(all, this.#excludedConflicts) ?? all;
+    for (const update of all.filter(({ change }) => isNoOpUpdate(change))) {
+      this.#resolver.trackNoOpUpdate(update);
+    }
+    const effective = all.filter(({ change }) => !isNoOpUpdate(change));
+    const changes = limits?.filterAllowed(effective, this.#excludedConflicts) ?? effective;
     return new ChangeMerger(this.#dependencies, {
       changes,
       limits,

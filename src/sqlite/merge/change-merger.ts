@@ -186,6 +186,9 @@ export class ChangeMerger {
     }
     const fromOffset = buffer.length;
     const outcome = this.#rows.tryApply(table, change);
+    if (outcome === true && change.kind === rowItems.insert) {
+      this.#resolver.trackInsert(table, change);
+    }
     if (outcome === true && change.kind === rowItems.update) {
       this.#resolver.trackUpdate(table, change);
     }
@@ -266,7 +269,8 @@ export class ChangeMerger {
     }
     const row = { key: isRekeyed(change) ? change.newKey : change.key, values: change.after };
     const kept = readableRowValues(table, row);
-    return this.#writeResolved(table, wholeRowChange(rowItems.insert, row), [
+    // A row whose key becomes NULL is identified by the member's rowid.
+    return this.#writeResolved(table, { ...wholeRowChange(rowItems.insert, row), rowid: change.rowidAsKey }, [
       { ...conflict, rule: 'update-wins', kept, lost: null },
     ]);
   }
@@ -414,6 +418,9 @@ export class ChangeMerger {
     const isUpdate = ({ change }: ParkedMergeChange) => change.kind === rowItems.update && !isRekeyed(change);
     const updates = [...this.#parked.rows].flat().filter(isUpdate);
     if (updates.length > 1 && swapUniqueValues(this.#connection, this.#rows, updates)) {
+      for (const { table, change } of updates) {
+        this.#resolver.trackUpdate(table, change);
+      }
       this.#parked.remove(new Set(updates));
       this.#parked.retry((table, change) => this.#apply(table, change));
     }

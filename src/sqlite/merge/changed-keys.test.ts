@@ -199,6 +199,55 @@ test('an update without its key does not hit a new row that has got its rowid', 
   assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [['bob', 'open']], lost: ['{"rowid":1} deleted'] });
 });
 
+test('a key that becomes NULL causes no conflict in the row to which a rebuild has given its rowid', () => {
+  using group = new Trio([
+    'CREATE TABLE t (k TEXT PRIMARY KEY, v)',
+    "INSERT INTO t (rowid, k, v) VALUES (2, 'ada', 'kept'), (3, NULL, 'deleted')",
+  ]);
+  const { hub, berlin, paris } = group;
+  group.write(berlin, "UPDATE t SET k = NULL WHERE k = 'ada'");
+  group.write(
+    hub,
+    'CREATE TABLE new_t (k TEXT PRIMARY KEY, v)',
+    'INSERT INTO new_t (k, v) SELECT k, v FROM t ORDER BY rowid',
+    'DROP TABLE t',
+    'ALTER TABLE new_t RENAME TO t',
+  );
+  paris.pull(hub);
+  group.write(paris, "DELETE FROM t WHERE v = 'deleted'");
+  assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [[null, 'kept']], lost: [] });
+});
+
+test('a row that update-wins restores with a NULL key gets the later updates of its member', () => {
+  using group = new Trio([
+    'CREATE TABLE t (k TEXT PRIMARY KEY, v)',
+    "INSERT INTO t VALUES ('ada', 'open')",
+    "INSERT INTO quorate_resolvers VALUES ('t', '*', 'update-wins')",
+  ]);
+  group.write(group.hub, 'DELETE FROM t');
+  group.write(group.berlin, 'UPDATE t SET k = NULL');
+  group.write(group.berlin, "UPDATE t SET v = 'paid'");
+  assert.deepEqual(outcome(group, 'SELECT * FROM t').rows, [[null, 'paid']]);
+});
+
+for (const later of ["UPDATE t SET v = 'paid'", 'DELETE FROM t']) {
+  for (const otherKey of [null, 'bob']) {
+    test(`a key stays if its rowid belongs to the row ${otherKey} on the hub, which a later ${later} leaves alone`, () => {
+      using group = new Trio(['CREATE TABLE t (k TEXT PRIMARY KEY, v)', "INSERT INTO t VALUES ('ada', 'open')"]);
+      group.write(group.hub, 'UPDATE t SET rowid = 2');
+      group.write(group.hub, { sql: "INSERT INTO t (rowid, k, v) VALUES (1, ?, 'draft')", parameters: [otherKey] });
+      group.write(group.berlin, 'UPDATE t SET k = NULL');
+      group.write(group.berlin, later);
+      const { rows, lost } = outcome(group, 'SELECT * FROM t ORDER BY v');
+      assert.deepEqual(rows, [
+        [otherKey, 'draft'],
+        ['ada', 'open'],
+      ]);
+      assert.equal(lost[0], '{"k":"ada"} UNIQUE constraint failed: t.rowid');
+    });
+  }
+}
+
 test('keys are compared with the collation of the primary key, not that of the column', () => {
   using group = new Trio(['CREATE TABLE t (k TEXT, v, PRIMARY KEY (k COLLATE NOCASE))']);
   group.write(group.berlin, "INSERT INTO t VALUES ('ada', 1)");

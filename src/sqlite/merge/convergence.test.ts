@@ -23,6 +23,14 @@ test('an insert that its transaction undoes leaves the row of another writer wit
   runWorlds(MergeWorld, [375_586_461]);
 });
 
+test('a value that another member has written follows its row to a key that the same transaction has freed', () => {
+  runWorlds(MergeWorld, [6345]);
+});
+
+test('a deletion is logged if its member had received the new row with that key', () => {
+  runWorlds(VersionWorld, [278]);
+});
+
 test('the hub decides as a model that knows who wrote what after having seen what', () => {
   runWorlds(VersionWorld, seeds);
 });

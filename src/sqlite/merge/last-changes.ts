@@ -12,7 +12,7 @@ import type { TableReference } from '../operations/row-changes.ts';
 import { type RecordHistory, recordAt, type SourceRecord, tableOfRowId } from '../operations/row-changes.ts';
 import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import type { TableShape } from '../tables/table-shape.ts';
-import { type MemberView, type MergeNote, type NoteContent, notesIn } from './merge-notes.ts';
+import { type EqualWrite, type MemberView, type MergeNote, type NoteContent, notesIn } from './merge-notes.ts';
 import {
   appendRowHistory,
   historyAfterKeyChange,
@@ -126,7 +126,7 @@ export class LastChanges {
     const isByMember = (change: WriteStamp | undefined) => isWrittenBy(member, change);
     const isUnseen = (change: WriteStamp | undefined) =>
       change !== undefined && change.txId > seenTxId && !isByMember(change);
-    const hasOwnValues = [wholeRowChange, ...columns.values()].some(isByMember);
+    const hasOwnValues = [wholeRowChange, ...columns.values()].some((change) => isByMember(change) && !change?.hasLost);
     return {
       isReplaced: (isRefused || (isUnseen(lastDeletion) && Number(lastDeletion?.txId) > joinedTxId)) && !hasOwnValues,
       isKeyCreated: isJoined || isUnseen(wholeRowChange) || isUnseen(lastMergedInsert),
@@ -241,9 +241,9 @@ export class LastChanges {
   }
 
   /** Tracks that the member has written values that the hub has already. The row changes of the record do not show such a write. */
-  trackEqualWrite(row: string, columns: readonly number[], time: ChangeTime, source: Uint8Array): void {
-    appendRowHistory(this.#rows, row, historyOfColumnWrite(this.#stampCurrentMerge(time, source), columns));
-    this.#addNote(row, { kind: 'same', columns });
+  trackEqualWrite(row: string, write: EqualWrite, time: ChangeTime, source: Uint8Array): void {
+    appendRowHistory(this.#rows, row, historyOfEqualWrite(this.#stampCurrentMerge(time, source), write));
+    this.#addNote(row, { kind: 'same', ...write });
   }
 
   /** Tracks that the member has given a row a new key, under which its later changes name the row. */
@@ -414,7 +414,7 @@ export class LastChanges {
       // `same`: the member wrote values that the hub had already. `inserted`: its insert became an update. Otherwise its view of the row.
       if (content.kind === 'same') {
         const columns = content.columns.map((column) => this.#reader.positionOf(found, column));
-        appendRowHistory(rows, row, historyOfColumnWrite(recordStamp, columns));
+        appendRowHistory(rows, row, historyOfEqualWrite(recordStamp, { ...content, columns }));
       } else if (content.kind === 'inserted') {
         appendRowHistory(rows, row, { last: rows.get(row)?.last ?? recordStamp, lastMergedInsert: recordStamp });
       } else {
@@ -429,8 +429,9 @@ function isJoinedOrRefused(view: MemberView | undefined): boolean {
   return view !== undefined && (view.joinedTxId > 0 || view.isRefused);
 }
 
-function historyOfColumnWrite(change: WriteStamp, columns: readonly number[]): RowWriteHistory {
-  return { last: change, columns: new Map(columns.map((column) => [column, change])) };
+function historyOfEqualWrite(change: WriteStamp, { columns, hasLost }: EqualWrite): RowWriteHistory {
+  const stamp = { ...change, hasLost };
+  return { last: change, columns: new Map(columns.map((column) => [column, stamp])) };
 }
 
 function memberRowId(row: string, member: Uint8Array): string {

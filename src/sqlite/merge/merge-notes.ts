@@ -21,9 +21,16 @@ export interface MemberView {
   readonly isRefused: boolean;
 }
 
+/** A member has written values that the hub had already. */
+export interface EqualWrite {
+  /** The columns of which the member is the last writer. */
+  readonly columns: readonly number[];
+  /** Whether these columns belong to a row or group that has lost as a whole. */
+  readonly hasLost: boolean;
+}
+
 export type NoteContent =
-  /** The member is the last writer of these columns. */
-  | { readonly kind: 'same'; readonly columns: readonly number[] }
+  | ({ readonly kind: 'same' } & EqualWrite)
   /** An insert of the member has become an update. */
   | { readonly kind: 'inserted' }
   | ({ readonly kind: 'view' } & MemberView);
@@ -70,7 +77,7 @@ function writeNote(writer: ByteWriter, { table, row, content }: MergeNote): void
 function numbersOf(content: NoteContent): readonly number[] {
   switch (content.kind) {
     case 'same':
-      return [content.columns.length, ...content.columns];
+      return [content.columns.length, ...content.columns, ...(content.hasLost ? [1] : [])];
     case 'inserted':
       return [];
     case 'view':
@@ -111,8 +118,10 @@ function readNote(reader: ByteReader, kind: NoteContent['kind']): MergeNote {
 
 function readContent(reader: ByteReader, kind: NoteContent['kind']): NoteContent {
   switch (kind) {
-    case 'same':
-      return { kind, columns: Array.from({ length: reader.varint() }, () => reader.varint()) };
+    case 'same': {
+      const columns = Array.from({ length: reader.varint() }, () => reader.varint());
+      return { kind, columns, hasLost: !reader.isAtEnd && reader.varint() !== 0 };
+    }
     case 'inserted':
       return { kind };
     case 'view':

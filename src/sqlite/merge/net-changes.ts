@@ -19,7 +19,6 @@ interface Reinsertion {
 
 /**
  * Joins the deletion and the insert of a row to an update, because a deletion would also affect children that the member has never seen.
- * Leaves out updates that change nothing.
  * @param uniqueColumnsOf positions of the value columns that a unique index may depend on
  */
 export function coalesceReinserts(
@@ -40,7 +39,7 @@ export function coalesceReinserts(
       };
     }
   }
-  return result.filter((each) => each !== undefined && !isNoOpUpdate(each.change)) as TableChange[];
+  return result.filter((each) => each !== undefined);
 }
 
 /**
@@ -157,7 +156,8 @@ function updateOfAllColumns(deleted: MergedChange, inserted: MergedChange): Merg
   return { ...inserted, ...buildUpdate(inserted, values), isReinserted: true };
 }
 
-function isNoOpUpdate(change: MergedChange): boolean {
+/** Whether an update changes nothing, for example because its only column was dropped. */
+export function isNoOpUpdate(change: MergedChange): boolean {
   const isPlainUpdate = change.kind === rowItems.update && !isRekeyed(change) && change.isReinserted !== true;
   return isPlainUpdate && change.rowid === undefined && changedValues(change).length === 0;
 }

@@ -30,6 +30,8 @@ export interface WriteStamp extends ChangeTime {
   readonly memberId: Uint8Array | undefined;
   /** When this database has logged it. For a merged change, that is later than its own time. */
   readonly loggedAt: ChangeTime;
+  /** Whether the member's row or group of columns has lost, and this value only equals the kept one. */
+  readonly hasLost?: boolean;
 }
 
 /** The last changes of one row. */

@@ -22,6 +22,7 @@ import { type MergedChange, newIdentityOf, rowIdentityOf, type TableChange } fro
 import type { TableShape } from '../tables/table-shape.ts';
 import { type Conflict, readableColumns } from './conflict-log.ts';
 import type { LastChanges, UnseenChanges } from './last-changes.ts';
+import type { EqualWrite } from './merge-notes.ts';
 import type { WriteStamp } from './row-history.ts';
 
 /** A row of the hub that a member and another writer have changed. */
@@ -65,6 +66,8 @@ export class RowResolver {
   #findMember: StatementSync | undefined;
   /** Cached for the current transaction only, because a transaction can change the rules. */
   #rules = new Map<TableShape, TableRules>();
+  /** The rows that the current transaction has added to the hub. */
+  readonly #insertedRows = new Set<string>();
   #transaction: TransactionInMerge = {
     member: '',
     databaseId: new Uint8Array(),
@@ -89,6 +92,7 @@ export class RowResolver {
   begin(transaction: TransactionInMerge): void {
     this.#transaction = transaction;
     this.#rules.clear();
+    this.#insertedRows.clear();
   }
 
   /** The member whose transaction is being merged, as the conflict log names it. */
@@ -142,6 +146,18 @@ export class RowResolver {
     }
   }
 
+  /** Call this when an insert of the member is applied. */
+  trackInsert(table: TableShape, { key }: RowChange): void {
+    this.#insertedRows.add(rowIdentityOf(table, key));
+  }
+
+  /** Call this for an update that leaves nothing to merge. Its row is still pending on the member, which hides later writes of others. */
+  trackNoOpUpdate({ table, change }: TableChange): void {
+    if (!change.rowidMayHaveChanged) {
+      this.unseenIn(table, change);
+    }
+  }
+
   /** Call this when an update of the member is applied. */
   trackUpdate(table: TableShape, change: MergedChange): void {
     const { databaseId, seenTxId, time } = this.#transaction;
@@ -151,6 +167,8 @@ export class RowResolver {
     } else if (change.isReinserted && seenTxId !== undefined) {
       // The member has deleted the row and inserted it again, so concurrent deletions by others must conflict with this update.
       this.#lastChanges.trackReinsert(rowIdentityOf(table, change.key), seenTxId, databaseId, time);
+      const equal = change.changedColumns.filter((_, i) => isSameStoredValue(change.before[i], change.after[i]));
+      this.#trackEqualWrite({ table, key: change.key }, { columns: equal, hasLost: false });
     }
   }
 
@@ -199,7 +217,7 @@ export class RowResolver {
     }
     const confirm = () => {
       for (const outcome of outcomes) {
-        this.#trackEqualWrites(row, outcome);
+        this.#trackEqualWrite(row, this.#equalWriteOf(row, outcome));
       }
       return undefined;
     };
@@ -256,7 +274,7 @@ export class RowResolver {
     const [first] = values;
     const memberValues = values.map(({ after }) => after);
     if (first === undefined || !values.some((value) => value.isUnseen || hasChangedOnHub(value))) {
-      return { rule, values, results: memberValues };
+      return { rule, values, results: memberValues, isMemberKept: true };
     }
     const combined = combinedValue(rule, first);
     if (combined !== undefined) {
@@ -272,15 +290,29 @@ export class RowResolver {
     return { rule, values, results: isMemberKept ? memberValues : values.map(({ found }) => found), isMemberKept };
   }
 
-  /** If the member wins with a value that the hub has already, no row changes, but it must count as the last writer in later conflicts. */
-  #trackEqualWrites({ table, key }: ContestedRow, { values, isMemberKept = false }: Outcome): void {
-    const same = isMemberKept
-      ? values.filter((value) => isWritten(value) && isSameStoredValue(value.found, value.after))
-      : [];
-    if (same.length > 0) {
+  /** The columns that the member has won with a value that the hub has already. */
+  #equalWriteOf(row: ContestedRow, { rule, values, isMemberKept }: Outcome): EqualWrite {
+    const written = values.filter(isWritten);
+    const equal = written.filter(({ found, after }) => isSameStoredValue(found, after)).map(({ column }) => column);
+    if (isMemberKept === true) {
+      return { columns: equal, hasLost: false };
+    }
+    // A group that loses with equal values causes no conflict, so each of its values still counts if it would have won alone.
+    const isLostSilently = isMemberKept === false && equal.length === written.length;
+    const columns = isLostSilently ? equal.filter((column) => this.#memberWins(rule, row, [column])) : [];
+    return { columns, hasLost: true };
+  }
+
+  /**
+   * A write of the values that the hub has already changes no row, but the member must count as their last writer in later conflicts. For a
+   * row that the same transaction has inserted, the log shows that.
+   */
+  #trackEqualWrite({ table, key }: ContestedRow, { columns, hasLost }: EqualWrite): void {
+    const row = rowIdentityOf(table, key);
+    if (columns.length > 0 && !this.#insertedRows.has(row)) {
       const { time, databaseId } = this.#transaction;
-      const columns = same.map(({ column }) => this.#currentColumnPosition(table, column));
-      this.#lastChanges.trackEqualWrite(rowIdentityOf(table, key), columns, time, databaseId);
+      const positions = columns.map((column) => this.#currentColumnPosition(table, column));
+      this.#lastChanges.trackEqualWrite(row, { columns: positions, hasLost }, time, databaseId);
     }
   }
 
@@ -396,7 +428,7 @@ interface Outcome {
   readonly rule: string;
   readonly values: readonly ContestedValue[];
   readonly results: readonly StoredValue[];
-  /** Whether the member has won, and not another writer. */
+  /** Whether the member has won, or another writer. Undefined if a rule has combined their values. */
   readonly isMemberKept?: boolean;
 }
 

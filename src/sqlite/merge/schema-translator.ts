@@ -311,6 +311,10 @@ function mergeablePartOf(
   if (hasStaleRowid) {
     return { table, change: { ...change, rowidMayHaveChanged: hasStaleRowid } };
   }
+  if (rebuilt !== undefined && change.rowidAsKey !== undefined) {
+    // The member's rowid may belong to another row now, so it cannot identify the row whose key becomes NULL.
+    return { table, change: { ...change, rowidAsKey: undefined } };
+  }
   const hasStaleKey = rebuilt !== undefined && logged.kind === rowItems.delete;
   return hasStaleKey ? { table, change: { ...change, keyMayHaveChanged: hasStaleKey } } : found;
 }

@@ -279,3 +279,17 @@ for (const key of ['INTEGER', 'INT']) {
     });
   }
 }
+
+test('a member whose pending update is of a dropped column has not seen the new row with that key', () => {
+  using group = new Trio(orders);
+  const { hub, berlin } = group;
+  group.write(berlin, "UPDATE orders SET note = 'b' WHERE id = 1");
+  group.write(hub, 'DELETE FROM orders WHERE id = 1');
+  group.write(hub, "INSERT INTO orders VALUES (1, 'open', 'new')");
+  berlin.pull(hub);
+  group.write(berlin, set('closed'));
+  group.write(hub, 'ALTER TABLE orders DROP COLUMN note');
+  group.exchange();
+  assert.deepEqual(group.read('SELECT state FROM orders WHERE id = 1'), [['open']]);
+  assert.deepEqual(group.read(conflicts).at(-1), [1, 'deleted', null, '{"state":"closed"}']);
+});

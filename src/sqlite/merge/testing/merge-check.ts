@@ -30,6 +30,8 @@ interface RowEffect {
   readonly written: Map<number, StoredValue>;
   /** All values that the transaction has written, also for a moment, with their columns. */
   readonly allWrites: (readonly [column: number, value: StoredValue])[];
+  /** The columns whose values the row has only brought along from another key. Writes of others to them move with the row. */
+  readonly carried: Set<number>;
   isDeleted: boolean;
   isInserted?: boolean;
   /** Its first change is an insert, so the member had no row with this key. */
@@ -44,7 +46,13 @@ function rowEffectsOf(record: SourceRecord): Map<string, RowEffect> {
   const rows = new Map<string, RowEffect>();
   const effectOn = (table: string, key: readonly StoredValue[]) => {
     const id = rowId(table, key);
-    const effect: RowEffect = rows.get(id) ?? { seen: new Map(), written: new Map(), allWrites: [], isDeleted: false };
+    const effect: RowEffect = rows.get(id) ?? {
+      seen: new Map(),
+      written: new Map(),
+      allWrites: [],
+      carried: new Set(),
+      isDeleted: false,
+    };
     rows.set(id, effect);
     return effect;
   };
@@ -78,6 +86,10 @@ function recordValues(old: RowEffect, target: RowEffect, { kind, changedColumns,
     if (kind === rowItems.insert || target !== old || !isSameStoredValue(before[i], value)) {
       target.written.set(columnOf(i), value);
       target.allWrites.push([columnOf(i), value]);
+      target.carried.delete(columnOf(i));
+    }
+    if (target !== old && isSameStoredValue(before[i], value) && !old.written.has(columnOf(i))) {
+      target.carried.add(columnOf(i));
     }
   }
 }
@@ -265,9 +277,10 @@ function describe(
   return `${what}: ${JSON.stringify(id)}\n${inspect(details, { depth: 4 })}`;
 }
 
-function isEffectVisible({ isDeleted, seen, written }: RowEffect, row: StoredRow | undefined): boolean {
+function isEffectVisible({ isDeleted, seen, written, carried }: RowEffect, row: StoredRow | undefined): boolean {
   const isKept = ([column, value]: readonly [number, StoredValue]) =>
-    isSameStoredValue(row?.values[column], value) || (row !== undefined && isSameStoredValue(seen.get(column), value));
+    isSameStoredValue(row?.values[column], value) ||
+    (row !== undefined && (carried.has(column) || isSameStoredValue(seen.get(column), value)));
   return isDeleted ? row === undefined : [...written].every(isKept);
 }
 

@@ -60,7 +60,12 @@ type Write = {
   readonly columns: readonly Column[];
 } & (
   | { readonly kind: 'insert' }
-  | { readonly kind: 'delete'; readonly atMs: number }
+  | {
+      readonly kind: 'delete';
+      readonly atMs: number;
+      /** The hub's row with this key when its writer last took the hub's rows. */
+      readonly received: Row | undefined;
+    }
   | { readonly kind: 'update'; readonly column: Column; readonly version: Version }
 );
 
@@ -68,6 +73,8 @@ type Write = {
 interface View {
   schema: Schema;
   rows: ReadonlyMap<number, Row>;
+  /** The hub's rows when a member last took them, including those that its pending rows hide. */
+  received?: ReadonlyMap<number, Row>;
 }
 
 interface Member extends View {
@@ -98,6 +105,8 @@ export class VersionWorld implements Disposable {
   #lastNumber = 0;
   /** Versions that the hub has had. */
   readonly #versionsOnHub = new WeakSet<Version>();
+  /** Versions of an insert that has lost against a row with the same values. */
+  readonly #matchedVersions = new WeakSet<Version>();
   /** Writes that were lost. */
   #lostWriteCount = 0;
   readonly trace: unknown[][] = [];
@@ -174,7 +183,7 @@ export class VersionWorld implements Disposable {
     member?.pending.set(node.lastTxId, write);
   }
 
-  #newWrite({ schema, rows }: View, id: number, writerSlot: number): Write | undefined {
+  #newWrite({ schema, rows, received }: View, id: number, writerSlot: number): Write | undefined {
     const { table } = schema;
     const columns = [...schema.columns.values()];
     const row = rows.get(id);
@@ -195,7 +204,7 @@ export class VersionWorld implements Disposable {
       };
     }
     if (this.#random.chance(0.2)) {
-      return { kind: 'delete', table, id, row, columns, atMs: this.#nowMs };
+      return { kind: 'delete', table, id, row, columns, atMs: this.#nowMs, received: received?.get(id) };
     }
     const column = this.#random.pick(columns);
     const next = version(row.cells.get(column));
@@ -238,6 +247,9 @@ export class VersionWorld implements Disposable {
       return this.#mergeInsert(write, found);
     }
     if (write.kind === 'delete') {
+      // The member may have meant the new row with this key if it had received that row, so its deletion is then logged.
+      const isReceived = found !== undefined && found.lifetime === write.received?.lifetime;
+      this.#lostWriteCount += Number(!isSame && isReceived);
       return isSame ? this.#mergeDelete(write, found, writerSlot) : undefined;
     }
     const { column, version } = write;
@@ -275,7 +287,9 @@ export class VersionWorld implements Disposable {
     const isChanged = [...schema.columns.values()].some(isUnseen);
     this.#lostWriteCount += Number(isChanged || found.joinCount !== write.row.joinCount);
     const writtenAtMs = Math.max(found.insertedAtMs, ...Array.from(found.cells.values(), ({ atMs }) => atMs));
-    const hasOwnValues = [...found.cells.values()].some((version) => version.writerSlot === writerSlot);
+    const hasOwnValues = [...found.cells.values()].some(
+      (version) => version.writerSlot === writerSlot && !this.#matchedVersions.has(version),
+    );
     const stays = write.row.lifetime !== found.lifetime && !hasOwnValues && writtenAtMs > write.atMs;
     this.#hubView.rows = stays ? rows : applyWrite(rows, write);
   }
@@ -319,9 +333,17 @@ export class VersionWorld implements Disposable {
       const others = group.flatMap(([column]) => found.cells.get(column) ?? []);
       const [first] = group as [[Column, Version]];
       const wins = this.#wins(schema, first[0], first[1], others);
-      this.#lostWriteCount += Number(group.some(([column, { value }]) => valueIn(found, column) !== value));
-      for (const [column, version] of wins ? group : []) {
-        next.set(column, version);
+      const differs = group.some(([column, { value }]) => valueIn(found, column) !== value);
+      this.#lostWriteCount += Number(differs);
+      for (const [column, version] of group) {
+        const current = found.cells.get(column);
+        if (wins) {
+          next.set(column, version);
+        } else if (!differs && this.#wins(schema, column, version, current === undefined ? [] : [current])) {
+          // Nothing is logged for equal rows, so this value must count against earlier writes.
+          this.#matchedVersions.add(version);
+          next.set(column, version);
+        }
       }
     }
     joinedLifetimeOf(write.row.lifetime).joined = joinedLifetimeOf(found.lifetime);
@@ -338,6 +360,7 @@ export class VersionWorld implements Disposable {
     const changed = new Set(Array.from(member.pending.values(), ({ id }) => id));
     const pendingRows = [...member.rows].filter(([id]) => changed.has(id));
     member.rows = new Map([...[...this.#hubView.rows].filter(([id]) => !changed.has(id)), ...pendingRows]);
+    member.received = this.#hubView.rows;
     member.schema = this.#hubView.schema;
     this.#check(member.node, member);
   }
