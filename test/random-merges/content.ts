@@ -22,6 +22,16 @@ export type Content = ReadonlyMap<RowName, Row>;
 /** The rows that a statement returns. */
 export type Result = readonly (readonly Value[])[];
 
+/** A node shows two rows with one name. */
+export class RepeatedRowError extends assert.AssertionError {
+  readonly row: RowName;
+
+  constructor(row: RowName) {
+    super({ message: `a row exists twice: ${row}` });
+    this.row = row;
+  }
+}
+
 /** One query for each table. */
 export function contentQueries({ tables }: Schema): string[] {
   return tables.map(({ name, columns, isWithoutRowid }) => {
@@ -36,7 +46,9 @@ export function contentOf({ tables }: Schema, results: readonly Result[]): Conte
     for (const [rowid, ...list] of results[i] ?? []) {
       const values = Object.fromEntries(table.columns.map(({ id }, position) => [id, list[position] ?? null]));
       const name = rowName(table, values);
-      assert.ok(!content.has(name), `a row exists twice: ${name}`);
+      if (content.has(name)) {
+        throw new RepeatedRowError(name);
+      }
       content.set(name, { name, table: table.id, values, rowid: hasKey(table, values) ? undefined : Number(rowid) });
     }
   }

@@ -15,3 +15,21 @@ for (let first = firstSeed; first < firstSeed + 100; first += seedsPerTest) {
     }
   });
 }
+
+/** Seeds with rare sequences of writes. */
+const rareSeeds = {
+  'a member shows a row twice only until its NULL key is merged': 841_227_742,
+  'a NULL key is merged after another member has replaced its row': 841_224_301,
+  'a key that becomes NULL after a rebuild causes no conflict in another row': 841_227_336,
+  'a deletion under a key that a rebuild has refused is logged too': 841_226_095,
+  'a member may replace its own value in a row whose new key was refused': 841_227_842,
+  'an insert that equals a newer row still counts against earlier writes': 921_416,
+  'a row that is inserted again with its old values counts against earlier writes': 920_790,
+  'a row that gets the key of a newer one loses as a whole': 922_219,
+};
+
+for (const [name, seed] of Object.entries(rareSeeds)) {
+  test(name, async () => {
+    assert.equal(await firstFailure([seed]), undefined);
+  });
+}

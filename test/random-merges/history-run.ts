@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Cluster } from './cluster.ts';
 import { conflictsQuery, describeConflict, readConflict } from './conflicts.ts';
-import { type Content, contentOf, contentQueries, type RowName } from './content.ts';
+import { type Content, contentOf, contentQueries, RepeatedRowError, type RowName } from './content.ts';
 import { type Contact, type History, type MemberName, members, type NodeName, type Step } from './history.ts';
 import { HubModel } from './hub-model.ts';
 import {
@@ -12,6 +12,7 @@ import {
   joinedMember,
   knownBy,
   type MemberState,
+  mayShowTwice,
   show,
   type Transaction,
 } from './member-model.ts';
@@ -189,10 +190,24 @@ class HistoryRun {
     const state = { ...this.#member(member), pending: pending.slice(sent.length) };
     this.#members.set(member, state);
     if (takes) {
-      const content = await this.#read(member, this.#hub.schema);
-      checkTaken(state, this.#hub, content);
-      this.#members.set(member, afterTaking(state, this.#hub, content));
+      await this.#checkTaken(member);
     }
+  }
+
+  async #checkTaken(member: MemberName): Promise<void> {
+    const state = this.#member(member);
+    let content: Content;
+    try {
+      content = await this.#read(member, this.#hub.schema);
+    } catch (error) {
+      if (!(error instanceof RepeatedRowError && mayShowTwice(state, this.#hub, error.row))) {
+        throw error;
+      }
+      // The model cannot follow writes to two rows with one name, so the merge that must end this state comes at once.
+      return await this.#connect({ kind: 'exchange', member, isSlow: false });
+    }
+    checkTaken(state, this.#hub, content);
+    this.#members.set(member, afterTaking(state, this.#hub, content));
   }
 
   /** A member that says that it is refused must keep its writes, so that an operator can save them. */

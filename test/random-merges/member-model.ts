@@ -68,6 +68,13 @@ export function checkTaken(state: MemberState, hub: HubModel, content: Content):
   }
 }
 
+/** Whether both the hub and a pending write have set the key of a row to NULL. The member can then show both results until the merge. */
+export function mayShowTwice({ pending }: MemberState, hub: HubModel, name: RowName): boolean {
+  const removesKey = ({ kind, after }: Write): boolean =>
+    kind === 'move' && after?.name === name && after.rowid !== undefined;
+  return hub.content.has(name) && pending.some(({ writes }) => writes.some(removesKey));
+}
+
 /** Whether a row is missing in both contents, or has the same values in the columns that both have. */
 function isAlike(name: RowName, one: Content, other: Content): boolean {
   const values = one.get(name)?.values;

@@ -7,7 +7,7 @@ import type { LoggedConflict } from './conflicts.ts';
 import type { Row, RowName } from './content.ts';
 import type { HubEvent, HubModel } from './hub-model.ts';
 import type { Merge, Outcome } from './merge.ts';
-import { findTable, valueColumns } from './tables.ts';
+import { findTable, type Value, valueColumns } from './tables.ts';
 import { describeWrite, namesOf, rowOf, type Write } from './writes.ts';
 
 /** @param hub as it was before the merge */
@@ -127,8 +127,25 @@ class MergeRule {
       const isEmpty = isDropped && write.kind === 'insert' && value === null;
       const isAccounted =
         isEmpty || merge.isValuePresent(name, column, value) || merge.isValueLogged(name, column, value);
-      assert.ok(isAccounted, `a value of the member is lost silently: ${column} in the ${describeWrite(write)}`);
+      assert.ok(
+        isAccounted || this.#isReplacedUnderOldKey(last, column, value),
+        `a value of the member is lost silently: ${column} in the ${describeWrite(write)}`,
+      );
     }
+  }
+
+  /** Whether a change of a key is in the conflict log, and the member has later seen a value under the old key and replaced it. */
+  #isReplacedUnderOldKey({ kind, time, before }: Write, column: string, value: Value | undefined): boolean {
+    if (kind !== 'move' || before === undefined || !this.#merge.isLogged(before.name)) {
+      return false;
+    }
+    return this.#merge.observed.writes.some(
+      (later) =>
+        later.time > time &&
+        later.columns.includes(column) &&
+        later.before?.name === before.name &&
+        later.before.values[column] === value,
+    );
   }
 
   /** A deletion concerns the row that the member saw. Another one that has its key now stays. */
@@ -186,6 +203,10 @@ class MergeRule {
     if (lacksKey && ofTable.some(({ isRebuild }) => isRebuild)) {
       return true;
     }
+    // After a rebuild has made the hub refuse a new key, later changes under that key find no row either.
+    if (rule === 'rebuilt' && this.#conflictsSince(oldest(writes), [name]).includes('rebuilt')) {
+      return true;
+    }
     if (rule === 'dropped column') {
       return ofTable.length > 0;
     }
@@ -236,7 +257,9 @@ class MergeRule {
         .conflictsOf(name)
         .some((other) => /constraint/i.test(other.rule) && column in other.lost && other.lost[column] === value);
       const isRepeated = same.length > 1 || merge.rowsBefore(name).some(({ values }) => values[column] === value);
-      return !hasLost || (isRefused && isRepeated) || same.some((write) => isOutdated(write, column));
+      // A row that gets the key of another one can lose against that row as a whole.
+      const moves = merge.writesOf(name).filter(({ kind, after }) => kind === 'move' && after?.name === name);
+      return !hasLost || (isRefused && isRepeated) || [...same, ...moves].some((write) => isOutdated(write, column));
     });
   }
 }
