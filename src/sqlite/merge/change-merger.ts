@@ -50,7 +50,7 @@ import {
 } from './conflict-log.ts';
 import type { UnseenChanges } from './last-changes.ts';
 import { findTemporaryRows } from './net-changes.ts';
-import { ParkedChanges, type ParkedMergeChange, swapUniqueValues } from './parked-changes.ts';
+import { ParkedChanges, type ParkedMergeChange, splitAtReusedKeys, swapUniqueValues } from './parked-changes.ts';
 import type { RowResolver } from './row-resolver.ts';
 import type { SubscriberLimits } from './subscriber-limits.ts';
 
@@ -242,11 +242,18 @@ export class ChangeMerger {
     });
     const { written, conflicts, trackApplied } = this.#resolver.resolve({ table, key }, values);
     // Changing the key removes the row that another writer has created under the old key, so that write is lost.
-    const removed = isRekeyed(change) && unseen?.isKeyCreated ? [this.#deletionConflict(table, current)] : [];
+    const removed = isRekeyed(change) && unseen?.isKeyCreated ? this.#keyRemovalConflicts(table, change) : [];
     return (
       this.#writeResolved(table, { ...change, ...buildUpdate(change, written) }, [...removed, ...conflicts]) ??
       trackApplied()
     );
+  }
+
+  /** The conflict of the hub's row whose key the member changes. It has all columns, including those that the member does not know. */
+  #keyRemovalConflicts(memberTable: TableShape, change: RowChange): Conflict[] {
+    const table = this.#withAllColumns(memberTable);
+    const row = this.#hubRow(table, change);
+    return row === undefined ? [] : [this.#deletionConflict(table, row)];
   }
 
   /** Handles an update of a row that the hub has deleted: either the update is lost, or it inserts the row again (`isRestored`). */
@@ -428,7 +435,9 @@ export class ChangeMerger {
 
   #refuseParked(): void {
     for (const changes of this.#parked.rows) {
-      this.#logRefusedChanges(changes);
+      for (const ofOneRow of splitAtReusedKeys(changes)) {
+        this.#logRefusedChanges(ofOneRow);
+      }
       for (const { table, change } of changes) {
         if (change.kind !== rowItems.insert || this.#hubRow(table, change) === undefined) {
           this.#resolver.trackRefusal({ table, change });

@@ -218,6 +218,42 @@ test('a key that becomes NULL causes no conflict in the row to which a rebuild h
   assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [[null, 'kept']], lost: [] });
 });
 
+test('a row whose new key is refused and the new row under its old key are logged separately', () => {
+  using group = new Trio(['CREATE TABLE t (k TEXT PRIMARY KEY, v)', "INSERT INTO t VALUES ('ada', 'open')"]);
+  group.write(group.hub, "INSERT INTO t VALUES ('bob', 'hub')");
+  group.write(group.berlin, "UPDATE t SET k = 'bob'", "UPDATE t SET v = 'paid'", "INSERT INTO t VALUES ('ada', 'new')");
+  group.exchange();
+  assert.deepEqual(group.read("SELECT lost ->> 'k', lost ->> 'v' FROM quorate_conflicts"), [
+    ['bob', 'paid'],
+    ['ada', 'new'],
+  ]);
+});
+
+test('an update of a deleted row leaves the row that has got its key, although the member has written that row too', () => {
+  using group = new Trio([
+    'CREATE TABLE t (k INTEGER PRIMARY KEY, v, w)',
+    "INSERT INTO t VALUES (1, 'a', 0), (2, 'b', 0)",
+  ]);
+  group.write(group.berlin, 'UPDATE t SET w = 1 WHERE k = 2');
+  group.hub.merge(group.berlin, ...group.berlin.records(group.berlin.lastTxId));
+  group.write(group.hub, 'DELETE FROM t WHERE k = 1');
+  group.write(group.hub, 'UPDATE t SET k = 1');
+  group.write(group.berlin, "UPDATE t SET v = 'paid' WHERE k = 1");
+  assert.deepEqual(outcome(group, 'SELECT * FROM t'), { rows: [[1, 'b', 1]], lost: ['{"k":1} deleted'] });
+});
+
+test('the conflict of a row whose key a member changes has the columns that the member does not know', () => {
+  using group = new Trio(['CREATE TABLE t (k INTEGER PRIMARY KEY, v)']);
+  group.write(group.berlin, "INSERT INTO t VALUES (1, 'open')");
+  group.write(group.hub, 'ALTER TABLE t ADD COLUMN note');
+  group.write(group.hub, "INSERT INTO t VALUES (1, 'open', 'hub')");
+  group.write(group.berlin, 'UPDATE t SET k = 2');
+  group.write(group.berlin, 'DELETE FROM t');
+  group.exchange();
+  const [first] = group.read("SELECT key, lost ->> 'note' FROM quorate_conflicts");
+  assert.deepEqual(first, ['{"k":1}', 'hub']);
+});
+
 test('a row that update-wins restores with a NULL key gets the later updates of its member', () => {
   using group = new Trio([
     'CREATE TABLE t (k TEXT PRIMARY KEY, v)',

@@ -126,7 +126,10 @@ export class LastChanges {
     const isByMember = (change: WriteStamp | undefined) => isWrittenBy(member, change);
     const isUnseen = (change: WriteStamp | undefined) =>
       change !== undefined && change.txId > seenTxId && !isByMember(change);
-    const hasOwnValues = [wholeRowChange, ...columns.values()].some((change) => isByMember(change) && !change?.hasLost);
+    // Values that the row has brought along from another key do not make it the row that the member knows under this one.
+    const isOwn = (change: WriteStamp | undefined) =>
+      isByMember(change) && !change?.hasLost && Number(change?.txId) >= (wholeRowChange?.txId ?? 0);
+    const hasOwnValues = [wholeRowChange, ...columns.values()].some(isOwn);
     return {
       isReplaced: (isRefused || (isUnseen(lastDeletion) && Number(lastDeletion?.txId) > joinedTxId)) && !hasOwnValues,
       isKeyCreated: isJoined || isUnseen(wholeRowChange) || isUnseen(lastMergedInsert),

@@ -94,6 +94,27 @@ export class ParkedChanges {
 }
 
 /**
+ * Splits the changes that wait together into those of single rows. An insert under a key that a waiting update would have freed is of
+ * another row, and fails for the same cause.
+ */
+export function splitAtReusedKeys(changes: readonly ParkedMergeChange[]): ParkedMergeChange[][] {
+  const cause = changes[0]?.cause;
+  const rows: ParkedMergeChange[][] = [];
+  const rowsByKey = new Map<string, ParkedMergeChange[]>();
+  for (const { table, change } of changes) {
+    const id = rowIdentityOf(table, change.key);
+    const row = rowsByKey.get(id) ?? [];
+    if (row.length === 0) {
+      rows.push(row);
+    }
+    row.push({ table, change, cause });
+    rowsByKey.delete(id);
+    rowsByKey.set(newIdentityOf(table, change) ?? id, row);
+  }
+  return rows;
+}
+
+/**
  * Applies updates that swap unique values between rows, for example after an application has deleted and inserted the rows in another
  * order. No single update can succeed, so all rows are deleted and inserted again, and the effects of foreign-key actions on their children
  * are undone. Returns false, and changes nothing, if a constraint or another write prevents this.

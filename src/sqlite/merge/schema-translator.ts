@@ -295,7 +295,7 @@ function mergeablePartOf(
   formerValues: FormerValues,
 ): TableChange | undefined {
   const { before, dropped, rebuilt, formerLayout } = translated;
-  const { table, change } = found;
+  const { table } = found;
   const hasStaleRowid = rebuilt !== undefined && hasHiddenRowid(table);
   const isRenumbered = hasStaleRowid && rebuilt === 'yes' && logged.kind !== rowItems.insert;
   if (isRenumbered || (formerLayout !== undefined && !hasUsableKey(found))) {
@@ -308,15 +308,19 @@ function mergeablePartOf(
   if (dropped !== undefined) {
     onConflict(...droppedColumnConflicts(dropped.table, translateChange(dropped, logged), found));
   }
-  if (hasStaleRowid) {
-    return { table, change: { ...change, rowidMayHaveChanged: hasStaleRowid } };
+  return rebuilt === undefined ? found : afterRebuild(found);
+}
+
+/** Marks what a rebuild of its table may have made invalid in a change. */
+function afterRebuild({ table, change }: TableChange): TableChange {
+  if (hasHiddenRowid(table)) {
+    return { table, change: { ...change, rowidMayHaveChanged: true } };
   }
-  if (rebuilt !== undefined && change.rowidAsKey !== undefined) {
-    // The member's rowid may belong to another row now, so it cannot identify the row whose key becomes NULL.
-    return { table, change: { ...change, rowidAsKey: undefined } };
+  if (change.kind === rowItems.delete) {
+    return { table, change: { ...change, keyMayHaveChanged: true } };
   }
-  const hasStaleKey = rebuilt !== undefined && logged.kind === rowItems.delete;
-  return hasStaleKey ? { table, change: { ...change, keyMayHaveChanged: hasStaleKey } } : found;
+  // The member's rowid may belong to another row now, so it cannot identify a row whose key becomes NULL.
+  return { table, change: { ...change, rowidAsKey: undefined } };
 }
 
 /** Whether a change names its row by a primary key that its table can have. An INTEGER PRIMARY KEY has only integers. */
