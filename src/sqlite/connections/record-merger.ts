@@ -315,10 +315,12 @@ export class RecordMerger {
       seenTxId: this.#seenTxId(record),
     };
     const all = schemas.changesOf(versioned, (...conflicts) => this.#excludedConflicts.push(...conflicts));
-    for (const update of all.filter(({ change }) => isNoOpUpdate(change))) {
+    const { noOps = [], effective = [] } = Object.groupBy(all, ({ change }) =>
+      isNoOpUpdate(change) ? 'noOps' : 'effective',
+    );
+    for (const update of noOps) {
       this.#resolver.trackNoOpUpdate(update);
     }
-    const effective = all.filter(({ change }) => !isNoOpUpdate(change));
     const changes = limits?.filterAllowed(effective, this.#excludedConflicts) ?? effective;
     return new ChangeMerger(this.#dependencies, {
       changes,
