@@ -1,6 +1,7 @@
 /** An hour of load and faults on each production setup, with default options. bench/README.md describes the method. */
 import { mkdirSync } from 'node:fs';
 import path from 'node:path';
+import process from 'node:process';
 import { S3Server, s3ServerMissing, useCredentials } from '../test/backup/s3-server.ts';
 import type { Benchmark, BenchmarkOptions } from './measuring/benchmark.ts';
 import { closedLoopRate } from './measuring/closed-loop.ts';
@@ -134,6 +135,8 @@ async function run(options: BenchmarkOptions): Promise<void> {
     throw new Error(s3ServerMissing);
   }
   useCredentials();
+  // Hosted stores keep connections open. By default, versitygw would make the nodes connect again for each request.
+  process.env['VGW_KEEP_ALIVE'] ??= 'true';
   for (const name of names as readonly SetupName[]) {
     await using s3 = await S3Server.start();
     await s3.client.createBucket({ Bucket: name });
