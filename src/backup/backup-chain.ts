@@ -101,7 +101,7 @@ export class BackupChain implements BackupContent {
   async append(section: LogSection, followsGap: boolean, signal?: AbortSignal): Promise<boolean> {
     const seq = this.lastSeq + 1;
     const key = logKey(this.#folder.path, seq);
-    const created = await this.#folder.createLog(key, [{ ...section, seq, followsGap }], signal);
+    const created = await this.#folder.createUpload(key, { ...section, seq, followsGap }, signal);
     this.#recent.push(created ?? (await this.#folder.readLog(key)).log);
     return created !== undefined;
   }
@@ -217,8 +217,8 @@ async function merged(
 ): Promise<readonly StoredLog[]> {
   const runs: RecordedRun[] = [];
   try {
-    for await (const log of readAhead(group, ({ key }) => folder.readLog(key))) {
-      runs.push(...log.runs);
+    for await (const ofLog of readAhead(group, (log) => folder.readForMerge(log))) {
+      runs.push(...ofLog);
     }
   } catch (error) {
     if (isQuorateError(error) && error.code === 'BACKUP_CORRUPT') {

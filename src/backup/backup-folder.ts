@@ -15,6 +15,7 @@ import {
   type RecordedRun,
   type StoredLog,
 } from './objects.ts';
+import type { OwnUploads } from './own-uploads.ts';
 import { seal, unseal } from './sealed-object.ts';
 import type { BackupAccess, ObjectStore, Sealer, SealOptions } from './types.ts';
 
@@ -27,6 +28,8 @@ export interface BackupFolderOptions {
   readonly signal?: AbortSignal | undefined;
   /** See `ReaderOptions`. */
   readonly cachesUploads?: boolean | undefined;
+  /** Keeps what `createUpload` stores, for `readForMerge`. */
+  readonly ownUploads?: OwnUploads | undefined;
   /** Awaited before each upload after the manifest is read. Merges do not wait, because they hold memory that uploads need. */
   readonly paceRecentRead?: (() => Promise<void>) | undefined;
 }
@@ -118,6 +121,21 @@ export class BackupFolder {
   async createLog(key: string, runs: readonly RecordedRun[], signal?: AbortSignal): Promise<StoredLog | undefined> {
     const { isNew, sizeBytes } = await this.create(key, encodeRuns(runs), signal);
     return isNew ? storedLog(key, sizeBytes, runs) : undefined;
+  }
+
+  /** Like `createLog`, for one run that will soon be merged with others. */
+  async createUpload(key: string, run: RecordedRun, signal?: AbortSignal): Promise<StoredLog | undefined> {
+    const log = await this.createLog(key, [run], signal);
+    if (log !== undefined) {
+      this.#options.ownUploads?.add(log, run);
+    }
+    return log;
+  }
+
+  /** The runs of an object, without a request if this node has just uploaded it. @throws MissingObject */
+  async readForMerge(log: StoredLog): Promise<readonly RecordedRun[]> {
+    const own = this.#options.ownUploads?.take(log);
+    return own === undefined ? (await this.readLog(log.key)).runs : [own];
   }
 
   /** @throws MissingObject */

@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { serialize } from 'node:v8';
+import { RandomSource } from '../../test/random-source.ts';
+import { firstSeed } from '../../test/seeds.ts';
+import { fastPathsVariable } from '../runtime/interface.ts';
 import { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 import { addBaseline, baselineState } from './baseline.ts';
 import { isBaseline } from './objects.ts';
@@ -493,6 +496,34 @@ test('a database with few writes leaves few uploads for its next primary to read
   };
   assert.equal(await manifestsAfter70Uploads(6000), 5, 'one for the snapshot, and one for every 17 uploads');
   assert.equal(await manifestsAfter70Uploads(400), 2, 'one for the snapshot, and one after 65 uploads');
+});
+
+test('merging uploads from memory gives the same backup as reading them back, with fewer requests', async (t) => {
+  const env = { ...process.env };
+  t.mock.property(process, 'env', env);
+  const backUp = async (fastPathsOff: string) => {
+    env[fastPathsVariable] = fastPathsOff;
+    const random = new RandomSource(firstSeed);
+    const world = new BackupWorld();
+    const node = new BackupNode(world);
+    let requests = 0;
+    for (let life = 0; life < 3; life += 1) {
+      node.start();
+      for (let round = random.int(100, 200); round > 0; round -= 1) {
+        node.write(random.int(1, 4), random.chance(0.05) ? 100_000 : random.int(10, 2_000));
+        await world.advance(random.pick([1_000, 1_000, 20_000]));
+      }
+      requests += node.store.requests;
+      node.crash();
+    }
+    node.start();
+    await world.advance(10_000);
+    return { history: (await assertComplete(node, world)).history, requests };
+  };
+  const readingBack = await backUp('upload-cache');
+  const fromMemory = await backUp('');
+  assert.deepEqual(fromMemory.history, readingBack.history);
+  assert.ok(fromMemory.requests < readingBack.requests - 100, `${fromMemory.requests} of ${readingBack.requests}`);
 });
 
 test('a node that was idle while another one merged and deleted uploads does not use their numbers again', async () => {

@@ -162,6 +162,7 @@ export class LogUploader {
       this.#folder = new BackupFolder({
         ...this.#options,
         databaseId: source.databaseId ?? new Uint8Array(),
+        ownUploads: isFastPathOn('upload-cache') ? limitsOf(store).ownUploads : undefined,
         paceRecentRead: acks === undefined ? () => awaitReadTurn(store, runtime.timers, signal) : undefined,
       });
       this.#chain = await BackupChain.load(this.#folder, this.#knownContent);

@@ -1,5 +1,6 @@
 import { QuorateError } from '../errors/interface.ts';
 import type { Timers } from '../runtime/interface.ts';
+import { OwnUploads } from './own-uploads.ts';
 import type { ObjectStore } from './types.ts';
 
 const mebibyte = 1024 * 1024;
@@ -93,6 +94,7 @@ export interface StoreLimits {
   readonly snapshots: Budget;
   /** See `awaitReadTurn`. */
   readonly startingReads: Budget;
+  readonly ownUploads: OwnUploads;
 }
 
 const limits = new WeakMap<ObjectStore, StoreLimits>();
@@ -106,6 +108,7 @@ export function limitsOf(store: ObjectStore): StoreLimits {
     log: new Budget(maxLogBytes),
     snapshots: new Budget(maxSnapshots),
     startingReads: new Budget(readsPerTick),
+    ownUploads: new OwnUploads(),
   };
   limits.set(store, known);
   return known;

@@ -34,7 +34,7 @@ export type FastPath =
   | 'store-clock'
   /** With the output gate, an upload waits briefly for the clients that the last one has released. */
   | 'commit-delay'
-  /** A node that restores itself from a bucket keeps recent uploads in memory, instead of downloading them twice. */
+  /** A node keeps recent uploads in memory: its own until it merges them, and those that it reads twice to restore itself from a bucket. */
   | 'upload-cache';
 
 /** Names the fast paths that are switched off, separated by commas, or `all`. Threads and child processes inherit it. */
