@@ -149,6 +149,11 @@ export class BucketBackup {
     this.#readAhead = { content: backup.newest, databaseId: backup.databaseId, readAtMs };
   }
 
+  /** Call this when the database is closed. An election that was prepared in vain would otherwise keep its memory. */
+  forgetContent(): void {
+    this.#readAhead = undefined;
+  }
+
   async #open(name: string, databaseId: string): Promise<BackupReader> {
     const { targetStores, seal, sealer, downloadSignal: signal } = this.#node;
     const earlier = this.#contentIfValid(this.#readAhead, Buffer.from(databaseId, 'hex'));

@@ -401,6 +401,7 @@ export class DatabaseBackup {
    */
   async close({ flushes }: { readonly flushes: boolean }): Promise<void> {
     this.uploadDuty.close();
+    this.bucket.forgetContent();
     this.#registerWithReporter(undefined);
     for (const target of this.#backupsByTarget.keys()) {
       this.#stopBackup(target, { flushes });

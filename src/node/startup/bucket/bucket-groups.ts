@@ -22,7 +22,8 @@ import { AbsentNodes } from './absent-nodes.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { reportingBucketFailures } from './bucket-errors.ts';
 import { ContentGate } from './content-gate.ts';
-import { flushAll, handOver, prepareTakeOver } from './handover.ts';
+import { FailoverPreparation, prepareTakeOver } from './election-preparation.ts';
+import { flushAll, handOver } from './handover.ts';
 import { HandoverRequestStore } from './handover-request.ts';
 import { confirmTerm } from './linearizable-reads.ts';
 import { MemberUpkeep } from './member-upkeep.ts';
@@ -49,6 +50,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
   override readonly gate: ContentGate;
   readonly #missedDeletions: MissedDeletions;
   readonly #contact: PrimaryContact;
+  readonly #preparation: FailoverPreparation;
   readonly #requests: HandoverRequestStore;
   readonly #predecessor: Predecessor;
   readonly #successor: Successor;
@@ -65,6 +67,7 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
     const contact = new PrimaryContact(context);
     const requests = new HandoverRequestStore(context);
     this.#contact = contact;
+    this.#preparation = new FailoverPreparation(context, contact);
     this.#requests = requests;
     this.#predecessor = new Predecessor(context, {
       requests,
@@ -128,8 +131,9 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
 
   #watchOtherNodes(): void {
     const names = this.#openNames();
-    this.#contact.observe(names);
+    const suspected = this.#contact.observe(names);
     if (this.#handover === undefined) {
+      this.#preparation.add(suspected);
       this.#predecessor.answer();
       for (const name of names.filter((one) => this.#contact.isCutOff(one))) {
         this.#successor.consider(this.#context.memberships.get(name)?.primary?.member.nodeId ?? '');

@@ -33,9 +33,8 @@ const maxRecordingAttempts = 3;
 /** Milliseconds for which this node waits until another one has read the change. */
 const hintLimitMs = 300;
 
-/** Milliseconds for which this node goes on writing while the others prepare, and the number of databases that they prepare for. */
+/** Milliseconds for which this node goes on writing while the others prepare. */
 const preparationLimitMs = 2_000;
-export const maxPreparedDatabases = 20;
 
 /** Hands over for good, because this node stops. Failures are logged: the others then wait for the lease to expire, as after a crash. */
 export async function handOver(context: BucketContext): Promise<void> {
@@ -205,13 +204,4 @@ async function currentOthers(context: BucketContext): Promise<GroupMember[]> {
   const reading = coordination.storeOf(systemDatabaseName).read();
   await answerInTime(runtime.timers, hintLimitMs, 'the bucket', reading).catch(() => {});
   return runningOthers(context);
-}
-
-/** Reads what the elections for the open databases will need, so that they have to read only what is uploaded after now. */
-export async function prepareTakeOver({ memberships, databases }: BucketContext): Promise<void> {
-  const followed = [...memberships].filter(([, { primary, isIdle }]) => primary?.isSelf === false && !isIdle);
-  const readings = followed.slice(0, maxPreparedDatabases).map(([name, { config }]) => {
-    return config && databases.find(name)?.backup.bucket.readAhead(name, config.databaseId);
-  });
-  await Promise.allSettled(readings);
 }

@@ -13,6 +13,9 @@ import type { BucketContext } from './bucket-context.ts';
  */
 const patienceLeaseShare = 0.5;
 
+/** A primary renews its lease after each third of it. It has missed a renewal if this part has passed without one. */
+const missedRenewalLeaseShare = 2 / 3;
+
 /** Number of other nodes that are remembered. */
 const maxMetNodes = 100;
 
@@ -28,6 +31,8 @@ export class PrimaryContact {
   readonly #context: BucketContext;
   /** By database. */
   #silences: ReadonlyMap<string, Silence> = new Map();
+  /** By database: the term of a primary that was healthy at the last observation. */
+  #healthyTerms: ReadonlyMap<string, number> = new Map();
   /** Ids of the nodes that this one has followed. One that a partition has removed from the groups comes back. */
   readonly #followedIds = new BoundedCache<string, true>(maxMetNodes);
   /** Ids of the nodes that have followed this one. */
@@ -37,8 +42,11 @@ export class PrimaryContact {
     this.#context = context;
   }
 
-  /** Records which databases are in contact with their primaries. Call this regularly with the open ones. */
-  observe(names: readonly string[]): void {
+  /**
+   * Records which databases are in contact with their primaries. Call this regularly with the open ones.
+   * @returns those whose primary was healthy at the last call, and is suspected now
+   */
+  observe(names: readonly string[]): string[] {
     const { memberships, runtime } = this.#context;
     const silences = new Map<string, Silence>();
     for (const name of names) {
@@ -51,6 +59,38 @@ export class PrimaryContact {
       this.#noteConnections(name);
     }
     this.#silences = silences;
+    return this.#noteSuspicions(names);
+  }
+
+  #noteSuspicions(names: readonly string[]): string[] {
+    const { memberships, local } = this.#context;
+    const healthyTerms = new Map<string, number>();
+    const suspected: string[] = [];
+    for (const name of names) {
+      const primary = memberships.get(name)?.primary;
+      if (primary?.isSelf !== false) {
+        continue;
+      }
+      const isSuspected = this.isSuspected(name);
+      if (isSuspected && this.#healthyTerms.get(name) === primary.term) {
+        suspected.push(name);
+      }
+      // The end of a snapshot copy also breaks the contact for a moment, so only a stream of records counts.
+      if (!isSuspected && local(name).lastPrimaryContact()?.term === primary.term) {
+        healthyTerms.set(name, primary.term);
+      }
+    }
+    this.#healthyTerms = healthyTerms;
+    return suspected;
+  }
+
+  /** Whether another node is still the primary of a database, but may have failed: it is not in contact, or has missed a renewal. */
+  isSuspected(name: string): boolean {
+    const { primary, config, leaseSilentMs = 0 } = this.#context.memberships.get(name) ?? {};
+    if (primary?.isSelf !== false || config === undefined) {
+      return false;
+    }
+    return this.#silences.has(name) || leaseSilentMs >= config.failover.leaseMs * missedRenewalLeaseShare;
   }
 
   #isFollowing(name: string): boolean {

@@ -7,7 +7,7 @@ import { holdsInTime, mapConcurrently } from '../../../runtime/interface.ts';
 import { notListeningPort } from '../../basics/group-config/group-changes.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import type { BucketContext } from './bucket-context.ts';
-import { maxPreparedDatabases, prepareTakeOver } from './handover.ts';
+import { maxPreparedDatabases, prepareTakeOver } from './election-preparation.ts';
 import type { HandoverRequest, HandoverRequestStore } from './handover-request.ts';
 import type { PrimaryContact } from './primary-contact.ts';
 
