@@ -45,8 +45,8 @@ export class BlockingHost {
   readonly #port: BlockingPort;
   /** Memory that tells this thread of messages from the node. */
   readonly signals: SharedArrayBuffer;
-  /** Does what the node needs from this thread while that waits for an answer. */
-  meanwhile = () => {};
+  /** Does what the node needs from this thread while that waits for an answer. Returns the milliseconds until it must be called again. */
+  meanwhile = () => Infinity;
   readonly #clock: Clock;
   #lastId = 0;
 

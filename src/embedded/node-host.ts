@@ -225,17 +225,34 @@ export class NodeHost {
     this.#program = to ?? this.#program;
     assertInvariant(this.#program !== undefined, 'the first request says where the writer goes');
     const database = await this.#require(name);
-    // Some databases write more than their own rows.
-    const isPlain = () =>
-      database.settings.role === 'primary' && writerOf(this.#node, database, 'client') === database.writer;
-    // The writer of a group gains little by a move, and would get its acknowledgements later.
     const mayLend =
-      isRequired && this.#node.databases.isInGroup(name) ? await this.#leadsGroup(database, limitMs) : isPlain();
+      isRequired && this.#node.databases.isInGroup(name)
+        ? await this.#leadsGroup(database, limitMs)
+        : this.#isFasterInProgram(database);
     // A degraded writer stays where it is until its replicas are back, so waiting for it would not help.
     if (!mayLend || database.ackReport().status === 'degraded') {
       return 'elsewhere';
     }
     return (await database.lendWriter(this.#program, limitMs)) ? 'here' : 'busy';
+  }
+
+  /**
+   * A write that passes through this thread waits behind all its other work, such as uploads and elections, and blocks the program meanwhile.
+   * Without the output gate, the write of a group waits for this thread anyway, because its acknowledgements arrive here.
+   */
+  #isFasterInProgram(database: Database): boolean {
+    const { databases, groups, options } = this.#node;
+    if (!databases.isInGroup(database.name)) {
+      // Some databases write more than their own rows.
+      return database.settings.role === 'primary' && writerOf(this.#node, database, 'client') === database.writer;
+    }
+    const membership = groups?.find(database.name);
+    const isLeading = membership?.primary?.isSelf === true && membership.isLeading;
+    return options.databaseLimits.outputGate && isLeading && this.#isOrdinaryPrimary(database);
+  }
+
+  #isOrdinaryPrimary({ name, settings }: Database): boolean {
+    return settings.role === 'primary' && this.#node.databases.get(name).specification.part === undefined;
   }
 
   /** Whether this node is the primary of an ordinary database. During a failover, this waits and fails as a write does. */
@@ -245,9 +262,7 @@ export class NodeHost {
     }
     const transaction = await this.#writerOf(database)().begin({ lockTimeoutMs, isGated: true });
     await transaction.rollback();
-    return (
-      database.settings.role === 'primary' && this.#node.databases.get(database.name).specification.part === undefined
-    );
+    return this.#isOrdinaryPrimary(database);
   }
 
   /** A channel to the writer of the database; to that of its primary for a replica that forwards writes, and in a cluster. */

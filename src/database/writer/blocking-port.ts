@@ -21,10 +21,10 @@ export interface BlockingChannel {
 export class BlockingPort implements BlockingChannel {
   readonly #port: MessagePort;
   readonly #signals: ThreadSignals;
-  readonly #onWait: () => void;
+  readonly #onWait: () => number;
 
-  /** @param onWait called at the start of each `receive`, before the thread may block */
-  constructor(port: MessagePort, signals: ThreadSignals, onWait = () => {}) {
+  /** @param onWait called at the start of each `receive`. It returns for how many milliseconds the thread may then block at most */
+  constructor(port: MessagePort, signals: ThreadSignals, onWait = () => Infinity) {
     this.#port = port;
     this.#signals = signals;
     this.#onWait = onWait;
@@ -36,12 +36,12 @@ export class BlockingPort implements BlockingChannel {
 
   receive(limitMs: number): unknown {
     const postCount = this.#signals.postCount;
-    this.#onWait();
+    const maxBlockedMs = this.#onWait();
     const queued = receiveMessageOnPort(this.#port);
     if (queued !== undefined) {
       return queued.message;
     }
-    this.#signals.waitForPost(postCount, limitMs);
+    this.#signals.waitForPost(postCount, Math.min(limitMs, maxBlockedMs));
     return receiveMessageOnPort(this.#port)?.message;
   }
 

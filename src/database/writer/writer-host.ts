@@ -102,6 +102,25 @@ export class WriterHost {
     }
   }
 
+  /**
+   * Does for all writers what the event loop would do. A program must call this whenever it blocks for the node, which may itself be waiting
+   * for any of them: a paused writer, for example, cannot be moved away, and must step down here.
+   * @returns the milliseconds until a writer has work again, unless a message arrives
+   */
+  runPendingWork(): number {
+    this.receiveMessages();
+    const nowMs = clock.monotonicMs();
+    let nextWorkAtMs = Infinity;
+    for (const writer of this.#writers.values()) {
+      if (writer.core?.isBusy !== true) {
+        writer.runScheduledWork();
+        writer.runDueTimers(nowMs);
+        nextWorkAtMs = Math.min(nextWorkAtMs, writer.nextWorkAtMs);
+      }
+    }
+    return Math.max(0, nextWorkAtMs - clock.monotonicMs());
+  }
+
   /** Ends the writer whose replication socket has caused an uncaught error. Returns false if the error came from elsewhere. */
   endSocketOwner(error: unknown): boolean {
     const id = this.#socketOwner.getStore();
@@ -281,8 +300,10 @@ class SameThreadChannel implements BlockingChannel {
   receive(limitMs: number): unknown {
     const writer = this.#writer;
     if (this.#replies.length === 0 && writer?.runScheduledWork() !== true) {
-      this.#host.receiveMessages(limitMs);
-      writer?.runDueTimers();
+      const idleMs = this.#host.runPendingWork();
+      if (this.#replies.length === 0 && writer?.isActive === true) {
+        this.#host.receiveMessages(Math.min(limitMs, idleMs));
+      }
     }
     if (this.#replies.length === 0 && writer?.isActive !== true) {
       if (writer?.failure !== undefined && (this.#requests as readonly WriterRequest[]).some(mayCommit)) {
@@ -411,13 +432,21 @@ export class HostedWriter {
   }
 
   /** Runs the timers that are due, because the event loop cannot. */
-  runDueTimers(): void {
-    const nowMs = clock.monotonicMs();
-    for (const { atMs, run } of [...this.#pendingTimers]) {
-      if (atMs <= nowMs) {
+  runDueTimers(nowMs: number): void {
+    for (const { atMs, run } of this.#pendingTimers) {
+      if (atMs < nowMs) {
         run();
       }
     }
+  }
+
+  /** When scheduled work or a timer is due, by the monotonic clock; Infinity if there is neither. */
+  get nextWorkAtMs(): number {
+    let firstAtMs = this.#scheduledWork === undefined ? Infinity : -Infinity;
+    for (const { atMs } of this.#pendingTimers) {
+      firstAtMs = Math.min(firstAtMs, atMs);
+    }
+    return firstAtMs;
   }
 
   #createNodePort(): WriterPort {

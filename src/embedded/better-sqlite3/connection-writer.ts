@@ -1,10 +1,12 @@
 import {
   type BlockingChannel,
   BlockingWriter,
+  LockDeadline,
   lockTimedOut,
   type Position,
   type SharedPositions,
 } from '../../database/interface.ts';
+import { errorCodes, isQuorateError } from '../../errors/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import {
   functionOnlyInQueriesError,
@@ -40,6 +42,9 @@ export interface WriteTransaction {
   readonly position: Position;
 }
 
+/** Sends a request to a writer, which may wait for its lock for so many milliseconds. */
+type Send<Result> = (writer: BlockingWriter, lockTimeoutMs: number) => Result;
+
 /**
  * Sends the writes of one connection to the writer on this thread, or through the node.
  *
@@ -70,16 +75,17 @@ export class ConnectionWriter {
   transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
     const { ownWriter, isGated } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
-    const options = { pragmas, lockTimeoutMs: timeoutMs, isGated };
+    const send: Send<StatementResult> = (writer, lockTimeoutMs) =>
+      writer.transact(statement, { pragmas, lockTimeoutMs, isGated });
     const called = ownWriter.isHere ? undefined : this.#calledIn(statement.sql);
     if (called === undefined) {
-      return this.#fastest().transact(statement, options);
+      return this.#sendToFastest(send, statement.sql);
     }
     const place = ownWriter.fetch(timeoutMs);
     if (place !== 'here') {
       throw place === 'busy' ? lockTimedOut(timeoutMs) : writerIsElsewhere(called);
     }
-    return this.#here().transact(statement, options);
+    return send(this.#here(), timeoutMs);
   }
 
   /** Takes the write lock. */
@@ -87,7 +93,7 @@ export class ConnectionWriter {
     const { ownWriter } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
     if (!this.hasFunctions) {
-      return this.#beginOn(this.#fastest(), pragmas, timeoutMs);
+      return this.#sendToFastest((writer, lockTimeoutMs) => this.#beginOn(writer, pragmas, lockTimeoutMs));
     }
     const place = ownWriter.fetch(timeoutMs);
     // A writer that is busy has used up the time already. It may still be free for a transaction that calls no function.
@@ -101,7 +107,12 @@ export class ConnectionWriter {
   }
 
   run({ writer, number }: WriteTransaction, statement: Statement): StatementResult {
+    const { ownWriter, positions } = this.#options;
     this.#requireFunctions(writer, statement.sql);
+    if (writer === this.#own && positions.hasProvisional) {
+      // Readers and replicas would otherwise wait for the earlier transactions until this one ends.
+      ownWriter.receiveAcknowledgements();
+    }
     return writer.run(number, statement);
   }
 
@@ -132,8 +143,37 @@ export class ConnectionWriter {
     return this.#functions.find(({ name }) => called.has(name))?.name;
   }
 
-  #fastest(): BlockingWriter {
-    return this.#options.ownWriter.tryFetch() ? this.#here() : this.#served;
+  /**
+   * Prefers the writer on this thread. If that one loses its role before it has begun the request, the node gets the request, and waits for
+   * the next primary.
+   * @param sql the statement of the request, which may call functions that only this thread has
+   */
+  #sendToFastest<Result>(send: Send<Result>, sql?: string): Result {
+    const { ownWriter, clock } = this.#options;
+    const timeoutMs = this.#options.timeoutMs();
+    if (!ownWriter.tryFetch()) {
+      return send(this.#served, timeoutMs);
+    }
+    const deadline = new LockDeadline(clock, timeoutMs);
+    try {
+      return send(this.#here(), timeoutMs);
+    } catch (error) {
+      if (!this.#hasLostRole(error) || (sql !== undefined && this.#calledIn(sql) !== undefined)) {
+        throw error;
+      }
+    }
+    return send(this.#served, deadline.remainingMs);
+  }
+
+  /** Whether the writer on this thread has refused a request because it no longer leads. Nothing was written then. */
+  #hasLostRole(error: unknown): boolean {
+    if (!isQuorateError(error)) {
+      return false;
+    }
+    const { retry } = errorCodes[error.code];
+    // A writer that the node has taken back, and does not lend again, counts as locked.
+    const hasLeft = error.code === 'DATABASE_LOCKED' && !this.#options.ownWriter.isHere;
+    return retry === 'after a failover' || retry === 'on the primary' || hasLeft;
   }
 
   #here(): BlockingWriter {

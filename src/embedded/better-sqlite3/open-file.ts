@@ -1,5 +1,5 @@
 import process from 'node:process';
-import { BlockingPort, contentPath, OutputGate, SharedPositions, ThreadSignals } from '../../database/interface.ts';
+import { contentPath, OutputGate, SharedPositions } from '../../database/interface.ts';
 import { type Clock, warn, warnOnce } from '../../runtime/interface.ts';
 import { ConnectionSettings } from '../../sqlite/interface.ts';
 import type { BlockingNode } from '../blocking-host.ts';
@@ -91,8 +91,7 @@ export class OpenFile {
     if (this.#positions?.get('replaced') === 1) {
       this.#options.awaitContent(this.#positions.get('applied'));
     }
-    const signals = new ThreadSignals();
-    const attachment = node.request('attach', { name, signals: signals.buffer, isMovable: true });
+    const attachment = node.request('attach', { name, signals: writers.signals, isMovable: true });
     const { directory, isGated = false } = attachment;
     const positions = new SharedPositions(attachment.positions);
     this.#positions = positions;
@@ -104,7 +103,7 @@ export class OpenFile {
     if (isGated && this.#gated?.positions.get('isClosed') !== 0) {
       this.#holdOutputFor(gate, positions);
     }
-    const channel = new BlockingPort(attachment.port, signals);
+    const channel = writers.channelOn(attachment.port);
     return {
       directory,
       positions,
@@ -117,12 +116,12 @@ export class OpenFile {
   }
 
   #gateOf(positions: SharedPositions): OutputGate {
-    const { clock, liveness } = this.#options;
+    const { clock, liveness, writers } = this.#options;
     return new OutputGate({
       positions,
       clock,
       awaitChange: (txId, limitMs) => liveness.during(positions.awaitCommitAfter(txId, limitMs)),
-      whileBlocked: () => this.#ownWriter?.runPendingWork(),
+      whileBlocked: () => writers.runPendingWork(),
     });
   }
 

@@ -1,5 +1,11 @@
-import { MessageChannel } from 'node:worker_threads';
-import { type BlockingChannel, loadWriterHost, lockTimedOut } from '../../database/interface.ts';
+import { MessageChannel, type MessagePort } from 'node:worker_threads';
+import {
+  type BlockingChannel,
+  BlockingPort,
+  loadWriterHost,
+  lockTimedOut,
+  ThreadSignals,
+} from '../../database/interface.ts';
 import { type Clock, isFastPathOn } from '../../runtime/interface.ts';
 import type { ProgramFunction } from '../../sqlite/interface.ts';
 import type { BlockingHost, BlockingNode } from '../blocking-host.ts';
@@ -27,6 +33,21 @@ export class ProgramWriters {
     return this.#host?.activeWriter(directory);
   }
 
+  /** Memory with which the node wakes this thread, whichever of its ports has a message. */
+  get signals(): SharedArrayBuffer {
+    return this.#thread.signals;
+  }
+
+  /** A channel to the node that lets the writers work while it blocks. The node must notify `signals` of its messages. */
+  channelOn(port: MessagePort): BlockingChannel {
+    return new BlockingPort(port, new ThreadSignals(this.signals), () => this.runPendingWork());
+  }
+
+  /** See `WriterHost.runPendingWork`. */
+  runPendingWork(): number {
+    return this.#host?.runPendingWork() ?? Infinity;
+  }
+
   /** The first request for a writer also gives the node's thread a channel to this one. */
   start(node: BlockingNode, name: string): Host {
     if (this.#host !== undefined) {
@@ -39,7 +60,7 @@ export class ProgramWriters {
     host.listen();
     // Listening alone must not keep the process alive.
     port1.unref();
-    this.#thread.meanwhile = () => host.receiveMessages();
+    this.#thread.meanwhile = () => host.runPendingWork();
     node.request('lend', { name, to: { port: port2, signals }, limitMs: 0 }, [port2]);
     host.receiveMessages();
     return host;
@@ -73,14 +94,9 @@ export class OwnWriter {
     return this.#options.writers.find(this.#options.directory)?.core?.isLeading === true;
   }
 
-  /** Lets the writer work while this thread blocks for something else. */
-  runPendingWork(): void {
-    const writer = this.#options.writers.find(this.#options.directory);
-    if (writer !== undefined && !this.isBusy) {
-      this.#started.receiveMessages();
-      writer.runScheduledWork();
-      writer.runDueTimers();
-    }
+  /** Handles the messages of the node, without blocking. The event loop does not run between the statements of a transaction. */
+  receiveAcknowledgements(): void {
+    this.#started.receiveMessages();
   }
 
   /** Whether it is here, and in the middle of a statement. */
