@@ -76,8 +76,8 @@ export interface StartedWriter {
   blockedMs?(): number;
   /** Called before other threads send requests to the writer directly. */
   pinToThread?(): Promise<void>;
-  /** Moves the writer to the thread of a program, an application that embeds the node. Returns false if it is not free within `limitMs`. */
-  lendToProgram?(program: DataThreadStart, limitMs: number): Promise<boolean>;
+  /** Moves the writer to the thread of a program, an application that embeds the node. Returns false if it is not free in time. */
+  lendToProgram?(program: DataThreadStart, terms: LoanTerms): Promise<boolean>;
   /** See `Database.discardWriter`. */
   discard?(): void;
   /** Ends the writer after it has closed its files; does not wait if its client has failed. */
@@ -92,3 +92,11 @@ export type WriterStarter = (
   /** Cancels the start; the files are then as after a crash. */
   signal?: AbortSignal | undefined,
 ) => Promise<StartedWriter>;
+
+/** How a writer is lent to the thread of a program. */
+export interface LoanTerms {
+  /** How long to wait until the writer is free, in milliseconds. */
+  readonly limitMs: number;
+  /** Whether the writer returns as soon as another client writes. Otherwise it returns only when the program does not answer that client. */
+  readonly yieldsToOthers: boolean;
+}

@@ -6,7 +6,7 @@ import { tracing } from '../tracing/interface.ts';
 import { FileControl } from './application-file/file-control.ts';
 import { prepareFile } from './application-file/file-opening.ts';
 import { hasApplicationFile } from './application-file/file-placement.ts';
-import type { DatabaseContext, StartedWriter } from './database-context.ts';
+import type { DatabaseContext, LoanTerms, StartedWriter } from './database-context.ts';
 import { DatabaseFiles, databaseExists, makeDatabase, readSettings, settingsAtOpening } from './database-files.ts';
 import { type DatabaseComponents, DatabaseGauges } from './database-gauges.ts';
 import { LogControl } from './export/log-control.ts';
@@ -637,10 +637,10 @@ export class Database implements AsyncDisposable {
 
   /**
    * Lets a program, an application that embeds the node, write on its own thread. It keeps the writer until other clients need it while the
-   * program computes. Returns false if the writer is not free within `limitMs`.
+   * program computes. Returns false if the writer is not free in time.
    */
-  async lendWriter(program: DataThreadStart, limitMs: number): Promise<boolean> {
-    return (await this.#openWriter.lendToProgram?.(program, limitMs)) === true;
+  async lendWriter(program: DataThreadStart, terms: LoanTerms): Promise<boolean> {
+    return (await this.#openWriter.lendToProgram?.(program, terms)) === true;
   }
 
   /** Opens another channel to the writer, for another thread; see `attachWriter`. */

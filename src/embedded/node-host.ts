@@ -225,15 +225,15 @@ export class NodeHost {
     this.#program = to ?? this.#program;
     assertInvariant(this.#program !== undefined, 'the first request says where the writer goes');
     const database = await this.#require(name);
+    const isInGroup = this.#node.databases.isInGroup(name);
     const mayLend =
-      isRequired && this.#node.databases.isInGroup(name)
-        ? await this.#leadsGroup(database, limitMs)
-        : this.#isFasterInProgram(database);
+      isRequired && isInGroup ? await this.#leadsGroup(database, limitMs) : this.#isFasterInProgram(database);
     // A degraded writer stays where it is until its replicas are back, so waiting for it would not help.
     if (!mayLend || database.ackReport().status === 'degraded') {
       return 'elsewhere';
     }
-    return (await database.lendWriter(this.#program, limitMs)) ? 'here' : 'busy';
+    const terms = { limitMs, yieldsToOthers: isInGroup && !isRequired };
+    return (await database.lendWriter(this.#program, terms)) ? 'here' : 'busy';
   }
 
   /**
@@ -247,7 +247,7 @@ export class NodeHost {
       return database.settings.role === 'primary' && writerOf(this.#node, database, 'client') === database.writer;
     }
     const membership = groups?.find(database.name);
-    const isLeading = membership?.primary?.isSelf === true && membership.isLeading;
+    const isLeading = membership?.primary?.isSelf === true && membership.isLeading && !membership.config?.deleted;
     return options.databaseLimits.outputGate && isLeading && this.#isOrdinaryPrimary(database);
   }
 

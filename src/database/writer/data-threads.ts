@@ -16,7 +16,9 @@
  *    closes its files, once its thread is free.
  *
  * A writer stays and waits if it has unfinished work, or clients with ports of their own, which cannot move. The same steps lend a writer
- * to the thread of a *program*, an application that embeds the node, and take it back when other clients wait.
+ * to the thread of a *program*, an application that embeds the node, and take it back when other clients wait. In a group, that can be
+ * too late: a writer that has begun another client's write cannot move until it is acknowledged, which a blocked program would never notice.
+ * So a loan that `yieldsToOthers` ends before such a request is sent.
  */
 import { availableParallelism } from 'node:os';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, type Transferable, Worker } from 'node:worker_threads';
@@ -30,7 +32,7 @@ import {
   Schedule,
   siblingModule,
 } from '../../runtime/interface.ts';
-import type { WriterStarter } from '../database-context.ts';
+import type { LoanTerms, WriterStarter } from '../database-context.ts';
 import { writeLogEntry } from '../forwarding-logger.ts';
 import type { DataThreadStart, FromDataThread, FromWriter, ToDataThread } from './data-thread-messages.ts';
 import { SharedPositions } from './shared-positions.ts';
@@ -46,6 +48,9 @@ const watchdogIntervalMs = 25;
 
 /** How often the node polls for the commits of a program, in milliseconds. Passing them on to replicas slows the program down. */
 const programPollMs = 50;
+
+/** For this many milliseconds after a request of another client, a writer is not lent on terms that yield to others. */
+const sharedForMs = 1_000;
 
 const defaultStallThresholdMs = 75;
 
@@ -120,7 +125,14 @@ export class DataThreads implements AsyncDisposable {
 
   readonly start: WriterStarter = async (start, logger, onEvent, signal) => {
     const { clock } = this.#runtime;
-    const writer = new PlacedWriter({ start, clock, logger, onEvent, onMessage: () => this.#countMessage() });
+    const writer: PlacedWriter = new PlacedWriter({
+      start,
+      clock,
+      logger,
+      onEvent,
+      onMessage: () => this.#countMessage(),
+      reclaim: () => writer.move(() => this.#chooseThread()),
+    });
     const mustBeAlone = this.#quarantinedDatabases.has(start.name) && this.size < this.count + maxSpareThreads;
     try {
       await writer.open(mustBeAlone ? this.#startThread() : this.#chooseThread(), signal);
@@ -132,7 +144,7 @@ export class DataThreads implements AsyncDisposable {
       client: writer.client,
       blockedMs: () => writer.blockedMs,
       pinToThread: () => this.#pinToThread(writer),
-      lendToProgram: (program, limitMs) => this.#lend(writer, program, limitMs),
+      lendToProgram: (program, terms) => this.#lend(writer, program, terms),
       discard: () => writer.discard(),
       stop: async () => {
         await writer.close();
@@ -145,10 +157,16 @@ export class DataThreads implements AsyncDisposable {
    * Moves a writer to the thread of a program, which then writes without messages. The program gets the writer at its port, and loses it
    * when it does not answer other clients. Returns false if the writer is not free within `limitMs`.
    */
-  async #lend(writer: PlacedWriter, program: DataThreadStart, limitMs: number): Promise<boolean> {
+  async #lend(writer: PlacedWriter, program: DataThreadStart, terms: LoanTerms): Promise<boolean> {
+    const { limitMs, yieldsToOthers } = terms;
     const thread = this.#threadOfProgram(program);
+    if (writer.hasDirectClients || (yieldsToOthers && writer.isShared)) {
+      return false;
+    }
     const tryMove = () => writer.isOnThread(thread) || writer.move(() => thread);
-    return !writer.hasDirectClients && (await holdsInTime(this.#runtime, { limitMs, tickMs: moveRetryMs }, tryMove));
+    const isLent = await holdsInTime(this.#runtime, { limitMs, tickMs: moveRetryMs }, tryMove);
+    writer.yieldsToOthers = isLent && yieldsToOthers && writer.isOnThread(thread);
+    return isLent;
   }
 
   #threadOfProgram(program: DataThreadStart): DataThread {
@@ -292,9 +310,9 @@ export class DataThreads implements AsyncDisposable {
     let isBusy = false;
     for (const writer of writers) {
       const isPolling = writer.pollProgram();
-      const isReplica = writer.start.role.role !== 'primary';
-      isBusy ||= isPolling || isReplica || writer.isAwaited;
-      if (isReplica || writer.unansweredMs > this.#stallThresholdMs) {
+      const mustReturn = writer.start.role.role !== 'primary' || (writer.yieldsToOthers && writer.isShared);
+      isBusy ||= isPolling || mustReturn || writer.isAwaited;
+      if (mustReturn || writer.unansweredMs > this.#stallThresholdMs) {
         writer.move(() => this.#chooseThread());
       }
     }
@@ -350,6 +368,22 @@ interface PlacedWriterOptions {
   readonly onEvent: (event: WriterEvent) => void;
   /** Called for each message to or from the writer. */
   readonly onMessage: () => void;
+  /** Tries to move the writer from the thread of a program to a data thread. */
+  readonly reclaim: () => void;
+}
+
+/** Whether a request keeps its writer from moving until an acknowledgement or a further request arrives. A gated write is answered at once. */
+function pinsWriter(request: WriterRequest): boolean {
+  switch (request[0]) {
+    case 'transact':
+      return request[4]?.isGated !== true;
+    case 'begin':
+      return request[2]?.isGated !== true;
+    case 'call':
+      return request[2] === 'pauseWrites' || request[2] === 'writeMarker' || request[2] === 'import';
+    default:
+      return false;
+  }
 }
 
 function writerCrashed(database: string, cause: unknown): QuorateError {
@@ -378,6 +412,10 @@ class PlacedWriter {
   #reportedTxId = 0;
   /** Whether other threads send requests to it directly. Their ports cannot move, so the writer is pinned to its thread. */
   hasDirectClients = false;
+  /** Whether it is on the thread of a program, with these `LoanTerms`. */
+  yieldsToOthers = false;
+  /** When the last request of which `pinsWriter` is true was sent, by the monotonic clock. */
+  #pinnedAtMs = Number.NEGATIVE_INFINITY;
   /** When the first request was sent after the last message from the writer, by the monotonic clock. */
   #firstRequestAtMs: number | undefined;
   #thread: DataThread | undefined;
@@ -397,7 +435,23 @@ class PlacedWriter {
       this.#thread?.post([this.#writerId, 'requests', requests as readonly WriterRequest[]], transfer);
       options.onMessage();
     };
-    this.client = new WriterClient({ ...noListeners, post }, start.limits, start.name, this.#positions);
+    const beforePost = (requests: readonly WriterRequest[]) => this.#yieldIfPinned(requests);
+    this.client = new WriterClient({ ...noListeners, post, beforePost }, start.limits, start.name, this.#positions);
+  }
+
+  #yieldIfPinned(requests: readonly WriterRequest[]): void {
+    if (requests.some(pinsWriter)) {
+      this.#pinnedAtMs = this.#options.clock.monotonicMs();
+      if (this.yieldsToOthers) {
+        this.#options.reclaim();
+      }
+    }
+  }
+
+  /** Whether others than one gated program use the database: they have just written, or have suspended the gate to read. */
+  get isShared(): boolean {
+    const hasOtherWriter = this.#options.clock.monotonicMs() - this.#pinnedAtMs < sharedForMs;
+    return hasOtherWriter || this.#positions.get('gateSuspensions') > 0;
   }
 
   get start(): WriterStart {
@@ -463,6 +517,7 @@ class PlacedWriter {
 
   #assignTo(thread: DataThread, requests: readonly WriterRequest[] = []): void {
     this.#thread = thread;
+    this.yieldsToOthers = false;
     this.#writerId = thread.open(this, requests);
     this.#options.onMessage();
   }

@@ -407,6 +407,7 @@ export class WriterClient implements Writer {
   }
 
   #flush(): void {
+    this.#port.beforePost?.(this.#outgoing);
     const requests = this.#outgoing;
     this.#outgoing = [];
     if (this.#failure === undefined) {

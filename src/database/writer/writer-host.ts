@@ -62,6 +62,7 @@ export class WriterHost {
   readonly #writersByDirectory = new Map<string, HostedWriter>();
   /** Messages that arrived while a writer waited for one of its own. */
   readonly #postponedMessages: ToDataThread[] = [];
+  #postponedDispatch: NodeJS.Immediate | undefined;
   /** The writer that worked last, and how many times in a row it has. */
   #lastActiveWriter: HostedWriter | undefined;
   #consecutiveRuns = 0;
@@ -128,6 +129,14 @@ export class WriterHost {
     return id !== undefined;
   }
 
+  #postpone(message: ToDataThread): void {
+    this.#postponedMessages.push(message);
+    this.#postponedDispatch ??= setImmediate(() => {
+      this.#postponedDispatch = undefined;
+      this.#dispatchPostponed();
+    });
+  }
+
   #dispatchPostponed(): void {
     for (const message of this.#postponedMessages.splice(0)) {
       this.#dispatch(message);
@@ -146,8 +155,7 @@ export class WriterHost {
     const writer = this.#writers.get(id);
     if (this.#isProgramThread && writer?.core?.isBusy === true) {
       // A statement of this writer has called a function of the program, which uses another database.
-      this.#postponedMessages.push(message);
-      setImmediate(() => this.#dispatchPostponed());
+      this.#postpone(message);
       return;
     }
     if (kind === 'requests') {
@@ -228,8 +236,7 @@ export class WriterHost {
       return true;
     }
     if (message !== undefined) {
-      this.#postponedMessages.push(message);
-      setImmediate(() => this.#dispatchPostponed());
+      this.#postpone(message);
     }
     return false;
   }

@@ -305,6 +305,8 @@ export type SuccessorStart = Pick<WriterStart, 'directory' | 'role' | 'segments'
 
 /** One end of a channel to or from a writer: a MessagePort, or a simulated one. */
 export interface WriterPort {
+  /** Called before a client posts these requests. A writer that moves at this moment does not get them twice. */
+  beforePost?(requests: readonly WriterRequest[]): void;
   post(message: unknown, transfer?: readonly Transferable[]): void;
   onMessage(listener: (message: unknown) => void): void;
   /**

@@ -75,11 +75,15 @@ export class ConnectionWriter {
   transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
     const { ownWriter, isGated } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
+    this.#receiveAcknowledgements();
     const send: Send<StatementResult> = (writer, lockTimeoutMs) =>
       writer.transact(statement, { pragmas, lockTimeoutMs, isGated });
-    const called = ownWriter.isHere ? undefined : this.#calledIn(statement.sql);
+    if (ownWriter.isHere) {
+      return this.#sendHereFirst(send, statement.sql);
+    }
+    const called = this.#calledIn(statement.sql);
     if (called === undefined) {
-      return this.#sendToFastest(send, statement.sql);
+      return this.#sendToFastest(send);
     }
     const place = ownWriter.fetch(timeoutMs);
     if (place !== 'here') {
@@ -107,12 +111,8 @@ export class ConnectionWriter {
   }
 
   run({ writer, number }: WriteTransaction, statement: Statement): StatementResult {
-    const { ownWriter, positions } = this.#options;
     this.#requireFunctions(writer, statement.sql);
-    if (writer === this.#own && positions.hasProvisional) {
-      // Readers and replicas would otherwise wait for the earlier transactions until this one ends.
-      ownWriter.receiveAcknowledgements();
-    }
+    this.#receiveAcknowledgements();
     return writer.run(number, statement);
   }
 
@@ -125,6 +125,14 @@ export class ConnectionWriter {
   close(): void {
     this.#served.close();
     this.#own?.close();
+  }
+
+  /** The event loop does not run between synchronous statements, so readers and replicas would wait until the last one. */
+  #receiveAcknowledgements(): void {
+    const { ownWriter, positions } = this.#options;
+    if (positions.hasProvisional) {
+      ownWriter.receiveAcknowledgements();
+    }
   }
 
   #requireFunctions(writer: BlockingWriter, sql: string): void {
@@ -143,18 +151,19 @@ export class ConnectionWriter {
     return this.#functions.find(({ name }) => called.has(name))?.name;
   }
 
+  #sendToFastest<Result>(send: Send<Result>): Result {
+    const { ownWriter, timeoutMs } = this.#options;
+    return ownWriter.tryFetch() ? this.#sendHereFirst(send) : send(this.#served, timeoutMs());
+  }
+
   /**
-   * Prefers the writer on this thread. If that one loses its role before it has begun the request, the node gets the request, and waits for
-   * the next primary.
+   * Sends a request to the writer on this thread. If that one loses its role before it has begun the request, the node gets the request,
+   * and waits for the next primary.
    * @param sql the statement of the request, which may call functions that only this thread has
    */
-  #sendToFastest<Result>(send: Send<Result>, sql?: string): Result {
-    const { ownWriter, clock } = this.#options;
+  #sendHereFirst<Result>(send: Send<Result>, sql?: string): Result {
     const timeoutMs = this.#options.timeoutMs();
-    if (!ownWriter.tryFetch()) {
-      return send(this.#served, timeoutMs);
-    }
-    const deadline = new LockDeadline(clock, timeoutMs);
+    const deadline = new LockDeadline(this.#options.clock, timeoutMs);
     try {
       return send(this.#here(), timeoutMs);
     } catch (error) {

@@ -94,9 +94,11 @@ export class OwnWriter {
     return this.#options.writers.find(this.#options.directory)?.core?.isLeading === true;
   }
 
-  /** Handles the messages of the node, without blocking. The event loop does not run between the statements of a transaction. */
+  /** Handles the messages of the node without blocking, if the writer is here. */
   receiveAcknowledgements(): void {
-    this.#started.receiveMessages();
+    if (this.isHere) {
+      this.#started.receiveMessages();
+    }
   }
 
   /** Whether it is here, and in the middle of a statement. */
@@ -133,7 +135,7 @@ export class OwnWriter {
   /** @param timeoutMs how long a request waits for the writer if the node has taken it back meanwhile */
   connect(functions: () => readonly ProgramFunction[], timeoutMs: () => number): BlockingChannel {
     const claim = () => {
-      if (this.fetch(timeoutMs()) !== 'here') {
+      if (this.fetch(timeoutMs(), { isRequired: functions().length > 0 }) !== 'here') {
         throw lockTimedOut(timeoutMs());
       }
     };
