@@ -88,6 +88,17 @@ export class BackupChain implements BackupContent {
     return this.#recent.length > limit || bytes > maxRecentBytes;
   }
 
+  /** Number of uploads that the manifest does not contain. */
+  get recentCount(): number {
+    return this.#recent.length;
+  }
+
+  /** An upper bound for the size of the records that a merge has in memory, in bytes. */
+  get mergeBytes(): number {
+    const totalBytes = this.logs.reduce((sum, log) => sum + recordBytes(log), 0);
+    return Math.min(totalBytes, maxMergedBytes);
+  }
+
   /** The time between the first and the last of the recent uploads. */
   get #recentSpanMs(): number {
     const runs = this.#recent.flatMap((log) => log.runs);

@@ -18,6 +18,9 @@ const deletionIntervalMs = unusedAgeMs / 2;
 
 const retryMaxMs = 60_000;
 
+/** Reading this many uploads costs about as much as merging them. */
+const maxCheapUploads = 3;
+
 interface BackupUpkeepOptions
   extends Pick<
     BackupUploaderOptions,
@@ -79,6 +82,16 @@ export class BackupUpkeep implements AsyncDisposable {
       if (log.chain.manifest !== undefined && this.#clock.nowMs() >= this.#nextDeletionMs) {
         this.#start('deletion', () => this.#deleteUnused(log));
       }
+    }
+  }
+
+  /** Merges the recent uploads before that is due, unless they are few. After a failure, this resolves only when the next attempt may begin. */
+  async mergeNow(log: UploadedLog): Promise<void> {
+    const { manifest, recentCount, mergeBytes } = log.chain;
+    if (manifest !== undefined && recentCount > maxCheapUploads) {
+      // Regular merges reserve the maximum, so that few of them compete with uploads. These must not wait for each other.
+      this.#start('manifest', () => this.#renew(log, mergeBytes));
+      await this.#running.get('manifest');
     }
   }
 
@@ -148,9 +161,9 @@ export class BackupUpkeep implements AsyncDisposable {
     return this.#finished !== undefined && this.#finished.snapshot.position.txId > end.txId;
   }
 
-  async #renew(log: UploadedLog): Promise<void> {
+  async #renew(log: UploadedLog, reservedBytes = maxMergedBytes): Promise<void> {
     const { settings, onReplaced, store, schedule } = this.#options;
-    using _share = await limitsOf(store).log.acquire(maxMergedBytes, schedule.signal);
+    using _share = await limitsOf(store).log.acquire(reservedBytes, schedule.signal);
     const { chain } = log;
     const finished = this.#isAhead(log) ? undefined : this.#finished;
     const isUsable = finished !== undefined && (await this.#isUsable(finished, chain));

@@ -145,6 +145,14 @@ export class BackupUploader implements AsyncDisposable {
     await this.flush(limitMs);
   }
 
+  /** Merges the uploads so far, so that the next primary need not read each. Never fails, but the caller must limit the wait. */
+  async mergeUploads(): Promise<void> {
+    const { uploaded } = this.#log;
+    if (uploaded !== undefined) {
+      await this.#upkeep.mergeNow(uploaded);
+    }
+  }
+
   /** The last transaction of this node's log that can be restored from the backup; 0 while that is unknown. */
   get savedTxId(): TxId {
     return this.#log.end === undefined ? 0 : this.#savedTxId;

@@ -1,6 +1,7 @@
-/** A standby uses the time in which the lease of a failed primary runs out. */
+/** Elections in a bucket are prepared while the lease of a failed primary runs out, and before a handover. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { maxPreparedDatabases } from '../../src/node/startup/bucket/election-preparation.ts';
 import { s3ServerMissing } from '../backup/s3-server.ts';
 import { createItems, database, untilEqual, untilLeader } from '../failover/group-fixture.ts';
 import { until } from '../until.ts';
@@ -40,4 +41,31 @@ test('a standby reads the uploads of a killed primary before its election, and n
   assert.deepEqual(election.filter(isUploadRead), []);
   await insertItem(two, 6);
   assert.deepEqual(await itemIds(two), [...ids, 6]);
+});
+
+test('a primary with many databases merges their uploads before it stops, so that its successor reads none', {
+  skip: s3ServerMissing,
+}, async (t) => {
+  const fixture = await BucketFixture.open(t);
+  const one = await fixture.start('one');
+  for (let index = 0; index < maxPreparedDatabases; index += 1) {
+    await createItems(one, `tenant${index}`);
+  }
+  await createItems(one);
+  const ids = [1, 2, 3, 4, 5];
+  for (const id of ids) {
+    await insertItem(one, id);
+  }
+  const uploadCount = (await fixture.keys(`${database}/`)).filter((key) => key.includes('/log/')).length;
+  assert.ok(uploadCount >= ids.length);
+
+  await destroy(one, 'SIGTERM');
+  const { toBucket } = await fixture.links('two');
+  const two = await fixture.start('two', '--group-write-wait=2m');
+  await untilLeader([two]);
+  await insertItem(two, 6);
+  assert.deepEqual(await itemIds(two), [...ids, 6]);
+  const reads = toBucket.requests.filter((request) => request.startsWith('GET') && request.includes(`/${database}/`));
+  assert.ok(reads.some((request) => request.includes('/merged/')));
+  assert.deepEqual(reads.filter(isUploadRead), []);
 });

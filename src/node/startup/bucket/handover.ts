@@ -15,6 +15,7 @@ import { alertFields, answerInTime, holdsInTime, mapConcurrently } from '../../.
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import { ledDatabases, resignFromAll } from '../../topology/groups/resignation.ts';
 import type { BucketContext } from './bucket-context.ts';
+import { maxPreparedDatabases } from './election-preparation.ts';
 
 /** Milliseconds for an open transaction to end, and then for the last uploads. */
 const pauseLimitMs = 2_000;
@@ -33,15 +34,19 @@ const maxRecordingAttempts = 3;
 /** Milliseconds for which this node waits until another one has read the change. */
 const hintLimitMs = 300;
 
-/** Milliseconds for which this node goes on writing while the others prepare. */
+/** Milliseconds for which this node goes on writing while the elections of its successor are prepared. */
 const preparationLimitMs = 2_000;
+
+/** Number of databases whose uploads are merged at a time. */
+const maxConcurrentMerges = 16;
 
 /** Hands over for good, because this node stops. Failures are logged: the others then wait for the lease to expire, as after a crash. */
 export async function handOver(context: BucketContext): Promise<void> {
   const { memberships, coordination, peers } = context;
   const successors = [...memberships.values()].some(({ isLeading }) => isLeading) ? await currentOthers(context) : [];
   const prepare = () => Promise.allSettled(successors.map((node) => peers.prepareTakeOver(node, preparationLimitMs)));
-  await prepare();
+  const open = openLedDatabases(context);
+  await (open.length > maxPreparedDatabases ? mergeUploads(context, open) : prepare());
   const uploaded = await uploadAll(context);
   // The successors read the last uploads while this node ends its lease, which takes as many round trips.
   void prepare();
@@ -76,6 +81,21 @@ function openLedDatabases(context: BucketContext): string[] {
   return ledDatabases(context)
     .map(({ name }) => name)
     .filter((name) => context.databases.find(name)?.openDatabase !== undefined);
+}
+
+/**
+ * Each election reads the unmerged uploads of its database, and a successor can read only those of a few databases beforehand. This node
+ * has them in memory, so it replaces those of each database with one object, as far as the time allows.
+ */
+async function mergeUploads({ databases, runtime }: BucketContext, names: readonly string[]): Promise<void> {
+  let isOver = false;
+  const merges = mapConcurrently(names, maxConcurrentMerges, async (name) => {
+    if (!isOver) {
+      await databases.find(name)?.backup.bucket.uploader?.mergeUploads();
+    }
+  });
+  await answerInTime(runtime.timers, preparationLimitMs, 'the merges', merges).catch(() => {});
+  isOver = true;
 }
 
 /** Pauses writes, and returns the databases whose whole log the bucket has. */
