@@ -93,10 +93,14 @@ export class BackupChain implements BackupContent {
     return this.#recent.length;
   }
 
-  /** An upper bound for the size of the records that a merge has in memory, in bytes. */
+  /** Size of the records that `renew` would merge now, in bytes. They can include those of earlier merges. */
   get mergeBytes(): number {
-    const totalBytes = this.logs.reduce((sum, log) => sum + recordBytes(log), 0);
-    return Math.min(totalBytes, maxMergedBytes);
+    const groups = mergeGroups(this.#readableLogs).filter(({ length }) => length > 1);
+    return groups.flat().reduce((sum, log) => sum + recordBytes(log), 0);
+  }
+
+  get #readableLogs(): readonly StoredLog[] {
+    return this.logs.filter(({ runs }) => runs.length > 0);
   }
 
   /** The time between the first and the last of the recent uploads. */
@@ -131,7 +135,7 @@ export class BackupChain implements BackupContent {
   async renew(renewal: Renewal): Promise<boolean> {
     const { nowMs, sinceMs, snapshotIntervalMs, snapshot, serverId, isLogAudited = true } = renewal;
     const { lastSeq: throughSeq } = this;
-    const logs = this.logs.filter(({ runs }) => runs.length > 0);
+    const logs = this.#readableLogs;
     const generation = this.#generation + 1;
     const snapshots = [...this.snapshots, ...(snapshot === undefined ? [] : [snapshot])];
     const content = retained({ logs: await mergeLogs(this.#folder, logs, generation), snapshots }, sinceMs);

@@ -21,6 +21,9 @@ const retryMaxMs = 60_000;
 /** Reading this many uploads costs about as much as merging them. */
 const maxCheapUploads = 3;
 
+/** Size of the records of an early merge. Many of these run at once, and must leave most of the store's memory budget to uploads. */
+const maxEarlyMergeBytes = 1024 * 1024;
+
 interface BackupUpkeepOptions
   extends Pick<
     BackupUploaderOptions,
@@ -85,13 +88,14 @@ export class BackupUpkeep implements AsyncDisposable {
     }
   }
 
-  /** Merges the recent uploads before that is due, unless they are few. After a failure, this resolves only when the next attempt may begin. */
-  async mergeNow(log: UploadedLog): Promise<void> {
+  /** Merges the recent uploads before that is due, if they are many and small. Resolves after one attempt, and never fails. */
+  async mergeEarly(log: UploadedLog): Promise<void> {
     const { manifest, recentCount, mergeBytes } = log.chain;
-    if (manifest !== undefined && recentCount > maxCheapUploads) {
-      // Regular merges reserve the maximum, so that few of them compete with uploads. These must not wait for each other.
-      this.#start('manifest', () => this.#renew(log, mergeBytes));
-      await this.#running.get('manifest');
+    const isWorthwhile = manifest !== undefined && recentCount > maxCheapUploads && mergeBytes <= maxEarlyMergeBytes;
+    if (isWorthwhile && this.#mayStart('manifest')) {
+      const attempt = Promise.withResolvers<void>();
+      this.#start('manifest', () => this.#renew(log, maxEarlyMergeBytes).finally(attempt.resolve));
+      await attempt.promise;
     }
   }
 
@@ -118,10 +122,14 @@ export class BackupUpkeep implements AsyncDisposable {
     return restMs <= 0;
   }
 
+  #mayStart(kind: string): boolean {
+    return !this.#running.has(kind) && !this.#options.schedule.hasEnded;
+  }
+
   /** Runs one step of a kind at a time; after a failure, the next one begins later. */
   #start(kind: string, step: () => Promise<void>): void {
     const { schedule, runtime, onFailure, onStep } = this.#options;
-    if (this.#running.has(kind) || schedule.hasEnded) {
+    if (!this.#mayStart(kind)) {
       return;
     }
     const run = async () => {

@@ -7,6 +7,7 @@ import { fastPathsVariable } from '../runtime/interface.ts';
 import { BackupUploader, StandbyBackup } from './backup-uploader.ts';
 import { addBaseline, baselineState } from './baseline.ts';
 import { isBaseline } from './objects.ts';
+import { limitsOf } from './store-limits.ts';
 import { BackupNode, BackupWorld } from './testing/backup-node.ts';
 import { hashOf, type ReadBackup, readBack } from './testing/read-back.ts';
 
@@ -496,6 +497,53 @@ test('a database with few writes leaves few uploads for its next primary to read
   };
   assert.equal(await manifestsAfter70Uploads(6000), 5, 'one for the snapshot, and one for every 17 uploads');
   assert.equal(await manifestsAfter70Uploads(400), 2, 'one for the snapshot, and one after 65 uploads');
+});
+
+async function nodeWithUploads(count: number, sizeBytes: number) {
+  const world = new BackupWorld();
+  const node = new BackupNode(world);
+  const uploader = node.start();
+  node.write();
+  await world.advance(5_000);
+  for (let round = 1; round < count; round += 1) {
+    node.write(1, sizeBytes);
+    await world.advance(2_000);
+  }
+  /** Returns whether the call has ended within a second. */
+  const mergeUploads = async () => {
+    let hasEnded = false;
+    void uploader.mergeUploads().then(() => {
+      hasEnded = true;
+    });
+    await world.advance(1_000);
+    return hasEnded;
+  };
+  const hasMerged = () => [...world.bucket.keys()].some((key) => key.includes('/merged/'));
+  return { world, node, mergeUploads, hasMerged };
+}
+
+const earlyMerges = [
+  { uploads: 'many small ones', count: 10, sizeBytes: 100, isMerged: true },
+  { uploads: 'few ones', count: 4, sizeBytes: 100, isMerged: false },
+  { uploads: 'large ones', count: 10, sizeBytes: mebibyte / 4, isMerged: false },
+];
+
+for (const { uploads, count, sizeBytes, isMerged } of earlyMerges) {
+  test(`an early merge of uploads ${isMerged ? 'takes' : 'leaves'} ${uploads}, and needs little memory`, async () => {
+    const { world, node, mergeUploads, hasMerged } = await nodeWithUploads(count, sizeBytes);
+    const usedByOthers = await limitsOf(node.store).log.acquire(60 * mebibyte);
+    assert.equal(await mergeUploads(), true);
+    assert.equal(hasMerged(), isMerged);
+    usedByOthers[Symbol.dispose]();
+    await assertComplete(node, world);
+  });
+}
+
+test('an early merge that fails does not wait for its next attempt', async (t) => {
+  const { node, mergeUploads, hasMerged } = await nodeWithUploads(10, 100);
+  const create = t.mock.method(node.store, 'create', () => Promise.reject(new Error('refused')));
+  assert.deepEqual([await mergeUploads(), await mergeUploads(), hasMerged()], [true, true, false]);
+  assert.equal(create.mock.callCount(), 1);
 });
 
 test('merging uploads from memory gives the same backup as reading them back, with fewer requests', async (t) => {

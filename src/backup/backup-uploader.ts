@@ -145,11 +145,11 @@ export class BackupUploader implements AsyncDisposable {
     await this.flush(limitMs);
   }
 
-  /** Merges the uploads so far, so that the next primary need not read each. Never fails, but the caller must limit the wait. */
+  /** Merges small uploads now, so that the next primary need not read each. Never fails, but can take as long as requests to the store. */
   async mergeUploads(): Promise<void> {
     const { uploaded } = this.#log;
     if (uploaded !== undefined) {
-      await this.#upkeep.mergeNow(uploaded);
+      await this.#upkeep.mergeEarly(uploaded);
     }
   }
 

@@ -85,7 +85,7 @@ function openLedDatabases(context: BucketContext): string[] {
 
 /**
  * Each election reads the unmerged uploads of its database, and a successor can read only those of a few databases beforehand. This node
- * has them in memory, so it replaces those of each database with one object, as far as the time allows.
+ * usually has them in memory, so it merges them at less cost, as far as the time allows.
  */
 async function mergeUploads({ databases, runtime }: BucketContext, names: readonly string[]): Promise<void> {
   let isOver = false;
