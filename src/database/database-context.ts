@@ -97,6 +97,6 @@ export type WriterStarter = (
 export interface LoanTerms {
   /** How long to wait until the writer is free, in milliseconds. */
   readonly limitMs: number;
-  /** Whether the writer returns as soon as another client writes. Otherwise it returns only when the program does not answer that client. */
+  /** Whether the writer returns as soon as another client writes and it is free. Otherwise it returns only when the program does not answer that client. */
   readonly yieldsToOthers: boolean;
 }

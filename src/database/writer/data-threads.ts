@@ -18,7 +18,7 @@
  * A writer stays and waits if it has unfinished work, or clients with ports of their own, which cannot move. The same steps lend a writer
  * to the thread of a *program*, an application that embeds the node, and take it back when other clients wait. In a group, that can be
  * too late: a writer that has begun another client's write cannot move until it is acknowledged, which a blocked program would never notice.
- * So a loan that `yieldsToOthers` ends before such a request is sent.
+ * So a loan that `yieldsToOthers` ends before such a request is sent, unless the program is using the writer at that moment.
  */
 import { availableParallelism } from 'node:os';
 import { MessageChannel, type MessagePort, receiveMessageOnPort, type Transferable, Worker } from 'node:worker_threads';
@@ -160,13 +160,16 @@ export class DataThreads implements AsyncDisposable {
   async #lend(writer: PlacedWriter, program: DataThreadStart, terms: LoanTerms): Promise<boolean> {
     const { limitMs, yieldsToOthers } = terms;
     const thread = this.#threadOfProgram(program);
-    if (writer.hasDirectClients || (yieldsToOthers && writer.isShared)) {
-      return false;
-    }
-    const tryMove = () => writer.isOnThread(thread) || writer.move(() => thread);
-    const isLent = await holdsInTime(this.#runtime, { limitMs, tickMs: moveRetryMs }, tryMove);
-    writer.yieldsToOthers = isLent && yieldsToOthers && writer.isOnThread(thread);
-    return isLent;
+    const mayLend = () => !writer.hasDirectClients && !(yieldsToOthers && writer.isShared);
+    const tryLend = () => {
+      // Another client can begin to write during the wait, and its request would move with the writer.
+      const isLent = mayLend() && (writer.isOnThread(thread) || writer.move(() => thread));
+      if (isLent) {
+        writer.yieldsToOthers = yieldsToOthers;
+      }
+      return isLent;
+    };
+    return mayLend() && (await holdsInTime(this.#runtime, { limitMs, tickMs: moveRetryMs }, tryLend));
   }
 
   #threadOfProgram(program: DataThreadStart): DataThread {
@@ -372,7 +375,7 @@ interface PlacedWriterOptions {
   readonly reclaim: () => void;
 }
 
-/** Whether a request keeps its writer from moving until an acknowledgement or a further request arrives. A gated write is answered at once. */
+/** Whether a request keeps its writer from moving until an acknowledgement or a further request arrives. Gated writes are the program's own. */
 function pinsWriter(request: WriterRequest): boolean {
   switch (request[0]) {
     case 'transact':

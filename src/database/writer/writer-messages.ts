@@ -305,7 +305,7 @@ export type SuccessorStart = Pick<WriterStart, 'directory' | 'role' | 'segments'
 
 /** One end of a channel to or from a writer: a MessagePort, or a simulated one. */
 export interface WriterPort {
-  /** Called before a client posts these requests. A writer that moves at this moment does not get them twice. */
+  /** Called before a client posts these requests. If the writer moves at this moment, none that expects an answer is sent twice. */
   beforePost?(requests: readonly WriterRequest[]): void;
   post(message: unknown, transfer?: readonly Transferable[]): void;
   onMessage(listener: (message: unknown) => void): void;
