@@ -546,19 +546,22 @@ test('an early merge that fails does not wait for its next attempt', async (t) =
   assert.equal(create.mock.callCount(), 1);
 });
 
-test('merging uploads from memory gives the same backup as reading them back, with fewer requests', async (t) => {
+test('merging uploads from memory, also early, gives the same backup as reading them back, with fewer requests', async (t) => {
   const env = { ...process.env };
   t.mock.property(process, 'env', env);
-  const backUp = async (fastPathsOff: string) => {
+  const backUp = async (fastPathsOff: string, { mergesEarly = false } = {}) => {
     env[fastPathsVariable] = fastPathsOff;
     const random = new RandomSource(firstSeed);
     const world = new BackupWorld();
     const node = new BackupNode(world);
     let requests = 0;
     for (let life = 0; life < 3; life += 1) {
-      node.start();
+      const uploader = node.start();
       for (let round = random.int(100, 200); round > 0; round -= 1) {
         node.write(random.int(1, 4), random.chance(0.05) ? 100_000 : random.int(10, 2_000));
+        if (random.chance(0.2) && mergesEarly) {
+          void uploader.mergeUploads();
+        }
         await world.advance(random.pick([1_000, 1_000, 20_000]));
       }
       requests += node.store.requests;
@@ -572,6 +575,9 @@ test('merging uploads from memory gives the same backup as reading them back, wi
   const fromMemory = await backUp('');
   assert.deepEqual(fromMemory.history, readingBack.history);
   assert.ok(fromMemory.requests < readingBack.requests - 100, `${fromMemory.requests} of ${readingBack.requests}`);
+  const early = await backUp('', { mergesEarly: true });
+  assert.deepEqual(early.history, readingBack.history);
+  assert.ok(early.requests > fromMemory.requests, 'the early merges have run');
 });
 
 test('a node that was idle while another one merged and deleted uploads does not use their numbers again', async () => {
