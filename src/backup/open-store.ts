@@ -27,7 +27,7 @@ export async function openObjectStore(
   if (address.protocol === 'file:') {
     return new FolderStore(name, folderOf(address), runtime.timers);
   }
-  return await S3Store.open(name, bucketOf(address), options);
+  return await S3Store.open(name, bucketOf(address), runtime.clock, options);
 }
 
 /** Messages do not quote the URL: it could contain a secret. */

@@ -1,7 +1,14 @@
 import type { S3 } from '@aws-sdk/client-s3';
 import { QuorateError } from '../errors/interface.ts';
+import type { Clock } from '../runtime/interface.ts';
 import { type AddressingStyle, defaultAddressingStyle } from './addressing-style.ts';
 import type { RequestMeter } from './request-meter.ts';
+import {
+  ObjectRequests,
+  type ObjectRequestsOptions,
+  type RequestOptions,
+  type SdkResponse,
+} from './s3-object-requests.ts';
 import { Budget } from './store-limits.ts';
 import type { ListOptions, ObjectStore, StoredObject } from './types.ts';
 
@@ -40,14 +47,13 @@ export interface S3StoreOptions {
   readonly writesOnce?: boolean;
 }
 
-interface RequestOptions {
-  readonly abortSignal?: AbortSignal;
-}
+type OpenedClient = Pick<ObjectRequestsOptions, 'sdk' | 'client' | 'clock'> & S3StoreOptions;
 
 /** Objects in a bucket of an S3-compatible store. */
 export class S3Store implements ObjectStore {
   readonly name: string;
   readonly #client: S3;
+  readonly #objects: ObjectRequests;
   readonly #bucket: string;
   readonly #prefix: string;
   readonly #requests = new Budget(maxRequests);
@@ -56,12 +62,26 @@ export class S3Store implements ObjectStore {
   #latestMs = 0;
   clockMs: number | undefined;
 
-  private constructor(name: string, client: S3, { bucket, prefix }: S3Target, isCreateOnly: boolean) {
-    this.#isCreateOnly = isCreateOnly;
+  private constructor(
+    name: string,
+    { bucket, prefix }: S3Target,
+    { sdk, client, clock, meter, isProbed = false }: OpenedClient,
+  ) {
+    this.#isCreateOnly = isProbed;
     this.name = name;
     this.#client = client;
     this.#bucket = bucket;
     this.#prefix = prefix;
+    this.#objects = new ObjectRequests({
+      sdk,
+      client,
+      bucket,
+      clock,
+      onDirectAnswer: (kind, response) => {
+        meter?.count(kind);
+        this.#readClock(response);
+      },
+    });
     client.middlewareStack.add(
       (next) => async (request) => {
         const answer = await next(request);
@@ -80,15 +100,12 @@ export class S3Store implements ObjectStore {
     this.clockMs = this.#latestMs - timeMs <= maxOvertakingMs ? this.#latestMs : undefined;
   }
 
-  static async open(
-    name: string,
-    target: S3Target,
-    { meter, isProbed = false, writesOnce = false }: S3StoreOptions = {},
-  ): Promise<S3Store> {
-    const { S3: Client } = await import('@aws-sdk/client-s3');
+  static async open(name: string, target: S3Target, clock: Clock, options: S3StoreOptions = {}): Promise<S3Store> {
+    const { meter, writesOnce = false } = options;
+    const sdk = await import('@aws-sdk/client-s3');
     const { endpoint } = target;
-    const { config } = new Client();
-    const client = new Client({
+    const { config } = new sdk.S3();
+    const client = new sdk.S3({
       region: target.region ?? (await defaultRegion(config)),
       followRegionRedirects: true,
       ...(endpoint === undefined ? {} : { endpoint }),
@@ -126,7 +143,7 @@ export class S3Store implements ObjectStore {
           next(request).catch(writesOnce && commandName === 'PutObjectCommand' ? rethrowAsFinal : rethrowAsRetryable),
       { step: 'finalizeRequest', priority: 'low' },
     );
-    return new S3Store(name, client, target, isProbed);
+    return new S3Store(name, target, { ...options, sdk, client, clock });
   }
 
   async create(key: string, content: Uint8Array, signal?: AbortSignal): Promise<boolean> {
@@ -152,12 +169,11 @@ export class S3Store implements ObjectStore {
   }
 
   async read(key: string, signal?: AbortSignal): Promise<Uint8Array | undefined> {
-    const input = { Bucket: this.#bucket, Key: this.#prefix + key };
     return await this.#send(signal, async (options) => {
       for (let attempt = 1; ; attempt += 1) {
-        const answer = await unlessMissing(this.#client.getObject(input, options));
+        const readContent = await unlessMissing(this.#objects.get(this.#prefix + key, options));
         try {
-          return await answer?.Body?.transformToByteArray();
+          return await readContent?.();
         } catch (error) {
           // The client repeats requests, but not answers that end too early.
           if (attempt === maxAttempts || signal?.aborted) {
@@ -202,16 +218,9 @@ export class S3Store implements ObjectStore {
 
   /** Returns false if the object exists. */
   #put(key: string, content: Uint8Array, signal: AbortSignal | undefined): Promise<boolean> {
-    const input = {
-      Bucket: this.#bucket,
-      Key: this.#prefix + key,
-      Body: content,
-      IfNoneMatch: '*',
-      ChecksumAlgorithm: 'CRC32',
-    } as const;
     return this.#send(signal, async (options) => {
       try {
-        await this.#client.putObject(input, options);
+        await this.#objects.create(this.#prefix + key, content, options);
         return true;
       } catch (error) {
         if (statusOf(error) === 412) {
@@ -281,11 +290,6 @@ async function unlessMissing<T>(answer: Promise<T>): Promise<T | undefined> {
     }
     throw error;
   }
-}
-
-/** What is used of an HTTP response of the AWS SDK. */
-interface SdkResponse {
-  readonly headers: Readonly<Record<string, string | undefined>>;
 }
 
 /** What is used of an error of the AWS SDK. */

@@ -32,6 +32,8 @@ export type FastPath =
   | 'request-stream'
   /** The clock of a store shows that an upload has continued its backup, which otherwise takes a further request. */
   | 'store-clock'
+  /** Reads and writes of objects in S3 repeat the address and headers of an earlier request, and bypass most of the AWS SDK. */
+  | 'direct-s3-requests'
   /** With the output gate, an upload waits briefly for the clients that the last one has released. */
   | 'commit-delay'
   /** A node keeps recent uploads in memory: its own until it merges them, and those that it reads twice to restore itself from a bucket. */

@@ -53,12 +53,13 @@ async function countStatements(t: TestContext, sites: Sites, pattern: RegExp): P
 
 /**
  * The others need a backup, a cluster, a restart, many rows or several clients: see `native-encoder.test.ts`, `log-opening.test.ts`, `acknowledging-backup.test.ts`, `forwarded-user.test.ts`, the simulation of
- * groups, `client/tenants.test.ts`, `output-gate/outside.test.ts` and `outside-world.test.ts`.
+ * groups, `s3-object-requests.test.ts`, `client/tenants.test.ts`, `output-gate/outside.test.ts` and `outside-world.test.ts`.
  */
 type SqlFastPath = Exclude<
   FastPath,
   | 'commit-delay'
   | 'companion'
+  | 'direct-s3-requests'
   | 'held-files'
   | 'native-encoder'
   | 'recorded-tail'
