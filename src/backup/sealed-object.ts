@@ -32,7 +32,10 @@ const maxContentBytes = 1024 ** 3 + 1024 ** 2;
 /** The default level takes up to four times as long, while replicas and change streams need the processor for the same transaction. */
 const zstdParameters = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
 
-const decompress = promisify(zlib.zstdDecompress);
+/** Content up to this size is compressed and decompressed on the calling thread, in less time than handing it to another one takes. */
+const maxInlineBytes = 16 * 1024;
+
+const decompressElsewhere = promisify(zlib.zstdDecompress);
 
 /**
  * Makes an object of a backup from a header, which can contain `Uint8Array`s, and a body.
@@ -70,8 +73,12 @@ export async function seal(path: string, header: object, body: Uint8Array, { key
 /** Returns the pieces of one zstd frame with both parts. Joining these first would copy a body that can have a gigabyte. */
 async function compress(head: Uint8Array, body: Uint8Array): Promise<Buffer[]> {
   const size = head.length + body.length;
+  const options = { chunkSize: size + 64, pledgedSrcSize: size, params: zstdParameters };
+  if (size <= maxInlineBytes) {
+    return [zlib.zstdCompressSync(Buffer.concat([head, body]), options)];
+  }
   const pieces: Buffer[] = [];
-  const stream = zlib.createZstdCompress({ chunkSize: size + 64, pledgedSrcSize: size, params: zstdParameters });
+  const stream = zlib.createZstdCompress(options);
   stream.on('data', (piece: Buffer) => pieces.push(piece));
   stream.write(head);
   await finished(stream.end(body));
@@ -95,6 +102,7 @@ export async function unseal<Header>(
   try {
     const compressed = key === undefined ? content : await crypt('decrypt', key, { path, preamble, content });
     const size = preamble.readUInt32LE(8);
+    const decompress = size <= maxInlineBytes ? zlib.zstdDecompressSync : decompressElsewhere;
     const plain = await decompress(compressed, { chunkSize: size + 64, maxOutputLength: size });
     const bodyOffset = 4 + plain.readUInt32LE(0);
     const header = JSON.parse(plain.toString('utf8', 4, bodyOffset), decodeBytes);

@@ -13,11 +13,16 @@ import {
   type HostMessage,
 } from './host-messages.ts';
 
-/**
- * Of the node's thread. It sends what the program writes, and must free those buffers soon: otherwise it marks all of its memory several
- * times a second, on all processors, and the program waits.
- */
-const resourceLimits = { maxYoungGenerationSizeMb: 3 };
+/** The size of the young generation of the node's thread, in megabytes. */
+const youngGenerationMb = {
+  /**
+   * The thread sends what the program writes, and must free those buffers soon: otherwise it marks all of its memory several times a
+   * second, on all processors, and the program waits.
+   */
+  usual: 3,
+  /** In a small one, the objects of each request to the bucket would outlive two collections, and fill the old generation. */
+  withBucket: 48,
+} as const;
 
 /** The node's thread shows every second that it is alive while something waits for it, but not while it loads its code. */
 const maxSilenceMs = 120_000;
@@ -57,8 +62,12 @@ export class BlockingHost {
     this.#clock = clock;
   }
 
-  /** Starts the thread. @throws QuorateError IO_ERROR if its file is missing */
-  static start(clock: Clock): BlockingHost {
+  /**
+   * Starts the thread. `hasBucket` says whether the coordinator of its first node is a bucket.
+   * @throws QuorateError IO_ERROR if its file is missing
+   */
+  static start(clock: Clock, { hasBucket }: { readonly hasBucket: boolean }): BlockingHost {
+    const resourceLimits = { maxYoungGenerationSizeMb: youngGenerationMb[hasBucket ? 'withBucket' : 'usual'] };
     const { port1, port2 } = new MessageChannel();
     const signals = new ThreadSignals();
     const start = { blocking: { port: port2, signals: signals.buffer } };

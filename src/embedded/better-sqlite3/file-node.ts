@@ -112,7 +112,7 @@ function connect(location: FileLocation, options: FileOptions): Engine {
     return openPlain(location, timeoutMs);
   }
   rememberLink(location);
-  holder[registry] ??= new OpenFiles(BlockingHost.start(clock));
+  holder[registry] ??= new OpenFiles(BlockingHost.start(clock, { hasBucket: settings.restoresFiles }));
   try {
     const open = holder[registry].open(location, settings, { readonly, mustExist, timeoutMs });
     return 'connect' in open ? open.connect({ readonly, timeoutMs }) : openUnadopted(location, open, timeoutMs);

@@ -47,23 +47,32 @@ export class PrimaryContact {
    * @returns those whose primary was healthy at the last call, and is suspected now
    */
   observe(names: readonly string[]): string[] {
-    const { memberships, runtime } = this.#context;
+    const { memberships, local, runtime } = this.#context;
     const silences = new Map<string, Silence>();
+    const streaming = new Set<string>();
     for (const name of names) {
       const primary = memberships.get(name)?.primary;
-      if (primary?.isSelf === false && !this.#isFollowing(name)) {
+      if (primary?.isSelf !== false) {
+        this.#noteFollowers(name);
+        continue;
+      }
+      const { term } = primary;
+      // Directly after an election, the stream can still be that of the former primary, which has another term.
+      if (local(name).lastPrimaryContact()?.term === term) {
+        streaming.add(name);
+        this.#followedIds.set(primary.member.nodeId, true);
+      } else if (!this.#isFollowing(name)) {
         const known = this.#silences.get(name);
-        const { term } = primary;
         silences.set(name, known?.term === term ? known : { term, sinceMs: runtime.clock.monotonicMs() });
       }
-      this.#noteConnections(name);
     }
     this.#silences = silences;
-    return this.#noteSuspicions(names);
+    return this.#noteSuspicions(names, streaming);
   }
 
-  #noteSuspicions(names: readonly string[]): string[] {
-    const { memberships, local } = this.#context;
+  /** @param streaming the databases that get records from their primary */
+  #noteSuspicions(names: readonly string[], streaming: ReadonlySet<string>): string[] {
+    const { memberships } = this.#context;
     const healthyTerms = new Map<string, number>();
     const suspected: string[] = [];
     for (const name of names) {
@@ -76,7 +85,7 @@ export class PrimaryContact {
         suspected.push(name);
       }
       // The end of a snapshot copy also breaks the contact for a moment, so only a stream of records counts.
-      if (!isSuspected && local(name).lastPrimaryContact()?.term === primary.term) {
+      if (!isSuspected && streaming.has(name)) {
         healthyTerms.set(name, primary.term);
       }
     }
@@ -100,16 +109,14 @@ export class PrimaryContact {
     );
   }
 
-  #noteConnections(name: string): void {
-    const { memberships, local } = this.#context;
+  #noteFollowers(name: string): void {
+    const { memberships, local, identity } = this.#context;
     const { primary, config } = memberships.get(name) ?? {};
-    if (primary?.isSelf) {
-      for (const { nodeId } of config?.members.filter((one) => local(name).replicaDurableTxId(one.nodeId) > 0) ?? []) {
+    for (const { nodeId } of (primary?.isSelf && config?.members) || []) {
+      const isKnown = nodeId === identity.nodeId || this.#followerIds.has(nodeId);
+      if (!isKnown && local(name).replicaDurableTxId(nodeId) > 0) {
         this.#followerIds.set(nodeId, true);
       }
-    } else if (primary !== undefined && local(name).lastPrimaryContact()?.term === primary.term) {
-      // Directly after an election, the stream can still be that of the former primary, which has another term.
-      this.#followedIds.set(primary.member.nodeId, true);
     }
   }
 
