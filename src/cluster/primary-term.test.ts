@@ -142,3 +142,42 @@ test('a primary that leaves its group does not count as a holder, and resigns be
   assert.ok(looks > 1, 'it has not waited for the third member');
   assert.deepEqual(steps, ['configure', 'resign', 'resume']);
 });
+
+test('in a bucket, a new voter pauses writes only at a level that waits for members', async () => {
+  const stepsOfPromotion = async (level: string, nextLevel = level) => {
+    const steps: string[] = [];
+    const note = (step: string) => async () => steps.push(step);
+    const config = {
+      database: 'shop',
+      members: [members[0], { ...members[1], learner: true }],
+      acks: { level: { kind: level }, whenShort: 'block', hasBucket: true },
+      failover: { automatic: true, leaseMs: 1_500 },
+    } as unknown as GroupConfig;
+    const local = {
+      replicaDurableTxId: () => 7,
+      pauseWrites: note('pause'),
+      uploadLog: note('upload'),
+      configureAcks: note('acks'),
+      resumeWrites: note('resume'),
+    };
+    const term = new PrimaryTerm(
+      {
+        store: { configureAsPrimary: note('configure') } as unknown as GroupStore,
+        local: local as unknown as MemberDatabase,
+        peers: {} as GroupPeers,
+        runtime: createNodeRuntime(nullLogger),
+        nodeId: 'anna',
+        lease: { changeDuration: () => {}, setReplaceableByAnyNode: () => {} } as unknown as PrimaryLease,
+        config: () => config,
+      },
+      config,
+    );
+    const acks = { ...config.acks, level: { kind: nextLevel } } as GroupConfig['acks'];
+    await term.reconfigure({ config } as GroupState, (before) => ({ ...before, members, acks }));
+    return steps.join(', ');
+  };
+  assert.equal(await stepsOfPromotion('bucket'), 'configure, acks');
+  assert.equal(await stepsOfPromotion('async'), 'configure, acks');
+  assert.equal(await stepsOfPromotion('quorum'), 'pause, configure, acks, resume');
+  assert.equal(await stepsOfPromotion('quorum', 'bucket'), 'pause, upload, configure, acks, resume');
+});

@@ -163,6 +163,9 @@ export class PrimaryTerm {
     lease.changeDuration(Math.min(leaseMs, lease.leaseMs));
     if (isDeepStrictEqual(ackRulesOf(before), ackRulesOf(next))) {
       await store.configureAsPrimary(this.acquiredRevision, state, next);
+    } else if (changesOnlyUnawaitedMembers(before, next) && this.#countsForAcksIn(next)) {
+      await store.configureAsPrimary(this.acquiredRevision, state, next);
+      await this.applyConfig(next);
     } else {
       try {
         // With 'logged', the pause waits only until the last transaction is durable here, not until it is committed.
@@ -322,6 +325,12 @@ export class PrimaryTerm {
 /** The settings that decide how many members, and which, must have a transaction. */
 function ackRulesOf(config: GroupConfig): unknown {
   return { acks: config.acks, counted: config.members.filter(countsForAcks).map(({ nodeId }) => nodeId) };
+}
+
+/** At the levels `bucket` and `async` in a bucket, neither writes nor elections wait for a member, so members change without a pause. */
+function changesOnlyUnawaitedMembers({ acks }: GroupConfig, next: GroupConfig): boolean {
+  const awaitsNoMember = acks.hasBucket === true && (acks.level.kind === 'bucket' || acks.level.kind === 'async');
+  return awaitsNoMember && isDeepStrictEqual(acks, next.acks);
 }
 
 function targetOf(members: readonly GroupMember[], to: string, selfId: string): GroupMember {
