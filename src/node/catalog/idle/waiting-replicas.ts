@@ -3,7 +3,7 @@
  * replication stream and waits here, so that both databases can be closed. It is woken when its position is outdated or a write needs its
  * acknowledgement.
  */
-import type { Membership } from '../../../cluster/interface.ts';
+import type { GroupConfig, Membership } from '../../../cluster/interface.ts';
 import { type Database, type Position, replicaIdOf, sanitizeVersions } from '../../../database/interface.ts';
 import type { QuorateError } from '../../../errors/interface.ts';
 import type { WaitingReplica } from '../../../proto/interface.ts';
@@ -43,6 +43,8 @@ export interface Waiter {
 interface WaitingReplicasOptions {
   readonly timers: Timers;
   readonly find: (database: string) => FollowedDatabase | undefined;
+  /** The group of a database that this node lacks, and is going to copy or restore. */
+  readonly missingGroup?: (database: string) => GroupConfig | undefined;
   /** Undefined for a database without a group. */
   readonly membership: (database: string) => Pick<Membership, 'config' | 'isLeading'> | undefined;
 }
@@ -54,6 +56,7 @@ export class WaitingReplicas {
   readonly #waiters = new Map<string, Set<Waiter>>();
   #waiterCount = 0;
   readonly #membership: WaitingReplicasOptions['membership'];
+  readonly #missingGroup: WaitingReplicasOptions['missingGroup'];
   readonly #schedule: Schedule;
   /** Waiters that were told that they are outdated, with the last transaction of this log that they are known to have. */
   readonly #deferredTxIds = new WeakMap<Waiter, number>();
@@ -67,7 +70,8 @@ export class WaitingReplicas {
   /** Functions that end the streams of other nodes. */
   readonly #streamEnders = new Set<(reason: QuorateError) => void>();
 
-  constructor({ timers, find, membership }: WaitingReplicasOptions) {
+  constructor({ timers, find, missingGroup, membership }: WaitingReplicasOptions) {
+    this.#missingGroup = missingGroup;
     this.#membership = membership;
     this.#schedule = new Schedule(timers);
     this.#findDatabase = find;
@@ -100,13 +104,23 @@ export class WaitingReplicas {
     recordVersions(waiter.replica, followed);
     if (this.#waiterCount > maxWaitingReplicas) {
       this.#wake(waiter);
-    } else if (isOutdated(waiter.replica, followed)) {
+    } else if (isOutdated(waiter.replica, followed) && !this.#waitsForCopy(waiter)) {
       this.#wakeOrDefer(waiter);
     } else {
       this.#watchLease(waiter, followed);
     }
     followed?.reportConnectedReplicas();
     return () => void this.#remove(waiter);
+  }
+
+  /**
+   * Whether a member waits for a database that this node is going to copy, as when it has replaced a lost node at the same address. That
+   * member would open all its idle copies at once, only to be refused. `recheckWaiters` wakes it when the database is here, and the
+   * coordinator shows it any other primary.
+   */
+  #waitsForCopy({ replica: { database, replicaId } }: Waiter): boolean {
+    const members = this.#missingGroup?.(database)?.members ?? [];
+    return members.some(({ nodeId }) => replicaIdOf(nodeId, database) === replicaId);
   }
 
   #watchLease(waiter: Waiter, database: FollowedDatabase | undefined): void {

@@ -3,7 +3,13 @@
  * new machine, although the bucket has all of its writes. Only a primary removes a member, so each such database is opened once.
  * The primary of `systemdb` does this for deleted groups, which would wait forever for a node whose disk is gone.
  */
-import { beatsPrefix, epochsPrefix, type GroupMember, nodesPrefix } from '../../../cluster/interface.ts';
+import {
+  beatsPrefix,
+  epochsPrefix,
+  type GroupMember,
+  mayLeadFromBucket,
+  nodesPrefix,
+} from '../../../cluster/interface.ts';
 import { asQuorateError } from '../../../errors/interface.ts';
 import { holdsInTime, mapConcurrently, Schedule } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
@@ -16,6 +22,12 @@ const maxConcurrentGroups = 4;
 
 /** How long one group may take before the next one gets its turn, and how often it is checked, in milliseconds. */
 const groupPolling = { limitMs: 10_000, tickMs: 50 } as const;
+
+/**
+ * Number of leases for which idle groups keep an absent member, if a new machine could restore them as they are. Opening them at once would
+ * delay the elections and the requests that a failover has left waiting.
+ */
+const idleGroupDelayLeases = 10;
 
 /** Milliseconds until the next pass, if groups with absent members are left. */
 const retryMs = 2_000;
@@ -30,6 +42,8 @@ export class AbsentNodes implements Disposable {
   readonly #schedule: Schedule;
   #isRunning = false;
   #isDue = false;
+  /** Since when some group has had an absent member, by the monotonic clock. */
+  #affectedSinceMs: number | undefined;
 
   constructor(context: BucketContext, upkeep: MemberUpkeep) {
     this.#context = context;
@@ -45,8 +59,10 @@ export class AbsentNodes implements Disposable {
 
   #startPass(): void {
     const { databases, runtime } = this.#context;
+    const affected = this.#affectedGroups();
+    this.#affectedSinceMs = affected.length === 0 ? undefined : (this.#affectedSinceMs ?? runtime.clock.monotonicMs());
     // Writes wait in the open databases, which need no turn.
-    for (const name of this.#affectedGroups().filter((one) => databases.find(one)?.openDatabase !== undefined)) {
+    for (const name of affected.filter((one) => databases.find(one)?.openDatabase !== undefined)) {
       this.#upkeep.run(name);
     }
     if (!this.#isRunning) {
@@ -62,17 +78,33 @@ export class AbsentNodes implements Disposable {
 
   #onPassEnded(): void {
     this.#isRunning = false;
+    if (this.#affectedGroups().length === 0) {
+      this.#affectedSinceMs = undefined;
+    }
     if (this.#isDue || this.#affectedGroups().length > 0) {
       this.#schedule.within(retryMs, () => this.#startPass());
     }
   }
 
   async #pass(): Promise<void> {
-    await mapConcurrently(this.#affectedGroups(), maxConcurrentGroups, (name) => this.#cleanGroup(name));
-    if (this.#context.memberships.get(systemDatabaseName)?.isLeading && this.#affectedGroups().length === 0) {
-      await this.#deleteFormerNodes();
+    const dueGroups = () => this.#affectedGroups().filter((name) => !this.#mayWait(name));
+    await mapConcurrently(dueGroups(), maxConcurrentGroups, (name) => this.#cleanGroup(name));
+    if (this.#context.memberships.get(systemDatabaseName)?.isLeading && dueGroups().length === 0) {
+      if (this.#affectedGroups().length === 0) {
+        await this.#deleteFormerNodes();
+      }
       await this.#cleanDeletedGroups();
     }
+  }
+
+  #mayWait(name: string): boolean {
+    const { coordination, databases, runtime } = this.#context;
+    const { config } = coordination.map.group(name);
+    if (config === undefined || !mayLeadFromBucket(config) || databases.find(name)?.openDatabase !== undefined) {
+      return false;
+    }
+    const nowMs = runtime.clock.monotonicMs();
+    return nowMs - (this.#affectedSinceMs ?? nowMs) < idleGroupDelayLeases * config.failover.leaseMs;
   }
 
   /** A node that returns must still learn of the deletion, so a group without a deletion record waits for a later pass. */

@@ -277,9 +277,13 @@ export class BucketGroups extends GroupPolicy implements AutomaticMembership {
 
   /** The groups whose databases this node does not have yet. */
   missingGroups(): GroupConfig[] {
+    return this.#context.coordination.map.databaseNames().flatMap((name) => this.missingGroup(name) ?? []);
+  }
+
+  missingGroup(database: string): GroupConfig | undefined {
     const { coordination, databases } = this.#context;
-    const names = coordination.map.databaseNames().filter((name) => !databases.has(name));
-    return names.flatMap((name) => coordination.map.group(name).config ?? []).filter(({ deleted }) => !deleted);
+    const config = databases.has(database) ? undefined : coordination.map.group(database).config;
+    return config?.deleted ? undefined : config;
   }
 
   /** @throws QuorateError INVALID_ARGUMENT */

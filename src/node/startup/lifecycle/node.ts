@@ -281,6 +281,7 @@ export class Node implements AsyncDisposable {
     return new WaitingReplicas({
       timers: this.runtime.timers,
       find: (name) => this.databases.find(name),
+      missingGroup: (name) => this.#groups?.policy.automaticMembership?.missingGroup(name),
       membership: (name) => this.#groups?.find(name),
     });
   }

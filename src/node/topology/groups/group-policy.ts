@@ -59,6 +59,8 @@ export interface AutomaticMembership {
   addAsLearner(database: string): Promise<void>;
   /** The groups whose databases this node does not have yet. */
   missingGroups(): GroupConfig[];
+  /** The one of these with this name. */
+  missingGroup(database: string): GroupConfig | undefined;
   /** @throws QuorateError INVALID_ARGUMENT */
   refuseLeaving(): void;
 }
