@@ -207,6 +207,8 @@ interface ElectionContext {
   readonly hasConfirmedPrimary: boolean;
   /** Whether this member still defers to a better candidate. */
   readonly defersToBetterCandidate: boolean;
+  /** Whether it defers only to a member with a longer log or a higher priority. Default: false, so that node ids decide. */
+  readonly winsTies?: boolean;
   /** Whether the lease of a member's node has ended. The election asks such a member only if the answers of the others are too few. */
   readonly hasLostLease: (member: GroupMember) => boolean;
   /** Whether the members that are asked open an idle database and start elections of their own. */
@@ -453,16 +455,21 @@ class Election {
           `are guaranteed on only ${holders} of them`,
       );
     }
-    const better = answered.find(
-      ({ member, view }) =>
-        mayBeElected(member) &&
-        view?.position !== undefined &&
-        compareCandidates({ member, position: view.position }, { member: this.#context.self, position: ownPosition }) <
-          0,
-    );
+    const better = answered.find((answer) => this.#isBetterCandidate(answer, ownPosition));
     if (better !== undefined && !this.#isManual && this.#context.defersToBetterCandidate) {
       throw new ElectionRefusal('better-member', `${better.member.name} is a better candidate`);
     }
+  }
+
+  #isBetterCandidate({ member, view }: MemberAnswer, ownPosition: MemberPosition): boolean {
+    const { self, winsTies = false } = this.#context;
+    const position = view?.position;
+    if (!mayBeElected(member) || position === undefined) {
+      return false;
+    }
+    const winsOnlyById = !isAhead(position, ownPosition) && member.priority <= self.priority;
+    const isRankedFirst = compareCandidates({ member, position }, { member: self, position: ownPosition }) < 0;
+    return isRankedFirst && !(winsTies && winsOnlyById);
   }
 
   #checkPrimaryIsGone(answers: readonly MemberAnswer[]): void {

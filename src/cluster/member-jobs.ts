@@ -13,7 +13,7 @@ import type { KnownGroup } from './known-group.ts';
 import type { NodeLease } from './leases/node-lease.ts';
 import type { NodeCoordination } from './node-coordination.ts';
 import type { PrimaryTerm } from './primary-term.ts';
-import { type Decision, type ElectionKind, mayBeElected } from './promotion-rules.ts';
+import { type Decision, type ElectionKind, mayBeElected, mayLeadFromBucket } from './promotion-rules.ts';
 import type { GroupMember, GroupPeers, MemberDatabase, ViewRequestPurpose } from './types.ts';
 
 interface MemberJobsOptions {
@@ -30,6 +30,7 @@ interface MemberJobsOptions {
   readonly candidacy: Pick<Candidacy, 'notBeforeMs'>;
   /** See `MembershipOptions`. */
   readonly isCandidate?: (() => boolean) | undefined;
+  readonly leadingNodeId?: (() => string | undefined) | undefined;
   /** This and the following functions lead back to the `Membership` that owns the jobs. */
   readonly currentTerm: () => PrimaryTerm | undefined;
   readonly runElection: (
@@ -92,6 +93,23 @@ export class MemberJobs implements Disposable {
     const { nodeId, local } = this.#options;
     const wasIdle = this.#wasIdle || local?.isIdle === true;
     return leader?.nodeId === nodeId && (leader.idleAt !== undefined || (leader.lease !== undefined && wasIdle));
+  }
+
+  /**
+   * Whether this member takes the vacant role of an idle group for itself, unless another one has more. With a bucket, the last primary's
+   * election would cost the same, and every later write would be forwarded to a node that has restarted and may get no requests.
+   */
+  get claimsIdleGroup(): boolean {
+    const { state, ownMember } = this.#options.group;
+    const config = state?.config;
+    // At the level `async`, the last primary may have acknowledged writes that the bucket lacks.
+    const hasAllInBucket = config !== undefined && mayLeadFromBucket(config) && config.acks.level.kind !== 'async';
+    return this.#wasIdle && hasAllInBucket && ownMember !== undefined && mayBeElected(ownMember);
+  }
+
+  /** After a claim has failed, for example on a full disk, the last primary gets its turn. */
+  get #isFirstClaim(): boolean {
+    return this.claimsIdleGroup && !this.#isRetry;
   }
 
   get #isClientWaiting(): boolean {
@@ -164,14 +182,18 @@ export class MemberJobs implements Disposable {
     if (!group.state?.config?.acks.hasBucket) {
       return 0;
     }
-    const isRetry = this.#revisionsFingerprint === this.#revisionsAtLastAttempt;
-    return isRetry ? -Infinity : this.#nowMs - (local?.unusedMs() ?? 0);
+    return this.#isRetry ? -Infinity : this.#nowMs - (local?.unusedMs() ?? 0);
   }
 
   /** A job that has not succeeded is repeated after a delay, or as soon as the group changes. */
   get #dueAtMs(): number {
-    const retryAtMs = this.#revisionsFingerprint === this.#revisionsAtLastAttempt ? this.#retryAtMs : -Infinity;
+    const retryAtMs = this.#isRetry ? this.#retryAtMs : -Infinity;
     return Math.max(retryAtMs, this.#options.candidacy.notBeforeMs);
+  }
+
+  /** Whether the group is as it was at the last attempt. */
+  get #isRetry(): boolean {
+    return this.#revisionsFingerprint === this.#revisionsAtLastAttempt;
   }
 
   get #revisionsFingerprint(): string {
@@ -240,25 +262,32 @@ export class MemberJobs implements Disposable {
    */
   async #attemptNextJob(priority: ElectionPriority): Promise<void> {
     const { group, currentTerm, runExclusive, waitForReconcile } = this.#options;
-    if (this.#nextJob() === 'elect' && (await this.#tryResumeLastPrimary())) {
+    if (this.#nextJob() === 'elect' && ((await this.#tryLeadingNode()) || (await this.#tryResumeLastPrimary()))) {
       return;
     }
+    // The first question of a claim leaves the other copies closed, because the last primary would take the role as soon as it opens its own.
+    let askPurpose = this.#isFirstClaim ? 'status' : this.#askPurpose(priority);
     const runNextJob = async () => {
       const state = await group.load(currentTerm()?.acquiredRevision);
       const job =
         state !== undefined && (currentTerm()?.lease.matchesTermIn(state) ?? true) ? this.#nextJob() : undefined;
-      return state && job && (await this.#runJob(job, state, priority));
+      return state && job && (await this.#runJob(job, state, askPurpose));
     };
     while ((await runExclusive(runNextJob))?.refusal?.rule === 'better-member') {
+      askPurpose = this.#askPurpose(priority);
       await waitForReconcile(deferralPollMs);
     }
   }
 
-  async #runJob(job: Job, state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
+  async #runJob(
+    job: Job,
+    state: GroupState,
+    askPurpose: ViewRequestPurpose | undefined,
+  ): Promise<Decision | undefined> {
     const { local, coordination, group, store, currentTerm } = this.#options;
     const { config, leader, revisions } = state;
     if (job === 'elect') {
-      return await this.#tryElection(state, priority);
+      return await this.#tryElection(state, askPurpose);
     }
     group.markStale();
     // `idleAt` records the last transaction of a primary that resigns because nobody uses the database.
@@ -275,6 +304,36 @@ export class MemberJobs implements Disposable {
     return undefined;
   }
 
+  /** Leaves the role to the leading node of a bucket, which probably gets the requests. Returns whether that node takes it. */
+  async #tryLeadingNode(): Promise<boolean> {
+    const { coordination, group } = this.#options;
+    const { config, revisions } = group.state as GroupState;
+    const leading = this.#preferredMember;
+    if (config === undefined || leading === undefined || revisions.leader === this.#unresponsiveLeaderRevision) {
+      return false;
+    }
+    const limitMs = config.failover.leaseMs + coordination.slackMs;
+    const givesUp = () => this.#preferredMember?.nodeId !== leading.nodeId;
+    const leads = await this.#awaitPrimary(leading, revisions.leader, limitMs, givesUp);
+    this.#unresponsiveLeaderRevision = leads ? this.#unresponsiveLeaderRevision : revisions.leader;
+    return leads;
+  }
+
+  /**
+   * The leading node, if this member has no reason to lead itself: it is a learner, or no client here waits for its idle group. The database
+   * may have been opened only because the other copy has connected.
+   */
+  get #preferredMember(): GroupMember | undefined {
+    const { group, nodeId, leadingNodeId } = this.#options;
+    const { state, ownMember } = group;
+    const leading = state?.config?.members.find((member) => member.nodeId === leadingNodeId?.());
+    if (leading === undefined || ownMember === undefined || leading.nodeId === nodeId || !mayBeElected(leading)) {
+      return undefined;
+    }
+    const isIndifferent = this.claimsIdleGroup && !this.#isClientWaiting && ownMember.priority <= leading.priority;
+    return ownMember.learner || isIndifferent ? leading : undefined;
+  }
+
   /**
    * Lets the last primary continue if its group was idle, or if its node has begun a new epoch. That saves an election, and works where
    * automatic failover is off. Returns whether it does.
@@ -283,7 +342,8 @@ export class MemberJobs implements Disposable {
     const { nodeId, coordination, group, idle } = this.#options;
     const { config, leader, revisions } = group.state as GroupState;
     const lastPrimary = config?.members.find((member) => member.nodeId === leader?.nodeId && member.nodeId !== nodeId);
-    if (config === undefined || lastPrimary === undefined || revisions.leader === this.#unresponsiveLeaderRevision) {
+    const isAsked = revisions.leader === this.#unresponsiveLeaderRevision;
+    if (config === undefined || lastPrimary === undefined || isAsked || this.#isFirstClaim) {
       return false;
     }
     const isAlive = coordination.monitor.isAlive(lastPrimary.nodeId);
@@ -300,21 +360,27 @@ export class MemberJobs implements Disposable {
     return continues;
   }
 
-  /** Asks the last primary to act, and returns whether its entry in the coordinator changes in time. */
-  async #awaitPrimary(lastPrimary: GroupMember, leaderRevision: number, limitMs: number): Promise<boolean> {
+  /** Asks a member to become primary, and returns whether the entry in the coordinator changes in time. */
+  async #awaitPrimary(
+    member: GroupMember,
+    leaderRevision: number,
+    limitMs: number,
+    givesUp = () => false,
+  ): Promise<boolean> {
     const { peers, database, runtime, group, waitForReconcile } = this.#options;
     const untilMs = this.#nowMs + limitMs;
     const hasChanged = () => group.state?.revisions.leader !== leaderRevision;
     const answer = answerInTime(
       runtime.timers,
       limitMs,
-      'the last primary',
-      peers.requestView(lastPrimary, database, 'election'),
+      `the answer of ${member.name}`,
+      peers.requestView(member, database, 'election'),
     );
     const { position } = await answer.catch(() => ({ position: undefined }));
     while (
       position !== undefined &&
       !hasChanged() &&
+      !givesUp() &&
       leaderRevision !== this.#unresponsiveLeaderRevision &&
       this.#nowMs < untilMs
     ) {
@@ -324,7 +390,7 @@ export class MemberJobs implements Disposable {
   }
 
   /** Tries to become primary, unless another member is about to. */
-  async #tryElection(state: GroupState, priority: ElectionPriority): Promise<Decision | undefined> {
+  async #tryElection(state: GroupState, purpose: ViewRequestPurpose | undefined): Promise<Decision | undefined> {
     const { nodeId, runtime, runElection } = this.#options;
     const { planned } = state;
     const isPlanned = planned !== undefined && planned.untilMs > runtime.clock.nowMs();
@@ -332,7 +398,7 @@ export class MemberJobs implements Disposable {
       return undefined;
     }
     const kind = isPlanned || this.#isLastIdlePrimary(state) ? 'switchover' : 'automatic';
-    const askPurpose = kind === 'automatic' ? this.#askPurpose(priority) : undefined;
+    const askPurpose = kind === 'automatic' ? purpose : undefined;
     const decision = await runElection(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;
     if (askPurpose === 'election' && (rule === 'not-eligible' || rule === 'no-data')) {
@@ -350,9 +416,7 @@ export class MemberJobs implements Disposable {
     if (priority === 'peer') {
       return undefined;
     }
-    return priority === 'background' && this.#revisionsFingerprint === this.#revisionsAtLastAttempt
-      ? 'status'
-      : 'election';
+    return priority === 'background' && this.#isRetry ? 'status' : 'election';
   }
 
   /** A member that cannot become primary wakes those that can, because their databases may be idle. The next attempt repeats the calls. */

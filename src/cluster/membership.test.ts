@@ -7,7 +7,7 @@ import { createSeededRandom, nodeFileSystem, nullLogger, type Runtime } from '..
 import type { GroupState } from './group-state.ts';
 import { GroupStore } from './group-store.ts';
 import { type EpochEntry, NodeStore } from './leases/node-store.ts';
-import { Membership } from './membership.ts';
+import { Membership, type MembershipOptions } from './membership.ts';
 import { NodeCoordination } from './node-coordination.ts';
 import { HeartbeatWatch } from './primary-tracker.ts';
 import type { GroupConfig, GroupMember, GroupPeers, MemberDatabase } from './types.ts';
@@ -50,8 +50,8 @@ class NotingDatabase {
   readonly asked: string[] = [];
   role: 'primary' | 'replica' = 'primary';
   readonly hasDiverged = false;
-  readonly isOpen = true;
-  readonly isIdle = false;
+  isOpen = true;
+  isIdle = false;
   #isFullFor: number;
 
   constructor(isFullFor: number) {
@@ -85,6 +85,12 @@ class NotingDatabase {
     return 0;
   }
 
+  async catchUpWithBucket(): Promise<void> {}
+
+  unusedMs(): number {
+    return 0;
+  }
+
   async lead(): Promise<void> {
     this.role = 'primary';
   }
@@ -106,13 +112,13 @@ async function startAnna(
   database: NotingDatabase,
   leaseMs = 1_000,
   peers: Partial<GroupPeers> = {},
-  members = config.members,
+  { changes = {}, leadingNodeId }: { changes?: Partial<GroupConfig> } & Pick<MembershipOptions, 'leadingNodeId'> = {},
 ) {
   const time = new SimulatedTime();
   const coordinator = directCoordinator(new CoordinatorServer(time));
   const store = new GroupStore(coordinator, 'db');
   const failover = { automatic: true, leaseMs };
-  const acquiredRevision = (await store.create({ ...config, members, failover }, 'bert')) as number;
+  const acquiredRevision = (await store.create({ ...config, ...changes, failover }, 'bert')) as number;
   const heartbeat = { nodeId: 'bert', term: acquiredRevision, tipTxId: 1, atMs: 0, count: 1, resigned: false };
   await store.sendHeartbeat(acquiredRevision, heartbeat);
   const node = { nodeId: 'anna', runtime: runtimeOn(time), peers: peers as GroupPeers };
@@ -128,6 +134,7 @@ async function startAnna(
     database: 'db',
     coordination,
     local: database as unknown as MemberDatabase,
+    leadingNodeId,
     onDecision: () => {},
     onPrimary: () => {},
   });
@@ -254,6 +261,89 @@ test('after the coordinator was restored from an old copy, terms are still above
   assert.equal((changed?.termBase ?? 0) + revisions.term, term);
 });
 
+const bucketAcks = { ...config.acks, level: { kind: 'bucket' }, hasBucket: true } as const;
+
+/** The role in a group with a bucket is vacant. The other members answer with the log of anna, plus `aheadBy` transactions. */
+async function vacantInBucket(members: GroupMember[], { isIdle = false, aheadBy = 0, leading = { nodeId: 'anna' } }) {
+  const database = Object.assign(new NotingDatabase(0), { role: 'replica', isIdle, isOpen: !isIdle });
+  const position = { ...database.position(), durable: { term: 1, txId: 1 + aheadBy } };
+  const questions: string[] = [];
+  const requestView: GroupPeers['requestView'] = async ({ nodeId }, _database, purpose) => {
+    questions.push(`${nodeId} ${purpose}`);
+    return { nodeId, role: 'replica', position };
+  };
+  const { time, store, acquiredRevision, heartbeat, membership } = await startAnna(
+    database,
+    5_000,
+    { requestView, requestPromise: async () => position },
+    { changes: { members, acks: bucketAcks }, leadingNodeId: () => leading.nodeId },
+  );
+  await store.resign(acquiredRevision, heartbeat);
+  const isElectedWithin = async (durationMs: number) => {
+    const isElected = () => membership.primary?.isSelf === true;
+    time.after(0, world, () => {});
+    await time.run(time.nowMs + durationMs, () => {}, isElected);
+    return isElected();
+  };
+  const open = () => {
+    Object.assign(database, { isIdle: false, isOpen: true });
+    membership.onDatabaseOpened();
+  };
+  return { questions, isElectedWithin, open, membership };
+}
+
+test('with a bucket, the member that opens an idle group leads it, although another one would win by its id', async () => {
+  const { questions, isElectedWithin, open } = await vacantInBucket([member('anna'), member('adam')], { isIdle: true });
+  assert.equal(await isElectedWithin(1_000), false);
+  open();
+  assert.equal(await isElectedWithin(1_000), true);
+  assert.deepEqual(questions, ['adam status']);
+});
+
+test('that member still defers to a longer log or a higher priority, and wakes the better candidate', async () => {
+  for (const [aheadBy, priority] of [
+    [1, 0],
+    [0, 1],
+  ] as const) {
+    const members = [member('anna'), { ...member('bert'), priority }];
+    const { questions, isElectedWithin, open } = await vacantInBucket(members, { isIdle: true, aheadBy });
+    await isElectedWithin(1_000);
+    open();
+    assert.equal(await isElectedWithin(1_000), false);
+    assert.deepEqual(questions.slice(0, 2), ['bert status', 'bert election']);
+  }
+});
+
+test('a member leaves its idle group to the leading node until a client of its own waits', async () => {
+  const options = { isIdle: true, leading: { nodeId: 'cleo' } };
+  const { questions, isElectedWithin, open, membership } = await vacantInBucket(
+    [member('anna'), member('cleo')],
+    options,
+  );
+  await isElectedWithin(1_000);
+  open();
+  assert.equal(await isElectedWithin(2_000), false);
+  assert.deepEqual(questions, ['cleo election']);
+  membership.requestPrimary();
+  assert.equal(await isElectedWithin(1_000), true);
+});
+
+test('with a bucket, a learner leaves a vacant role to the leading node, but only for a lease', async () => {
+  const members = [{ ...member('anna'), learner: true }, member('cleo')];
+  const { questions, isElectedWithin } = await vacantInBucket(members, { leading: { nodeId: 'cleo' } });
+  assert.equal(await isElectedWithin(4_000), false);
+  assert.deepEqual(questions, ['cleo election']);
+  assert.equal(await isElectedWithin(4_000), true);
+});
+
+test('a learner stops waiting for the leading node when that hands over', async () => {
+  const leading = { nodeId: 'cleo' };
+  const { isElectedWithin } = await vacantInBucket([{ ...member('anna'), learner: true }, member('cleo')], { leading });
+  assert.equal(await isElectedWithin(1_000), false);
+  leading.nodeId = 'anna';
+  assert.equal(await isElectedWithin(1_000), true);
+});
+
 function state(term: number, leader: number): GroupState {
   return {
     config: undefined,
@@ -294,7 +384,7 @@ test('without a primary, a candidate stays open if a member of an earlier versio
     database.role = 'replica';
     const requestView = () => Promise.reject(new QuorateError('UNAVAILABLE', 'it is busy'));
     const members = [member('anna'), member('bert'), cleo];
-    const { time, membership } = await startAnna(database, 1_000, { requestView }, members);
+    const { time, membership } = await startAnna(database, 1_000, { requestView }, { changes: { members } });
     // Bert sends no further heartbeat. Like earlier versions, cleo has no entry among the nodes in the coordinator.
     await time.run(time.nowMs + 5_000, () => {});
     assert.equal(membership.primary, undefined);

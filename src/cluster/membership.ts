@@ -45,6 +45,8 @@ export interface MembershipOptions {
   readonly mayVote?: (() => boolean) | undefined;
   /** False while the node leaves automatic elections to another one. Default: always true. */
   readonly isCandidate?: (() => boolean) | undefined;
+  /** With a bucket: the primary of `systemdb`, which usually has run the longest and leads the other databases, too. */
+  readonly leadingNodeId?: (() => string | undefined) | undefined;
   /** Called for each election of this member whose result differs from the previous one. */
   readonly onDecision: (decision: Decision) => void;
   /** Called at intervals while this member is primary and its database is open; several times a second if it has learners. */
@@ -653,6 +655,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       hasConfirmedPrimary: this.#hasConfirmedPrimary,
       hasLostLease: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
       askPurpose,
+      winsTies: this.#jobs.claimsIdleGroup,
       slackMs: coordination.slackMs,
       // A late renewal is no reason for a heartbeat: nothing renews a term while it changes back, so a slow coordinator would cost the role.
       lease: () => coordination.nodeLeaseFor(config)?.currentEpoch,

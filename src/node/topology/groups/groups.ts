@@ -367,6 +367,7 @@ export class Groups implements AsyncDisposable {
       runtime,
       mayVote: () => this.policy.mayVote,
       isCandidate: () => !this.#isStopping && this.policy.isCandidate,
+      leadingNodeId: () => this.policy.automaticMembership && this.currentPrimaryOf(systemDatabaseName),
       local: databases.isInGroup(name) ? this.#localMemberOf(name) : undefined,
       onDecision: (decision) => this.#events.onElectionDecided(membership.store, decision),
       onLeading: (config) => {

@@ -108,7 +108,7 @@ export class LocalMember implements MemberDatabase {
     const { openDatabase, idleSummary } = this.#managed;
     if (idleSummary !== undefined) {
       // The term of the last transaction stands in for the promised term, which is on disk. Elections do not rely on it: a member opens the
-      // database before it answers a candidate.
+      // database before it promises a term, and refuses one that is too low.
       const { shown, positions } = idleSummary;
       return {
         promisedTerm: shown.term,
