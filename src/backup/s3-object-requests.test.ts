@@ -126,6 +126,19 @@ test('direct requests are signed for the region and the time that the SDK has le
   assert.ok((store.clockMs ?? 0) >= clockMs + 30_000);
 });
 
+test('a direct request with an outdated signature is sent again, so that the SDK does not blame its own', async (t) => {
+  for (const fault of [refusal(400, 'ExpiredToken'), refusal(403, 'RequestTimeTooSkewed')]) {
+    const answers: (typeof fault)[] = [];
+    const { store, requests, metered } = await openStore(t, () => answers.shift(), true);
+    await store.create('a', new Uint8Array(100_000));
+    const earlierCount = requests.length;
+    answers.push(fault);
+    assert.equal(await store.create('b', new Uint8Array(1)), true);
+    assert.deepEqual(requests.slice(earlierCount, earlierCount + 2).map(isDirect), [true, false]);
+    assert.equal(metered.length, requests.length);
+  }
+});
+
 test('direct requests that succeed let the SDK retry again after an outage', async (t) => {
   let failureCount = 0;
   const { store, requests } = await openStore(t, () =>

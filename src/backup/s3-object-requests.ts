@@ -49,13 +49,25 @@ interface ObjectRequest {
 }
 
 /** The outcome of a direct request. Only a usual one has a `result`. */
-type Attempt<Result> = { readonly result: Result } | { readonly response: SdkResponse } | { readonly failure: unknown };
+type Attempt<Result> = { readonly result: Result } | UnusualAnswer | { readonly failure: unknown };
+
+interface UnusualAnswer {
+  /** The SDK can read its body again. */
+  readonly response: SdkResponse;
+  readonly text: string;
+}
 
 /** Reads the content of an object whose answer has begun. */
 type ContentReader = () => Promise<Uint8Array | undefined>;
 
 /** Finds the region in a signature. Other kinds of signatures, such as those of directory buckets, are left to the SDK. */
 const signaturePattern = /^AWS4-HMAC-SHA256 Credential=[^/]+\/\d+\/([^/]+)\/s3\/aws4_request,/;
+
+/**
+ * The refusals that are not passed on to the SDK. It would blame its current credentials or clock offset for them, which can be newer than
+ * those of the refused request.
+ */
+const outdatedSignaturePattern = /<Code>(ExpiredToken|RequestTimeTooSkewed)<\/Code>/;
 
 /** See the top of this file. Both methods throw the errors of the SDK. */
 export class ObjectRequests {
@@ -77,9 +89,9 @@ export class ObjectRequests {
         if (response.statusCode === 200) {
           return { result: () => client.config.streamCollector(response.body) };
         }
-        const { text, unread } = await this.#readBody(response);
-        const isMissing = response.statusCode === 404 && text.includes('<Code>NoSuchKey</Code>');
-        return isMissing ? { result: undefined } : { response: unread };
+        const answer = await this.#readBody(response);
+        const isMissing = response.statusCode === 404 && answer.text.includes('<Code>NoSuchKey</Code>');
+        return isMissing ? { result: undefined } : answer;
       },
     );
     if (attempt !== undefined && 'result' in attempt) {
@@ -97,8 +109,8 @@ export class ObjectRequests {
     const request = { method: 'PUT', key, headers: creationHeaders(body), body } as const;
     const attempt = await this.#tryDirectly(request, options, async (response) => {
       // S3 can report an error in the body of an answer with the status 200.
-      const { text, unread } = await this.#readBody(response);
-      return response.statusCode === 200 && text === '' ? { result: undefined } : { response: unread };
+      const answer = await this.#readBody(response);
+      return response.statusCode === 200 && answer.text === '' ? { result: undefined } : answer;
     });
     if (attempt !== undefined && 'result' in attempt) {
       return;
@@ -109,7 +121,7 @@ export class ObjectRequests {
     await client.send(command, options);
   }
 
-  /** Returns undefined if nothing was sent. */
+  /** Returns undefined if the SDK has to send the request itself. */
   async #tryDirectly<Result>(
     request: ObjectRequest,
     options: RequestOptions,
@@ -125,9 +137,13 @@ export class ObjectRequests {
       const recordSuccess = await this.#beginInRetryQuota();
       const { response } = await client.config.requestHandler.handle(signed, options);
       const attempt = await interpret(response);
+      const kind = request.method === 'GET' ? 'read' : 'write';
       if ('result' in attempt) {
         recordSuccess();
-        onDirectAnswer(request.method === 'GET' ? 'read' : 'write', response);
+        onDirectAnswer(kind, response);
+      } else if ('text' in attempt && outdatedSignaturePattern.test(attempt.text)) {
+        onDirectAnswer(kind, response);
+        return undefined;
       }
       return attempt;
     } catch (failure) {
@@ -160,11 +176,10 @@ export class ObjectRequests {
     return () => strategy.recordSuccess(token);
   }
 
-  /** Returns the body as text, and a copy of the response from which the SDK can read it again. */
-  async #readBody(response: SdkResponse): Promise<{ text: string; unread: SdkResponse }> {
+  async #readBody(response: SdkResponse): Promise<UnusualAnswer> {
     const bytes = Buffer.from(await this.#options.client.config.streamCollector(response.body));
     const unread = Object.assign(response, { body: Readable.from([bytes], { objectMode: false }) });
-    return { text: bytes.toString(), unread };
+    return { response: unread, text: bytes.toString() };
   }
 
   /** The last middleware of a command. It replays the direct attempt, if any, and learns the route from later ones. */
