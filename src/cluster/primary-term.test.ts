@@ -143,7 +143,7 @@ test('a primary that leaves its group does not count as a holder, and resigns be
   assert.deepEqual(steps, ['configure', 'resign', 'resume']);
 });
 
-test('in a bucket, a new voter pauses writes only at a level that waits for members', async () => {
+test('in a bucket, a new voter pauses writes unless each of them waits for its upload', async () => {
   const stepsOfPromotion = async (level: string, nextLevel = level) => {
     const steps: string[] = [];
     const note = (step: string) => async () => steps.push(step);
@@ -177,7 +177,8 @@ test('in a bucket, a new voter pauses writes only at a level that waits for memb
     return steps.join(', ');
   };
   assert.equal(await stepsOfPromotion('bucket'), 'configure, acks');
-  assert.equal(await stepsOfPromotion('async'), 'configure, acks');
+  // A write can ask for members itself. When the group changes, it waits for them no longer, so the bucket must have it.
+  assert.equal(await stepsOfPromotion('async'), 'pause, upload, configure, acks, resume');
   assert.equal(await stepsOfPromotion('quorum'), 'pause, configure, acks, resume');
   assert.equal(await stepsOfPromotion('quorum', 'bucket'), 'pause, upload, configure, acks, resume');
 });

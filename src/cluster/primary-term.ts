@@ -327,10 +327,9 @@ function ackRulesOf(config: GroupConfig): unknown {
   return { acks: config.acks, counted: config.members.filter(countsForAcks).map(({ nodeId }) => nodeId) };
 }
 
-/** At the levels `bucket` and `async` in a bucket, neither writes nor elections wait for a member, so members change without a pause. */
+/** At the level `bucket`, every write waits for its upload and no election for a member, so members change without a pause. */
 function changesOnlyUnawaitedMembers({ acks }: GroupConfig, next: GroupConfig): boolean {
-  const awaitsNoMember = acks.hasBucket === true && (acks.level.kind === 'bucket' || acks.level.kind === 'async');
-  return awaitsNoMember && isDeepStrictEqual(acks, next.acks);
+  return acks.hasBucket === true && acks.level.kind === 'bucket' && isDeepStrictEqual(acks, next.acks);
 }
 
 function targetOf(members: readonly GroupMember[], to: string, selfId: string): GroupMember {
