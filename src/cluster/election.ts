@@ -41,6 +41,7 @@ import {
   type Decision,
   describeView,
   type ElectionKind,
+  hasGivenUpRole,
   isAhead,
   lacksData,
   mayBeElected,
@@ -462,14 +463,16 @@ class Election {
   }
 
   #isBetterCandidate({ member, view }: MemberAnswer, ownPosition: MemberPosition): boolean {
-    const { self, winsTies = false } = this.#context;
+    const { self, state, winsTies = false } = this.#context;
     const position = view?.position;
     if (!mayBeElected(member) || position === undefined) {
       return false;
     }
     const winsOnlyById = !isAhead(position, ownPosition) && member.priority <= self.priority;
     const isRankedFirst = compareCandidates({ member, position }, { member: self, position: ownPosition }) < 0;
-    return isRankedFirst && !(winsTies && winsOnlyById);
+    // A member that fails after each of its elections would otherwise keep all others out, because each new term restarts their wait.
+    const losesTies = winsTies || hasGivenUpRole(state.leader, member);
+    return isRankedFirst && !(losesTies && winsOnlyById);
   }
 
   #checkPrimaryIsGone(answers: readonly MemberAnswer[]): void {

@@ -13,7 +13,13 @@ import type { KnownGroup } from './known-group.ts';
 import type { NodeLease } from './leases/node-lease.ts';
 import type { NodeCoordination } from './node-coordination.ts';
 import type { PrimaryTerm } from './primary-term.ts';
-import { type Decision, type ElectionKind, mayBeElected, mayLeadFromBucket } from './promotion-rules.ts';
+import {
+  type Decision,
+  type ElectionKind,
+  hasGivenUpRole,
+  mayBeElected,
+  mayLeadFromBucket,
+} from './promotion-rules.ts';
 import type { GroupMember, GroupPeers, MemberDatabase, ViewRequestPurpose } from './types.ts';
 
 interface MemberJobsOptions {
@@ -102,12 +108,16 @@ export class MemberJobs implements Disposable {
   get claimsIdleGroup(): boolean {
     const { state, ownMember } = this.#options.group;
     const config = state?.config;
-    // At the level `async`, the last primary may have acknowledged writes that the bucket lacks.
-    const hasAllInBucket = config !== undefined && mayLeadFromBucket(config) && config.acks.level.kind !== 'async';
+    const hasAllInBucket = config !== undefined && mayLeadFromBucket(config) && !this.#lastPrimaryMayHaveMore;
     return this.#wasIdle && hasAllInBucket && ownMember !== undefined && mayBeElected(ownMember);
   }
 
-  /** After a claim has failed, for example on a full disk, the last primary gets its turn. */
+  /** At the level `async`, the last primary may have acknowledged writes that no other member has, nor the bucket. */
+  get #lastPrimaryMayHaveMore(): boolean {
+    return this.#options.group.state?.config?.acks.level.kind === 'async';
+  }
+
+  /** After a claim has been refused, the last primary gets its turn. */
   get #isFirstClaim(): boolean {
     return this.claimsIdleGroup && !this.#isRetry;
   }
@@ -327,7 +337,10 @@ export class MemberJobs implements Disposable {
     const { group, nodeId, leadingNodeId } = this.#options;
     const { state, ownMember } = group;
     const leading = state?.config?.members.find((member) => member.nodeId === leadingNodeId?.());
-    if (leading === undefined || ownMember === undefined || leading.nodeId === nodeId || !mayBeElected(leading)) {
+    if (leading === undefined || ownMember === undefined || leading.nodeId === nodeId) {
+      return undefined;
+    }
+    if (!mayBeElected(leading) || hasGivenUpRole(state?.leader, leading) || this.#lastPrimaryMayHaveMore) {
       return undefined;
     }
     const isIndifferent = this.claimsIdleGroup && !this.#isClientWaiting && ownMember.priority <= leading.priority;

@@ -264,7 +264,10 @@ test('after the coordinator was restored from an old copy, terms are still above
 const bucketAcks = { ...config.acks, level: { kind: 'bucket' }, hasBucket: true } as const;
 
 /** The role in a group with a bucket is vacant. The other members answer with the log of anna, plus `aheadBy` transactions. */
-async function vacantInBucket(members: GroupMember[], { isIdle = false, aheadBy = 0, leading = { nodeId: 'anna' } }) {
+async function vacantInBucket(
+  members: GroupMember[],
+  { isIdle = false, aheadBy = 0, leading = { nodeId: 'anna' }, acks = bucketAcks as GroupConfig['acks'] },
+) {
   const database = Object.assign(new NotingDatabase(0), { role: 'replica', isIdle, isOpen: !isIdle });
   const position = { ...database.position(), durable: { term: 1, txId: 1 + aheadBy } };
   const questions: string[] = [];
@@ -276,7 +279,7 @@ async function vacantInBucket(members: GroupMember[], { isIdle = false, aheadBy 
     database,
     5_000,
     { requestView, requestPromise: async () => position },
-    { changes: { members, acks: bucketAcks }, leadingNodeId: () => leading.nodeId },
+    { changes: { members, acks }, leadingNodeId: () => leading.nodeId },
   );
   await store.resign(acquiredRevision, heartbeat);
   const isElectedWithin = async (durationMs: number) => {
@@ -289,7 +292,7 @@ async function vacantInBucket(members: GroupMember[], { isIdle = false, aheadBy 
     Object.assign(database, { isIdle: false, isOpen: true });
     membership.onDatabaseOpened();
   };
-  return { questions, isElectedWithin, open, membership };
+  return { questions, isElectedWithin, open, membership, store };
 }
 
 test('with a bucket, the member that opens an idle group leads it, although another one would win by its id', async () => {
@@ -342,6 +345,27 @@ test('a learner stops waiting for the leading node when that hands over', async 
   assert.equal(await isElectedWithin(1_000), false);
   leading.nodeId = 'anna';
   assert.equal(await isElectedWithin(1_000), true);
+});
+
+test('at the level async, a learner does not prefer the leading node to the last primary, which may have more', async () => {
+  const members = [{ ...member('anna'), learner: true }, member('cleo')];
+  const acks = { ...bucketAcks, level: { kind: 'async' } } as const;
+  const { isElectedWithin } = await vacantInBucket(members, { acks, leading: { nodeId: 'cleo' } });
+  assert.equal(await isElectedWithin(1_000), true);
+});
+
+test('a node that keeps winning the role and giving it up is preferred neither as the leading node nor by its id', async () => {
+  const members = [{ ...member('anna'), learner: true }, member('adam')];
+  const { isElectedWithin, store } = await vacantInBucket(members, { leading: { nodeId: 'adam' } });
+  let attemptCount = 0;
+  while (!(await isElectedWithin(2_000))) {
+    assert.equal(attemptCount, 0, 'anna still waits for adam');
+    attemptCount += 1;
+    const vacant = await store.read();
+    const term = (await store.acquire(vacant, 'adam', vacant.config as GroupConfig)) as number;
+    await store.resign(term, { nodeId: 'adam', term, tipTxId: 1, atMs: 0, count: 1, resigned: false });
+  }
+  assert.equal(attemptCount, 1);
 });
 
 function state(term: number, leader: number): GroupState {

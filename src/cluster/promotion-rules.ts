@@ -42,6 +42,11 @@ export function mayBeElected(member: GroupMember): boolean {
   return countsForAcks(member) && !member.nofailover;
 }
 
+/** Whether a member was the last primary, and has resigned although its database was in use, as after a failed election. */
+export function hasGivenUpRole(leader: LeaderEntry | undefined, member: GroupMember): boolean {
+  return leader?.nodeId === member.nodeId && leader.resigned && leader.idleAt === undefined;
+}
+
 /** Why a member cannot become primary now; undefined if it can. `isManual` is true for every election that is not automatic. */
 export function whyIneligible(
   member: GroupMember,
