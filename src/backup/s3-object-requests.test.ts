@@ -1,5 +1,6 @@
 /** Compares the direct requests of `ObjectRequests` with those of the AWS SDK. Real servers check their signatures in test/backup. */
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -75,6 +76,11 @@ function isDirect({ headers }: IncomingMessage): boolean {
   return headers['amz-sdk-request'] === undefined;
 }
 
+/** A failed assertion would exhaust the memory while it describes the difference between the contents themselves. */
+function digestOf(content: Uint8Array): string {
+  return hash('sha256', content);
+}
+
 for (const seed of seedRange(2)) {
   test(`direct requests, their retries and their errors are those of the SDK (seed ${seed})`, async (t) => {
     const env = { ...process.env };
@@ -90,7 +96,7 @@ for (const seed of seedRange(2)) {
         const content = Buffer.alloc(random.pick([0, 1, 300, 100_000]), random.int(0, 1));
         const answer = random.chance(0.5)
           ? store.create(key, content)
-          : store.read(key).then((bytes) => bytes && Buffer.from(bytes));
+          : store.read(key).then((bytes) => bytes && digestOf(bytes));
         results.push(await answer.catch(({ code, hint }: QuorateError) => ({ code, hint })));
       }
       const sent = requests.map(({ method, url, headers }) => ({
@@ -98,7 +104,8 @@ for (const seed of seedRange(2)) {
         url,
         headers: Object.fromEntries(Object.entries(headers).filter(([name]) => !ignoredHeaders.test(name))),
       }));
-      return { outcome: { results, objects, sent, metered }, directCount: requests.filter(isDirect).length };
+      const stored = [...objects].map(([path, content]) => [path, digestOf(content)]);
+      return { outcome: { results, stored, sent, metered }, directCount: requests.filter(isDirect).length };
     };
     const bySdk = await run('direct-s3-requests');
     const direct = await run('');

@@ -54,7 +54,8 @@ type Attempt<Result> = { readonly result: Result } | UnusualAnswer | { readonly 
 interface UnusualAnswer {
   /** The SDK can read its body again. */
   readonly response: SdkResponse;
-  readonly text: string;
+  /** Undefined if the body has ended too early. */
+  readonly text: string | undefined;
 }
 
 /** Reads the content of an object whose answer has begun. */
@@ -90,7 +91,7 @@ export class ObjectRequests {
           return { result: () => client.config.streamCollector(response.body) };
         }
         const answer = await this.#readBody(response);
-        const isMissing = response.statusCode === 404 && answer.text.includes('<Code>NoSuchKey</Code>');
+        const isMissing = response.statusCode === 404 && answer.text?.includes('<Code>NoSuchKey</Code>');
         return isMissing ? { result: undefined } : answer;
       },
     );
@@ -141,7 +142,7 @@ export class ObjectRequests {
       if ('result' in attempt) {
         recordSuccess();
         onDirectAnswer(kind, response);
-      } else if ('text' in attempt && outdatedSignaturePattern.test(attempt.text)) {
+      } else if ('text' in attempt && outdatedSignaturePattern.test(attempt.text ?? '')) {
         onDirectAnswer(kind, response);
         return undefined;
       }
@@ -177,9 +178,13 @@ export class ObjectRequests {
   }
 
   async #readBody(response: SdkResponse): Promise<UnusualAnswer> {
-    const bytes = Buffer.from(await this.#options.client.config.streamCollector(response.body));
-    const unread = Object.assign(response, { body: Readable.from([bytes], { objectMode: false }) });
-    return { response: unread, text: bytes.toString() };
+    const content = this.#options.client.config.streamCollector(response.body).then((bytes) => Buffer.from(bytes));
+    const text = await content.then(String, () => undefined);
+    // The status decides whether the SDK retries, so it gets the response also if the body fails.
+    const replay = async function* () {
+      yield await content;
+    };
+    return { response: Object.assign(response, { body: Readable.from(replay(), { objectMode: false }) }), text };
   }
 
   /** The last middleware of a command. It replays the direct attempt, if any, and learns the route from later ones. */
