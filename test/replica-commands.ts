@@ -30,9 +30,9 @@ export const lines = ({ stdout }: CommandResult) =>
     .split('\n')
     .map((line) => JSON.parse(line));
 
-/** Changes the file of a stopped server as a person would who should not. */
+/** Changes a file of a server as a person would who should not. The scrub of a running server locks even an idle file for a moment. */
 export function edit(fixture: ServerFixture, name: string, sql: string, database = 'defaultdb'): void {
-  const db = new DatabaseSync(sqliteFile(path.join(fixture.root, name), database));
+  const db = new DatabaseSync(sqliteFile(path.join(fixture.root, name), database), { timeout: 30_000 });
   db.exec(sql);
   db.close();
 }
