@@ -146,6 +146,17 @@ test('a direct request with an outdated signature is sent again, so that the SDK
   }
 });
 
+test('a store that writes once does not repeat a direct write whose answer ends too early', async (t) => {
+  const answers: (typeof faults)[number][] = [];
+  const { store, requests } = await openStore(t, () => answers.shift(), true);
+  await store.create('a', new Uint8Array(100_000));
+  const earlierCount = requests.length;
+  answers.push((response) => response.writeHead(200, { 'content-length': 8 }).write('half', () => response.destroy()));
+  await assert.rejects(store.create('b', new Uint8Array(1)), { code: 'BACKUP_UNAVAILABLE' });
+  const writes = requests.slice(earlierCount).filter(({ method }) => method === 'PUT');
+  assert.deepEqual(writes.map(isDirect), [true]);
+});
+
 test('direct requests that succeed let the SDK retry again after an outage', async (t) => {
   let failureCount = 0;
   const { store, requests } = await openStore(t, () =>
