@@ -159,6 +159,40 @@ test('writes behind a blocked one ask for no more than the new settings do', asy
   assert.equal(shown(database), 4);
 });
 
+test('a write keeps its own level while members come and go, as long as enough are left', async () => {
+  using folder = new TestFolder();
+  await using database = await open(folder, { members: ['berlin', 'paris'] });
+  const inLog = write(database, { kind: 'sync', acks: 1 });
+  await logged(database, 2);
+  const queued = write(database, { kind: 'applied', acks: 2 });
+  for (const members of [['berlin', 'paris', 'rome'], ['paris', 'rome'], ['rome']]) {
+    await database.updateSettings(withAcks({ members }));
+    await acknowledge(database, [1]);
+    assert.deepEqual([inLog.isAnswered, queued.isAnswered, shown(database)], [false, false, 0], members.join());
+  }
+  await acknowledge(database, [2]);
+  await logged(database, 3);
+  await acknowledge(database, [3]);
+  assert.deepEqual([(await inLog.result).acks, (await queued.result).acks], [1, 1]);
+});
+
+test('a write that has waited for the last member waits for the bucket instead, also at the level async', async () => {
+  using folder = new TestFolder();
+  await using database = await open(folder, { members: ['berlin'], hasBucket: true });
+  const inLog = write(database, { kind: 'sync', acks: 1 });
+  await logged(database, 2);
+  const queued = write(database, { kind: 'sync', acks: 1 });
+  await database.updateSettings(withAcks({ members: [], hasBucket: true }));
+  for (const [index, pending] of [inLog, queued].entries()) {
+    const txId = 2 + index;
+    await logged(database, txId);
+    await acknowledge(database, []);
+    assert.equal(pending.isAnswered, false);
+    database.uploadAcks.confirm(txId);
+    assert.equal((await pending.result).position.txId, txId);
+  }
+});
+
 test('clients that wait until replicas show a transaction are released by new settings', async () => {
   using folder = new TestFolder();
   await using database = await open(folder, { level: { kind: 'applied', acks: 1 } });

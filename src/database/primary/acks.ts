@@ -1,4 +1,5 @@
 /** Translates acknowledgement levels (async, sync, quorum, applied, bucket) into numbers of replicas, and compares those with their positions. */
+import { isDeepStrictEqual } from 'node:util';
 import { QuorateError } from '../../errors/interface.ts';
 import type { AckLevel, AckSettings } from '../types.ts';
 
@@ -22,6 +23,21 @@ export function weakerAckRule(waiting: AckRule, database: AckRule): AckRule {
   const applied = Math.min(waiting.applied, database.applied);
   const needsUpload = waiting.needsUpload || (database.needsUpload && durable < waiting.durable);
   return needsUpload ? { durable, applied, needsUpload } : { durable, applied };
+}
+
+/**
+ * The most that waiting transactions need after a change of the settings. Members also change without an operator, so that alone lowers a
+ * transaction's own level only as far as the remaining members or the new rule of the database require.
+ */
+export function maxAckRuleAfter(before: AckSettings, after: AckSettings): AckRule {
+  const ruleOf = (settings: AckSettings) => ackRuleOf(settings.level, settings.members, settings);
+  const rule = ruleOf(after);
+  const changesOnlyMembers = isDeepStrictEqual({ ...before, members: after.members }, after);
+  if (!changesOnlyMembers || rule.durable < ruleOf(before).durable) {
+    return rule;
+  }
+  const replicas = Math.max(rule.durable, after.members.length);
+  return { durable: replicas, applied: replicas, needsUpload: after.hasBucket === true };
 }
 
 const bucketRule: AckRule = { durable: 0, applied: 0, needsUpload: true };

@@ -38,7 +38,7 @@ import {
 import { type QueuedRequest, WriterQueue } from '../writer/writer-queue.ts';
 import type { PendingCall, WriterRole, WriterServices } from '../writer/writer-role.ts';
 import { AckMonitor } from './ack-monitor.ts';
-import { defaultAckSettings } from './acks.ts';
+import { defaultAckSettings, maxAckRuleAfter } from './acks.ts';
 import { startTerm } from './empty-records.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
@@ -141,12 +141,13 @@ export class PrimaryRole implements WriterRole {
     this.commitAcknowledged();
   }
 
-  /** Changes the settings. Waiting transactions need no more than these, whatever their clients asked for. */
-  configureAcks(settings: AckSettings | undefined): void {
-    if (!isDeepStrictEqual(settings ?? defaultAckSettings, this.#acks.settings)) {
+  /** Changes the settings, which can release waiting transactions. */
+  configureAcks(settings: AckSettings = defaultAckSettings): void {
+    if (!isDeepStrictEqual(settings, this.#acks.settings)) {
+      const maxRule = maxAckRuleAfter(this.#acks.settings, settings);
       this.#acks.configure(settings);
-      this.#pipeline.lowerAckRequirements(this.#acks.rule(undefined));
-      this.#queue.lowerAckRequirements(this.#acks.rule(undefined));
+      this.#pipeline.lowerAckRequirements(maxRule);
+      this.#queue.lowerAckRequirements(maxRule);
     }
     this.commitAcknowledged();
   }
