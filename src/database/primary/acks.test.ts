@@ -176,6 +176,62 @@ test('a write keeps its own level while members come and go, as long as enough a
   assert.deepEqual([(await inLog.result).acks, (await queued.result).acks], [1, 1]);
 });
 
+const quorum = { kind: 'quorum' } as const;
+const three = ['berlin', 'paris', 'rome'];
+/** Changes of the settings, the level of a write, and the number of replicas that it needs afterwards. */
+const stricterSettings: Record<
+  string,
+  readonly [Partial<AckSettings>, Partial<AckSettings>, AckLevel | undefined, number]
+> = {
+  'a second member joins': [{}, { level: quorum, members: ['berlin'] }, undefined, 1],
+  'a fourth member joins': [
+    { level: quorum, members: three.slice(1) },
+    { level: quorum, members: three },
+    undefined,
+    2,
+  ],
+  'the quorum of its own level grows': [{ members: three.slice(1) }, { members: three }, quorum, 2],
+  'the level is raised': [{ members: three }, { level: quorum, members: three }, undefined, 2],
+};
+
+for (const [change, [before, after, level, needed]] of Object.entries(stricterSettings)) {
+  test(`a write that is queued while ${change} needs the new quorum`, async () => {
+    using folder = new TestFolder();
+    await using database = await open(folder, before);
+    await database.leadership.pauseWrites(60_000, 'logged');
+    const queued = write(database, level);
+    await database.updateSettings(withAcks(after));
+    await database.leadership.resumeWrites();
+    await logged(database, 2);
+    await acknowledge(database, Array(needed - 1).fill(2));
+    assert.deepEqual([queued.isAnswered, shown(database)], [false, 0]);
+    await acknowledge(database, Array(needed).fill(2));
+    assert.equal((await queued.result).acks, needed);
+  });
+}
+
+const changesOfMembers = {
+  'a second member joins': [{}, { level: quorum, members: ['berlin'] }],
+  'the quorum becomes smaller': [
+    { level: quorum, members: three },
+    { level: quorum, members: three.slice(1) },
+  ],
+};
+
+for (const [change, [before = {}, after = {}]] of Object.entries(changesOfMembers)) {
+  test(`a write at the level applied still waits until a replica shows it after ${change}`, async () => {
+    using folder = new TestFolder();
+    await using database = await open(folder, before);
+    const pending = write(database, { kind: 'applied', acks: 1 });
+    await logged(database, 2);
+    await database.updateSettings(withAcks(after));
+    await acknowledge(database, [2], [1]);
+    assert.equal(pending.isAnswered, false);
+    await acknowledge(database, [2], [2]);
+    assert.equal((await pending.result).position.txId, 2);
+  });
+}
+
 test('a write that has waited for the last member waits for the bucket instead, also at the level async', async () => {
   using folder = new TestFolder();
   await using database = await open(folder, { members: ['berlin'], hasBucket: true });
@@ -193,16 +249,18 @@ test('a write that has waited for the last member waits for the bucket instead, 
   }
 });
 
-test('clients that wait until replicas show a transaction are released by new settings', async () => {
-  using folder = new TestFolder();
-  await using database = await open(folder, { level: { kind: 'applied', acks: 1 } });
-  const pending = write(database);
-  await logged(database, 2);
-  await acknowledge(database, [2], [1]);
-  assert.deepEqual([pending.isAnswered, shown(database)], [false, 1]);
-  await database.updateSettings(withAcks({ level: { kind: 'sync', acks: 1 } }));
-  assert.equal((await pending.result).acks, 1);
-});
+for (const settings of [{ level: { kind: 'sync', acks: 1 } }, { level: quorum, members: ['berlin'] }] as const) {
+  test(`clients that wait until replicas show a transaction are released by the level ${settings.level.kind}`, async () => {
+    using folder = new TestFolder();
+    await using database = await open(folder, { level: { kind: 'applied', acks: 1 } });
+    const pending = write(database);
+    await logged(database, 2);
+    await acknowledge(database, [2], [1]);
+    assert.deepEqual([pending.isAnswered, shown(database)], [false, 1]);
+    await database.updateSettings(withAcks(settings));
+    assert.equal((await pending.result).acks, 1);
+  });
+}
 
 test('a delayed answer counts a replica that has acknowledged the write and then disconnected', async () => {
   using folder = new TestFolder();

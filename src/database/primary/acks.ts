@@ -30,14 +30,44 @@ export function weakerAckRule(waiting: AckRule, database: AckRule): AckRule {
  * transaction's own level only as far as the remaining members or the new rule of the database require.
  */
 export function maxAckRuleAfter(before: AckSettings, after: AckSettings): AckRule {
-  const ruleOf = (settings: AckSettings) => ackRuleOf(settings.level, settings.members, settings);
-  const rule = ruleOf(after);
-  const changesOnlyMembers = isDeepStrictEqual({ ...before, members: after.members }, after);
-  if (!changesOnlyMembers || rule.durable < ruleOf(before).durable) {
+  const rule = databaseAckRule(after);
+  if (!changesOnlyMembers(before, after)) {
     return rule;
+  }
+  if (rule.durable < databaseAckRule(before).durable) {
+    return { ...rule, applied: rule.durable };
   }
   const replicas = Math.max(rule.durable, after.members.length);
   return { durable: replicas, applied: replicas, needsUpload: after.hasBucket === true };
+}
+
+function changesOnlyMembers(before: AckSettings, after: AckSettings): boolean {
+  // The only member of a group has the level `async` or `bucket` in place of `quorum`, until a second one joins.
+  const wasAlone = before.members.length === 0 && databaseAckRule(before).durable === 0;
+  const getsFirstReplica = wasAlone && after.level.kind === 'quorum';
+  const level = getsFirstReplica ? after.level : before.level;
+  return isDeepStrictEqual({ ...before, members: after.members, level }, after);
+}
+
+/**
+ * The rule of a transaction that has not started when the settings change. It can be stricter than before: the next election assumes that
+ * each later write has reached the new quorum (I1).
+ * @param maxRule the result of `maxAckRuleAfter`
+ */
+export function queuedAckRuleAfter(
+  { acks, ackLevel }: { readonly acks: AckRule; readonly ackLevel?: AckLevel | undefined },
+  settings: AckSettings,
+  maxRule: AckRule,
+): AckRule {
+  if (ackLevel === undefined) {
+    return databaseAckRule(settings);
+  }
+  const dependsOnMembers = ackLevel.kind === 'quorum' && settings.members.length > 0;
+  return weakerAckRule(dependsOnMembers ? ackRuleOf(ackLevel, settings.members, settings) : acks, maxRule);
+}
+
+function databaseAckRule(settings: AckSettings): AckRule {
+  return ackRuleOf(settings.level, settings.members, settings);
 }
 
 const bucketRule: AckRule = { durable: 0, applied: 0, needsUpload: true };
@@ -81,7 +111,7 @@ export function ackRuleOf(
 
 /** @throws QuorateError INVALID_ARGUMENT when the level needs more replicas than are named */
 export function checkAckSettings(settings: AckSettings): void {
-  ackRuleOf(settings.level, settings.members, settings);
+  databaseAckRule(settings);
 }
 
 function requiredReplicas(level: AckLevel, replicaCount: number): AckRule {

@@ -20,6 +20,7 @@ import {
   type StatementResult,
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
+import type { AckLevel } from '../types.ts';
 import type { TimedWriteStep, WriteTrace } from '../writer/write-trace.ts';
 import { type CompactResult, compactResult, expandResult } from '../writer/writer-messages.ts';
 import type { AckRule } from './acks.ts';
@@ -56,6 +57,8 @@ export interface PendingTransaction {
   readonly user?: string | undefined;
   /** Number of the client's request, if any. */
   readonly request?: number | undefined;
+  /** The level that its client has asked for. Default: that of the database. */
+  readonly ackLevel?: AckLevel | undefined;
   /** Acknowledgements that it needs. */
   readonly acks: AckRule;
   /** When the client's transaction arrived, by the monotonic clock; absent if no client waits. */

@@ -38,7 +38,7 @@ import {
 import { type QueuedRequest, WriterQueue } from '../writer/writer-queue.ts';
 import type { PendingCall, WriterRole, WriterServices } from '../writer/writer-role.ts';
 import { AckMonitor } from './ack-monitor.ts';
-import { defaultAckSettings, maxAckRuleAfter } from './acks.ts';
+import { defaultAckSettings, maxAckRuleAfter, queuedAckRuleAfter } from './acks.ts';
 import { startTerm } from './empty-records.ts';
 import { EndReasons, InteractiveSession } from './interactive-session.ts';
 import type { PendingTransaction } from './pending-transaction.ts';
@@ -147,7 +147,7 @@ export class PrimaryRole implements WriterRole {
       const maxRule = maxAckRuleAfter(this.#acks.settings, settings);
       this.#acks.configure(settings);
       this.#pipeline.lowerAckRequirements(maxRule);
-      this.#queue.lowerAckRequirements(maxRule);
+      this.#queue.updateAckRules((pending) => queuedAckRuleAfter(pending, settings, maxRule));
     }
     this.commitAcknowledged();
   }
@@ -578,6 +578,7 @@ export class PrimaryRole implements WriterRole {
       keepsResults,
       isOfClient: true,
       isGated,
+      ackLevel: acks,
       acks: rule,
       trace,
       user,

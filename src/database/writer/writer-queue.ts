@@ -1,6 +1,6 @@
 import type { QuorateError } from '../../errors/interface.ts';
 import type { AckMonitor } from '../primary/ack-monitor.ts';
-import { type AckRule, weakerAckRule } from '../primary/acks.ts';
+import type { AckRule } from '../primary/acks.ts';
 import type { PendingTransaction } from '../primary/pending-transaction.ts';
 import type { BeginOptions } from '../types.ts';
 import type { ImportSpec } from './writer-messages.ts';
@@ -119,11 +119,11 @@ export class WriterQueue {
     }
   }
 
-  /** Lowers the number of acknowledgements that waiting transactions need to this rule. */
-  lowerAckRequirements(rule: AckRule): void {
+  /** Replaces the acknowledgements that each waiting transaction needs. */
+  updateAckRules(ruleOf: (pending: PendingTransaction) => AckRule): void {
     this.unpark();
-    const relaxed = (pending: PendingTransaction) => ({ ...pending, acks: weakerAckRule(pending.acks, rule) });
-    this.#lanes.updateEntries((entry) => ('pending' in entry ? { ...entry, pending: relaxed(entry.pending) } : entry));
+    const updated = (pending: PendingTransaction) => ({ ...pending, acks: ruleOf(pending) });
+    this.#lanes.updateEntries((entry) => ('pending' in entry ? { ...entry, pending: updated(entry.pending) } : entry));
   }
 
   /** Fails all requests that have waited too long for replicas to connect. */
