@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { QuorateError } from '../errors/interface.ts';
 import { createNodeRuntime, nullLogger } from '../runtime/interface.ts';
 import type { GroupState } from './group-state.ts';
 import type { GroupStore } from './group-store.ts';
@@ -182,3 +183,102 @@ test('in a bucket, a new voter pauses writes unless each of them waits for its u
   assert.equal(await stepsOfPromotion('quorum'), 'pause, configure, acks, resume');
   assert.equal(await stepsOfPromotion('quorum', 'bucket'), 'pause, upload, configure, acks, resume');
 });
+
+interface Failures {
+  /** The error codes with which the first commits fail. */
+  readonly commits?: readonly ('COORDINATOR_UNAVAILABLE' | 'LEASE_LOST')[];
+  /** The number of the first read that shows the change. */
+  readonly visibleFromRead?: number;
+  readonly hasLeaseExpired?: boolean;
+  readonly isDiskFull?: boolean;
+}
+
+/** Removes the third member of a group, and returns the steps of the primary, followed by the code of its error. */
+async function stepsOfRemoval(third: Partial<GroupMember>, failures: Failures = {}): Promise<string> {
+  const { commits = [], visibleFromRead = Infinity, hasLeaseExpired = false, isDiskFull = false } = failures;
+  const config = {
+    database: 'shop',
+    members: [...members, { ...members[0], nodeId: 'cleo', name: 'cleo', ...third }],
+    acks: { level: { kind: 'quorum' } },
+    failover: { leaseMs: 1_500 },
+  } as unknown as GroupConfig;
+  const next = { ...config, members };
+  const steps: string[] = [];
+  const note = (step: string) => async () => steps.push(step);
+  const count = (step: string) => steps.filter((each) => each === step).length;
+  const state = { config, revisions: { config: 1 } } as GroupState;
+  const store = {
+    configureAsPrimary: async () => {
+      const code = commits[count('configure')];
+      steps.push('configure');
+      if (code !== undefined) {
+        throw new QuorateError(code, 'the commit has failed');
+      }
+    },
+    read: async () => {
+      steps.push('read');
+      return count('read') < visibleFromRead ? state : { config: next, revisions: { config: 2 } };
+    },
+  };
+  const local = {
+    replicaDurableTxId: () => 7,
+    pauseWrites: note('pause'),
+    configureAcks: async () => {
+      steps.push('acks');
+      if (isDiskFull) {
+        throw new QuorateError('DISK_FULL', 'the disk is full');
+      }
+    },
+    resumeWrites: note('resume'),
+  };
+  const lease = {
+    isValid: !hasLeaseExpired,
+    changeDuration: () => {},
+    setReplaceableByAnyNode: () => {},
+    resign: note('resign'),
+  };
+  const term = new PrimaryTerm(
+    {
+      store: store as unknown as GroupStore,
+      local: local as unknown as MemberDatabase,
+      peers: {} as GroupPeers,
+      runtime: createNodeRuntime(nullLogger),
+      nodeId: 'anna',
+      lease: lease as unknown as PrimaryLease,
+      config: () => config,
+    },
+    config,
+  );
+  await term.reconfigure(state, () => next).catch(({ code }: QuorateError) => steps.push(code));
+  return steps.join(', ');
+}
+
+test('removing a member with an old disk pauses writes, because elections need fewer answers afterwards', async () => {
+  assert.equal(await stepsOfRemoval({ learner: true }), 'configure');
+  assert.equal(await stepsOfRemoval({ learner: true, hasForgotten: true }), 'pause, configure, acks, resume');
+});
+
+test('a primary that cannot apply a stored change resigns before writes continue', async () => {
+  assert.equal(await stepsOfRemoval({}, { isDiskFull: true }), 'pause, configure, acks, resign, resume, DISK_FULL');
+});
+
+const timeout = 'COORDINATOR_UNAVAILABLE';
+const unansweredCommits: Record<string, readonly [Failures, string]> = {
+  'is applied if a read shows it': [{ commits: [timeout], visibleFromRead: 1 }, 'read, acks, resume'],
+  'is repeated if a read does not show it': [{ commits: [timeout] }, 'read, configure, acks, resume'],
+  'is applied if it arrives after the read': [
+    { commits: [timeout, 'LEASE_LOST'], visibleFromRead: 2 },
+    'read, configure, read, acks, resume',
+  ],
+  'fails if its repetition does': [{ commits: [timeout, timeout] }, `read, configure, read, resume, ${timeout}`],
+  'ends the term if the lease expires first': [
+    { commits: [timeout], hasLeaseExpired: true },
+    `resign, resume, ${timeout}`,
+  ],
+};
+
+for (const [outcome, [failures, steps]] of Object.entries(unansweredCommits)) {
+  test(`a change whose commit has no answer ${outcome}`, async () => {
+    assert.equal(await stepsOfRemoval({}, failures), `pause, configure, ${steps}`);
+  });
+}

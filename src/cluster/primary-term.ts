@@ -14,6 +14,7 @@ import {
   checkGroupConfig,
   computeQuorumSizes,
   countsForAcks,
+  countsInQuorumSize,
   mayLeadFromBucket,
   primaryAckSettings,
 } from './promotion-rules.ts';
@@ -175,7 +176,7 @@ export class PrimaryTerm {
         if (this.#countsForAcksIn(next)) {
           const stored = await this.#storeConfig(state, next);
           lease.setReplaceableByAnyNode(mayLeadFromBucket(stored));
-          await this.#configureAcks(stored);
+          await this.#configureAcks(stored).catch((error: unknown) => this.#resignAfter(error));
         } else {
           // The copy of this primary no longer counts, so it resigns: elections would assume one more holder of each write than it waits
           // for.
@@ -225,24 +226,45 @@ export class PrimaryTerm {
   }
 
   /**
-   * Stores the new configuration, and returns the one that candidates now see. If the outcome of the commit is unknown, writes stay paused
-   * until a read of the coordinator shows it; if none succeeds, the lease expires.
+   * Stores the new configuration, and returns the one that candidates now see. Writes stay paused while the outcome of a commit is unknown.
+   * A commit that a read does not show may still be on its way, so it is repeated: once either has an answer, the other cannot succeed.
    */
-  async #storeConfig(state: GroupState, next: GroupConfig): Promise<GroupConfig> {
-    const { store, runtime } = this.#options;
+  async #storeConfig(state: GroupState, next: GroupConfig, { isRepeated = false } = {}): Promise<GroupConfig> {
     try {
-      await store.configureAsPrimary(this.acquiredRevision, state, next);
+      await this.#options.store.configureAsPrimary(this.acquiredRevision, state, next);
       return next;
     } catch (error) {
-      while (isQuorateError(error) && error.code !== 'LEASE_LOST' && this.isValid) {
-        const found = await store.read().catch(() => undefined);
-        if (found !== undefined) {
-          return found.config ?? next;
-        }
-        await runtime.timers.sleep(changePolling.tickMs);
+      if (!isQuorateError(error) || (error.code === 'LEASE_LOST' && !isRepeated)) {
+        throw error;
       }
-      throw error;
+      const found = (await this.#readWhileValid()) ?? (await this.#resignAfter(error));
+      if (found.revisions.config !== state.revisions.config) {
+        return found.config ?? next;
+      }
+      if (isRepeated) {
+        throw error;
+      }
+      return await this.#storeConfig(state, next, { isRepeated: true });
     }
+  }
+
+  /** Reads the group. Returns undefined if no read succeeds before the lease expires. */
+  async #readWhileValid(): Promise<GroupState | undefined> {
+    const { store, runtime } = this.#options;
+    while (this.isValid) {
+      const found = await store.read().catch(() => undefined);
+      if (found !== undefined) {
+        return found;
+      }
+      await runtime.timers.sleep(changePolling.tickMs);
+    }
+    return undefined;
+  }
+
+  /** Resigns and throws the error, because candidates may see another write quorum than the database waits for (I1). */
+  async #resignAfter(error: unknown): Promise<never> {
+    await this.resign().catch(() => {});
+    throw error;
   }
 
   /**
@@ -324,7 +346,8 @@ export class PrimaryTerm {
 
 /** The settings that decide how many members, and which, must have a transaction. */
 function ackRulesOf(config: GroupConfig): unknown {
-  return { acks: config.acks, counted: config.members.filter(countsForAcks).map(({ nodeId }) => nodeId) };
+  const counted = config.members.filter(countsInQuorumSize).map((member) => [member.nodeId, countsForAcks(member)]);
+  return { acks: config.acks, counted };
 }
 
 /** At the level `bucket`, every write waits for its upload and no election for a member, so members change without a pause. */
