@@ -355,15 +355,17 @@ export class ChangeMerger {
     };
   }
 
-  /** Merges an insert with the hub's row that has the same key. Without other rules, the later row wins as a whole. */
+  /** Handles an insert that could not be applied as it is. */
   #mergeInsert(table: TableShape, change: MergedChange, outcome: false | QuorateError): QuorateError | undefined {
     const current = this.#hubRow(table, change) ?? this.#findByCollation(table, change);
     if (current === undefined) {
       return outcome === false ? undefined : outcome;
     }
-    if (this.#skipIfTemporaryRow(change)) {
-      return undefined;
-    }
+    return this.#skipIfTemporaryRow(change) ? undefined : this.#join(table, change, current);
+  }
+
+  /** Merges an insert with the hub's row that has the same key. Without other rules, the later row wins as a whole. */
+  #join(table: TableShape, change: MergedChange, current: StoredRow): QuorateError | undefined {
     const row = { table, key: current.key };
     const isLatest = this.#resolver.isLatest(row);
     this.#resolver.trackJoin(row);
@@ -396,9 +398,12 @@ export class ChangeMerger {
     }
     // The row gets the member's rowid if its insert is the latest, because members of earlier versions name only that rowid in later
     // updates.
-    return (
-      this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? trackApplied()
-    );
+    const violation =
+      this.#writeResolved(table, { ...update, rowid: isLatest ? change.rowid : undefined }, lost) ?? trackApplied();
+    if (violation === undefined && isRekeyed(update)) {
+      this.#resolver.trackJoinUnderNewKey(table, update);
+    }
+    return violation;
   }
 
   /** The row whose key is the same for the collations of its columns, such as NOCASE. */

@@ -249,10 +249,17 @@ export class LastChanges {
     this.#addNote(row, { kind: 'same', ...write });
   }
 
-  /** Tracks that the member has given a row a new key, under which its later changes name the row. */
-  trackRekey(row: string, newRow: string, time: ChangeTime, member: Uint8Array): void {
+  /** Tracks that the member has given a row a new key, under which its later changes name the row, and has written some columns with it. */
+  trackRekey(
+    row: string,
+    { newRow, columns }: { readonly newRow: string; readonly columns: readonly number[] },
+    time: ChangeTime,
+    member: Uint8Array,
+  ): void {
     const change = this.#stampCurrentMerge(time, member);
-    appendRowHistory(this.#rows, newRow, historyAfterKeyChange(change, this.#rows.get(row)?.columns));
+    const written = columns.map((column) => [column, change] as const);
+    const stamps = new Map([...(this.#rows.get(row)?.columns ?? []), ...written]);
+    appendRowHistory(this.#rows, newRow, historyAfterKeyChange(change, stamps));
     const memberChange = this.#memberChanges.get(memberRowId(row, member));
     if (memberChange !== undefined) {
       this.#setMemberChange(newRow, member, { ...memberChange, joinedTxId: 0, isRefused: false });

@@ -146,6 +146,15 @@ export class RowResolver {
     }
   }
 
+  /**
+   * Call this when a joined row has taken the member's spelling of its key. Unlike other new keys, that does not end the join. The row
+   * also keeps the writes that were tracked under its old key after the update.
+   */
+  trackJoinUnderNewKey(table: TableShape, update: MergedChange): void {
+    this.trackUpdate(table, update);
+    this.trackJoin({ table, key: update.newKey });
+  }
+
   /** Call this when an insert of the member is applied. */
   trackInsert(table: TableShape, { key }: RowChange): void {
     this.#insertedRows.add(rowIdentityOf(table, key));
@@ -163,7 +172,8 @@ export class RowResolver {
     const { databaseId, seenTxId, time } = this.#transaction;
     const newRow = newIdentityOf(table, change);
     if (newRow !== undefined) {
-      this.#lastChanges.trackRekey(rowIdentityOf(table, change.key), newRow, time, databaseId);
+      const columns = changedValues(change).map(({ column }) => this.#currentColumnPosition(table, column));
+      this.#lastChanges.trackRekey(rowIdentityOf(table, change.key), { newRow, columns }, time, databaseId);
     } else if (change.isReinserted && seenTxId !== undefined) {
       // The member has deleted the row and inserted it again, so concurrent deletions by others must conflict with this update.
       this.#lastChanges.trackReinsert(rowIdentityOf(table, change.key), seenTxId, databaseId, time);
