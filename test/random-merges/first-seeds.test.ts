@@ -26,6 +26,8 @@ const rareSeeds = {
   'an insert that equals a newer row still counts against earlier writes': 921_416,
   'a row that is inserted again with its old values counts against earlier writes': 920_790,
   'a row that gets the key of a newer one loses as a whole': 922_219,
+  'a row of the hub yields to a pending row that has its unique value': 942_199,
+  'the deletion of a row that was joined under another spelling of its key is logged': 942_876,
 };
 
 for (const [name, seed] of Object.entries(rareSeeds)) {

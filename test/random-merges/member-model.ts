@@ -1,8 +1,8 @@
 /** What the model knows about a member: what it shows, what it has seen of the hub, and which of its writes the hub lacks. */
 import assert from 'node:assert/strict';
-import type { Content, RowName } from './content.ts';
+import type { Content, Row, RowName } from './content.ts';
 import type { HubModel } from './hub-model.ts';
-import type { Schema } from './tables.ts';
+import { findTable, type Schema } from './tables.ts';
 import { namesOf, type RowEffect, type Write } from './writes.ts';
 
 export interface Transaction {
@@ -64,8 +64,28 @@ export function checkTaken(state: MemberState, hub: HubModel, content: Content):
     const removes = ({ kind }: Write): boolean => kind === 'delete' || kind === 'move';
     const isRemoved = !content.has(name) && hub.writesSince(state.held.get(name) ?? state.taken, [name]).some(removes);
     const isWritten = isRemoved || isAlike(name, content, hub.content) || isAlike(name, content, state.content);
-    assert.ok(isWritten, `a member shows what nobody wrote: ${name} in ${show(content)}`);
+    assert.ok(
+      isWritten || yieldsToPendingRow(state, hub, content, name),
+      `a member shows what nobody wrote: ${name} in ${show(content)}`,
+    );
   }
+}
+
+/** Whether a row of the hub is hidden because the member has deleted it, and has given its unique value to another row. */
+function yieldsToPendingRow({ pending }: MemberState, hub: HubModel, content: Content, name: RowName): boolean {
+  const row = hub.content.get(name);
+  if (row === undefined || content.has(name)) {
+    return false;
+  }
+  const writes = pending.flatMap((transaction) => transaction.writes);
+  const uniqueColumns = findTable(hub.schema, row.table).columns.filter(({ role }) => role === 'unique');
+  const hasUniqueValue = (other: Row | undefined): boolean =>
+    other?.table === row.table &&
+    uniqueColumns.some(({ id }) => row.values[id] !== null && other.values[id] === row.values[id]);
+  return (
+    writes.some(({ kind, before }) => kind === 'delete' && before?.name === name) &&
+    writes.some(({ after }) => after !== undefined && hasUniqueValue(content.get(after.name)))
+  );
 }
 
 /** Whether both the hub and a pending write have set the key of a row to NULL. The member can then show both results until the merge. */
