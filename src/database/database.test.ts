@@ -318,6 +318,38 @@ test('a transaction can end while the queue is full of writes that wait for its 
   }
 });
 
+/** Pauses a primary, and fills its queue of ten requests. Resolves `outcomes` with the distinct error codes of these writes. */
+async function withFullQueue(folder: TestFolder) {
+  const database = await withTable(folder, 'shop', { writerQueueLimit: 10 });
+  await database.leadership.pauseWrites(5_000);
+  const write = () => database.writer.transact([{ sql: 'INSERT INTO t DEFAULT VALUES' }]);
+  const queued = Array.from({ length: 10 }, () =>
+    write().then(
+      () => 'committed',
+      ({ code }) => code,
+    ),
+  );
+  await assert.rejects(write(), hasCode('OVERLOADED'));
+  return { database, outcomes: Promise.all(queued).then((codes) => [...new Set(codes)]) };
+}
+
+const controlsOfFullQueue: Record<string, readonly [(database: Database) => PromiseLike<unknown>, string]> = {
+  'resume writes': [({ leadership }) => leadership.resumeWrites(), 'committed'],
+  'step down': [({ leadership }) => leadership.stepDown(), 'STEPPED_DOWN'],
+  'promise a later term': [({ leadership }) => leadership.promise(7, 'bert'), 'STEPPED_DOWN'],
+  close: [(database) => database[Symbol.asyncDispose](), 'CANCELLED'],
+};
+
+for (const [action, [control, outcome]] of Object.entries(controlsOfFullQueue)) {
+  test(`a primary can ${action} while its queue is full`, async () => {
+    using folder = new TestFolder();
+    const full = await withFullQueue(folder);
+    await using database = full.database;
+    await control(database);
+    assert.deepEqual(await full.outcomes, [outcome]);
+  });
+}
+
 test('an export is a plain SQLite file, and importing it gives the same content', async () => {
   using folder = new TestFolder();
   const file = path.join(folder.path, 'export.sqlite');

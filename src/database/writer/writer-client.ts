@@ -82,9 +82,27 @@ function opensFeed(request: WriterRequest): boolean {
   return request[0] === 'call' && request[2] === 'openFeed';
 }
 
-/** Whether a request shortens the queue, so that it is never refused for overload. Queued requests wait for a commit or a rollback. */
-function relievesQueue(request: WriterRequest): boolean {
-  return request[0] === 'commit' || request[0] === 'rollback' || (request[0] === 'call' && request[2] === 'withdraw');
+/** The calls that change the role of a writer, or end what another call has begun. Their callers send only a few at a time. */
+const controlCalls: ReadonlySet<WriterCall> = new Set([
+  'close',
+  'closeFeed',
+  'pauseWrites',
+  'promise',
+  'releaseFile',
+  'releaseMarker',
+  'resumeCheckpoints',
+  'resumeWrites',
+  'setAcks',
+  'setContent',
+  'setRepairPhase',
+  'setRole',
+  'thaw',
+  'withdraw',
+]);
+
+/** Whether a request is never refused for overload, because the queue may be waiting for it. */
+function isAlwaysAdmitted(request: WriterRequest): boolean {
+  return request[0] === 'call' ? controlCalls.has(request[2]) : request[0] === 'commit' || request[0] === 'rollback';
 }
 
 /** Whether a request may commit something even if no answer arrives. */
@@ -319,7 +337,7 @@ export class WriterClient implements Writer {
     if (signal?.aborted && request[0] !== 'run') {
       return Promise.reject(writeAbandonedError());
     }
-    const refusal = this.#failure ?? (relievesQueue(request) ? undefined : this.#overloadError(user, sizeBytes));
+    const refusal = this.#failure ?? (isAlwaysAdmitted(request) ? undefined : this.#overloadError(user, sizeBytes));
     if (refusal !== undefined) {
       return Promise.reject(refusal);
     }
