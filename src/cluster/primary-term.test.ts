@@ -185,10 +185,13 @@ test('in a bucket, a new voter pauses writes unless each of them waits for its u
 });
 
 interface Failures {
-  /** The error codes with which the first commits fail. */
-  readonly commits?: readonly ('COORDINATOR_UNAVAILABLE' | 'LEASE_LOST')[];
+  /** The errors with which the first commits fail. */
+  readonly commits?: readonly QuorateError[];
+  readonly isPausedByAnother?: boolean;
   /** The number of the first read that shows the change. */
   readonly visibleFromRead?: number;
+  /** Whether that read shows the change of another member instead. */
+  readonly isOvertaken?: boolean;
   readonly hasLeaseExpired?: boolean;
   readonly isDiskFull?: boolean;
 }
@@ -209,20 +212,27 @@ async function stepsOfRemoval(third: Partial<GroupMember>, failures: Failures = 
   const state = { config, revisions: { config: 1 } } as GroupState;
   const store = {
     configureAsPrimary: async () => {
-      const code = commits[count('configure')];
+      const error = commits[count('configure')];
       steps.push('configure');
-      if (code !== undefined) {
-        throw new QuorateError(code, 'the commit has failed');
+      if (error !== undefined) {
+        throw error;
       }
     },
     read: async () => {
       steps.push('read');
-      return count('read') < visibleFromRead ? state : { config: next, revisions: { config: 2 } };
+      const changed = { config: failures.isOvertaken ? config : next, revisions: { config: 2 } };
+      return count('read') < visibleFromRead ? state : changed;
     },
   };
   const local = {
     replicaDurableTxId: () => 7,
-    pauseWrites: note('pause'),
+    pauseWrites: async () => {
+      steps.push('pause');
+      if (failures.isPausedByAnother) {
+        throw new QuorateError('OVERLOADED', 'writes are already paused');
+      }
+      return 7;
+    },
     configureAcks: async () => {
       steps.push('acks');
       if (isDiskFull) {
@@ -262,18 +272,36 @@ test('a primary that cannot apply a stored change resigns before writes continue
   assert.equal(await stepsOfRemoval({}, { isDiskFull: true }), 'pause, configure, acks, resign, resume, DISK_FULL');
 });
 
-const timeout = 'COORDINATOR_UNAVAILABLE';
+test('a change does not end the pause of a handover or a repair', async () => {
+  assert.equal(await stepsOfRemoval({}, { isPausedByAnother: true }), 'pause, OVERLOADED');
+});
+
+test('a primary keeps its role if the coordinator refuses a change', async () => {
+  const full = new QuorateError('COORDINATOR_UNAVAILABLE', 'etcd is full', { details: { inDoubt: false } });
+  for (const error of [full, new QuorateError('OVERLOADED', 'too many calls')]) {
+    assert.equal(await stepsOfRemoval({}, { commits: [error] }), `pause, configure, resume, ${error.code}`);
+  }
+});
+
+const timeout = new QuorateError('COORDINATOR_UNAVAILABLE', 'no answer in time');
 const unansweredCommits: Record<string, readonly [Failures, string]> = {
   'is applied if a read shows it': [{ commits: [timeout], visibleFromRead: 1 }, 'read, acks, resume'],
+  'fails if a read shows another change': [
+    { commits: [timeout], visibleFromRead: 1, isOvertaken: true },
+    'read, acks, resume, LEASE_LOST',
+  ],
   'is repeated if a read does not show it': [{ commits: [timeout] }, 'read, configure, acks, resume'],
   'is applied if it arrives after the read': [
-    { commits: [timeout, 'LEASE_LOST'], visibleFromRead: 2 },
+    { commits: [timeout, new QuorateError('LEASE_LOST', 'the group has changed')], visibleFromRead: 2 },
     'read, configure, read, acks, resume',
   ],
-  'fails if its repetition does': [{ commits: [timeout, timeout] }, `read, configure, read, resume, ${timeout}`],
+  'ends the term if its repetition has none either': [
+    { commits: [timeout, timeout] },
+    `read, configure, read, resign, resume, ${timeout.code}`,
+  ],
   'ends the term if the lease expires first': [
     { commits: [timeout], hasLeaseExpired: true },
-    `resign, resume, ${timeout}`,
+    `resign, resume, ${timeout.code}`,
   ],
 };
 

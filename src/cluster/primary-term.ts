@@ -126,8 +126,8 @@ export class PrimaryTerm {
    */
   async becomeIdle(): Promise<void> {
     const { local, runtime, config } = this.#options;
+    const txId = await local.pauseWrites(idlePolling.limitMs, 'committed');
     try {
-      const txId = await local.pauseWrites(idlePolling.limitMs, 'committed');
       const isBehind = ({ nodeId }: GroupMember) => {
         const durableTxId = local.replicaDurableTxId(nodeId);
         // A member that is not connected has the position 0, and is not waited for.
@@ -168,20 +168,21 @@ export class PrimaryTerm {
       await store.configureAsPrimary(this.acquiredRevision, state, next);
       await this.applyConfig(next);
     } else {
+      // With 'logged', the pause waits only until the last transaction is durable here, not until it is committed.
+      const txId = await this.#pauseWrites('logged', options);
       try {
-        // With 'logged', the pause waits only until the last transaction is durable here, not until it is committed.
-        const txId = await this.#pauseWrites('logged', options);
         await this.#waitForWriteQuorum(next, txId);
         await this.#completeBucket(before, next);
-        if (this.#countsForAcksIn(next)) {
-          const stored = await this.#storeConfig(state, next);
+        const stored = await this.#storeConfig(state, next);
+        if (this.#countsForAcksIn(stored)) {
           lease.setReplaceableByAnyNode(mayLeadFromBucket(stored));
           await this.#configureAcks(stored).catch((error: unknown) => this.#resignAfter(error));
         } else {
           // The copy of this primary no longer counts, so it resigns: elections would assume one more holder of each write than it waits
           // for.
-          await this.#storeConfig(state, next).finally(() => this.resign().catch(() => {}));
+          await this.resign().catch(() => {});
         }
+        requireSameAckRules(stored, next);
       } finally {
         await local.resumeWrites();
       }
@@ -228,23 +229,21 @@ export class PrimaryTerm {
   /**
    * Stores the new configuration, and returns the one that candidates now see. Writes stay paused while the outcome of a commit is unknown.
    * A commit that a read does not show may still be on its way, so it is repeated: once either has an answer, the other cannot succeed.
+   * If neither has one, the primary resigns.
    */
   async #storeConfig(state: GroupState, next: GroupConfig, { isRepeated = false } = {}): Promise<GroupConfig> {
     try {
       await this.#options.store.configureAsPrimary(this.acquiredRevision, state, next);
       return next;
     } catch (error) {
-      if (!isQuorateError(error) || (error.code === 'LEASE_LOST' && !isRepeated)) {
+      if (!isQuorateError(error) || (isRefusal(error) && !isRepeated)) {
         throw error;
       }
       const found = (await this.#readWhileValid()) ?? (await this.#resignAfter(error));
       if (found.revisions.config !== state.revisions.config) {
         return found.config ?? next;
       }
-      if (isRepeated) {
-        throw error;
-      }
-      return await this.#storeConfig(state, next, { isRepeated: true });
+      return await (isRepeated ? this.#resignAfter(error) : this.#storeConfig(state, next, { isRepeated: true }));
     }
   }
 
@@ -318,8 +317,8 @@ export class PrimaryTerm {
     const { local, runtime } = this.#options;
     const { limitMs, tickMs } = changePolling;
     const untilMs = runtime.clock.monotonicMs() + limitMs;
+    const txId = await this.#pauseWrites('committed', options);
     try {
-      const txId = await this.#pauseWrites('committed', options);
       const waits = { limitMs: untilMs - runtime.clock.monotonicMs(), tickMs };
       if (!(await holdsInTime(runtime, waits, () => local.replicaDurableTxId(target.nodeId) >= txId))) {
         throw new QuorateError('WAIT_TIMEOUT', `${target.name} did not catch up within ${limitMs} ms`, {
@@ -344,10 +343,26 @@ export class PrimaryTerm {
   }
 }
 
+/** Whether a commit that has failed with this error can no longer take effect. */
+function isRefusal({ code, details }: QuorateError): boolean {
+  return ['LEASE_LOST', 'OVERLOADED', 'INVALID_ARGUMENT'].includes(code) || details?.['inDoubt'] === false;
+}
+
 /** The settings that decide how many members, and which, must have a transaction. */
 function ackRulesOf(config: GroupConfig): unknown {
   const counted = config.members.filter(countsInQuorumSize).map((member) => [member.nodeId, countsForAcks(member)]);
   return { acks: config.acks, counted };
+}
+
+/** @throws QuorateError LEASE_LOST if the stored configuration comes from another member, whose change has arrived first */
+function requireSameAckRules(stored: GroupConfig, next: GroupConfig): void {
+  // The coordinator does not keep fields that are undefined.
+  const storedRulesOf = (config: GroupConfig): unknown => JSON.parse(JSON.stringify(ackRulesOf(config)));
+  if (!isDeepStrictEqual(storedRulesOf(stored), storedRulesOf(next))) {
+    throw new QuorateError('LEASE_LOST', 'another member has changed the group at the same time', {
+      hint: 'Check the group with quorate status, and repeat the command.',
+    });
+  }
 }
 
 /** At the level `bucket`, every write waits for its upload and no election for a member, so members change without a pause. */

@@ -264,9 +264,10 @@ export interface MemberDatabase {
   /**
    * Pauses new writes. Resolves with the last transaction: with `committed` when everything up to it is committed, with
    * `logged` when it is durable here, even if it still waits for other members.
-   * @throws QuorateError QUORUM_UNAVAILABLE
+   * @throws QuorateError QUORUM_UNAVAILABLE; OVERLOADED if another caller has paused them
    */
   pauseWrites(limitMs: number, until: PauseUntil, options?: PauseOptions): Promise<number>;
+  /** Only a caller whose pause has succeeded may call this. A failed pause has ended by itself, or belongs to another caller. */
   resumeWrites(): Promise<void>;
   /** Last transaction that a replica is known to have on disk; 0 if it is not connected. */
   replicaDurableTxId(nodeId: string): number;

@@ -352,7 +352,10 @@ export class MultiAdministration {
 
   /** Reopens a primary, so that it reads from its content what kind of database it now is. */
   async #reopen(name: string): Promise<void> {
-    await this.#node.databases.get(name).reconfigure((database) => database.leadership.reopen());
+    const { databases, groups } = this.#node;
+    const reopen = () => databases.get(name).reconfigure((database) => database.leadership.reopen());
+    // Reopening ends a pause of writes, on which a running change of the group relies (I1).
+    await (groups?.find(name)?.runExclusive(reopen) ?? reopen());
   }
 }
 

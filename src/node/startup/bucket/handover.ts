@@ -13,7 +13,7 @@ import {
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { alertFields, answerInTime, holdsInTime, mapConcurrently } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
-import { ledDatabases, resignFromAll } from '../../topology/groups/resignation.ts';
+import { type LedDatabase, ledDatabases, resignFromAll } from '../../topology/groups/resignation.ts';
 import type { BucketContext } from './bucket-context.ts';
 import { maxPreparedDatabases } from './election-preparation.ts';
 
@@ -40,6 +40,12 @@ const preparationLimitMs = 2_000;
 /** Number of databases whose uploads are merged at a time. */
 const maxConcurrentMerges = 16;
 
+/** The databases whose writes a handover has paused itself, and those whose whole log the bucket has. */
+interface LastUploads {
+  readonly paused: ReadonlySet<string>;
+  readonly uploaded: ReadonlySet<string>;
+}
+
 /** Hands over for good, because this node stops. Failures are logged: the others then wait for the lease to expire, as after a crash. */
 export async function handOver(context: BucketContext): Promise<void> {
   const { memberships, coordination, peers } = context;
@@ -47,7 +53,7 @@ export async function handOver(context: BucketContext): Promise<void> {
   const prepare = () => Promise.allSettled(successors.map((node) => peers.prepareTakeOver(node, preparationLimitMs)));
   const open = openLedDatabases(context);
   await (open.length > maxPreparedDatabases ? mergeUploads(context, open) : prepare());
-  const uploaded = await uploadAll(context);
+  const { uploaded } = await uploadAll(context);
   // The successors read the last uploads while this node ends its lease, which takes as many round trips.
   void prepare();
   await giveUpRoles(context, uploaded, () => coordination.releaseLeases());
@@ -61,11 +67,10 @@ export async function handOver(context: BucketContext): Promise<void> {
  */
 export async function handOverAndStay(context: BucketContext, onWithdrawn: () => void): Promise<void> {
   const { coordination, local } = context;
-  const uploaded = await uploadAll(context);
-  const open = openLedDatabases(context);
-  const incomplete = open.find((name) => !uploaded.has(name));
+  const { paused, uploaded } = await uploadAll(context);
+  const incomplete = openLedDatabases(context).find((name) => !uploaded.has(name));
   if (incomplete !== undefined) {
-    await Promise.allSettled(open.map((name) => local(name).resumeWrites()));
+    await Promise.allSettled([...paused].map(async (name) => local(name).resumeWrites()));
     throw new QuorateError('BACKUP_UNAVAILABLE', `the bucket does not have the last writes of ${incomplete}`);
   }
   await giveUpRoles(context, uploaded, () => coordination.releaseEpochs(), onWithdrawn);
@@ -98,13 +103,18 @@ async function mergeUploads({ databases, runtime }: BucketContext, names: readon
   isOver = true;
 }
 
-/** Pauses writes, and returns the databases whose whole log the bucket has. */
-async function uploadAll(context: BucketContext): Promise<ReadonlySet<string>> {
+/** Pauses writes, and uploads what the bucket lacks. */
+async function uploadAll(context: BucketContext): Promise<LastUploads> {
   await awaitGroupChanges(context);
-  const led = ledDatabases(context).map(({ name }) => name);
-  const upload = async (name: string) => (await awaitElection(context, name)) && (await uploadRest(context, name));
-  const uploaded = await Promise.all(led.map(upload));
-  return new Set(led.filter((_, index) => uploaded[index]));
+  const paused = new Set<string>();
+  const uploaded = new Set<string>();
+  const upload = async ({ name }: LedDatabase) => {
+    if ((await awaitElection(context, name)) && (await uploadRest(context, name, () => paused.add(name)))) {
+      uploaded.add(name);
+    }
+  };
+  await Promise.all(ledDatabases(context).map(upload));
+  return { paused, uploaded };
 }
 
 /** The promotion of a learner that is on its way would otherwise add a second voter after the bucket was found to be complete. */
@@ -142,7 +152,8 @@ async function giveUpRoles(
 }
 
 /** Returns whether the bucket has the whole log of a database. It has that of an idle one. */
-async function uploadRest({ databases, local, runtime }: BucketContext, name: string): Promise<boolean> {
+async function uploadRest(context: BucketContext, name: string, onPaused: () => void): Promise<boolean> {
+  const { databases, local, runtime } = context;
   const managed = databases.find(name);
   const database = managed?.openDatabase;
   if (database === undefined) {
@@ -150,9 +161,13 @@ async function uploadRest({ databases, local, runtime }: BucketContext, name: st
   }
   try {
     // The pause fails if a change of the group has one already, or if a transaction stays open.
-    const txId = await local(name)
+    const pausedTxId = await local(name)
       .pauseWrites(pauseLimitMs, 'logged')
-      .catch(() => database.positions().tip);
+      .catch(() => undefined);
+    if (pausedTxId !== undefined) {
+      onPaused();
+    }
+    const txId = pausedTxId ?? database.positions().tip;
     await local(name).uploadLog(uploadLimitMs);
     await holdsInTime(runtime, answerPolling, () => database.positions().commit >= txId);
     // The writer answers its clients before it handles this call, and they are answered only while the lease lasts.
