@@ -32,3 +32,15 @@ for (const path of allPaths) {
     assert.equal(mismatch && describeMismatch(mismatch), undefined);
   });
 }
+
+test('`OR FAIL` reports the foreign key of an earlier row instead of the conflict that stops it', async () => {
+  const steps = [
+    'CREATE TABLE parent (id INTEGER PRIMARY KEY)',
+    'CREATE TABLE child (id INTEGER PRIMARY KEY, parent_id REFERENCES parent)',
+    'INSERT OR FAIL INTO child VALUES (1, 7), (1, NULL)',
+  ].map(write);
+  for (const path of allPaths) {
+    const mismatch = await compare(await sites.site(path), steps);
+    assert.equal(mismatch && `${path}: ${describeMismatch(mismatch)}`, undefined);
+  }
+});

@@ -81,6 +81,17 @@ export class Reference implements Disposable {
       WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${changes}) REPLACE INTO temp.set_changes SELECT i FROM n`);
   }
 
+  /** Runs a statement, and undoes all that it has done. */
+  tryOut(step: SqlStep): Outcome {
+    const { db, connection } = this.#sides[step.on];
+    const counters = this.counters(step.on);
+    db.exec('SAVEPOINT trial');
+    const outcome = connection.take(step);
+    db.exec('ROLLBACK TO trial; RELEASE trial');
+    this.setCounters(step.on, counters);
+    return outcome;
+  }
+
   canPrepare({ on, sql }: SqlStep): boolean {
     this.#refreshSchema(on);
     try {

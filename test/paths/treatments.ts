@@ -28,9 +28,20 @@ function runAs(step: SqlStep, changes: Partial<SqlStep>, { next }: Context): Exp
   return next(changed).map((expectation) => (expectation.step === changed ? { ...expectation, step } : expectation));
 }
 
-export const failAsAbort = ofStatements((step, context) =>
-  runAs(step, { sql: step.sql.replace(' OR FAIL ', ' OR ABORT ') }, context),
-);
+/** The error remains that of `OR FAIL`, with which SQLite reports a foreign key of an earlier row instead of the conflict. */
+export const failAsAbort = ofStatements((step, context) => {
+  if (!step.sql.includes(' OR FAIL ')) {
+    return context.next(step);
+  }
+  const expectations = runAs(step, { sql: step.sql.replace(' OR FAIL ', ' OR ABORT ') }, context);
+  return mapOutcomes(expectations, (outcome) => {
+    if (!/^SQLITE_CONSTRAINT_(PRIMARYKEY|ROWID|UNIQUE|NOTNULL|CHECK)$/.test(String(outcome.code))) {
+      return outcome;
+    }
+    const { code, message } = context.reference.tryOut(step);
+    return code === 'SQLITE_CONSTRAINT_FOREIGNKEY' ? { ...outcome, code, message } : outcome;
+  });
+});
 
 /** Refuses a statement if the writer runs it. Whether it then waits for the lock, and takes it for its transaction, is not specified. */
 function refuseOnWriter(step: SqlStep, { reference, next }: Context): Expectation[] {
