@@ -335,6 +335,10 @@ async function withFullQueue(folder: TestFolder) {
 
 const controlsOfFullQueue: Record<string, readonly [(database: Database) => PromiseLike<unknown>, string]> = {
   'resume writes': [({ leadership }) => leadership.resumeWrites(), 'committed'],
+  'start the stream of a replica': [
+    ({ source, leadership }) => source.bytesAt(1).finally(() => leadership.resumeWrites()),
+    'committed',
+  ],
   'step down': [({ leadership }) => leadership.stepDown(), 'STEPPED_DOWN'],
   'promise a later term': [({ leadership }) => leadership.promise(7, 'bert'), 'STEPPED_DOWN'],
   close: [(database) => database[Symbol.asyncDispose](), 'CANCELLED'],

@@ -82,14 +82,19 @@ function opensFeed(request: WriterRequest): boolean {
   return request[0] === 'call' && request[2] === 'openFeed';
 }
 
-/** The calls that change the role of a writer, or end what another call has begun. Their callers send only a few at a time. */
+/**
+ * The calls that change the role of a writer, end what another call has begun, or connect a replica (`bytesAt`). Their callers send only a
+ * few at a time.
+ */
 const controlCalls: ReadonlySet<WriterCall> = new Set([
+  'bytesAt',
   'close',
   'closeFeed',
   'pauseWrites',
   'promise',
   'releaseFile',
   'releaseMarker',
+  'repairPrimary',
   'resumeCheckpoints',
   'resumeWrites',
   'setAcks',

@@ -74,7 +74,8 @@ export class MemberWriter implements Writer {
     } catch (error) {
       const isCertainlyNotCommitted = errorCodes[asQuorateError(error).code].outcome !== 'unknown';
       if (key !== undefined && isCertainlyNotCommitted) {
-        await merging.markForwardedKey(key, { mayCommit: false });
+        // The client needs the hub's error. A key that stays marked only sends its retry to the hub.
+        await merging.markForwardedKey(key, { mayCommit: false }).catch(() => {});
       }
       throw error;
     }
