@@ -3,7 +3,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { calls } from './functions.ts';
 import { hranaPaths, isAmong, isImpatient } from './paths.ts';
 import { type Context, type Expectation, OneOf, type Treatment } from './plan.ts';
-import { isSql, type Outcome, type SqlStep } from './program.ts';
+import { type ConnectionStep, isSql, type Outcome, type SqlStep } from './program.ts';
+import type { Taken } from './reference.ts';
 
 const anything = /./;
 
@@ -214,20 +215,42 @@ export const outdateSnapshot: Treatment = (step, { reference, next }) => {
     : expectations;
 };
 
-/** Begins the transaction again on the latest state. The write fails only if a read has failed, or now gives another result. */
-export const repeatReads: Treatment = (step, { reference, next }) => {
+const isFailedRead = ({ step, outcome }: Taken) => ['all', 'get'].includes(step.kind) && outcome.code !== undefined;
+
+/**
+ * After a failed read, any new record makes the first write fail. A switchover, or a write that changes no page of SQLite, may add one,
+ * so that write is left out. test/hrana/transactions.test.ts checks the case in which another client has committed a change.
+ */
+function isUnspecifiedWrite(step: ConnectionStep, { reference }: Context): boolean {
+  const isFirstWrite = step.kind === 'write' && reference.writer !== step.on;
+  return isFirstWrite && reference.transaction(step.on).some(isFailedRead);
+}
+
+/** Begins the transaction again on the latest state. The write fails only if a read now gives another result. */
+export const repeatReads: Treatment = (step, context) => {
+  if (isUnspecifiedWrite(step, context)) {
+    return [];
+  }
+  const { reference, next } = context;
   const earlier = reference.transaction(step.on);
+  const counters = reference.counters(step.on);
   const expectations = next(step);
   if (expectations[0]?.outcome.code !== 'SQLITE_BUSY_SNAPSHOT') {
     return expectations;
   }
   reference.take({ kind: 'rollback', on: step.on });
-  const changed = earlier.filter(({ step: taken, outcome }) => {
-    const isRead = taken.kind === 'all' || taken.kind === 'get';
-    const hasFailed = outcome.code !== undefined;
-    return hasFailed ? isRead : !isDeepStrictEqual(reference.take(taken).rows, outcome.rows);
-  });
-  return changed.length === 0 ? next(step) : [...expectations, ...next({ kind: 'rollback', on: step.on })];
+  const countersAfterRefusal = reference.counters(step.on);
+  // The refused write has set `changes()` to 0, which a repeated read must not see.
+  reference.setCounters(step.on, counters);
+  const changed = earlier.filter(
+    ({ step: taken, outcome }) =>
+      outcome.code === undefined && !isDeepStrictEqual(reference.take(taken).rows, outcome.rows),
+  );
+  if (changed.length === 0) {
+    return next(step);
+  }
+  reference.setCounters(step.on, countersAfterRefusal);
+  return [...expectations, ...next({ kind: 'rollback', on: step.on })];
 };
 
 /** The statement after the end of a transaction is refused, and the program continues on a new connection. */
