@@ -351,7 +351,8 @@ test('what cannot be published is refused with the reason', () => {
   ];
   for (const [message, ...published] of refused) {
     const publication = { source: 'shop', tables: published };
-    assert.throws(() => shop.publication.pull(shop.source, publication), { code: 'INVALID_ARGUMENT', message });
+    const error = { code: 'INVALID_ARGUMENT', message, hint: /./ };
+    assert.throws(() => shop.publication.pull(shop.source, publication), error);
   }
 });
 

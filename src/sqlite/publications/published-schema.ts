@@ -86,7 +86,9 @@ function resolveTable(
     ({ foldedName }) => foldedName === foldCase(name) && foldedName !== publicationTable,
   );
   if (shape === undefined) {
-    throw cannotPublishError(`there is no table ${name}`);
+    throw cannotPublishError(`there is no table ${name}`, {
+      hint: 'Check its name, or create it first. On a replica, wait until it has arrived.',
+    });
   }
   if (shape.kind !== 'ordinary') {
     throw cannotPublishError(`${name} is a virtual table`, {
@@ -100,12 +102,14 @@ function resolveTable(
   const hidden = new Set(columns === undefined ? [] : all.map(foldCase));
   for (const column of columns ?? []) {
     if (!hidden.delete(foldCase(column))) {
-      throw cannotPublishError(`${name} has no column ${column}`);
+      throw cannotPublishError(`${name} has no column ${column}`, { hint: `Its columns: ${all.join(', ')}` });
     }
   }
   const key = shape.primaryKey.find((column) => hidden.has(foldCase(column)));
   if (key !== undefined) {
-    throw cannotPublishError(`${name}.${key} must be published, because it is part of the primary key`);
+    throw cannotPublishError(`${name}.${key} must be published, because it is part of the primary key`, {
+      hint: addColumnsHint,
+    });
   }
   const table: Omit<SourceTable, 'parent'> = { published, shape, unpublishedColumns: hidden };
   return {
@@ -135,6 +139,7 @@ function parentOf(
   if (needed.length > 0) {
     throw cannotPublishError(
       `${needed.join(', ')} must be published, because it connects ${shape.name} with ${parent.shape.name}`,
+      { hint: addColumnsHint },
     );
   }
   return { shape: parent.shape, keys };
@@ -180,7 +185,10 @@ function createStrictly(db: DatabaseSync, table: string, sql: string): void {
   try {
     db.exec(sql);
   } catch (cause) {
-    throw cannotPublishError(`${table} needs columns that are not published: ${(cause as Error).message}`, { cause });
+    throw cannotPublishError(`${table} needs columns that are not published: ${(cause as Error).message}`, {
+      hint: addColumnsHint,
+      cause,
+    });
   }
 }
 
@@ -202,9 +210,11 @@ function tryExec(db: DatabaseSync, sql: string): boolean {
   }
 }
 
+const addColumnsHint = 'Add what is missing to the published columns, or publish all columns of the table.';
+
 function cannotPublishError(
   message: string,
-  options: { readonly hint?: string; readonly cause?: unknown } = {},
+  options: { readonly hint: string; readonly cause?: unknown },
 ): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `cannot publish this: ${message}`, options);
 }
