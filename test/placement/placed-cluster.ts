@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import path from 'node:path';
 import type { ChangePlacementRequest, Group, PlacementStatus } from '../../src/proto/interface.ts';
-import { GroupFixture, longLeaseMs, type Place, patientWrites } from '../failover/group-fixture.ts';
+import { GroupFixture, longLeaseMs, type Place, patientWrites, untilGroup } from '../failover/group-fixture.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
 
@@ -35,6 +35,9 @@ export class PlacedCluster {
       const isKnown = ({ copies, nodes: listed }: PlacementStatus) =>
         copies === (settings.copies ?? 0) && listed.every(({ presence }) => presence === 'up');
       await eventually(() => client.nodes.placement({ plan: false }), isKnown);
+      // A node creates no database until it has its vote.
+      const haveVotes = ({ members }: Group) => members.filter(({ learner }) => !learner).length === others.length + 1;
+      await untilGroup(server, haveVotes, 'systemdb');
     }
     return cluster;
   }
