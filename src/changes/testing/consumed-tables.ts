@@ -71,7 +71,9 @@ export class ConsumedTables {
    * start with empty tables.
    */
   fail(random: RandomSource): string | undefined {
-    const token = this.#tokens.at(-random.int(1, Math.min(5, this.#tokens.length + 1)));
+    // The later tokens are lost. Resuming with one of them after another failure would skip the rest of a repeated transaction.
+    this.#tokens.length -= random.int(1, Math.min(5, this.#tokens.length + 1)) - 1;
+    const token = this.#tokens.at(-1);
     if (token === undefined) {
       this.#rows.clear();
     }
