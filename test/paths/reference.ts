@@ -1,5 +1,6 @@
 /** Plain SQLite, which gives the outcomes that a path must have. */
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import type Database from 'quorate/better-sqlite3';
 import { AdapterConnection } from './adapter-connection.ts';
 import type { FunctionName } from './functions.ts';
@@ -25,6 +26,14 @@ interface SideState {
   readonly defined: Set<FunctionName>;
   /** The steps of the open transaction. */
   transaction: Taken[];
+}
+
+/** The schema and all rows, as a connection sees them. */
+function contentsOf(db: Database): unknown[] {
+  const query = 'SELECT type, name, sql FROM sqlite_schema ORDER BY name';
+  const schema = db.prepare<[], { type: string; name: string }>(query).all();
+  const rowsOf = (table: string) => db.prepare(`SELECT * FROM main."${table}"`).safeIntegers().all();
+  return [schema, ...schema.filter(({ type }) => type === 'table').map(({ name }) => rowsOf(name))];
 }
 
 /** Two connections of better-sqlite3 to one database. Neither waits for a lock. */
@@ -100,6 +109,11 @@ export class Reference implements Disposable {
     } catch {
       return false;
     }
+  }
+
+  /** Whether the committed schema or rows differ from the snapshot of a transaction that has not written yet. */
+  hasMissedChanges(side: Side): boolean {
+    return !isDeepStrictEqual(contentsOf(this.#sides[side].db), contentsOf(this.#probe));
   }
 
   /** The committed tables. */

@@ -219,14 +219,14 @@ const isFailedRead = ({ step, outcome }: Taken) => ['all', 'get'].includes(step.
 
 /**
  * After a failed read, any new record makes the first write fail. A switchover, or a write that changes no page of SQLite, may add one,
- * so that write is left out. test/hrana/transactions.test.ts checks the case in which another client has committed a change.
+ * so the outcome is certain only if the other connection has changed the schema or a row.
  */
 function isUnspecifiedWrite(step: ConnectionStep, { reference }: Context): boolean {
   const isFirstWrite = step.kind === 'write' && reference.writer !== step.on;
-  return isFirstWrite && reference.transaction(step.on).some(isFailedRead);
+  return isFirstWrite && reference.transaction(step.on).some(isFailedRead) && !reference.hasMissedChanges(step.on);
 }
 
-/** Begins the transaction again on the latest state. The write fails only if a read now gives another result. */
+/** Begins the transaction again on the latest state. The write fails only if a read has failed, or now gives another result. */
 export const repeatReads: Treatment = (step, context) => {
   if (isUnspecifiedWrite(step, context)) {
     return [];
@@ -246,7 +246,7 @@ export const repeatReads: Treatment = (step, context) => {
     ({ step: taken, outcome }) =>
       outcome.code === undefined && !isDeepStrictEqual(reference.take(taken).rows, outcome.rows),
   );
-  if (changed.length === 0) {
+  if (changed.length === 0 && !earlier.some(isFailedRead)) {
     return next(step);
   }
   reference.setCounters(step.on, countersAfterRefusal);
