@@ -3,6 +3,7 @@ import fs from 'node:fs';
 import { test } from 'node:test';
 import { inheritOwner, inheritOwnerRecursively } from './file-owners.ts';
 import { ScratchFolder } from './node-file-system.ts';
+import { FileArchive } from './stored-files.ts';
 
 const asRoot = { skip: process.geteuid?.() !== 0 && 'needs root' };
 
@@ -22,4 +23,19 @@ test('the owner of a folder gets what is in it, and nothing that links lead to',
   inheritOwner(home.file('data/folder/a'));
   const owners = [...files, outside.path].map((file) => fs.statSync(file).uid);
   assert.deepEqual(owners, [1234, 0, 0, 0]);
+});
+
+test('the owner of a folder gets all that several archives create in it at the same time', asRoot, async () => {
+  using home = ScratchFolder.create();
+  fs.chownSync(home.path, 1234, 1234);
+  for (let round = 0; round < 10; round += 1) {
+    const root = home.file(`${round}/backups/daily`);
+    await Promise.all(
+      ['a', 'b', 'c', 'd'].map((name) => new FileArchive(root).create(`${name}/log/1`, Buffer.from(name))),
+    );
+  }
+  const names = fs.readdirSync(home.path, { recursive: true, encoding: 'utf8' });
+  const ofRoot = names.filter((name) => fs.statSync(home.file(name)).uid !== 1234);
+  assert.equal(names.filter((name) => name.endsWith('/log/1')).length, 40);
+  assert.deepEqual(ofRoot, []);
 });

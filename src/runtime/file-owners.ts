@@ -49,10 +49,13 @@ function changeOwner(created: string, model: string | undefined): void {
   }
 }
 
-/** Like `inheritOwner`, but blocks the thread only if an owner must change. */
+/**
+ * Like `inheritOwnerRecursively`, but blocks the thread only if an owner must change. The content of a new folder is included, because
+ * a concurrent caller may have created it while the folder still belonged to root, and has then left it unchanged.
+ */
 export async function inheritOwnerAsync(created: string): Promise<void> {
   if (isRoot() && (await fs.promises.stat(path.dirname(created))).uid !== rootId) {
-    inheritOwner(created);
+    inheritOwnerRecursively(created);
   }
 }
 
@@ -66,7 +69,7 @@ export function withInheritedOwner<Result>(file: string, open: () => Result, mod
   return result;
 }
 
-/** Applies `inheritOwner` to a folder that a child process has filled, and to everything in it. */
+/** Applies `inheritOwner` to a new folder that a child process or a concurrent caller has filled, and to everything in it. */
 export function inheritOwnerRecursively(created: string): void {
   if (!isRoot()) {
     return;
@@ -80,12 +83,12 @@ export function inheritOwnerRecursively(created: string): void {
       }
     }
   } catch {
-    // The child process has removed the entry, or never created it.
+    // The entry has been removed, or was never created.
   }
 }
 
 /** The folders that a recursive `mkdir` has created, the outermost first. @param first what it has returned */
-export function createdFolders(first: string | undefined, folder: string): string[] {
+function createdFolders(first: string | undefined, folder: string): string[] {
   const isCreated = first !== undefined && folder.length >= path.resolve(first).length;
   return isCreated ? [...createdFolders(first, path.dirname(folder)), folder] : [];
 }

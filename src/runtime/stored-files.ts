@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import { QuorateError } from '../errors/interface.ts';
-import { createdFolders, inheritOwnerAsync } from './file-owners.ts';
+import { inheritOwnerAsync } from './file-owners.ts';
 import { canSyncFolders } from './node-file-system.ts';
 import type { Runtime } from './types.ts';
 
@@ -208,8 +208,8 @@ export class FileArchive {
       return;
     }
     const firstCreated = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
-    for (const created of createdFolders(firstCreated, folder)) {
-      await inheritOwnerAsync(created);
+    if (firstCreated !== undefined) {
+      await inheritOwnerAsync(firstCreated);
     }
     const isNewRoot = firstCreated !== undefined && this.#root.startsWith(firstCreated);
     const existing = isNewRoot ? path.dirname(firstCreated) : this.#root;
