@@ -10,7 +10,7 @@ import { noTopology } from './topology.ts';
 import { AnswerLost } from './wire-error.ts';
 
 /** Operations whose primary is each of these nodes in turn, and then always the last. */
-function operationsOn(links: readonly Partial<NodeLink>[]): Operations {
+function operationsOn(links: readonly Partial<NodeLink>[], runtime = createNodeRuntime()): Operations {
   const waiting = [...links];
   const primary = () => ({ failed: () => {}, ...(waiting.length > 1 ? waiting.shift() : waiting[0]) });
   const probe = { begin: () => {}, end: () => {} };
@@ -19,7 +19,7 @@ function operationsOn(links: readonly Partial<NodeLink>[]): Operations {
   return new Operations({
     discovery: discovery as unknown as Discovery,
     limits: limitValues(followingOptions, {}),
-    runtime: createNodeRuntime(),
+    runtime,
     zone: undefined,
     canLogIn: false,
   });
@@ -56,4 +56,21 @@ test('a write with a key of the program stays in doubt when repeating it fails, 
   };
   const write = operations.onPrimary({ attempt, idempotency: 'caller-key', timeoutMs: 10_000 });
   await assert.rejects(write, { code: 'COMMIT_IN_DOUBT', message: /this name is taken/ });
+});
+
+test('an error says once that the client gave up, at whichever step the time ends', async () => {
+  const attempt = async () => {
+    throw new QuorateError('UNAVAILABLE', 'the node is starting');
+  };
+  for (let steps = 4; steps < 16; steps += 1) {
+    const runtime = createNodeRuntime();
+    let readings = 0;
+    const monotonicMs = () => {
+      readings += 1;
+      return readings > steps ? 1000 : 0;
+    };
+    const operations = operationsOn([{}], { ...runtime, clock: { ...runtime.clock, monotonicMs } });
+    const read = operations.onPrimary({ attempt, idempotency: 'no-effect', timeoutMs: 1000 });
+    await assert.rejects(read, { message: 'the node is starting; gave up after 1000 ms' });
+  }
 });

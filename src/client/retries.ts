@@ -124,8 +124,9 @@ export class Operations {
       }
       for (;;) {
         for (const link of this.#readLinks(preference, databaseId)) {
+          const attemptMs = this.#attemptMs(progress);
           try {
-            return await attempt(link, this.#attemptMs(progress));
+            return await attempt(link, attemptMs);
           } catch (error) {
             this.#noteFailure(link, error, progress, 'no-effect');
             this.#checkTime(progress);
@@ -171,8 +172,8 @@ export class Operations {
     progress: Progress,
   ): Promise<{ readonly value: T } | undefined> {
     const claim = progress.refusal === undefined ? undefined : claimKey;
+    const timeoutMs = this.#attemptMs(progress);
     try {
-      const timeoutMs = this.#attemptMs(progress);
       if (claim !== undefined) {
         requireSameDatabase(link, progress.doubtedDatabase);
       }
@@ -276,6 +277,7 @@ export class Operations {
     };
   }
 
+  /** @throws QuorateError like `#checkTime`, which is no failure of an attempt or of its node */
   #attemptMs(progress: Progress): number {
     return Math.min(this.#checkTime(progress), this.#options.limits.attemptTimeoutMs);
   }
