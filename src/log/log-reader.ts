@@ -1,5 +1,5 @@
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import { allocateBuffer, BoundedCache, type FileHandle, type FileSystem } from '../runtime/interface.ts';
+import { allocateBuffer, BoundedCache, type FileHandle, type FileSystem, unpooledCopy } from '../runtime/interface.ts';
 import { decodeRecord, offsetAfterTxId, recordSizeAt, viewOf } from './record.ts';
 import {
   checksumSeed,
@@ -137,7 +137,7 @@ export class LogReader {
       return undefined;
     }
     const { txId, term, hash } = decodeRecord(last.bytes, offsetAfterTxId(last.bytes, last.lastTxId - 1));
-    const end = { txId, term, hash: Buffer.from(hash) };
+    const end = { txId, term, hash: unpooledCopy(hash) };
     const bytes = slices.length === 1 ? last.bytes : Buffer.concat(slices.map((slice) => slice.bytes));
     return { bytes, firstTxId: fromTxId, lastTxId: end.txId, end };
   }

@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { QuorateError } from '../errors/interface.ts';
-import type { Timers } from '../runtime/interface.ts';
+import { type Timers, unpooledCopy } from '../runtime/interface.ts';
 import {
   asBuffer,
   chainDigest,
@@ -80,7 +80,7 @@ function findMalformation(
 }
 
 function lastHash(bytes: Buffer, previous: LogPosition): Uint8Array {
-  return bytes.length === 0 ? previous.hash : Buffer.from(bytes.subarray(bytes.length - hashSizeBytes));
+  return bytes.length === 0 ? previous.hash : unpooledCopy(bytes.subarray(bytes.length - hashSizeBytes));
 }
 
 /**

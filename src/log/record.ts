@@ -5,7 +5,7 @@
  */
 import { createHash, hash as digest } from 'node:crypto';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import { allocateBuffer } from '../runtime/interface.ts';
+import { allocateBuffer, unpooledCopy } from '../runtime/interface.ts';
 import type { LogPosition, LogRecord, RecordFields } from './types.ts';
 
 export const hashSizeBytes = 32;
@@ -235,7 +235,7 @@ export class RecordEncoder {
 
   /** The position after the last record. */
   get end(): LogPosition {
-    const hash = Buffer.from(this.#buffer.subarray(this.#lengthBytes - hashSizeBytes, this.#lengthBytes));
+    const hash = unpooledCopy(this.#buffer.subarray(this.#lengthBytes - hashSizeBytes, this.#lengthBytes));
     return { txId: this.#lastTxId, term: this.#lastTerm, hash };
   }
 

@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 import { assertInvariant } from '../errors/interface.ts';
-import { type FileHandle, type FileSystem, isFastPathOn } from '../runtime/interface.ts';
+import { type FileHandle, type FileSystem, isFastPathOn, unpooledCopy } from '../runtime/interface.ts';
 import { decodeRecord, genesisHash, offsetAfterTxId } from './record.ts';
 import { verifyChain } from './record-chain.ts';
 import {
@@ -169,7 +169,7 @@ function readLastFrame(scanner: SegmentScanner, frameOffset: number, index: Spar
   index.add(frame.firstTxId, frameOffset);
   const lastTxId = frame.firstTxId + frame.recordCount - 1;
   const { txId, term, hash } = decodeRecord(frame.records, offsetAfterTxId(frame.records, lastTxId - 1));
-  const position = { txId, term, hash: Buffer.from(hash) };
+  const position = { txId, term, hash: unpooledCopy(hash) };
   return { position, offset: frame.endOffset, frameOffset, recordBytes: frame.payloadBytes };
 }
 

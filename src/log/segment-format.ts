@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { crc32 } from 'node:zlib';
 import { QuorateError } from '../errors/interface.ts';
-import { type FileHandle, type FileSystem, newerFormat } from '../runtime/interface.ts';
+import { type FileHandle, type FileSystem, newerFormat, unpooledCopy } from '../runtime/interface.ts';
 import { maxRecordBytes, readSafeInteger, recordOverheadBytes, viewOf, writeSafeInteger } from './record.ts';
 import type { LogPosition, TxId } from './types.ts';
 
@@ -83,11 +83,11 @@ export function decodeSegmentHeader(bytes: Uint8Array, entry: SegmentEntry): Seg
     );
   }
   return {
-    databaseId: bytes.slice(headerOffsets.databaseId, headerOffsets.firstTxId),
+    databaseId: unpooledCopy(bytes.subarray(headerOffsets.databaseId, headerOffsets.firstTxId)),
     previousPosition: {
       txId: firstTxId - 1,
       term: readSafeInteger(view, headerOffsets.previousTerm),
-      hash: bytes.slice(headerOffsets.previousHash, headerOffsets.checksum),
+      hash: unpooledCopy(bytes.subarray(headerOffsets.previousHash, headerOffsets.checksum)),
     },
     checksum,
   };

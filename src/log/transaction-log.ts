@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { assertInvariant, QuorateError } from '../errors/interface.ts';
-import type { FileHandle, FileSystem } from '../runtime/interface.ts';
+import { type FileHandle, type FileSystem, unpooledCopy } from '../runtime/interface.ts';
 import { genesisHash, hashSizeBytes, offsetAfterTxId } from './record.ts';
 import { type ResumedLog, recoverLog, resumeLog, type SizedSegment } from './recovery.ts';
 import {
@@ -348,7 +348,7 @@ export class TransactionLog {
     if (txId >= this.firstTxId && txId < this.#tip.txId) {
       for (const record of this.records(txId)) {
         // A view of the hash would keep the whole frame in memory.
-        return { txId, term: record.term, hash: Buffer.from(record.hash) };
+        return { txId, term: record.term, hash: unpooledCopy(record.hash) };
       }
     }
     return txId === this.firstTxId - 1 ? this.#startPosition() : undefined;

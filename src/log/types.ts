@@ -8,7 +8,10 @@ export type TxId = number;
 /** Term of a primary: a number that grows with every promotion. */
 export type Term = number;
 
-/** A position in a log. `hash` is the chain hash of the record `txId`, 32 bytes; before the first record it is `genesisHash`. */
+/**
+ * A position in a log. `hash` is the chain hash of the record `txId`, 32 bytes; before the first record it is `genesisHash`.
+ * Backups keep thousands of positions, so the hash must not be a view of a larger buffer (see `unpooledCopy`).
+ */
 export interface LogPosition {
   readonly txId: TxId;
   readonly term: Term;

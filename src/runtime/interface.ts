@@ -98,6 +98,7 @@ export {
   type Timer,
   type Timers,
 } from './types.ts';
+export { unpooledCopy } from './unpooled-copy.ts';
 export { freeUnusedMemory, noteClosedDatabase } from './unused-memory.ts';
 export { mayUserRead, mayUserWrite } from './user-access.ts';
 export { WebSocketFrames } from './web-socket-frames.ts';
