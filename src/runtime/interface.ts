@@ -8,6 +8,7 @@
 export { alertFields, isAlert } from './alerts.ts';
 export { BackgroundWork, backgroundWork, maxWaitingJobs } from './background-work.ts';
 export { BoundedCache } from './bounded-cache.ts';
+export { unpooledCopy, unslicedCopy } from './compact-copies.ts';
 export { type FastPath, fastPathsVariable, isFastPathOn } from './fast-paths.ts';
 export { inheritOwner, inheritOwnerRecursively, withInheritedOwner } from './file-owners.ts';
 export { hasHardLinks, isMountPoint, usersOfFile } from './file-users.ts';
@@ -98,7 +99,6 @@ export {
   type Timer,
   type Timers,
 } from './types.ts';
-export { unpooledCopy } from './unpooled-copy.ts';
 export { freeUnusedMemory, noteClosedDatabase } from './unused-memory.ts';
 export { mayUserRead, mayUserWrite } from './user-access.ts';
 export { WebSocketFrames } from './web-socket-frames.ts';

@@ -1,4 +1,5 @@
 import { BoundedCache } from './bounded-cache.ts';
+import { unslicedCopy } from './compact-copies.ts';
 import { isFastPathOn } from './fast-paths.ts';
 
 const maxCachedTexts = 200;
@@ -14,7 +15,7 @@ export function cachedByText<Result extends NonNullable<unknown>>(
   const results = new BoundedCache<string, Result>(maxCachedTexts);
   const add = (text: string): Result => {
     // A slice of a long script would keep all of that script in memory.
-    const copy = structuredClone(text);
+    const copy = unslicedCopy(text);
     const result = parse(copy);
     results.set(copy, result);
     return result;

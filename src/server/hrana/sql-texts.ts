@@ -1,6 +1,6 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { CooperativeScheduler } from '../../node/interface.ts';
-import { BoundedCache } from '../../runtime/interface.ts';
+import { BoundedCache, unslicedCopy } from '../../runtime/interface.ts';
 import {
   acceptsValueCount,
   readStatement,
@@ -83,7 +83,8 @@ export class SqlTexts {
     for (const statement of statements) {
       this.#checkLength(statement);
       await reading(statement);
-      texts.push(readStatement(statement));
+      // Statements become keys of caches, where a slice would keep all of the script in memory.
+      texts.push(readStatement(unslicedCopy(statement)));
     }
     return texts;
   }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { longText, retainedHeapMb } from '../../../../test/retained-heap.ts';
 import type { StatementResult } from '../../../sqlite/interface.ts';
 import type { SqlSource } from './running-sql.ts';
 import { StatementStatistics } from './statement-statistics.ts';
@@ -72,4 +73,11 @@ test('memory stays bounded, and what takes the most time stays', () => {
   assert.ok(listed.length <= 2_000);
   assert.deepEqual([listed[0]?.sql, listed[0]?.count], ['SELECT slow', 2]);
   assert.ok(listed.some(({ sql }) => sql === 'SELECT c19999 FROM item'));
+});
+
+test('only the beginning of a long statement stays in memory', async () => {
+  const { counted, run } = statistics();
+  const retainedMb = await retainedHeapMb((id) => run(longText(`INSERT INTO document VALUES (${id}, '`, "')"), 1));
+  assert.ok(retainedMb < 20, `${retainedMb} MB`);
+  assert.equal(counted.list()[0]?.count, 100);
 });

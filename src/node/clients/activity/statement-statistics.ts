@@ -1,6 +1,6 @@
 import { hasDashboardComment, withDashboardComment } from '../../../admin/interface.ts';
 import type { StatementCost } from '../../../proto/interface.ts';
-import type { Clock } from '../../../runtime/interface.ts';
+import { type Clock, unslicedCopy } from '../../../runtime/interface.ts';
 import { type Statement, type StatementResult, sqlWithoutValues } from '../../../sqlite/interface.ts';
 import type { RunningSql, SqlSource } from './running-sql.ts';
 
@@ -197,7 +197,8 @@ export class StatementStatistics {
       this.#normalizedByText.clear();
       this.#cachedCharacters = text.length;
     }
-    this.#normalizedByText.set(text, normalizedStatement);
+    // A slice of a long statement would keep all of that statement in memory.
+    this.#normalizedByText.set(unslicedCopy(text), normalizedStatement);
   }
 
   /** Evicts the tenth of the entries with the least total time, but never the one that was just added. */

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { longText, retainedHeapMb } from '../../../../test/retained-heap.ts';
 import { LoginLimiter, networkOf } from './login-limiter.ts';
 
 function fixture() {
@@ -86,4 +87,11 @@ test('a login forgives the failures of its user, but not the guesses for others 
   assert.equal(isRefused('edsger', '10.0.0.1'), false);
   limiter.recordFailure('grace', '10.0.0.1', 'the 30th guess');
   assert.equal(isRefused('edsger', '10.0.0.1'), true);
+});
+
+test('failed logins with long names keep only the beginning of each name in memory', async () => {
+  const { limiter } = fixture();
+  const retainedMb = await retainedHeapMb((index) => limiter.recordFailure(longText(`${index}`), '10.0.0.1', 'guess'));
+  assert.ok(retainedMb < 20, `${retainedMb} MB`);
+  assert.equal(limiter.size, 201);
 });

@@ -1,5 +1,5 @@
 import { QuorateError } from '../../../errors/interface.ts';
-import { BoundedCache, type Clock } from '../../../runtime/interface.ts';
+import { BoundedCache, type Clock, unslicedCopy } from '../../../runtime/interface.ts';
 
 /** Period in which failed logins are counted, and how many are allowed in it. */
 const windowMs = 60_000;
@@ -62,7 +62,8 @@ export class LoginLimiter {
     for (const [key] of this.#limitsOf(user, address)) {
       const failures = this.#failuresInWindow(key) ?? { guesses: new Set(), sinceMs: this.#clock.monotonicMs() };
       failures.guesses.add(guess);
-      this.#failures.setNewest(key, failures);
+      // The key contains a slice of the name, which would keep all of a long name in memory.
+      this.#failures.setNewest(unslicedCopy(key), failures);
     }
   }
 
