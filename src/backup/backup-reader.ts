@@ -8,6 +8,7 @@ import {
   type TxId,
   verifyBatch,
 } from '../log/interface.ts';
+import { unpooledCopy } from '../runtime/interface.ts';
 import { summarizeRecord } from '../sqlite/interface.ts';
 import {
   type BackupContent,
@@ -96,7 +97,7 @@ export class BackupReader {
       const folder = new BackupFolder({
         store,
         database,
-        databaseId: Buffer.from(id, 'hex'),
+        databaseId: unpooledCopy(Buffer.from(id, 'hex')),
         seal,
         sealer,
         signal,

@@ -9,7 +9,8 @@ test('the positions and the id that a log gives out keep no other memory alive',
   const log = TransactionLog.create(files, directory, databaseId, options);
   const start = log.tip;
   appendFrame(log, [10, 10]);
-  const [tip, earlier] = [log.tip, log.positionOf(1)];
+  const { tip } = log;
+  const earlier = log.positionOf(1);
   log.close();
   using reopened = TransactionLog.open(files, directory, options).log;
   using reader = LogReader.open(files, directory);

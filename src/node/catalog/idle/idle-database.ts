@@ -12,6 +12,7 @@ import {
   type Position,
   type ReplicaHold,
 } from '../../../database/interface.ts';
+import { unpooledCopy } from '../../../runtime/interface.ts';
 import type { TestedBackupStatus } from '../backup/database-backup.ts';
 import type { CompletedScrub } from '../upstream/scrubber.ts';
 
@@ -107,7 +108,7 @@ export function readIdleFile(folder: DatabaseFolder): IdleDatabase | undefined {
     }
     const text = Buffer.from(files.readFileSync(idleFilePath(folder))).toString();
     const { format, databaseId, ...rest } = JSON.parse(text) as IdleFileContent;
-    const id = databaseId === undefined ? undefined : Buffer.from(databaseId, 'hex');
+    const id = databaseId === undefined ? undefined : unpooledCopy(Buffer.from(databaseId, 'hex'));
     return format === fileFormat ? { ...rest, settings: lastSettings(folder), databaseId: id } : undefined;
   } catch {
     // The caller then opens the database, which reports any real problem.

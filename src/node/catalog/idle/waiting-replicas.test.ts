@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import type { GroupConfig } from '../../../cluster/interface.ts';
 import { replicaIdOf } from '../../../database/interface.ts';
 import type { WaitingReplica } from '../../../proto/interface.ts';
-import { createNodeRuntime } from '../../../runtime/interface.ts';
+import { createNodeRuntime, freeUnusedMemory } from '../../../runtime/interface.ts';
 import type { IdleDatabase } from './idle-database.ts';
 import { WaitingReplicas } from './waiting-replicas.ts';
 
@@ -67,4 +68,17 @@ test('replicas outside a group stop taking themselves for current when the lease
   t.mock.timers.tick(1_000);
   t.mock.timers.tick(1_000);
   assert.deepEqual(news, ['closed outdated', 'open changed']);
+});
+
+test('a waiting replica does not keep the buffer alive from which its id was decoded', async (t) => {
+  const { waiting, add } = idlePrimary(t);
+  const addFromLargeBuffer = () => {
+    const buffer = Buffer.alloc(64 * 1024, 1);
+    add('member', { databaseId: buffer.subarray(0, databaseId.length) });
+    return new WeakRef(buffer.buffer);
+  };
+  const reference = addFromLargeBuffer();
+  await setImmediate();
+  freeUnusedMemory();
+  assert.deepEqual([waiting.size, reference.deref()], [1, undefined]);
 });

@@ -8,7 +8,7 @@ import { type Database, type Position, replicaIdOf, sanitizeVersions } from '../
 import type { QuorateError } from '../../../errors/interface.ts';
 import type { WaitingReplica } from '../../../proto/interface.ts';
 import type { AttachedReplica } from '../../../replication/interface.ts';
-import { Schedule, type Timers } from '../../../runtime/interface.ts';
+import { Schedule, type Timers, unpooledCopy } from '../../../runtime/interface.ts';
 import type { DatabaseState } from '../../basics/settings/database-state.ts';
 import type { IdleDatabase } from './idle-database.ts';
 
@@ -94,8 +94,10 @@ export class WaitingReplicas {
   }
 
   /** Returns a function that ends the waiting. */
-  add(waiter: Waiter): () => void {
-    const { database } = waiter.replica;
+  add({ replica, ...rest }: Waiter): () => void {
+    // Each idle database has waiters for as long as it stays idle.
+    const waiter = { ...rest, replica: { ...replica, databaseId: unpooledCopy(replica.databaseId) } };
+    const { database } = replica;
     const waiters = this.#waiters.get(database) ?? new Set();
     this.#waiters.set(database, waiters.add(waiter));
     this.#waiterCount += 1;
