@@ -20,7 +20,7 @@ test('what a node remembers of its uploads does not keep a buffer of the pool al
   const uploader = node.start();
   node.write();
   await world.advance(1000);
-  const poolBuffers = [];
+  const poolBuffers: WeakRef<ArrayBuffer>[] = [];
   for (let upload = 0; upload < 20; upload += 1) {
     node.write();
     poolBuffers.push(nextPoolBuffer());
