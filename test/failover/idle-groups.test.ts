@@ -4,6 +4,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { connect } from '../../src/client/interface.ts';
+import { emptyChangeRequest } from '../../src/node/basics/group-config/group-changes.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
 import { eventually, until } from '../until.ts';
 import { GroupFixture, patientWrites, untilGroup } from './group-fixture.ts';
@@ -164,4 +165,38 @@ test('a member that kept a different database of the same name still has it afte
   );
   assert.deepEqual(await again.query('taken', count), [[0n]]);
   assert.equal((await again.database('taken')).role, 'primary');
+});
+
+test('a failover to the restarted last primary of an idle group succeeds, whichever member gets the command', async (t) => {
+  const fixture = new GroupFixture(t, undefined, patientWrites);
+  const servers: ServerProcess[] = [];
+  for (const name of members) {
+    servers.push(await fixture.start(name, ...limits));
+  }
+  const [one, two, three] = servers as [ServerProcess, ServerProcess, ServerProcess];
+  const client = await one.client();
+  for (const database of names) {
+    await client.createDatabase({ database, role: '' });
+    await one.execute(database, 'CREATE TABLE t (a)');
+  }
+  const [direct, forwarded] = names as [string, string];
+  for (const database of [direct, forwarded]) {
+    await client.groups.update({ ...emptyChangeRequest, database, automatic: false });
+    await untilIdle(servers, database);
+  }
+  await one.stop('SIGKILL');
+  const again = await fixture.start('one', ...limits, `--port=${one.port}`);
+
+  for (const [database, server] of [
+    [direct, again],
+    [forwarded, two],
+  ] as const) {
+    await untilIdle([again, two, three], database);
+    const { groups } = await server.client();
+    const request = { database, to: 'one', force: false, dryRun: false };
+    const { candidate, refusal, term } = JSON.parse(await groups.failover(request));
+    assert.deepEqual([candidate, refusal, typeof term], ['one', undefined, 'number']);
+    await three.execute(database, 'INSERT INTO t VALUES (1)');
+    await assert.rejects(groups.failover(request), { code: 'WRONG_ROLE', message: /one is already the primary/ });
+  }
 });

@@ -54,6 +54,11 @@ test('status on an open copy does not rule out writes while the idle last primar
   assert.deepEqual(defects, [], traceTail.join('\n'));
 });
 
+test('an advised failover succeeds if the idle last primary continues because the command opens it', async () => {
+  const { defects, traceTail } = await simulations.run(336_340_970);
+  assert.deepEqual(defects, [], traceTail.join('\n'));
+});
+
 for (const mutation of falsePredictions) {
   test(`the comparison notices ${mutation.name}`, async (context) => {
     const others = Array.from({ length: seedsPerMutation }, (_, index) => index + 1);

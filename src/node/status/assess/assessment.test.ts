@@ -311,6 +311,8 @@ test('without automatic failover, writes are ruled out only if the last primary 
     const { failures, advice } = assessCluster(withResuming('two'));
     const verdicts = Object.fromEntries(failures.map(({ node, writesContinue }) => [node, writesContinue]));
     assert.deepEqual(verdicts, { one: 'unknown', two: 'no', three: 'unknown' });
-    assert.equal(advice, assessCluster(withResuming('nobody')).advice);
+    // A failover to another member would open the database, and fail because the last primary continues.
+    assert.equal(advice, assessCluster(withResuming('nobody')).advice.replace('--to one', '--to two'));
+    assert.match(advice, 'automatic' in rules ? /quorate failover shop --to two$/ : /quorate group resume shop$/);
   }
 });

@@ -111,10 +111,15 @@ export class GroupAdministration {
    * prevents it.
    */
   async failOver(request: wire.FailoverRequest): Promise<Decision> {
-    const { peers, nodeId } = this.#options;
+    const { peers, nodeId, membershipOf, wakeAndAwaitPrimary } = this.#options;
     const { database, to, force, dryRun } = request;
-    const membership = await this.#options.wakeAndAwaitPrimary(database);
-    const target = membership.config?.members.find((member) => member.nodeId === to || member.name === to);
+    const isTarget = (member: GroupMember) => member.nodeId === to || member.name === to;
+    const { config, isLeading: wasLeading } = membershipOf(database);
+    const knownTarget = config?.members.find(isTarget);
+    // Opening an idle database lets its last primary continue. Only the target opens it, so that it knows whether it was primary before.
+    const isForwarded = knownTarget !== undefined && knownTarget.nodeId !== nodeId;
+    const membership = isForwarded ? membershipOf(database) : await wakeAndAwaitPrimary(database);
+    const target = membership.config?.members.find(isTarget);
     if (target === undefined) {
       throw new QuorateError('INVALID_ARGUMENT', `${to} is not a member of the group`, {
         hint: `Members: ${membership.config?.members.map(({ name }) => name).join(', ')}`,
@@ -123,7 +128,8 @@ export class GroupAdministration {
     if (target.nodeId !== nodeId) {
       return await peers.failOver(target, request);
     }
-    if (membership.isLeading) {
+    // If the target has become primary meanwhile, `takeOver` returns that election, which is no answer to a dry run.
+    if (membership.isLeading && (wasLeading || dryRun)) {
       throw new QuorateError('WRONG_ROLE', `${target.name} is already the primary of ${database}`, {
         hint: `To move the primary role to another member: quorate switchover ${database} --to NODE`,
       });

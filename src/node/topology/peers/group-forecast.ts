@@ -52,7 +52,7 @@ export interface GroupForecast {
   readonly isPaused: boolean;
   /** Whether the primary, or the last one of an idle group, can be reached. */
   readonly hasPrimary: boolean;
-  /** Name of a reachable member that could become primary. */
+  /** Name of a reachable member that could become primary; the last primary if it may continue. */
   readonly candidate: string | undefined;
   /** Whether writes continue after one node has failed, by the names of all members and voters of etcd. */
   readonly writesWithoutNode: ReadonlyMap<string, Verdict>;
@@ -126,14 +126,16 @@ export function groupForecast(group: Group, surroundings: ForecastContext): Grou
   const primary = members.filter(({ nodeId }) => nodeId === leader).map(({ name }) => name);
   const survivesAnyOne = writes === 'yes' && [...without.values()].every((verdict) => verdict === 'yes');
   const copies = members.filter(({ witness, learner, state }) => !witness && !learner && !state?.lacksData);
+  const candidates = members.filter(
+    (member) => member.state?.reachable && mayBeElected(member) && canAcknowledge(member),
+  );
   return {
     writes,
     writesProblem,
     failoverProblem: failoverObstacle(buildScenario(situation, primary, bestCase)),
     isPaused: group.pausedUntilMs > surroundings.nowMs,
     hasPrimary: members.some(({ nodeId, state }) => nodeId === leader && state?.reachable),
-    candidate: members.find((member) => member.state?.reachable && mayBeElected(member) && canAcknowledge(member))
-      ?.name,
+    candidate: (candidates.find(({ state }) => state?.mayResume) ?? candidates[0])?.name,
     writesWithoutNode: without,
     writesWithoutZone: new Map(
       surroundings.zones?.entries().map(([zone, nodes]) => [zone, writesVerdict(situation, nodes)]),
