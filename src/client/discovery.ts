@@ -26,6 +26,9 @@ export interface DiscoveryOptions {
 /** Milliseconds for which a node that has lost its copy is kept, so that the requests and transactions on it can end. */
 const formerMemberKeptMs = 60_000;
 
+/** Probe intervals for which a former primary may report a switchover instead of the new term. */
+const maxSwitchoverIntervals = 10;
+
 export type ReadCandidate = Candidate & { readonly link: NodeLink };
 
 /** Finds the nodes of a database and its primary by polling all known nodes, as long as its client is in use. */
@@ -300,9 +303,9 @@ export class Discovery {
 
   /**
    * Requests must not keep waiting for a former primary that is silent, or cut off from the others. One that knows of its successor, as
-   * after a switchover, answers them itself: it gets one probe interval to show that.
+   * after a switchover, answers them itself: it gets one probe interval to show that, and more while it reports the switchover.
    */
-  #leave(nodeId: string): void {
+  #leave(nodeId: string, intervalsLeft = maxSwitchoverIntervals): void {
     const link = this.#linkOf(nodeId);
     if (link === undefined) {
       return;
@@ -313,8 +316,10 @@ export class Discovery {
       abandon();
     } else if (isCutOff()) {
       const { probeIntervalMs } = this.#options.limits;
+      const mayWait = () => intervalsLeft > 1 && this.#views.get(link)?.isSwitchingOver === true;
+      const decide = () => (mayWait() ? this.#leave(nodeId, intervalsLeft - 1) : abandon());
       this.#schedule.after(probeIntervalMs / 4, () => void this.refresh(), 'after an election');
-      this.#schedule.after(probeIntervalMs, abandon, link.url);
+      this.#schedule.after(probeIntervalMs, decide, link.url);
     }
   }
 

@@ -12,6 +12,8 @@ export interface NodeView extends Topology {
   readonly hasCopy?: boolean;
   /** Whether the primary is elected, so that a former one refuses writes. Earlier servers do not report it. */
   readonly hasElections?: boolean;
+  /** Whether the node is passing its role on, and will soon know its successor. Earlier servers do not report it. */
+  readonly isSwitchingOver?: boolean;
 }
 
 export const noTopology: Topology = { term: 0, primary: null, members: [] };

@@ -19,7 +19,7 @@ import { KnownGroup } from './known-group.ts';
 import { PrimaryLease } from './leases/primary-lease.ts';
 import { MemberJobs } from './member-jobs.ts';
 import type { CoordinatedMembership, NodeCoordination, Tick } from './node-coordination.ts';
-import { PrimaryTerm } from './primary-term.ts';
+import { PrimaryTerm, type SwitchoverReport, type SwitchoverRequest } from './primary-term.ts';
 import { type KnownPrimary, PrimaryTracker } from './primary-tracker.ts';
 import { type Decision, type ElectionKind, mayBeElected, primaryAckSettings } from './promotion-rules.ts';
 import type {
@@ -95,6 +95,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   #queueTail: Promise<unknown> = Promise.resolve();
   /** Number of actions that are running or waiting in `#queueTail`. */
   #pendingActions = 0;
+  #runningSwitchovers = 0;
   #isReconcileScheduled = false;
   #tickCount = 0;
   /**
@@ -154,6 +155,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
   /** Whether this member is primary with a valid lease. */
   get isLeading(): boolean {
     return this.#term?.isValid === true;
+  }
+
+  /** Whether this member runs a switchover, or has not yet read its outcome. Other nodes can know the next primary first. */
+  get isSwitchingOver(): boolean {
+    return this.#runningSwitchovers > 0;
   }
 
   get term(): PrimaryTerm | undefined {
@@ -465,6 +471,19 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
         }
       }
     });
+  }
+
+  /** As the primary: moves the role to another member. */
+  async switchOver(request: SwitchoverRequest): Promise<SwitchoverReport> {
+    this.#runningSwitchovers += 1;
+    try {
+      return await this.asPrimary((term, state) => term.switchOver(state, request));
+    } finally {
+      // This action waits behind the reconciliation in which the member learns of its successor.
+      void this.runExclusive(async () => {
+        this.#runningSwitchovers -= 1;
+      });
+    }
   }
 
   /** As the primary: resigns, and lets all members close the database, if none has used it for `unusedMs`. Returns whether they may. */

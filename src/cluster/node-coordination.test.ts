@@ -242,9 +242,7 @@ test('the target of a switchover keeps its role if its renewals are late at that
   cluster.refusesCommit = (changes) => changes.some(isBeat);
   await cluster.pass(1_400);
   assert.ok(!coordination.holdsLease(1_500));
-  const switching = cluster
-    .node('anna')
-    .membership.asPrimary((term, state) => term.switchOver(state, { to: 'bert', dryRun: false }));
+  const switching = cluster.node('anna').membership.switchOver({ to: 'bert', dryRun: false });
   await cluster.pass(20);
   await switching;
   const { term } = membership;
@@ -254,4 +252,18 @@ test('the target of a switchover keeps its role if its renewals are late at that
   cluster.refusesCommit = () => false;
   await cluster.pass(4_000);
   assert.equal(membership.term, term);
+});
+
+test('a primary reports its switchover until it knows its successor, or until the switchover has failed', async () => {
+  const cluster = await Cluster.start({ automatic: true });
+  const { membership } = cluster.node('anna');
+  await assert.rejects(membership.switchOver({ to: 'nobody', dryRun: false }), { code: 'INVALID_ARGUMENT' });
+  await cluster.pass(20);
+  assert.equal(membership.isSwitchingOver, false);
+  const known = () => ({ primary: membership.primary?.member.name, isSwitchingOver: membership.isSwitchingOver });
+  const atReturn = membership.switchOver({ to: 'bert', dryRun: false }).then(known);
+  assert.deepEqual(known(), { primary: 'anna', isSwitchingOver: true });
+  await cluster.pass(20);
+  assert.deepEqual(await atReturn, { primary: undefined, isSwitchingOver: true });
+  assert.deepEqual(known(), { primary: 'bert', isSwitchingOver: false });
 });

@@ -41,6 +41,11 @@ export class LateLinks {
     }
   }
 
+  /** Delays only the calls that the others make to one server, and their answers. */
+  delayCallsTo(name: string, delayMs: number): void {
+    this.#link(name).set({ delayMs });
+  }
+
   /** Resets the connections to a server, and refuses new ones until the result is disposed of. */
   refuse(name: string): Disposable {
     const link = this.#link(name);

@@ -98,7 +98,7 @@ export class GroupAdministration {
       }
       return await peers.switchOver(primary.member, { database, to, dryRun });
     }
-    const report = await membership.asPrimary((term, state) => term.switchOver(state, request));
+    const report = await membership.switchOver(request);
     const chosen = membership.config?.members.find(({ name }) => name === report.to);
     if (chosen !== undefined && !dryRun && reason === undefined) {
       await this.#options.onPrimaryChosen(database, chosen.nodeId);

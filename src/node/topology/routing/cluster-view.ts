@@ -44,6 +44,8 @@ interface ClusterReport {
   readonly hasCopy?: false;
   /** Present if a group elects the primary. A former one then refuses writes, so a client can try it without asking first. */
   readonly hasElections?: true;
+  /** Present while the reporting node passes its role on. It may report the old term for a moment, although it is not cut off. */
+  readonly isSwitchingOver?: true;
   /** Milliseconds since 1970. */
   readonly asOfMs: number;
   /** Nodes that have the database under the same name. */
@@ -254,7 +256,7 @@ function attachedMember(replica: AttachedReplica, upstream: MemberStatus): Clust
 interface GroupViewOptions {
   readonly runtime: Runtime;
   readonly status: (database: string) => RoutingStatus;
-  readonly membership: (database: string) => Pick<Membership, 'config' | 'primary'> | undefined;
+  readonly membership: (database: string) => Pick<Membership, 'config' | 'primary' | 'isSwitchingOver'> | undefined;
   /** Makes a group without a primary elect one, even if its database is idle. */
   readonly wake: (database: string) => Promise<unknown>;
 }
@@ -272,7 +274,7 @@ export class GroupView implements ClusterView {
 
   async report(name: string): Promise<ClusterReport> {
     const { runtime, status, membership, wake } = this.#options;
-    const { config, primary } = membership(name) ?? {};
+    const { config, primary, isSwitchingOver } = membership(name) ?? {};
     if (config === undefined) {
       return await this.#standalone.report(name);
     }
@@ -289,6 +291,7 @@ export class GroupView implements ClusterView {
       primary: primary?.member.nodeId ?? null,
       standsForPrimary: false,
       hasElections: true,
+      ...(isSwitchingOver && { isSwitchingOver }),
       asOfMs: Math.floor(runtime.clock.nowMs()),
       members: config.members.map((member) => memberOf(member, localStatus, primary?.member.nodeId)),
     };
