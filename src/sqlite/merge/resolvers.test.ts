@@ -97,6 +97,22 @@ for (const [name, { rule, statements }] of Object.entries(survivingWrites)) {
   });
 }
 
+test('min, max and sum combine an update with a row that one transaction has deleted and inserted, and the model agrees', () => {
+  using trio = new Trio([
+    'CREATE TABLE t (id INTEGER PRIMARY KEY, low, high, total)',
+    'INSERT INTO t VALUES (1, 10, 10, 10)',
+    "INSERT INTO quorate_resolvers VALUES ('t', 'low', 'min'), ('t', 'high', 'max'), ('t', 'total', 'sum')",
+  ]);
+  const { hub, berlin } = trio;
+  trio.write(hub, 'DELETE FROM t', 'INSERT INTO t VALUES (1, 11, 11, 11)');
+  trio.write(berlin, 'UPDATE t SET low = 12, high = 13, total = 12');
+  for (const record of berlin.records(berlin.lastTxId)) {
+    mergeAndCheck(hub, berlin, record);
+  }
+  assert.deepEqual(trio.read('SELECT * FROM t', hub), [[1, 11, 13, 13]]);
+  assert.deepEqual(trio.read('SELECT * FROM quorate_conflicts', hub), []);
+});
+
 test('a counter that two members create at the same time has the counts of both', () => {
   using trio = new Trio(['CREATE TABLE hits (page TEXT PRIMARY KEY, count INTEGER)']);
   trio.write(trio.hub, "INSERT INTO quorate_resolvers VALUES ('hits', '*', 'sum')");

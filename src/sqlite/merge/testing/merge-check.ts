@@ -242,13 +242,24 @@ function hasWritten({ allWrites }: RowEffect, column: number, value: StoredValue
 
 /** Whether the hub has deleted a row after a transaction. */
 function wasDeleted({ log }: MergeNode, id: string, seenTxId: number): boolean {
-  return log.some(({ txId, operations }) => {
-    const deletes = ({ kind, flags }: RowChange) => kind === rowItems.delete || (flags & changeFlags.keyChanged) !== 0;
-    const changes = Array.from(rowChanges(operations), ({ table, change }) => {
-      return deletes(change) && rowId(table.name, change.key) === id;
-    });
-    return txId > seenTxId && changes.includes(true);
-  });
+  return log.some(({ txId, operations }) => txId > seenTxId && deletesRow(operations, id));
+}
+
+/** Whether a transaction deletes a row or changes its key. A row that it deletes and inserts again stays the same row. */
+function deletesRow(operations: Uint8Array, id: string): boolean {
+  let isDeleted = false;
+  for (const { table, change } of rowChanges(operations)) {
+    if (rowId(table.name, change.key) !== id) {
+      continue;
+    }
+    if ((change.flags & changeFlags.keyChanged) !== 0) {
+      return true;
+    }
+    if (change.kind !== rowItems.update) {
+      isDeleted = change.kind === rowItems.delete;
+    }
+  }
+  return isDeleted;
 }
 
 /** When a value was last written, by the clock of its writer. A member that writes the value which the hub has already counts, too. */
