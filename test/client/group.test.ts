@@ -2,11 +2,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
-import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { type ConnectOptions, connect, isQuorateError, type MemberView } from 'quorate/client';
 import { createItems, database, formGroup, GroupFixture, shortLease, untilLeader } from '../failover/group-fixture.ts';
-import { LateLinks } from '../failover/late-links.ts';
+import { LateLinks, lateLinksMissing } from '../failover/late-links.ts';
 import { adminPassword, type ServerProcess } from '../server-process.ts';
 import { until } from '../until.ts';
 
@@ -172,25 +171,21 @@ test('clients that were idle during a switchover follow it, and those of other d
   assert.deepEqual(await idle.all('SELECT name FROM items ORDER BY id'), [{ name: 'before' }, { name: 'after' }]);
 });
 
-const linuxOnly = { skip: process.platform !== 'linux' && 'needs several loopback addresses' };
-
-test(
-  'a switchover fails no write if the client learns of the new primary before the old one does',
-  linuxOnly,
-  async (t) => {
-    const names = ['one', 'two', 'three'] as const;
-    const links = await LateLinks.open(t, names);
-    const servers = await new GroupFixture(t, undefined, (name) => ({ args: links.flags(name) })).group(names);
-    const [one, two] = servers;
-    const nodes = servers.map(({ httpUrl }) => httpUrl);
-    // A write without a key cannot be repeated, so it fails if the client stops waiting for the old primary.
-    const db = await follow(t, one, { nodes, limits: { topologyIntervalMs: 10 }, idempotent: false });
-    const writers = writersOf(db, 8);
-    await writers.more(8);
-    links.delayCallsTo('two', 400);
-    await (await one.client()).groups.switchover({ database, to: 'two', dryRun: false });
-    links.delayCallsTo('two', 0);
-    await until('the new primary is known', () => db.topology.primary === two.ready.nodeId);
-    await assertOnce(db, await writers.stop());
-  },
-);
+test('a switchover fails no write if the client learns of the new primary before the old one does', {
+  skip: lateLinksMissing,
+}, async (t) => {
+  const names = ['one', 'two', 'three'] as const;
+  const links = await LateLinks.open(t, names);
+  const servers = await new GroupFixture(t, undefined, (name) => ({ args: links.flags(name) })).group(names);
+  const [one, two] = servers;
+  const nodes = servers.map(({ httpUrl }) => httpUrl);
+  // A write without a key cannot be repeated, so it fails if the client stops waiting for the old primary.
+  const db = await follow(t, one, { nodes, limits: { topologyIntervalMs: 10 }, idempotent: false });
+  const writers = writersOf(db, 8);
+  await writers.more(8);
+  links.delayCallsTo('two', 400);
+  await (await one.client()).groups.switchover({ database, to: 'two', dryRun: false });
+  links.delayCallsTo('two', 0);
+  await until('the new primary is known', () => db.topology.primary === two.ready.nodeId);
+  await assertOnce(db, await writers.stop());
+});

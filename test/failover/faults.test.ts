@@ -18,7 +18,7 @@ import {
   untilLeader,
 } from './group-fixture.ts';
 import { executeOverGrpc, HistoryWorkload, judgeHistory, prepareHistory } from './history-workload.ts';
-import { LateLinks } from './late-links.ts';
+import { LateLinks, lateLinksMissing } from './late-links.ts';
 
 const names = ['one', 'two', 'three'] as const;
 type Name = (typeof names)[number];
@@ -165,12 +165,10 @@ test('what clients of open and idle databases saw while a primary was killed and
     await trial.judge();
   }));
 
-const noAddresses = process.platform === 'linux' ? false : 'only on Linux all of 127.0.0.0/8 is there';
-
 test(
   'what clients saw while all was late that nodes say to each other is explained by one order',
   {
-    skip: noAddresses,
+    skip: lateLinksMissing,
   },
   (t) =>
     withHistory({ capacity }, async (recorder) => {
@@ -185,26 +183,29 @@ test(
     }),
 );
 
-test('connections that are reset and refused while the primary runs cause no election', { skip: noAddresses }, (t) =>
-  withHistory({ capacity }, async (recorder) => {
-    const links = await LateLinks.open(t, names);
-    const place = (name: string) => ({ args: [...links.flags(name), shortWait] });
-    const trial = await Trial.start(new GroupFixture(t, undefined, place), recorder);
-    const { primary } = await trial.roles();
-    const term = async () => (await untilGroup(trial.server(primary), () => true)).term;
-    const before = await term();
-    const failures = () => recorder.events.filter(({ type }) => type === 'fail' || type === 'info').length;
-    for (const count of [1, 5, 20]) {
-      const wanted = failures() + count;
-      {
-        using _refusal = links.refuse(primary);
-        await until('clients have noticed', () => failures() >= wanted);
+test(
+  'connections that are reset and refused while the primary runs cause no election',
+  { skip: lateLinksMissing },
+  (t) =>
+    withHistory({ capacity }, async (recorder) => {
+      const links = await LateLinks.open(t, names);
+      const place = (name: string) => ({ args: [...links.flags(name), shortWait] });
+      const trial = await Trial.start(new GroupFixture(t, undefined, place), recorder);
+      const { primary } = await trial.roles();
+      const term = async () => (await untilGroup(trial.server(primary), () => true)).term;
+      const before = await term();
+      const failures = () => recorder.events.filter(({ type }) => type === 'fail' || type === 'info').length;
+      for (const count of [1, 5, 20]) {
+        const wanted = failures() + count;
+        {
+          using _refusal = links.refuse(primary);
+          await until('clients have noticed', () => failures() >= wanted);
+        }
+        await trial.workload.more(20, names);
       }
-      await trial.workload.more(20, names);
-    }
-    assert.equal(await term(), before);
-    await trial.judge();
-  }),
+      assert.equal(await term(), before);
+      await trial.judge();
+    }),
 );
 
 const missing = NetworkNamespaces.unavailable() ?? etcdMissing;

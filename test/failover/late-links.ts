@@ -1,11 +1,14 @@
+import process from 'node:process';
 import { findFreePorts } from '../../demo/free-port.ts';
 import { TcpProxy } from '../faults/tcp-proxy.ts';
 import type { TestScope } from '../server-process.ts';
 
+/** The reason to skip a test that uses `LateLinks`, or false. Only Linux has all of 127.0.0.0/8 by default. */
+export const lateLinksMissing = process.platform !== 'linux' && 'needs the loopback addresses of Linux';
+
 /**
  * Links on which whatever members of a group say to each other is late. Each server listens on a loopback address of its own
- * and tells the others that of a proxy; this process reaches the servers past the proxies. Needs Linux, where all of
- * 127.0.0.0/8 is there.
+ * and tells the others that of a proxy; this process reaches the servers past the proxies.
  */
 export class LateLinks {
   readonly #links: ReadonlyMap<string, TcpProxy>;
