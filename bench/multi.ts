@@ -237,14 +237,14 @@ async function measureLags({ from, to, rate, seconds }: LagLoad): Promise<number
   const key = (index: number) => `lag of ${from.port} ${index}`;
   const start = performance.now();
   const total = Math.ceil(rate * seconds);
-  for (let sent = 0; lags.length < total; ) {
+  for (let sent = 0; lags.length < total;) {
     for (; sent < Math.min(total, ((performance.now() - start) / 1000) * rate); sent += 1) {
       const index = sent;
       void from.database.run(insertItem, [key(index), insertedText, index]).then(() => {
         answeredMs[index] = performance.now();
       });
     }
-    for (let next = answeredMs[lags.length]; next !== undefined && shows(to, key(lags.length)); ) {
+    for (let next = answeredMs[lags.length]; next !== undefined && shows(to, key(lags.length));) {
       lags.push(performance.now() - next);
       next = answeredMs[lags.length];
     }

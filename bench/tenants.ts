@@ -95,7 +95,7 @@ async function createAll({ client }: BenchServer, { databases, report }: Benchma
 
 /** Waits until the second server has everything, and both have closed what they do not need. */
 async function untilAtRest(servers: readonly BenchServer[], databases: number): Promise<void> {
-  for (let isAtRest = false; !isAtRest; ) {
+  for (let isAtRest = false; !isAtRest;) {
     await new Promise((resolve) => setTimeout(resolve, pollMs));
     const found = await Promise.all(servers.map(async ({ client }) => (await client.status()).databases));
     isAtRest = found.every(

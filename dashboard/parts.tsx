@@ -133,7 +133,7 @@ export function NodeLink({ node: { nodeId, name, httpUrl, sharesUsers } }: { rea
       {name}
     </a>
   ) : (
-    <>{name}</>
+    name
   );
 }
 

@@ -37,8 +37,8 @@ test('a narrow terminal loses the least needed columns first, and keeps node and
   assert.equal(renderNodeTable(rows, 24)[2], 'replica-1   1,234,560');
 });
 
-test('no line is ever wider than the terminal', () => {
-  fc.assert(
+test('no line is ever wider than the terminal', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 120 }), fc.string({ maxLength: 60 }), (width, node) => {
       const lines = renderNodeTable([...rows, { ...(rows[0] as NodeRow), node }], width);
       return lines.length === 4 && lines.every((line) => line.length <= width);

@@ -22,7 +22,7 @@ export async function runOrderStream(options: OrderStreamOptions, signal: AbortS
   const { clock, timers } = options.runtime;
   const paceMs = 1000 / options.ordersPerSecond;
   let isFailing = false;
-  for (let number = 0; !signal.aborted; ) {
+  for (let number = 0; !signal.aborted;) {
     const startMs = clock.monotonicMs();
     try {
       await options.execute(newOrder(options.seed, options.size, number, clock.nowMs()));

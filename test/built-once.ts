@@ -23,7 +23,7 @@ export function builtOnce(name: string, build: (folder: string) => void): string
   sharedFolder ??= createBuildsFolder();
   const folder = path.join(sharedFolder, name);
   const done = `${folder}.done`;
-  for (const end = Date.now() + buildTimeoutMs; !existsSync(done); ) {
+  for (const end = Date.now() + buildTimeoutMs; !existsSync(done);) {
     if (claim(folder)) {
       fill(folder, build);
       writeFileSync(done, '');

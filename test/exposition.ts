@@ -65,7 +65,7 @@ function parseSample(line: string): Sample {
   const [, name = '', labelText = '', value = ''] = samplePattern.exec(line) ?? [];
   assert.notEqual(name, '', `"${line}" is a sample`);
   const labels: Record<string, string> = {};
-  for (let rest = labelText; rest !== ''; ) {
+  for (let rest = labelText; rest !== '';) {
     const match = labelPattern.exec(rest);
     assert.ok(match !== null, `labels of "${line}"`);
     const [whole, label = '', text = ''] = match;

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { firstSeed } from './seeds.ts';
 
 fc.configureGlobal({ seed: firstSeed });

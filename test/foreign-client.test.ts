@@ -59,7 +59,7 @@ interface ForeignRecord {
 function readRecords(bytes: Buffer, databaseId: Buffer): ForeignRecord[] {
   const records: ForeignRecord[] = [];
   let previous = createHash('sha256').update('quorate transaction log v1').update(databaseId).digest();
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const size = bytes.readUInt32LE(offset);
     const record = bytes.subarray(offset, offset + size);
     const operationsLength = record.readUInt32LE(44);

@@ -48,7 +48,7 @@ async function fill(server: ServerProcess, rows: number): Promise<void> {
 /** Writes, without a larger database, until the log has lost all that it has now. */
 async function leaveBehind(server: ServerProcess): Promise<void> {
   const { tipTxId } = await server.database('defaultdb');
-  for (let first = 0; first <= tipTxId + 1; ) {
+  for (let first = 0; first <= tipTxId + 1;) {
     await server.execute('defaultdb', 'UPDATE items SET body = randomblob(50000) WHERE id = 1');
     first = (await server.database('defaultdb')).storage?.firstTxId ?? 0;
   }

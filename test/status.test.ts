@@ -18,7 +18,7 @@ async function recordBytes(server: ServerProcess, fromTxId: number, throughTxId:
   const folder = path.join(server.directory, 'databases', 'defaultdb', 'content-1', 'log');
   using reader = LogReader.open(nodeFileSystem, folder);
   let sum = 0;
-  for (let txId = fromTxId; txId <= throughTxId; ) {
+  for (let txId = fromTxId; txId <= throughTxId;) {
     const batch = await reader.read(txId, throughTxId, 1_000_000);
     for (const record of decodeRecords(batch.bytes)) {
       sum += record.sizeBytes;

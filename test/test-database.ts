@@ -63,7 +63,7 @@ export function hasCode(code: string): (error: unknown) => boolean {
 /** Carries a snapshot from `from` bytes on up to `end`. */
 export async function carrySnapshot(lease: SnapshotLease, to: Database, from = 0, end = lease.header.sizeBytes) {
   await to.inbox.begin(lease.header, from, 0);
-  for (let offset = from; offset < end; ) {
+  for (let offset = from; offset < end;) {
     const chunk = Buffer.alloc(Math.min(20_000, end - offset));
     const count = await lease.read(chunk, offset);
     await to.inbox.write(offset, chunk.subarray(0, count));
@@ -78,7 +78,7 @@ export async function catchUp(from: Database, to: Database): Promise<void> {
     throw new Error('the source has no log');
   }
   await to.sink.initialize(databaseId);
-  for (let next = to.positions().tip + 1; next <= from.source.exportableTxId(); ) {
+  for (let next = to.positions().tip + 1; next <= from.source.exportableTxId();) {
     const batch = await from.source.read(next, 1024 * 1024);
     await to.sink.append(Uint8Array.from(batch.bytes), from.positions().commit, from.positions().term);
     next = batch.lastTxId + 1;

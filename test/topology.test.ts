@@ -164,7 +164,7 @@ test('two new replicas that follow each other are refused although neither has a
   await create(a, replicaOf(b, 'empty'));
   await create(b, replicaOf(a, 'empty'));
   const states = async () => [await a.database('empty'), await b.database('empty')];
-  for (let found = await states(); !found.some(isRefused); ) {
+  for (let found = await states(); !found.some(isRefused);) {
     found = await states();
   }
 });

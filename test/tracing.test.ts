@@ -249,7 +249,7 @@ describe('tracing', () => {
       };
     };
     let counts = await counted();
-    for (const end = Date.now() + patienceMs; counts.waiting > 0 && Date.now() < end; ) {
+    for (const end = Date.now() + patienceMs; counts.waiting > 0 && Date.now() < end;) {
       counts = await counted();
     }
     assert.equal(counts.waiting, 0);

@@ -17,9 +17,9 @@ const value: fc.Arbitrary<SqlValue> = fc.oneof(
 );
 const columns = fc.array(fc.string(), { minLength: 1, maxLength: 5 });
 
-test('a read arrives as it was sent, with safe integers as bigints', () => {
+test('a read arrives as it was sent, with safe integers as bigints', async () => {
   const read = fc.record({ requestId: id, streamId: id, sqlId: id, waitMs: id, position, values: fc.array(value) });
-  fc.assert(
+  await fc.assert(
     fc.property(read, (sent) => {
       const isInteger = (one: SqlValue) => Number.isSafeInteger(one) && !Object.is(one, -0);
       const values = sent.values.map((one) => (isInteger(one) ? BigInt(one as number) : one));
@@ -30,7 +30,7 @@ test('a read arrives as it was sent, with safe integers as bigints', () => {
   );
 });
 
-test('an answer arrives as it was sent, and numbers beyond 2^53 only as bigints', () => {
+test('an answer arrives as it was sent, and numbers beyond 2^53 only as bigints', async () => {
   const sent = columns.chain((names) =>
     fc.record({
       requestId: id,
@@ -40,7 +40,7 @@ test('an answer arrives as it was sent, and numbers beyond 2^53 only as bigints'
       rows: fc.array(fc.array(value, { minLength: names.length, maxLength: names.length })),
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(sent, ({ columns: names, ...answer }) => {
       const rowBytes = answer.rows.reduce((sum, row) => sum + binarySize(row), 0);
       const message = encodeRows({ ...answer, columns: names ?? undefined }, rowBytes);
@@ -77,13 +77,13 @@ const damaged = fc
     return message.subarray(0, length);
   });
 
-test('what is no message is refused, whatever lengths and numbers it claims', () => {
+test('what is no message is refused, whatever lengths and numbers it claims', async () => {
   const bytes = fc.oneof(
     damaged,
     fc.uint8Array({ maxLength: 100 }).map((content) => Buffer.from(content)),
   );
   const decodes = [decodeRead, (message: Buffer) => decodeRows(message).rows(true)];
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, (message) => {
       for (const decode of decodes) {
         try {

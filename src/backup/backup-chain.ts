@@ -201,7 +201,7 @@ async function mergeLogs(folder: BackupFolder, logs: readonly StoredLog[], gener
 /** Groups of consecutive logs that become one object each. */
 function mergeGroups(logs: readonly StoredLog[]): StoredLog[][] {
   const groups: StoredLog[][] = [];
-  for (let index = 0; index < logs.length; ) {
+  for (let index = 0; index < logs.length;) {
     const group = groupFrom(logs, index);
     groups.push(group);
     index += group.length;

@@ -188,7 +188,7 @@ function seqsOf(key: string): readonly [number, number] {
  * @throws QuorateError BACKUP_CORRUPT when an object is listed but cannot be read, and the errors of the store
  */
 export async function newestContent(folder: BackupFolder): Promise<NewestContent> {
-  for (let missingKey: string | undefined; ; ) {
+  for (let missingKey: string | undefined; ;) {
     try {
       return await readContent(folder);
     } catch (error) {

@@ -56,7 +56,7 @@ test('a time restores all transactions up to and including it', async () => {
   const timesMs: number[] = [];
   for (let round = 0; round < 6; round += 1) {
     // Every transaction has a millisecond of its own.
-    for (const beganMs = Date.now(); Date.now() <= beganMs + 1; ) {}
+    for (const beganMs = Date.now(); Date.now() <= beganMs + 1;) {}
     await write(database, 1);
     timesMs.push(decodeRecord((await database.source.read(round + 2, 1)).bytes).timeMs);
     if (round % 2 === 1) {
@@ -80,7 +80,7 @@ test('a time restores the database that had the name then, even if it was delete
   const before = new WrittenBackup(deleted);
   await before.upload(deleted);
   const { atMs } = await before.snapshot(deleted);
-  for (const beganMs = Date.now(); Date.now() <= beganMs + 1; ) {}
+  for (const beganMs = Date.now(); Date.now() <= beganMs + 1;) {}
   await using again = await newPrimary(folder, 'again');
   const after = new WrittenBackup(again, {}, before.store);
   await after.upload(again);

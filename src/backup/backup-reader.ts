@@ -326,7 +326,7 @@ export class BackupReader {
    * @throws QuorateError BACKUP_NOT_FOUND when the backup no longer leads from one to the other
    */
   async *records(after: LogPosition, end: LogPosition): AsyncGenerator<RecordBatch, void, undefined> {
-    for (let position = after; position.txId < end.txId; ) {
+    for (let position = after; position.txId < end.txId;) {
       try {
         for await (const batch of this.#storedRecords(position, end)) {
           position = batch.end;
@@ -373,7 +373,7 @@ export class BackupReader {
 
   /** All transactions between two times in the order of their uploads, also those that a failover dropped. */
   async *transactions(fromMs = 0, toMs = Infinity): AsyncGenerator<BackupTransaction, void, undefined> {
-    for (let seq: number | undefined = 0; seq !== undefined; ) {
+    for (let seq: number | undefined = 0; seq !== undefined;) {
       try {
         for await (const { run, endTxId } of this.#runsBetween(seq, fromMs, toMs)) {
           seq = run.seq;
@@ -396,7 +396,7 @@ export class BackupReader {
    * @param untilMs leaves out uploads that begin after this time, in milliseconds since 1970
    */
   async *recordsBefore(beforeTxId: TxId, untilMs = Infinity): AsyncGenerator<LogRecord, void, undefined> {
-    for (let nextTxId: TxId | undefined = beforeTxId; nextTxId !== undefined; ) {
+    for (let nextTxId: TxId | undefined = beforeTxId; nextTxId !== undefined;) {
       try {
         for await (const record of this.#recordsBefore(nextTxId, untilMs)) {
           nextTxId = record.txId;

@@ -126,7 +126,7 @@ export async function awaitUpload(access: BackupAccess, txId: TxId): Promise<Bac
   const folder = folderFor(access);
   const backoff = createBackoff(runtime.random, pollInitialMs, pollMaxMs);
   const beganMs = runtime.clock.monotonicMs();
-  for (let conflictSinceMs: number | undefined; ; ) {
+  for (let conflictSinceMs: number | undefined; ;) {
     const chain = await BackupChain.load(folder);
     const found = await continuationOf(source, folder, chain);
     if (found.kind === 'continues' && found.after.txId >= txId && chain.snapshots.length > 0) {

@@ -87,7 +87,7 @@ async function withRetries<T>({ runtime, signal, onFailure }: SnapshotUpload, cr
 /** Fills `content`; returns its SHA-256. */
 async function readPart(lease: SnapshotLease, content: Uint8Array, offset: number): Promise<Uint8Array> {
   const hash = createHash('sha256');
-  for (let filled = 0; filled < content.length; ) {
+  for (let filled = 0; filled < content.length;) {
     const piece = content.subarray(filled, filled + pieceBytes);
     const count = await lease.read(piece, offset + filled);
     if (count === 0) {

@@ -16,7 +16,7 @@ const maxConcurrentDeletions = 16;
 export async function newestManifestUntil(folder: BackupFolder, untilMs: number): Promise<Manifest | undefined> {
   const keys = await Array.fromAsync(folder.keys('manifest/'));
   let found: Manifest | undefined;
-  for (let low = 0, high = keys.length; low < high; ) {
+  for (let low = 0, high = keys.length; low < high;) {
     const middle = (low + high) >> 1;
     const manifest = await readManifest(folder, keys[middle] as string);
     if (manifest === undefined) {

@@ -21,7 +21,7 @@ const smallLimits = {
 
 test('existing rows and then the changes give the tables, while a writer continues and consumers fail', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.nat(1_000_000), async (seed) => {
+    fc.property(fc.nat(1_000_000), async (seed) => {
       using folder = new TestFolder();
       await using database = await openOnThisThread(folder.context('shop'), primarySettings);
       const random = new RandomSource(seed);

@@ -326,7 +326,7 @@ export class ChangeCursor implements Disposable {
       }
     };
     // A snapshot of the file is only needed for the end of a long log.
-    for (let applied = this.#positions.get('applied'); applied - (last?.lastTxId ?? position.txId) > pinnedRecords; ) {
+    for (let applied = this.#positions.get('applied'); applied - (last?.lastTxId ?? position.txId) > pinnedRecords;) {
       await lookAhead(applied);
       applied = this.#positions.get('applied');
     }
@@ -356,7 +356,7 @@ export class ChangeCursor implements Disposable {
   /** Other streams have their turn in between. */
   async #complete(reader: ChangeReader): Promise<void> {
     const { clock, timers } = this.#options.runtime;
-    for (let startMs = clock.monotonicMs(); !reader.fillMissingValues(); ) {
+    for (let startMs = clock.monotonicMs(); !reader.fillMissingValues();) {
       if (clock.monotonicMs() - startMs > turnMs) {
         await timers.sleep(0);
         startMs = clock.monotonicMs();

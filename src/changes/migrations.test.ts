@@ -101,7 +101,7 @@ class Copy {
 test('copies that follow a database through migrations equal it, or hear what to do', async () => {
   const seen = new Set<string>();
   await fc.assert(
-    fc.asyncProperty(fc.nat(1_000_000), async (seed) => {
+    fc.property(fc.nat(1_000_000), async (seed) => {
       using folder = new TestFolder();
       await using database = await openOnThisThread(folder.context('shop'), primarySettings);
       const random = new RandomSource(seed);

@@ -222,7 +222,7 @@ type SqlInput = { readonly text: string } | { readonly lines: AsyncIterable<stri
 async function readSqlInput(): Promise<SqlInput> {
   const lines = linesOf(process.stdin);
   const begun: string[] = [];
-  for (let length = 0; length <= maxLength; ) {
+  for (let length = 0; length <= maxLength;) {
     const next = await lines.next();
     if (next.done === true) {
       const text = begun.join('\n');

@@ -91,7 +91,7 @@ export class Operations {
     if (discovery.use()) {
       await this.#awaitViews(progress);
     }
-    for (let link = discovery.primary(); ; ) {
+    for (let link = discovery.primary(); ;) {
       if (link === undefined) {
         progress.last = this.#noPrimary();
       } else {

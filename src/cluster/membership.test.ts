@@ -199,7 +199,7 @@ test('a member stands by a primary that has asked for it only until that one res
   database.role = 'replica';
   const { time, store, acquiredRevision, heartbeat, membership } = await startAnna(database);
   const pass = async (durationMs: number) => {
-    for (const endMs = time.nowMs + durationMs; time.nowMs < endMs; ) {
+    for (const endMs = time.nowMs + durationMs; time.nowMs < endMs;) {
       time.after(10, world, () => {});
       await time.run(time.nowMs + 10, () => {});
     }

@@ -57,11 +57,7 @@ interface ChoiceDeclaration extends CommonDeclaration {
 
 /** The declaration of one option. */
 export type OptionDeclaration =
-  | TextDeclaration
-  | NumberDeclaration
-  | FractionDeclaration
-  | BooleanDeclaration
-  | ChoiceDeclaration;
+  TextDeclaration | NumberDeclaration | FractionDeclaration | BooleanDeclaration | ChoiceDeclaration;
 
 /** Options by their name in the code: camelCase, ending in the unit (`queryTimeoutMs`, `maxResultBytes`). */
 export type OptionDeclarations = Readonly<Record<string, OptionDeclaration>>;

@@ -3,10 +3,10 @@ import { test } from 'node:test';
 import { fc } from '../../test/fast-check.ts';
 import { formatBytes, formatDuration, parseBytes, parseDurationMs } from './units.ts';
 
-test('a size or a duration that is shown reads back as the same number', () => {
+test('a size or a duration that is shown reads back as the same number', async () => {
   const amount = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
-  fc.assert(fc.property(amount, (bytes) => parseBytes(formatBytes(bytes)) === bytes));
-  fc.assert(fc.property(amount, (ms) => parseDurationMs(formatDuration(ms)) === ms));
+  await fc.assert(fc.property(amount, (bytes) => parseBytes(formatBytes(bytes)) === bytes));
+  await fc.assert(fc.property(amount, (ms) => parseDurationMs(formatDuration(ms)) === ms));
 });
 
 test('units are read in any case, and decimal ones are not binary ones', () => {

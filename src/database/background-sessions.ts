@@ -49,8 +49,7 @@ export type SessionRequest = {
 export type SessionMessage = SessionRequest & { readonly id: number; readonly sessionId: number };
 
 export type SessionAnswer =
-  | { readonly id: number; readonly value: unknown }
-  | { readonly id: number; readonly error: SerializedError };
+  { readonly id: number; readonly value: unknown } | { readonly id: number; readonly error: SerializedError };
 
 const threadEntryUrl = siblingModule('background-thread', import.meta.url);
 

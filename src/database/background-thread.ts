@@ -35,7 +35,7 @@ function hashOf(session: Session): Hash {
 /** The descriptor belongs to another thread, which closes it after the session. */
 function hashPart(hash: Hash, descriptor: number, fromBytes: number, toBytes: number): void {
   hashBuffer ??= Buffer.allocUnsafeSlow(hashBufferBytes);
-  for (let offset = fromBytes; offset < toBytes; ) {
+  for (let offset = fromBytes; offset < toBytes;) {
     const count = readDescriptorSync(descriptor, hashBuffer.subarray(0, toBytes - offset), offset);
     if (count === 0) {
       throw new QuorateError('IO_ERROR', `cannot hash the file: it ends after ${offset} bytes`);

@@ -157,8 +157,7 @@ export type ThreadTask =
 
 /** All tasks. `snapshot` needs no worker, because Node.js copies the database on its own thread pool. */
 export type MaintenanceTask =
-  | ThreadTask
-  | { readonly task: 'snapshot'; readonly file: string; readonly target: string };
+  ThreadTask | { readonly task: 'snapshot'; readonly file: string; readonly target: string };
 
 type MaintenanceRunner = <T>(task: MaintenanceTask) => Promise<T>;
 

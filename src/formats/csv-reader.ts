@@ -45,7 +45,7 @@ export class CsvReader {
 
   /** Adds text and returns the rows that it completes. @throws QuorateError INVALID_ARGUMENT */
   *add(text: string): Generator<FileRecord> {
-    for (let at = 0; at < text.length; ) {
+    for (let at = 0; at < text.length;) {
       if (this.#state === 'quoted') {
         at = this.#takeQuoted(text, at);
       } else if (this.#takeMark(text[at])) {

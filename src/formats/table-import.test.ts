@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { QuorateError } from '../errors/interface.ts';
 import { CsvReader } from './csv-reader.ts';
 import {
@@ -108,9 +108,9 @@ test('CSV is read however its text is cut into pieces, with the line of each row
   assert.throws(() => [...open.end()], { code: 'INVALID_ARGUMENT', message: /^line 2: / });
 });
 
-test('JSON is read as JSON.parse reads it, however it is indented and cut', () => {
+test('JSON is read as JSON.parse reads it, however it is indented and cut', async () => {
   const objects = fc.array(fc.dictionary(fc.string(), fc.jsonValue()), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(objects, fc.nat(2), fc.nat(200), (rows, indent, cut) => {
       const text = JSON.stringify(rows, null, indent);
       const reader = new JsonReader('t', []);
@@ -214,7 +214,7 @@ test('a value is converted as SQLite would convert its text, and marked unless i
   const texts = fc
     .stringMatching(/^[+-]?(\d{1,8}|\d{18,20}|0\d)?(\.\d{0,3})?(e[+-]?\d)?$/)
     .filter((one) => /^[+-]?\.?\d/.test(one));
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (text) => {
       local.rows(`INSERT INTO t VALUES (${types.map(() => '?')})`, ...types.map(() => text));
       const [stored = []] = local.rows('DELETE FROM t RETURNING *');
@@ -250,7 +250,7 @@ test('each format gives its rows back', async () => {
   const row = fc.tuple(fc.bigInt(0n, 9n), ...values.map((value) => fc.option<CellValue>(value)));
   const formats = fc.constantFrom('csv' as const, 'spreadsheet' as const, 'json' as const);
   await fc.assert(
-    fc.asyncProperty(fc.array(row, { maxLength: 4 }), formats, async (rows, format) => {
+    fc.property(fc.array(row, { maxLength: 4 }), formats, async (rows, format) => {
       const source = new Local(schema);
       for (const one of rows) {
         source.rows('INSERT INTO t VALUES (?, ?, ?, ?, ?)', ...one);

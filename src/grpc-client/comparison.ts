@@ -206,7 +206,7 @@ class SnapshotComparison {
 
   async #compareTable(table: string, from: Uint8Array): Promise<ComparisonCursor | undefined> {
     const { here, marker, mayGoOn } = this.#options;
-    for (let asked = this.#askRanges(table, from); ; ) {
+    for (let asked = this.#askRanges(table, from); ;) {
       const theirs = await asked;
       for (const { rows, sizeBytes } of theirs) {
         this.#rows += rows;
@@ -293,7 +293,7 @@ class SnapshotComparison {
 
   async *#rowsOf(node: ComparedNode, table: string, range: RangeDigest, content: boolean): AsyncGenerator<SnapshotRow> {
     const { marker } = this.#options;
-    for (let after = range.after; ; ) {
+    for (let after = range.after; ;) {
       const request = { table, range: { after, through: range.through }, limits: { ...pageLimits, content } };
       const { rows, done } = await node.ask(marker, 'rows', request);
       yield* rows;

@@ -126,7 +126,7 @@ test('verification and readers find an old segment that is damaged, missing or f
   const name = original.listSync(directory)[1] as string;
   const bytes = original.readFileSync(`${directory}/${name}`);
   const verify = async (files: SimulatedFileSystem) => {
-    for (let txId = 0; txId < 35; ) {
+    for (let txId = 0; txId < 35;) {
       txId = await verifySegment({ files, timers }, directory, { fromTxId: txId + 1, throughTxId: 35 });
     }
   };

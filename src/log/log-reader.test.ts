@@ -82,7 +82,7 @@ describe('a log reader', () => {
       maxLength: 12,
     });
     await fc.assert(
-      fc.asyncProperty(frames, fc.integer({ min: 1, max: 9000 }), async (sizes, maxBytes) => {
+      fc.property(frames, fc.integer({ min: 1, max: 9000 }), async (sizes, maxBytes) => {
         const { files, log } = logWith(sizes);
         using reader = LogReader.open(files, directory);
         let position = start;

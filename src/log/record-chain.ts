@@ -141,7 +141,7 @@ const emptyBatchResult: ChainResult = { kind: 'malformed', offset: 0, reason: 'n
 export function removeHashes(records: Uint8Array): Buffer {
   const view = viewOf(records);
   const parts: Uint8Array[] = [];
-  for (let offset = 0; offset < records.length; ) {
+  for (let offset = 0; offset < records.length;) {
     const sizeBytes = recordSizeAt(view, offset);
     if (sizeBytes === 0) {
       throw invalidRecordError(records, offset);
@@ -162,7 +162,7 @@ export function restoreHashes(withoutHashes: Uint8Array, previousHash: Uint8Arra
   const end = withoutHashes.length - hashSizeBytes;
   const parts: Uint8Array[] = [];
   let hash = previousHash;
-  for (let offset = 0; offset < end; ) {
+  for (let offset = 0; offset < end;) {
     const sizeBytes = view.getUint32(offset, true);
     const next = offset + sizeBytes - hashSizeBytes;
     if (sizeBytes < recordOverheadBytes || next > end) {

@@ -19,8 +19,8 @@ const anyFields: fc.Arbitrary<RecordFields> = fc.record({
 const start: LogPosition = { txId: 0, term: 0, hash: genesisHash(databaseId) };
 
 describe('a record', () => {
-  it('decodes to what was encoded, wherever it lies in the bytes', () => {
-    fc.assert(
+  it('decodes to what was encoded, wherever it lies in the bytes', async () => {
+    await fc.assert(
       fc.property(anyFields, fc.nat({ max: 9 }), (fields, offset) => {
         const { bytes, hash } = encodeRecord(fields, start.hash);
         const shifted = Buffer.concat([Buffer.alloc(offset, 0xee), bytes, Buffer.alloc(3, 0xee)]);

@@ -271,7 +271,7 @@ export function recordBytesUpTo(files: FileSystem, segment: SegmentEntry, txId: 
 /** The records of one frame. */
 export function* decodeRecords(bytes: Uint8Array): Generator<LogRecord, void, undefined> {
   const view = viewOf(bytes);
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const record = decodeRecord(bytes, offset, view);
     yield record;
     offset += record.sizeBytes;
@@ -294,7 +294,7 @@ export function* splitRecords(bytes: Uint8Array, range: RecordRange): Generator<
   const view = viewOf(bytes);
   let start = 0;
   let firstTxId = 0;
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const sizeBytes = recordSizeAt(view, offset);
     if (sizeBytes === 0) {
       throw invalidRecordError(bytes, offset);

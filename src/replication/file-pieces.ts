@@ -62,7 +62,7 @@ async function* hashPiecesByBlock(file: CurrentFile, pieceBytes: number): AsyncG
 
 /** Fills `target`. @throws QuorateError IO_ERROR */
 export async function readFully(file: CurrentFile, target: Uint8Array, offset: number): Promise<void> {
-  for (let filled = 0; filled < target.length; ) {
+  for (let filled = 0; filled < target.length;) {
     const count = await file.read(target.subarray(filled), offset + filled);
     if (count === 0) {
       throw new QuorateError('IO_ERROR', 'the database file has become shorter');

@@ -169,7 +169,7 @@ async function sendRecords(
   options: SnapshotExportOptions,
 ): Promise<void> {
   const { source, limits, send, signal } = options;
-  for (let sentTxId = afterTxId; sentTxId < throughTxId; ) {
+  for (let sentTxId = afterTxId; sentTxId < throughTxId;) {
     const { bytes, lastTxId } = await source.read(sentTxId + 1, limits.snapshotChunkBytes);
     const records = lastTxId > throughTxId ? bytes.subarray(0, offsetAfterTxId(bytes, throughTxId)) : bytes;
     for (let offset = 0; offset < records.length; offset += limits.snapshotChunkBytes) {
@@ -305,7 +305,7 @@ async function sendPart(
   const endByte = part.offset + part.sizeBytes;
   let spareBuffer = Buffer.allocUnsafeSlow(Math.min(limits.snapshotChunkBytes, part.sizeBytes));
   let nextRead = readPiece(lease, part.offset, endByte, Buffer.allocUnsafeSlow(spareBuffer.length));
-  for (let { offset } = part; offset < endByte; ) {
+  for (let { offset } = part; offset < endByte;) {
     const content = await nextRead;
     throwIfCancelled(signal);
     nextRead = readPiece(lease, offset + content.length, endByte, spareBuffer);

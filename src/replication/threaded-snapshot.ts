@@ -22,9 +22,7 @@ export interface SnapshotDownload {
 
 /** Events of the thread: a message of the stream, or its end. Each processed message is confirmed with `taken`. */
 export type SnapshotEvent =
-  | { readonly bytes: Uint8Array }
-  | { readonly end: true }
-  | { readonly error: SerializedError };
+  { readonly bytes: Uint8Array } | { readonly end: true } | { readonly error: SerializedError };
 
 const workerModuleUrl = siblingModule('snapshot-thread', import.meta.url);
 

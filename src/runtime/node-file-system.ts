@@ -106,7 +106,7 @@ class NodeFileHandle implements FileHandle {
   }
 
   async write(source: Uint8Array, position: number): Promise<void> {
-    for (let done = 0; done < source.length; ) {
+    for (let done = 0; done < source.length;) {
       done += await this.#writePart(source, done, position + done);
     }
   }

@@ -456,7 +456,7 @@ function partsOf(change: Change): Change[] {
   }
   const parts: Change[] = [];
   const end = change.offset + change.bytes.length;
-  for (let start = change.offset; start < end; ) {
+  for (let start = change.offset; start < end;) {
     const next = Math.min(end, (Math.floor(start / sectorBytes) + 1) * sectorBytes);
     parts.push({
       kind: 'write',

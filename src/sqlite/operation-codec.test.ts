@@ -16,15 +16,15 @@ function written(write: (writer: ByteWriter) => void): Buffer {
   return writer.bytes.subarray(0, writer.length);
 }
 
-test('numbers of every length survive', () => {
-  fc.assert(
+test('numbers of every length survive', async () => {
+  await fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       assert.equal(new ByteReader(written((writer) => writer.varint(value))).varint(), value);
     }),
   );
 });
 
-test('every value that SQLite can hold survives byte for byte', () => {
+test('every value that SQLite can hold survives byte for byte', async () => {
   const value = fc.oneof(
     fc.constant(null),
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }),
@@ -33,7 +33,7 @@ test('every value that SQLite can hold survives byte for byte', () => {
     fc.string({ unit: 'binary' }).filter((text) => text.isWellFormed() && !text.includes('\uFFFD')),
     fc.uint8Array(),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value), (values) => {
       const bytes = written((writer) => {
         for (const item of values) {
@@ -70,11 +70,11 @@ test('a string that hides bytes is not taken for exact', () => {
   assert.ok(!exact(`${'x'.repeat(40)}\uFFFD`, 43));
 });
 
-test('damaged operations are refused with PROTOCOL_ERROR, never half understood', () => {
+test('damaged operations are refused with PROTOCOL_ERROR, never half understood', async () => {
   using pair = new ReplicatedPair();
   pair.run('CREATE TABLE t (id INTEGER PRIMARY KEY, a TEXT, b)');
   const { captured } = pair.capture("INSERT INTO t (a, b) VALUES ('text', 1.5), (x'00', 'more')", 'UPDATE t SET a = 1');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(captured.operations.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
       const damaged = Buffer.from(captured.operations);
       damaged[at] = (damaged[at]! + change) % 256;

@@ -191,7 +191,7 @@ test('every value survives byte for byte in columns of every affinity', () => {
   }
 });
 
-test('bound values arrive as they were given', () => {
+test('bound values arrive as they were given', async () => {
   using pair = new ReplicatedPair();
   pair.run('CREATE TABLE t (a)');
   const value = fc.oneof(
@@ -201,7 +201,7 @@ test('bound values arrive as they were given', () => {
     fc.string({ unit: 'grapheme' }),
     fc.uint8Array(),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value, { minLength: 1, maxLength: 20 }), (values) => {
       const rows = values.map(() => '(?)').join(', ');
       const result = pair.run([`INSERT INTO t VALUES ${rows}`, values], 'DELETE FROM t');

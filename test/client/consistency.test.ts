@@ -108,7 +108,7 @@ test('reads of a session never go back, whichever node answers', async (t) => {
   })();
   const readers = Array.from({ length: 4 }, async () => {
     const session = db.session();
-    for (let last = -1; isWriting; ) {
+    for (let last = -1; isWriting;) {
       const [row] = await session.all<{ n: number }>(count);
       assert.ok((row?.n ?? -1) >= last, `${row?.n} after ${last}`);
       last = row?.n ?? -1;

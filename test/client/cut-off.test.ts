@@ -38,7 +38,7 @@ test('writes, reads, transactions and change streams leave a silent primary when
   const changes = db.changes({ heartbeats: true })[Symbol.asyncIterator]();
   await changes.next();
   const streamed = async () => {
-    for (let name: unknown; name !== 'after'; ) {
+    for (let name: unknown; name !== 'after';) {
       name = (await changes.next()).value?.changes[0]?.after?.['name'];
     }
   };

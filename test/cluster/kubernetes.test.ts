@@ -59,7 +59,7 @@ test('pods make one cluster, move to other addresses, and join again when their 
     const launch = () =>
       machines.launch(on, ['sh', '-c', script], 'ready', { ...variables, PATH: `${bin}:${process.env['PATH']}` });
     // Kubernetes starts a container again when it has ended, here because most members of etcd were not there yet.
-    for (let isReady = false; !isReady; ) {
+    for (let isReady = false; !isReady;) {
       isReady = await launch().then(
         () => true,
         (error: unknown) => assert.equal((error as QuorateError).code, 'COORDINATOR_UNAVAILABLE') ?? false,

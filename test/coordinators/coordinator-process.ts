@@ -12,8 +12,7 @@ export type ProcessRequest =
   | { readonly kind: 'count'; readonly key: string; readonly times: number };
 
 export type ProcessAnswer =
-  | { readonly kind: 'done'; readonly value: unknown }
-  | { readonly kind: 'failed'; readonly code: string };
+  { readonly kind: 'done'; readonly value: unknown } | { readonly kind: 'failed'; readonly code: string };
 
 const settings = JSON.parse(process.argv[2] as string) as CoordinatorSettings;
 let stopsInChange = false;

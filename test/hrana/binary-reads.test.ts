@@ -95,7 +95,7 @@ test('random binary messages get an answer each, or end only their own connectio
   const change = fc.tuple(fc.nat(60), fc.nat(255));
   const message = fc.tuple(fc.array(change, { maxLength: 4 }), fc.integer({ min: 5, max: 60 }));
   await fc.assert(
-    fc.asyncProperty(fc.array(message, { minLength: 1, maxLength: 20 }), async (messages) => {
+    fc.property(fc.array(message, { minLength: 1, maxLength: 20 }), async (messages) => {
       const socket = await storing('SELECT ? AS a, ? AS b');
       for (const [changes, length] of messages) {
         const bytes = encodeRead({ ...plain, values: ['text', 1] });

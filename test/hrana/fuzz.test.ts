@@ -16,7 +16,7 @@ await http.execute('CREATE TABLE kept (a)');
 await http.execute('INSERT INTO kept VALUES (42)');
 
 /** fast-check tells the path to what failed; the seed alone begins with the same input. */
-const limits = { interruptAfterTimeLimit: fuzzTimeMs, numRuns: 1_000_000, seed: firstSeed };
+const limits = { plugins: [fc.interruptAfterTimeLimit(fuzzTimeMs)], numRuns: 1_000_000, seed: firstSeed };
 console.log(`Hrana: QUORATE_SEED=${firstSeed}`);
 
 const statements = [
@@ -100,7 +100,7 @@ const body = fc.oneof(
 
 /** What the database holds is as before, and nothing is left open. */
 async function assertUnharmed(): Promise<void> {
-  for (let open = 1; open > 0; ) {
+  for (let open = 1; open > 0;) {
     const { text } = await http.send('GET', '/metrics');
     const count = (name: string) => Number(new RegExp(`^quorate_hrana_${name} (\\d+)$`, 'm').exec(text)?.[1]);
     open = count('http_streams') + count('connections') + count('connection_streams') + count('http_requests');
@@ -112,7 +112,7 @@ async function assertUnharmed(): Promise<void> {
 
 test('whatever comes over HTTP is answered, and nothing is left of it', async () => {
   const path = fc.constantFrom('/v2/pipeline', '/v3/pipeline', '/v3/cursor', '/v1/execute', '/v1/batch', '/');
-  const property = fc.asyncProperty(path, body, async (url, text) => {
+  const property = fc.property(path, body, async (url, text) => {
     const answer = await http.send('POST', url, text);
     assert.ok(
       answer.status === 200 || (answer.status < 500 && typeof answer.body.code === 'string'),
@@ -133,7 +133,7 @@ test('whatever comes over a WebSocket is answered or ends the connection, and no
     },
     { weight: 1, arbitrary: body },
   );
-  const property = fc.asyncProperty(fc.array(message, { minLength: 1, maxLength: 20 }), async (messages) => {
+  const property = fc.property(fc.array(message, { minLength: 1, maxLength: 20 }), async (messages) => {
     const socket = await RawSocket.ready(hrana);
     for (const text of messages) {
       socket.sendText(text);

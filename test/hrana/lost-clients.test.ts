@@ -32,7 +32,7 @@ test('an HTTP client that goes away during a request of a transaction does not k
     signal: abort.signal,
   });
   const refused = assert.rejects(gone);
-  for (let running = 0; running === 0; ) {
+  for (let running = 0; running === 0;) {
     const { text } = await http.send('GET', '/metrics');
     running = Number(/^quorate_hrana_http_requests (\d+)$/m.exec(text)?.[1]);
   }

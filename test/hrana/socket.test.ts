@@ -32,7 +32,7 @@ async function withSocket(run: (socket: RawSocket) => Promise<void>): Promise<vo
     socket.close();
   }
   // The server counts connections; the next test needs this one.
-  for (let open = 1; open > 0; ) {
+  for (let open = 1; open > 0;) {
     const { text } = await http.send('GET', '/metrics');
     open = Number(/^quorate_hrana_connections (\d+)$/m.exec(text)?.[1]);
   }
@@ -254,7 +254,7 @@ test('a cursor is fetched piece by piece, and its stream does nothing else meanw
     assert.equal((await socket.ask(onStream(execute('SELECT 1')))).error.code, 'PROTOCOL_ERROR');
     const entries: Json[] = [];
     const sizes: number[] = [];
-    for (let done = false; !done; ) {
+    for (let done = false; !done;) {
       const piece = await socket.ask({ type: 'fetch_cursor', cursor_id: 3, max_count: 4 });
       entries.push(...piece.entries);
       sizes.push(piece.entries.length);

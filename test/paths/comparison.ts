@@ -93,7 +93,7 @@ class Run implements AsyncDisposable {
   /** On a busy machine, a short time limit can pass although nobody has the lock. Such a write is repeated, as applications do. */
   async #insist(step: Exclude<ConnectionStep, { kind: 'reopen' }>, expected: Outcome): Promise<Outcome> {
     const mayExpire = isImpatient(this.#site.path, step.on) && !isLocked(expected);
-    for (const endMs = Date.now() + patienceMs / 10; ; ) {
+    for (const endMs = Date.now() + patienceMs / 10; ;) {
       const actual = await this.#connections[step.on].take(step);
       if (mayExpire && actual.code === 'COMMIT_IN_DOUBT') {
         throw new Error(`${this.#site.path}: ${describeStep(step)} ${actual.message}`);
@@ -119,7 +119,7 @@ export async function shrink(
 ): Promise<Mismatch> {
   const endMs = Date.now() + maxShrinkMs;
   let smallest = { program, mismatch };
-  for (let size = program.length >> 1; size > 0; ) {
+  for (let size = program.length >> 1; size > 0;) {
     const { length } = smallest.program;
     for (let end = length; end > 0 && Date.now() < endMs; end = Math.min(end - size, smallest.program.length)) {
       const start = Math.max(0, end - size);

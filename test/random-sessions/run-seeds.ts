@@ -90,7 +90,7 @@ export async function shrink(failure: Failure): Promise<Failure> {
     smallest = { ...result.failure, steps: result.failure.steps.slice(0, steps.length) };
     return true;
   };
-  for (let size = failure.steps.length >> 1; size > 0; ) {
+  for (let size = failure.steps.length >> 1; size > 0;) {
     const { length } = smallest.steps;
     for (let end = length; end > 0; end = Math.min(end - size, smallest.steps.length)) {
       const start = Math.max(0, end - size);

@@ -97,7 +97,7 @@ export async function recordsOf(
 ): Promise<ArchivedRecord[]> {
   const reader = LogReader.open(folder.files, folder.logDirectory);
   const records: ArchivedRecord[] = [];
-  for (let next = Math.max(firstTxId, 1); next <= lastTxId; ) {
+  for (let next = Math.max(firstTxId, 1); next <= lastTxId;) {
     const batch = await reader.read(next, lastTxId, readBytes);
     const bytes = Buffer.from(batch.bytes);
     let offset = 0;

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { createFileSystemLayer } from 'typescript/fs';
 import {
   API,
   type Checker,
@@ -11,7 +12,7 @@ import {
   SymbolFlags,
   type Type,
   TypeFlags,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -41,15 +42,10 @@ function compile<Result>(files: Readonly<Record<string, string>>, use: (project:
   const texts = new Map(Object.entries(files).map(([name, text]) => [path.join(root, name), text]));
   const all = [...Object.values(packages), ...Object.keys(files)].map((name) => path.join(root, name));
   texts.set(config, JSON.stringify({ extends: '../../tsconfig.json', include: [], files: all }));
-  const api = new API({
-    cwd: root,
-    fs: {
-      readFile: (name) => texts.get(name),
-      fileExists: (name) => texts.has(name) || undefined,
-    },
-  });
+  const api = new API({ cwd: root });
   try {
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
+    const snapshot = api.createSnapshot({ openProjects: [config], fileSystem: createFileSystemLayer([...texts]) });
+    const project = snapshot.getConfiguredProject(config);
     if (project === undefined) {
       throw new Error('the compiler has opened no project');
     }

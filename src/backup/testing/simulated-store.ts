@@ -59,7 +59,7 @@ export class SimulatedStore implements ObjectStore {
   }
 
   async *list(prefix: string, { after = '', signal }: ListOptions = {}): AsyncGenerator<StoredObject> {
-    for (let last = after, isEnd = false; !isEnd; ) {
+    for (let last = after, isEnd = false; !isEnd;) {
       const page = await this.#request(signal, () => this.#page(prefix, last));
       yield* page;
       last = page.at(-1)?.key ?? last;

@@ -67,7 +67,7 @@ export class WrittenBackup {
     const { sizeBytes, position } = lease.header;
     const id = `${String(this.#snapshots.length + 1).padStart(6, '0')}-test`;
     const content = Buffer.alloc(sizeBytes);
-    for (let offset = 0; offset < sizeBytes; ) {
+    for (let offset = 0; offset < sizeBytes;) {
       offset += await lease.read(content.subarray(offset), offset);
     }
     const count = Math.ceil(sizeBytes / snapshotPartBytes);

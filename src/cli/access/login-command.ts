@@ -44,7 +44,7 @@ export async function whenUsersAreLoaded<T>(
   { clock, timers }: Pick<Runtime, 'clock' | 'timers'>,
   logIn: () => Promise<T>,
 ): Promise<T> {
-  for (const endMs = clock.monotonicMs() + usersLimitMs; ; ) {
+  for (const endMs = clock.monotonicMs() + usersLimitMs; ;) {
     try {
       return await logIn();
     } catch (error) {

@@ -42,7 +42,7 @@ export async function untilBackedUp(
   // Busy databases may never be complete at the same moment, so each has to be only once.
   const complete = new Map<string, BackupProgress>();
   await requireDatabasesKnown(client, database);
-  for (let reported = ''; ; ) {
+  for (let reported = ''; ;) {
     const beganMs = clock.monotonicMs();
     const own = await statusWithNodes(client, database);
     const { answers, refusal } = await askOthers(own, connect, database);

@@ -29,9 +29,8 @@ export class NatsSink implements Sink {
 
   /** @throws QuorateError UNAVAILABLE if the server or its stream cannot be used */
   static async open(target: NatsTarget): Promise<NatsSink> {
-    // CommonJS: in a bundle, such modules have only a default export.
-    const { default: nats } = await import('@nats-io/transport-node');
-    const { default: js } = await import('@nats-io/jetstream');
+    const nats = await import('@nats-io/transport-node');
+    const js = await import('@nats-io/jetstream');
     const { url, stream, subject, credentials } = target;
     let connection: NatsConnection | undefined;
     try {
@@ -56,7 +55,7 @@ export class NatsSink implements Sink {
   }
 
   async send(messages: readonly Message[]): Promise<void> {
-    for (let rest = messages; rest.length > 0; ) {
+    for (let rest = messages; rest.length > 0;) {
       rest = rest.slice(await this.#publish(rest));
     }
   }

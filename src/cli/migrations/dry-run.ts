@@ -117,7 +117,7 @@ async function chooseSample(
       })
       .catch(() => true);
   const chosen: SelectedDatabase[] = [];
-  for (let rank = 0; rank < bySize.length && chosen.length < sample; ) {
+  for (let rank = 0; rank < bySize.length && chosen.length < sample;) {
     const database = bySize[rank] as SelectedDatabase;
     const isChosen = await needsMigration(database);
     rank += isChosen ? Math.max(1, Math.floor((bySize.length - rank) / (sample - chosen.length))) : 1;

@@ -38,7 +38,7 @@ async function increment(coordinator: BucketCoordinator): Promise<boolean> {
 }
 
 async function raise(coordinator: BucketCoordinator, times: number): Promise<void> {
-  for (let raised = 0; raised < times; ) {
+  for (let raised = 0; raised < times;) {
     raised += Number(await increment(coordinator));
   }
 }

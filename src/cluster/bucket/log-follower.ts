@@ -115,7 +115,7 @@ export class LogFollower {
   }
 
   async #load(): Promise<void> {
-    for (let failedAtSeq: number | undefined; ; ) {
+    for (let failedAtSeq: number | undefined; ;) {
       const start = await this.#options.log.readStart();
       const missingSeq = await this.#loadFrom(start);
       if (missingSeq === undefined) {

@@ -60,7 +60,7 @@ export class Companion {
 
   async #watch(leaseMs: number): Promise<void> {
     let last: CompanionBeat | undefined;
-    for (let dueMs = 0; await this.#schedule.pause(Math.max(1, dueMs - this.#nowMs)); ) {
+    for (let dueMs = 0; await this.#schedule.pause(Math.max(1, dueMs - this.#nowMs));) {
       const notice = this.#notices.get(leaseMs) as LeaseNotice;
       const lateAtMs = notice.renewedAtMs + lateShare * leaseMs;
       dueMs = Math.min(lateAtMs, (last?.sentAtMs ?? -Infinity) + keepAliveMs);

@@ -181,7 +181,7 @@ export class EtcdProcess implements AsyncDisposable {
 
   async #runWatchdog(child: ChildProcess, watchdogSchedule: Schedule): Promise<void> {
     let hasAnswered = false;
-    for (let silentChecks = 0; silentChecks < maxSilentChecks; ) {
+    for (let silentChecks = 0; silentChecks < maxSilentChecks;) {
       if (!(await watchdogSchedule.pause(hasAnswered ? checkIntervalMs.running : checkIntervalMs.starting))) {
         return;
       }

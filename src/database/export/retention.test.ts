@@ -34,7 +34,7 @@ async function fill(database: Database, count: number): Promise<void> {
 
 /** The log is looked at once a second, when something is written. */
 async function dropped(database: Database): Promise<number> {
-  for (const end = Date.now() + patienceMs; database.source.firstTxId() === 1 && Date.now() < end; ) {
+  for (const end = Date.now() + patienceMs; database.source.firstTxId() === 1 && Date.now() < end;) {
     await fill(database, 1);
   }
   return database.source.firstTxId();
@@ -127,7 +127,7 @@ test('the log is kept for a replica that is away, across a restart, and no longe
   }
   await using database = await Database.open(folder.context('shop', { ...smallLog, logRetentionMaxBytes: 2 ** 40 }));
   await fill(database, 40);
-  for (const end = Date.now() + 1_500; Date.now() < end; ) {
+  for (const end = Date.now() + 1_500; Date.now() < end;) {
     await fill(database, 1);
   }
   assert.ok(database.source.firstTxId() <= 3, String(database.source.firstTxId()));
@@ -137,7 +137,7 @@ test('the log is kept for a replica that is away, across a restart, and no longe
   );
   assert.equal(database.knownReplicas.forget('replica'), true);
   assert.equal(database.knownReplicas.forget('replica'), false);
-  for (const end = Date.now() + patienceMs; database.source.firstTxId() <= 3 && Date.now() < end; ) {
+  for (const end = Date.now() + patienceMs; database.source.firstTxId() <= 3 && Date.now() < end;) {
     await fill(database, 1);
   }
   assert.ok(database.source.firstTxId() > 3);

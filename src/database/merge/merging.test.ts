@@ -186,7 +186,7 @@ test('a replica of a member keeps the log that the hub lacks, and can take its p
   const kept = firstTxIds();
   const write = (database: Database) => database.writer.transact([{ sql: 'INSERT INTO t VALUES (zeroblob(50000))' }]);
   // The log is looked at once a second.
-  for (const end = Date.now() + 1_500; Date.now() < end; ) {
+  for (const end = Date.now() + 1_500; Date.now() < end;) {
     await write(member);
     await catchUp(member, replica);
   }

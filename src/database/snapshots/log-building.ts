@@ -25,7 +25,7 @@ export function buildLog(
   using source = files.openSync(file, 'read');
   const after = start.txId === 0 ? undefined : start;
   using log = TransactionLog.create(files, target, databaseId, { after, segmentSizeBytes });
-  for (let offset = 0; log.tip.txId < end.txId; ) {
+  for (let offset = 0; log.tip.txId < end.txId;) {
     const records = readWholeRecords(source, offset, Math.min(maxFrameBytes, segmentSizeBytes >> 2));
     const batch = verifyBatch(records, log.tip);
     log.append(records, batch.lastTxId - log.tip.txId, batch.end);

@@ -547,7 +547,7 @@ class FrozenContent implements SnapshotContent {
 
   async #copyTo(copy: FileHandle): Promise<void> {
     const buffer = Buffer.allocUnsafeSlow(copyChunkBytes);
-    for (let offset = 0; offset < this.sizeBytes; ) {
+    for (let offset = 0; offset < this.sizeBytes;) {
       if (this.#isDisposed) {
         throw snapshotGone();
       }

@@ -229,8 +229,7 @@ export type CompactResult =
     ];
 
 export type WriterReply =
-  | readonly [id: number, error: null, value: unknown]
-  | readonly [id: number, error: SerializedError];
+  readonly [id: number, error: null, value: unknown] | readonly [id: number, error: SerializedError];
 
 /** The value of a reply to `begin`. */
 export type BeginReplyValue = readonly [transaction: number, position: Position];

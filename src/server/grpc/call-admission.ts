@@ -157,7 +157,7 @@ class Messages {
   add(chunk: Buffer): { readonly begun: number; readonly ended: number } {
     let begun = 0;
     let ended = 0;
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.#missingHead > 0) {
         const isFlag = this.#missingHead === headBytes;
         this.#length = isFlag ? 0 : this.#length * 256 + (chunk[at] as number);

@@ -213,7 +213,7 @@ async function sendFile(
   const file = runtime.files.openSync(filePath, 'read');
   try {
     const sizeBytes = file.sizeSync();
-    for (let position = 0; position < sizeBytes && !signal.aborted; ) {
+    for (let position = 0; position < sizeBytes && !signal.aborted;) {
       const content = Buffer.alloc(Math.min(chunkBytes, sizeBytes - position));
       const count = await file.read(content, position);
       await send({ content: content.subarray(0, count) });

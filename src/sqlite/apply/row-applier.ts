@@ -129,7 +129,7 @@ export class RowApplier {
   }
 
   #retryParkedChanges(): void {
-    for (let i = 0; i < this.#parked.length; ) {
+    for (let i = 0; i < this.#parked.length;) {
       const parked = this.#parked[i] as ParkedChange;
       if (this.#tryApply(parked.table, this.#readParked(parked)) === true) {
         this.#parked.splice(i, 1);
@@ -242,7 +242,7 @@ function rowAfterChange(table: TableShape, change: RowChange, storedRow: StoredR
 
 /** Inserts a row, and deletes and returns conflicting rows. This terminates, because each iteration deletes a row. */
 function insertReplacing(db: DatabaseSync, table: TableShape, writer: TableWriter, row: StoredRow): StoredRow[] {
-  for (const removed: StoredRow[] = []; ; ) {
+  for (const removed: StoredRow[] = []; ;) {
     try {
       writer.apply(wholeRowChange(rowItems.insert, row));
       return removed;

@@ -63,7 +63,7 @@ const schema = [
   'CREATE TRIGGER logs AFTER UPDATE ON t WHEN old.i % 4 = 0 BEGIN INSERT INTO log VALUES (new.a); END',
 ];
 
-test('random statements give the same records with and without the native encoder', { skip }, (t) => {
+test('random statements give the same records with and without the native encoder', { skip }, async (t) => {
   // A mock would keep a stack trace and a batch for each row.
   const { addEncoded } = CaptureBuffer.prototype;
   let encodedRows = 0;
@@ -72,7 +72,7 @@ test('random statements give the same records with and without the native encode
     addEncoded.apply(this, parameters);
   };
   t.after(() => Object.assign(CaptureBuffer.prototype, { addEncoded }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(write, { minLength: 40 }), (statements) => {
       const options = { minNativeRows: 1, replay: false } as const;
       using native = new ReplicatedPair(options);

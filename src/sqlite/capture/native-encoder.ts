@@ -93,7 +93,7 @@ export class NativeEncoder {
       return;
     }
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const end = offset + headerBytes + view.getUint32(offset + 4, true);
       onItem(view.getUint32(offset, true), bytes.subarray(offset + headerBytes, end));
       offset = end;

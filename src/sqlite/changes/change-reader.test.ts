@@ -4,8 +4,8 @@ import { fc } from '../../../test/fast-check.ts';
 import { RandomSql } from '../../../test/random-sql.ts';
 import { CheckingConsumer, StreamedDatabase } from './testing/streamed-database.ts';
 
-test('replaying the changes gives exactly the tables, from any position on', () => {
-  fc.assert(
+test('replaying the changes gives exactly the tables, from any position on', async () => {
+  await fc.assert(
     fc.property(fc.nat(1_000_000), (seed) => {
       using database = new StreamedDatabase();
       const random = new RandomSql(seed, { virtualTables: seed % 3 === 0 });

@@ -3,10 +3,10 @@ import { test } from 'node:test';
 import { fc } from '../../../test/fast-check.ts';
 import { PagedFile } from './paged-file.ts';
 
-test('a paged file behaves like a map, for any ids and for values that grow and shrink', () => {
+test('a paged file behaves like a map, for any ids and for values that grow and shrink', async () => {
   const id = fc.string({ unit: fc.constantFrom('0', '9', 'a', '\0', '\xff'), maxLength: 3 });
   const writes = fc.array(fc.tuple(id, fc.constantFrom(1, 200, 5_000)), { minLength: 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(writes, (entries) => {
       using file = new PagedFile();
       const model = new Map();

@@ -113,7 +113,7 @@ function slotOf(id: string): number {
 
 function decodePage(name: string, content: Uint8Array = noBytes): Page {
   const values = new Array<Uint8Array | undefined>(suffixes.length);
-  for (const reader = new ByteReader(content); !reader.isAtEnd; ) {
+  for (const reader = new ByteReader(content); !reader.isAtEnd;) {
     const slot = reader.byte();
     values[slot] = reader.sizedView();
   }

@@ -357,7 +357,7 @@ export async function* streamFileForImport(filePath: string): AsyncGenerator<Uin
   const copy = nodeFileSystem.openSync(copyPath, 'read');
   try {
     const sizeBytes = copy.sizeSync();
-    for (let position = 0; position < sizeBytes; ) {
+    for (let position = 0; position < sizeBytes;) {
       const chunk = new Uint8Array(Math.min(chunkBytes, sizeBytes - position));
       position += await copy.read(chunk, position);
       yield chunk;

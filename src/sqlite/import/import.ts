@@ -99,7 +99,7 @@ function* importChunks(
 ): Generator<ImportedChunk, void> {
   const { db } = connection.mergeConnection;
   let progress: ImportProgress = { table: undefined, rows: 0, bytes: 0 };
-  for (let next = source.next(); next.done !== true; ) {
+  for (let next = source.next(); next.done !== true;) {
     connection.begin({ foreignKeys: false });
     // A batch is one SQLite transaction. Each client transaction in it becomes a log record, which `endClient` returns.
     connection.beginClient();

@@ -337,7 +337,7 @@ export class ApplyRound {
   /** Overwrites these rows regardless of the size limit, except those that another call has overwritten or is about to insert. */
   #overwriteAll(rows: Iterable<string>): void {
     const all = [...rows];
-    for (let next = 0; next < all.length; ) {
+    for (let next = 0; next < all.length;) {
       const some = all.slice(next, next + 1 / rowCostFraction);
       next += this.#overwrite(some, this.#writtenBytes + this.#context.maxBytes);
     }

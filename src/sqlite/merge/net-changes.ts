@@ -48,7 +48,7 @@ export function coalesceReinserts(
  */
 function recoverKeyUpdates(changes: readonly TableChange[]): readonly TableChange[] {
   const result: TableChange[] = [];
-  for (let at = 0; at < changes.length; ) {
+  for (let at = 0; at < changes.length;) {
     const deletions = consecutiveChanges(changes, at, rowItems.delete);
     const inserts = deletions.length > 1 ? consecutiveChanges(changes, at + deletions.length, rowItems.insert) : [];
     const run = changes.slice(at, at + Math.max(1, deletions.length + inserts.length));

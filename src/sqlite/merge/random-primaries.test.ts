@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RandomSource } from '../../../test/random-source.ts';
 import { isQuorateError } from '../../errors/interface.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
@@ -82,8 +82,8 @@ function run(pair: ReplicatedPair, statements: readonly string[], isUndone: bool
   return outcomes;
 }
 
-test('random statements and triggers do the same with the keys of a slot as without, except for the keys', () => {
-  fc.assert(
+test('random statements and triggers do the same with the keys of a slot as without, except for the keys', async () => {
+  await fc.assert(
     fc.property(fc.nat(1_000_000), (seed) => {
       const random = new RandomSource(seed);
       const slot = random.int(0, 63);

@@ -44,7 +44,7 @@ export function resolvePublishedTables(
   // Subscribers that write need the tables of members and conflicts. These are gone if the source is no longer a multi-primary hub.
   const isMissingSubscriberTable = ({ name }: PublishedTable) =>
     subscriberTables.has(name) && !source.catalogue.current.tables.has(name);
-  for (let unresolved = tables.filter((table) => !isMissingSubscriberTable(table)); unresolved.length > 0; ) {
+  for (let unresolved = tables.filter((table) => !isMissingSubscriberTable(table)); unresolved.length > 0;) {
     const isReady = ({ through }: PublishedTable) => through === undefined || findByName(found, through) !== undefined;
     const ready = unresolved.filter(isReady);
     if (ready.length === 0) {

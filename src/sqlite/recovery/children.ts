@@ -47,7 +47,7 @@ export function referencedColumns({ parent: { pair }, rule }: Reference): Paired
 export function addChildRows(chosenByTable: ReadonlyMap<string, ChosenRows>): void {
   const references = referencesIn(chosenByTable);
   const cascadingReferences = references.filter(({ rule }) => rule.onDelete === 'CASCADE');
-  for (let added = 1; added > 0; ) {
+  for (let added = 1; added > 0;) {
     added = 0;
     for (const reference of cascadingReferences) {
       added += reference.child.addRowsOnOneSide('missing', refersToChosenParentSql(reference, 'missing'));

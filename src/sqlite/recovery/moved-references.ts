@@ -34,7 +34,7 @@ export function addMovedReferences(
   const references = movableReferences(chosenByTable, compared.keys());
   let total = 0;
   // Another foreign key can refer to a column that was just chosen.
-  for (let before = -1; total > before; ) {
+  for (let before = -1; total > before;) {
     before = total;
     for (const reference of references) {
       total += addMovedColumns(reference, compared.get(reference.child) as ComparedValues);

@@ -129,8 +129,8 @@ const change = fc
 
 const transactions = fc.array(fc.array(change, { minLength: 1, maxLength: 3 }), { maxLength: 15 });
 
-test('changed rows get their old values back, and no row that was inserted since is lost', () => {
-  fc.assert(
+test('changed rows get their old values back, and no row that was inserted since is lost', async () => {
+  await fc.assert(
     fc.property(transactions, transactions, (before, since) => {
       const born = [0];
       const numbered = (list: readonly string[][]) =>

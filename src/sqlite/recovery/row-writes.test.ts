@@ -146,8 +146,8 @@ function content(file: string, names: readonly string[] = tables): unknown {
   return { schemaOf, stored };
 }
 
-test('copying all differences back makes any database equal to its copy', () => {
-  fc.assert(
+test('copying all differences back makes any database equal to its copy', async () => {
+  await fc.assert(
     fc.property(statements, statements, (before, since) => {
       using files = Files.random(before, since);
       files.restore({});
@@ -189,7 +189,7 @@ function restoreWithSql(files: Files, { keyed: [table, key, columns], where, kin
     INSERT INTO main.${table} (${columns}) SELECT ${columns} FROM old.${table} WHERE (${key}) IN (SELECT * FROM added);`);
 }
 
-test('chosen rows become what plain SQL makes of them, and no other row changes', () => {
+test('chosen rows become what plain SQL makes of them, and no other row changes', async () => {
   // The key names its collation, because the temporary tables of `restoreWithSql` do not inherit it.
   const pair = ['pair', 'a COLLATE NOCASE, b', 'a, b, data'] as const;
   const choice = fc.record<PlainChoice>({
@@ -203,7 +203,7 @@ test('chosen rows become what plain SQL makes of them, and no other row changes'
     ),
     kinds: fc.subarray([...rowKinds]),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(statements, statements, choice, (before, since, plain) => {
       using files = Files.random(before, since);
       using expected = Files.random(before, since);
@@ -220,9 +220,9 @@ test('chosen rows become what plain SQL makes of them, and no other row changes'
   );
 });
 
-test('a restore on a primary reaches its replica, from random states', () => {
+test('a restore on a primary reaches its replica, from random states', async () => {
   const single = (sql: readonly string[]) => sql.flatMap((text) => text.split(/;\s+(?=UPDATE)/));
-  fc.assert(
+  await fc.assert(
     fc.property(statements, statements, (before, since) => {
       using files = Files.random(single(before), []);
       using pair = new ReplicatedPair();
@@ -338,7 +338,7 @@ test('a restore is refused if it would move the primary key of a compared child 
   assert.deepEqual(content(files.live, ['customer', 'orders']), content(files.copy, ['customer', 'orders']));
 });
 
-test('composite, chained and recursive references to unique columns are restored', () => {
+test('composite, chained and recursive references to unique columns are restored', async () => {
   const before = `CREATE TABLE seat (id INTEGER PRIMARY KEY, a, b, UNIQUE (a, b));
     CREATE TABLE ticket (id INTEGER PRIMARY KEY, a, b, UNIQUE (a, b), FOREIGN KEY (a, b) REFERENCES seat (a, b) ON UPDATE CASCADE);
     CREATE TABLE scan (id INTEGER PRIMARY KEY, a, b, FOREIGN KEY (a, b) REFERENCES ticket (a, b) ON UPDATE CASCADE);
@@ -350,7 +350,7 @@ test('composite, chained and recursive references to unique columns are restored
   const update = fc
     .tuple(fc.constantFrom(...names), fc.constantFrom('a', 'b'), number, number)
     .map(([table, column, to, id]) => `UPDATE ${table} SET ${column} = ${to} WHERE id = ${id}`);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(update, { maxLength: 200, size: 'max' }), (since) => {
       using files = new Files([before], since);
       files.restore({});

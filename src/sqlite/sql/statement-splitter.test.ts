@@ -43,7 +43,7 @@ const statements = [
 /** node:sqlite prepares the first statement of a text; `sourceSQL` is what SQLite took of it. */
 function splitBySqlite(db: DatabaseSync, sql: string): string[] {
   const found: string[] = [];
-  for (let rest = sql; rest.trim() !== ''; ) {
+  for (let rest = sql; rest.trim() !== '';) {
     const { sourceSQL } = db.prepare(rest);
     found.push(sourceSQL);
     rest = rest.slice(sourceSQL.length);
@@ -96,7 +96,7 @@ const values =
   `'a;' "b;" '' ';'';' """" [a;b] \`end\` begin end ünï x'3b' X'' ? ?7 :a :a::b $x(;) @z(a;b) $::q #a 1 .5 1. 0x1F 1e5 1.5E-3 1_0 a$b
   t.end t."a;b" '{}'->>'a' CASE/**/end/**/WHEN/**/1/**/THEN/**/end/**/END replace(end,1,2)`.split(/\s+/);
 
-test('whatever stands between semicolons, a text is cut where SQLite cuts it, and its parameters are counted alike', () => {
+test('whatever stands between semicolons, a text is cut where SQLite cuts it, and its parameters are counted alike', async () => {
   using db = new DatabaseSync(':memory:', {
     enableDoubleQuotedStringLiterals: true,
     allowBareNamedParameters: false,
@@ -107,7 +107,7 @@ test('whatever stands between semicolons, a text is cut where SQLite cuts it, an
   const select = fc
     .tuple(blank, blank, fc.array(cell, { minLength: 1, maxLength: 5 }))
     .map(([first, second, cells]) => `${first}SELECT ${second}${cells.join(',')} FROM t`);
-  fc.assert(
+  await fc.assert(
     fc.property(select, select, (first, second) => {
       const statement = db.prepare(`${first};${second}`);
       const [found, ...others] = readStatements(`${first};${second}`);

@@ -349,7 +349,7 @@ export class PredictionSimulation {
   async #transact({ plan, copies }: SimulatedGroup, sql: string) {
     const { time } = this.#testbed;
     const nodes = copies.map(({ node }) => node).filter(({ isHealthy }) => isHealthy);
-    for (const endMs = time.nowMs + writeLimitMs; nodes.length > 0 && time.nowMs < endMs; ) {
+    for (const endMs = time.nowMs + writeLimitMs; nodes.length > 0 && time.nowMs < endMs;) {
       const node = this.#chance.pick(nodes);
       try {
         return await this.#ask(node, () => node.requireServer().access(plan.name).transact([{ sql }]));

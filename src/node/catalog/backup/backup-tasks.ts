@@ -71,7 +71,7 @@ export class BackupTasks implements AsyncDisposable {
   async #retryUntilSuccess(task: Task, work: Work<unknown>, signal: AbortSignal): Promise<void> {
     const { random, timers, logger } = this.#runtime;
     const backoff = createBackoff(random, retryInitialMs, retryMaxMs[task.kind]);
-    for (let loggedCode = ''; !signal.aborted; ) {
+    for (let loggedCode = ''; !signal.aborted;) {
       try {
         await work(signal);
         break;

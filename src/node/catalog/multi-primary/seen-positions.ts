@@ -62,7 +62,7 @@ async function findSeenPosition(
 ): Promise<SeenPosition> {
   // Read the current position before the log. If a pull moves it in between, the record of that pull has the earlier value.
   const { merged: current } = await merging.pulledPosition(hubId);
-  for (let after = localPosition; ; ) {
+  for (let after = localPosition; ;) {
     const batch = await merging.localRecords(after, readChunkBytes);
     const [next] = batch?.pulls ?? [];
     if (batch === undefined || next !== undefined) {

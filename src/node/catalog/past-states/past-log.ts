@@ -89,7 +89,7 @@ export class PastLog implements Disposable {
   async *recordsBefore(txId: number): AsyncGenerator<RecordEntry, void, undefined> {
     for (let last = txId - 1; last >= this.firstTxId; last -= blockTransactions) {
       const entries: RecordEntry[] = [];
-      for (let next = Math.max(this.firstTxId, last - blockTransactions + 1); next <= last; ) {
+      for (let next = Math.max(this.firstTxId, last - blockTransactions + 1); next <= last;) {
         const { bytes, lastTxId } = await this.reader.read(next, last, maxReadBytes);
         entries.push(...Array.from(decodeRecords(bytes), recordEntryOf));
         next = lastTxId + 1;

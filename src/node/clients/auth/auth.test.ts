@@ -204,7 +204,7 @@ test('whatever is done to a token, it is refused as one, or still says the same'
   const token = await login();
   const garbage = fc.oneof(fc.string(), fc.string({ unit: 'binary' }), fc.base64String(), fc.constant('.'));
   const place = fc.nat(token.length);
-  fc.assert(
+  await fc.assert(
     fc.property(place, place, garbage, (from, length, text) => {
       const changed = token.slice(0, from) + text + token.slice(from + length);
       try {

@@ -298,7 +298,7 @@ async function awaitUsers(node: StartingNode, { gate }: BucketGroups, signal: Ab
     if (signal?.aborted) {
       cancel();
     }
-    for (let reportMs: number = waitReportMs.first; !gate.isOpen(systemDatabaseName) && !gate.hasEnded; ) {
+    for (let reportMs: number = waitReportMs.first; !gate.isOpen(systemDatabaseName) && !gate.hasEnded;) {
       const limitMs = isApplication ? applicationWaitMs : reportMs;
       reportMs = waitReportMs.further;
       await gate.wait(systemDatabaseName, { limitMs, outlastsCopy: true }).catch(async (thrown: unknown) => {

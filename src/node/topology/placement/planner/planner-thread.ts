@@ -4,8 +4,7 @@ import { planPlacement } from './placement-plan.ts';
 import type { PlannedDatabase, PlannedNode } from './types.ts';
 
 export type PlannerMessage =
-  | { readonly databases: readonly PlannedDatabase[] }
-  | { readonly nodes: readonly PlannedNode[] };
+  { readonly databases: readonly PlannedDatabase[] } | { readonly nodes: readonly PlannedNode[] };
 
 const port = parentPort as MessagePort;
 const batches: (readonly PlannedDatabase[])[] = [];
