@@ -2,11 +2,17 @@
 import { accessSync, constants, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
 
-/** The first version whose node:sqlite has all features that Quorate needs. They came to the line of 25 only later. */
+/**
+ * The oldest version on which Quorate starts, so that existing deployments can upgrade Quorate before Node. Its node:sqlite is the first
+ * with all necessary features, which came to the line of 25 only later.
+ */
 export const minimumNode = '24.15.0';
 
-/** Which versions can run Quorate, for messages. src/sqlite/files/database-file.ts says the same. */
-export const neededNode = `Node ${minimumNode} or newer, except 25.0 to 25.7`;
+/** The version that the package requires and that messages tell users to install. */
+export const requiredNode = '26.1';
+
+/** src/sqlite/files/database-file.ts has the same words. */
+export const neededNode = `Node ${requiredNode} or newer`;
 
 /** Placeholders and incomplete downloads are much smaller. */
 const minimumBinaryBytes = 1024 * 1024;

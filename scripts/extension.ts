@@ -15,7 +15,8 @@ export function buildExtension(folder: string): string[] {
   const linking = process.platform === 'linux' ? ['-nostdlib'] : [];
   const headers = 'node_modules/original-better-sqlite3/deps/sqlite3';
   const files = ['-o', path.resolve(root, folder, progressExtensionName), ...sources];
-  const flags = ['-shared', '-fPIC', '-O2', ...linking, `-I${headers}`];
+  // This selects C23 with the POSIX functions. Compilers before GCC 14 know that standard only as 2x.
+  const flags = ['-std=gnu2x', '-shared', '-fPIC', '-O2', ...linking, `-I${headers}`];
   const { status } = spawnSync('cc', [...flags, ...files], { cwd: root, stdio: ['ignore', 'ignore', 'inherit'] });
   if (status !== 0) {
     console.warn(

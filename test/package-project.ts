@@ -8,13 +8,14 @@ import { builtOnce } from './built-once.ts';
 /** What bin/pinned-node.mjs exports; it is JavaScript, since it runs before there is anything else. */
 interface PinnedNode {
   readonly minimumNode: string;
+  readonly requiredNode: string;
   platformPackage(): string;
   findPinnedNode(start: string): string | undefined;
 }
 
 const pinned: PinnedNode = await import(new URL('../bin/pinned-node.mjs', import.meta.url).href);
 
-export const { minimumNode } = pinned;
+export const { minimumNode, requiredNode } = pinned;
 
 export const repository = fileURLToPath(new URL('..', import.meta.url));
 

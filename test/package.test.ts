@@ -3,7 +3,17 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:f
 import os from 'node:os';
 import path from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { compiler, here, minimumNode, nodeFolderOf, PackageProject, pack, repository, run } from './package-project.ts';
+import {
+  compiler,
+  here,
+  minimumNode,
+  nodeFolderOf,
+  PackageProject,
+  pack,
+  repository,
+  requiredNode,
+  run,
+} from './package-project.ts';
 import { adminPassword, ServerProcess } from './server-process.ts';
 
 const manifest = JSON.parse(readFileSync(path.join(repository, 'package.json'), 'utf8'));
@@ -105,7 +115,7 @@ const compilerOptions = {
   noEmit: true,
 };
 
-/** The oldest Node that is supported, and the one that Quorate is developed on. */
+/** The oldest Node on which Quorate starts, and the one that Quorate is developed on. */
 for (const version of [minimumNode, manifest.devDependencies.node as string]) {
   describe(`in an empty project on Node ${version}`, () => {
     let project: PackageProject;
@@ -208,8 +218,7 @@ for (const version of [minimumNode, manifest.devDependencies.node as string]) {
 }
 
 test('the package says which Node it needs, as its launcher does', () => {
-  const oldest = minimumNode.replace(/\.0$/, '');
-  assert.equal(manifest.engines.node, `>=${oldest} <25 || >=25.8`);
+  assert.equal(manifest.engines.node, `>=${requiredNode}`);
 });
 
 test('the package holds what was built, its documents and nothing of the development', () => {

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The oldest supported version (bin/pinned-node.mjs), and the newest one.
+        # The oldest version on which Quorate starts (bin/pinned-node.mjs), and the newest one.
         node: ["24.15.0", "current"]
     container:
       # .ci/install uses Debian's packages. Tests create network namespaces and mount small disks.

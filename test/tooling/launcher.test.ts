@@ -99,7 +99,7 @@ test('only the warning about SQLite is kept back', async () => {
 test('without any suitable Node it says what it needs and exits with 2', async () => {
   const result = await finish(start([olderNode], clone('none', echo, false)));
   assert.equal(result.code, 2);
-  assert.match(result.stderr, /this is Node v20\.1\.0, but Quorate needs Node 24\.15\.0 or newer/);
+  assert.match(result.stderr, /this is Node v20\.1\.0, but Quorate needs Node 26\.1 or newer/);
 });
 
 test('versions that lack features although they are newer than the oldest suitable one are refused, too', async () => {

@@ -1,4 +1,4 @@
-/** Nodes on the oldest supported Node.js, whose SQLite is older, beside nodes on the Node.js of this clone. */
+/** Nodes on the oldest Node.js on which Quorate starts, whose SQLite is older, beside nodes on the Node.js of this clone. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import path from 'node:path';

@@ -87,7 +87,7 @@ export function requireNodeFeatures(): void {
     hasNodeFeatures = database.limits !== undefined;
   }
   if (!hasNodeFeatures) {
-    const message = `this is Node ${process.version}, but Quorate needs Node 24.15.0 or newer, except 25.0 to 25.7`;
+    const message = `this is Node ${process.version}, but Quorate needs Node 26.1 or newer`;
     throw new QuorateError('INVALID_ARGUMENT', message, { hint: 'Install a newer Node from https://nodejs.org.' });
   }
 }
