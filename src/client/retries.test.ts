@@ -74,3 +74,19 @@ test('an error says once that the client gave up, at whichever step the time end
     await assert.rejects(read, { message: 'the node is starting; gave up after 1000 ms' });
   }
 });
+
+test('a write in doubt names its timeout only if that has passed', async () => {
+  const attempt = async () => {
+    throw new AnswerLost(new QuorateError('UNAVAILABLE', 'the connection was closed'));
+  };
+  const unrepeatable = operationsOn([{}]).onPrimary({ attempt, idempotency: 'none', timeoutMs: 60_000 });
+  await assert.rejects(unrepeatable, { code: 'COMMIT_IN_DOUBT', message: /^could not confirm whether/ });
+
+  const operations = operationsOn([{}]);
+  const interrupted = operations.onPrimary({ attempt, idempotency: 'own-key', timeoutMs: 60_000 });
+  operations.close();
+  await assert.rejects(interrupted, { code: 'COMMIT_IN_DOUBT', message: /^could not confirm whether/ });
+
+  const repeated = operationsOn([{}]).onPrimary({ attempt, idempotency: 'own-key', timeoutMs: 1000 });
+  await assert.rejects(repeated, { code: 'COMMIT_IN_DOUBT', message: /^could not confirm within 1000 ms whether/ });
+});

@@ -290,7 +290,7 @@ export class Operations {
       return leftMs;
     }
     if (doubt !== undefined) {
-      throw inDoubt(progress);
+      throw inDoubt(progress, leftMs <= 0);
     }
     if (this.#closing.signal.aborted) {
       throw new QuorateError('CANCELLED', 'the client was closed');
@@ -342,10 +342,11 @@ function mayBeAccepted({ code }: QuorateError, { standsForPrimary }: NodeLink): 
   return retry !== undefined && retry !== 'later' && !(standsForPrimary && retry === 'on the primary');
 }
 
-function inDoubt({ doubt, refusal, timeoutMs }: Progress): QuorateError {
+function inDoubt({ doubt, refusal, timeoutMs }: Progress, isTimeUp = false): QuorateError {
+  const limit = isTimeUp ? ` within ${timeoutMs} ms` : '';
   const outcome =
     refusal === undefined
-      ? `could not confirm within ${timeoutMs} ms whether the write was committed`
+      ? `could not confirm${limit} whether the write was committed`
       : `repeating the write failed (${refusal.message}), but an earlier attempt may have committed it`;
   return new QuorateError('COMMIT_IN_DOUBT', `${outcome}: ${doubt?.message}`, {
     cause: refusal ?? doubt,
