@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
-import { DatabaseSync } from 'node:sqlite';
+import original, { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { type Any, attempt, type Call, outcomesOf } from './both-modules.ts';
 
 const each = <Item>(items: readonly Item[], action: (item: Item) => unknown) =>
   items.map((item) => attempt(() => action(item)));
+
+const namesOfNewerNode = ['Database', 'Statement'].filter((name) => !(name in original));
 
 const numbers = [1, 1.5, Number.NaN, 2 ** 60, 1n, 2n ** 53n, -(2n ** 63n), 2n ** 63n];
 const blobs = [Buffer.from('ab'), new Uint8Array(), new Uint16Array([1, 2]).subarray(1), new ArrayBuffer(2)];
@@ -18,13 +20,24 @@ const cases: Record<string, Call> = {
     const missing = (real: object, own: object) =>
       [real, Object.getPrototypeOf(real)].flatMap(Reflect.ownKeys).filter((name) => !(name in own));
     return [
-      Object.keys(sqlite.default ?? sqlite),
+      Object.keys(sqlite.default ?? sqlite).filter((name) => !namesOfNewerNode.includes(name)),
       sqlite.constants,
       missing(plain, db),
       missing(plain.prepare('SELECT 1'), db.prepare('SELECT 1')),
       missing(plain.createTagStore(), db.createTagStore()),
       attempt(() => new sqlite.StatementSync()),
     ];
+  },
+  'the names without Sync': ({ sqlite }) =>
+    ['Database', 'Statement'].map((name) => namesOfNewerNode.includes(name) || sqlite[name] === sqlite[`${name}Sync`]),
+  'a virtual table of a database in memory': ({ open }) => {
+    const db = open({}, ':memory:');
+    const module = { columns: [{ name: 'a', type: 'TEXT' }], rows: () => [['x'], ['y']] };
+    if (!('createModule' in DatabaseSync.prototype)) {
+      return [];
+    }
+    db.createModule('letters', module);
+    return db.prepare('SELECT a FROM letters').all();
   },
   'subclasses and instanceof': ({ sqlite, file }) =>
     [file, ':memory:'].map((location) => {

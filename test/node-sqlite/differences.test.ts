@@ -32,13 +32,14 @@ const differences: readonly Difference[] = [
     calls: [({ db }) => db.createSession().close(), ({ db }) => db.applyChangeset(new Uint8Array())],
   },
   {
-    subject: '`loadExtension()`, `setAuthorizer()`, `deserialize()`',
+    subject: '`loadExtension()`, `setAuthorizer()`, `deserialize()`, `createModule()`',
     here: 'are refused',
     outcome: refusal,
     calls: [
       ({ db }) => db.loadExtension('none'),
       ({ db }) => db.setAuthorizer(() => 0),
       ({ db }) => db.deserialize(db.serialize()),
+      ({ db }) => db.createModule('empty', { columns: [{ name: 'a', type: 'TEXT' }], rows: () => [] }),
     ],
   },
   {

@@ -207,6 +207,12 @@ export class DatabaseSync {
     this.#inMemory('deserialize()', 'Use a database in memory.').deserialize(...args);
   }
 
+  createModule(...args: unknown[]): void {
+    const db = this.#inMemory('createModule()', 'Use a database in memory, or pass the rows to json_each().');
+    // The types of Node.js do not have this method yet.
+    (db as Native & { createModule(...args: unknown[]): void }).createModule(...args);
+  }
+
   setAuthorizer(callback: Parameters<Native['setAuthorizer']>[0]): void {
     const db = callback === null ? this.#native : this.#inMemory('setAuthorizer()', 'Use readOnly to prevent writes.');
     db.setAuthorizer(callback);

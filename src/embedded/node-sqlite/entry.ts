@@ -1,8 +1,8 @@
 /** Public interface of `quorate/sqlite`: replicated databases with the interface and the types of `node:sqlite`. */
 import native from 'node:sqlite';
 import type { Health } from '../types.ts';
-import { backup as backUp, DatabaseSync as Database } from './database.ts';
-import { StatementSync as Statement } from './statement.ts';
+import { backup as backUp, DatabaseSync as OwnDatabase } from './database.ts';
+import { StatementSync as OwnStatement } from './statement.ts';
 
 export type * from 'node:sqlite';
 
@@ -16,13 +16,21 @@ export interface DatabaseSync extends native.DatabaseSync {
    */
   durable(): Promise<void>;
 }
-export const DatabaseSync = Database as unknown as new (
+export const DatabaseSync = OwnDatabase as unknown as new (
   ...args: ConstructorParameters<typeof native.DatabaseSync>
 ) => DatabaseSync;
 
 /** A prepared statement. */
 export type StatementSync = native.StatementSync;
-export const StatementSync = Statement as unknown as typeof native.StatementSync;
+export const StatementSync = OwnStatement as unknown as typeof native.StatementSync;
+
+/** The newer name of `DatabaseSync` in `node:sqlite`. */
+export type Database = DatabaseSync;
+export const Database: typeof DatabaseSync = DatabaseSync;
+
+/** The newer name of `StatementSync` in `node:sqlite`. */
+export type Statement = StatementSync;
+export const Statement: typeof StatementSync = StatementSync;
 
 /** A session of a database in memory. */
 export type Session = native.Session;
@@ -34,6 +42,6 @@ export const backup = backUp as unknown as typeof native.backup;
 /** The constants of `node:sqlite`. */
 export const constants: typeof native.constants = native.constants;
 
-const sqlite = { DatabaseSync, StatementSync, Session, constants, backup };
+const sqlite = { Database, DatabaseSync, Statement, StatementSync, Session, constants, backup };
 
 export { sqlite as default, sqlite as 'module.exports' };
