@@ -84,11 +84,11 @@ export function allocatedBytes(processId: number | 'self' = 'self'): number | un
   return kibibytes === undefined ? undefined : Number(kibibytes) * 1024;
 }
 
-/** Total size of this process's open files whose path contains `text`, in bytes. Only available on Linux, otherwise 0. */
-export function openFileBytes(text: string): number {
+/** Total size of this process's open files whose path matches `pattern`, in bytes. Only available on Linux, otherwise 0. */
+export function openFileBytes(pattern: RegExp): number {
   const paths = (ifPossible(() => readdirSync(openFiles)) ?? []).map((descriptor) => `${openFiles}/${descriptor}`);
   // A file that is closed in the meantime counts as 0.
-  const sizeOf = (file: string) => (readlinkSync(file).includes(text) ? statSync(file).size : 0);
+  const sizeOf = (file: string) => (pattern.test(readlinkSync(file)) ? statSync(file).size : 0);
   return paths.reduce((sum, file) => sum + (ifPossible(() => sizeOf(file)) ?? 0), 0);
 }
 

@@ -14,8 +14,11 @@ const roundsPerFullCheck = 10;
 /** Limit for temporary files, as a multiple of the memory limit. */
 const temporaryFilesFactor = 2;
 
-/** Prefix of SQLite's temporary files, which it deletes right after creating them: https://www.sqlite.org/tempfiles.html */
-const temporaryPrefix = '/etilqs_';
+/**
+ * Matches the paths of SQLite's temporary files. Where possible, SQLite 3.54 creates them without a name (`O_TMPFILE`), and Linux shows
+ * their inode numbers. Otherwise their names have a prefix: https://www.sqlite.org/tempfiles.html
+ */
+const temporaryFile = /\/#\d+ \(deleted\)$|\/etilqs_/;
 
 const { nodeProcessId, maxBytes } = workerData as WatchdogOptions;
 const sleepCell = new Int32Array(new SharedArrayBuffer(4));
@@ -29,7 +32,7 @@ function exceedsMemoryLimit(): boolean {
 for (let round = 1; ; round += 1) {
   Atomics.wait(sleepCell, 0, 0, memoryIntervalMs);
   const isFullCheck = round % roundsPerFullCheck === 0;
-  if (exceedsMemoryLimit() || (isFullCheck && openFileBytes(temporaryPrefix) > maxBytes * temporaryFilesFactor)) {
+  if (exceedsMemoryLimit() || (isFullCheck && openFileBytes(temporaryFile) > maxBytes * temporaryFilesFactor)) {
     process.kill(process.pid, tooLargeSignal);
   }
   if (isFullCheck && process.ppid !== nodeProcessId) {
