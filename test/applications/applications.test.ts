@@ -36,8 +36,10 @@ async function restoreAndCompare(place: Workplace, otherFiles: string): Promise<
   const target = place.file('restored/quorate-files');
   const { exitCode, stderr } = await quorate(['restore', '--all', '--from', place.backupUrl, '--data-dir', target]);
   assert.equal(exitCode, 0, stderr);
-  assert.deepEqual(databasesOf(restored), databasesOf(original));
-  for (const name of databasesOf(original)) {
+  // The PDS renames the closed file of a deleted account, and never opens it again. Such a file is no longer a database of Quorate.
+  const expected = databasesOf(original).filter((name) => !name.startsWith('actors/deleted/'));
+  assert.deepEqual(databasesOf(restored), expected);
+  for (const name of expected) {
     assert.deepEqual(contentOf(path.join(restored, name)), contentOf(path.join(original, name)));
   }
   for (const name of globSync(otherFiles, { cwd: original })) {
@@ -64,7 +66,7 @@ test("Bluesky's PDS continues on a restored backup, in which a deleted account s
     await assert.rejects(pds.posts(carol), /Could not find repo/);
   }
 
-  const restored = await restoreAndCompare(place, 'actors/*/*/key');
+  const restored = await restoreAndCompare(place, 'actors/??/*/{key,kem_key}');
   const names = databasesOf(restored).map((file) => path.basename(file, '.sqlite'));
   assert.deepEqual(names, ['account', 'store', 'store', 'did_cache', 'sequencer']);
   await using pds = await Pds.open(restored, env);
