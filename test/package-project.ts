@@ -119,10 +119,11 @@ export class PackageProject implements Place {
     this.write('package.json', '{ "type": "module" }');
   }
 
-  /** `npm install ./quorate-….tgz`, with npm and its check of `engines` on the Node of the project. */
+  /** `npm install ./quorate-….tgz`, with npm on the Node of the project. Unless that is older than required, npm enforces `engines`. */
   install(archive: string): void {
     this.#copy(archive);
-    install(this, '--engine-strict', `./${path.basename(archive)}`);
+    const isOutdated = run(this, 'node', '--version').trim() === `v${minimumNode}`;
+    install(this, `--engine-strict=${!isOutdated}`, `./${path.basename(archive)}`);
   }
 
   /** `npm install` in a copy of a folder whose package.json lists the archive as a file beside it. */
