@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import * as fc from 'fast-check';
+import { fc } from '../../test/fast-check.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { CsvReader } from './csv-reader.ts';
 import {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import * as fc from 'fast-check';
+import { fc } from '../../../test/fast-check.ts';
 import { RandomSource } from '../../../test/random-source.ts';
 import { isQuorateError } from '../../errors/interface.ts';
 import { ReplicatedPair } from '../testing/replicated-pair.ts';
