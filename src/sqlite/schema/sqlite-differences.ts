@@ -34,17 +34,27 @@ interface VersionDifference {
   isUsed(statement: SchemaStatement): boolean;
 }
 
+const constraintAdvice = 'Create a new table with the constraints, and copy the rows.';
+
 const realConversionAdvice =
   "Declare columns that never hold reals as TEXT or INTEGER, use printf('%.2f', x), or use a generated column that is VIRTUAL and has no index.";
 
 /** The differences between the versions of SQLite in supported versions of Node.js, from 3.51 to 3.54. */
 const differences: readonly VersionDifference[] = [
   {
+    // Older versions refuse a new CHECK that is NULL for a row, and cannot drop a foreign key.
+    sinceVersion: '3.54.0',
+    affects: 'older',
+    name: 'adding a CHECK or dropping a constraint with ALTER TABLE',
+    alternative: constraintAdvice,
+    isUsed: addsOrDropsConstraint,
+  },
+  {
     sinceVersion: '3.52.0',
     affects: 'older',
     name: 'adding or dropping a constraint with ALTER TABLE',
-    alternative: 'Create a new table with the constraints, and copy the rows.',
-    isUsed: altersConstraint,
+    alternative: constraintAdvice,
+    isUsed: (statement) => altersColumn(statement) || addsOrDropsConstraint(statement),
   },
   {
     sinceVersion: '3.52.0',
@@ -73,6 +83,12 @@ const differences: readonly VersionDifference[] = [
     affects: 'both',
     name: "the date modifiers 'end of …' and 'weekday -N'",
     isUsed: hasNewDateModifier,
+  },
+  {
+    sinceVersion: '3.54.0',
+    affects: 'both',
+    name: 'the conversions %j and %J of printf()',
+    isUsed: hasJsonConversion,
   },
   {
     sinceVersion: '3.54.0',
@@ -129,10 +145,15 @@ function incompatibilityError(
   return new QuorateError('UNSUPPORTED_STATEMENT', message, { hint: remedies.join(' '), details: { replicas: names } });
 }
 
-/** `ALTER [COLUMN] …`, `ADD CONSTRAINT`, `ADD CHECK` and `DROP CONSTRAINT`. A column cannot have these names without quotes. */
-function altersConstraint({ sql }: SchemaStatement): boolean {
-  const [, verb, object] = alterTokens(sql).map(({ text }) => text);
-  return verb === 'ALTER' || object === 'CONSTRAINT' || object === 'CHECK';
+/** `ALTER [COLUMN] …`, which sets or drops NOT NULL. */
+function altersColumn({ sql }: SchemaStatement): boolean {
+  return alterTokens(sql)[1]?.text === 'ALTER';
+}
+
+/** `ADD CONSTRAINT`, `ADD CHECK` and `DROP CONSTRAINT`. A column cannot have these names without quotes. */
+function addsOrDropsConstraint({ sql }: SchemaStatement): boolean {
+  const object = alterTokens(sql)[2]?.text;
+  return object === 'CONSTRAINT' || object === 'CHECK';
 }
 
 /** `UPDATE [OR action] table AS`, `DELETE FROM table AS` and `INTO table AS`, which only a trigger can contain. */
@@ -167,6 +188,16 @@ const dateFunctions = ['date', 'time', 'datetime', 'julianday', 'unixepoch', 'st
 function hasNewDateModifier({ sql }: SchemaStatement): boolean {
   const isModifier = ({ text }: Token) => /^'(?:end of (?:day|month|year)|weekday -\d)'$/i.test(text);
   return tokenize(sql).some(isModifier) && callsAnyFunction(sql, dateFunctions);
+}
+
+/** Older versions end the result at these conversions. Only the format is searched, because `strftime` has others with the same letters. */
+function hasJsonConversion({ sql }: SchemaStatement): boolean {
+  const tokens = tokenize(sql);
+  return tokens.some((token, i) => {
+    const isCall = ['printf', 'format'].includes(foldCase(identifierOf(sql, token))) && tokens[i + 1]?.text === '(';
+    const format = tokens[i + 2];
+    return isCall && format?.kind === 'string' && /%[-+ #!,.*\dl]*j/i.test(format.text.replaceAll('%%', ''));
+  });
 }
 
 function altersRowidName(statement: SchemaStatement): boolean {
