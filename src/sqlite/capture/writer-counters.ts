@@ -96,7 +96,7 @@ export function counterUseOf(db: DatabaseSync, { tables }: SchemaSnapshot, analy
   const { sql, kind, effects } = analysis;
   const written = [...effects.writtenTables].map((name) => tables.get(name)).filter((table) => table !== undefined);
   const temp = effects.writesTemp && kind === 'write' ? tempTables(db) : [];
-  // The authorizer does not report the functions of defaults and CHECK constraints.
+  // The effects do not include the functions of defaults and CHECK constraints.
   const callsInDefinitions = callsWithoutArguments([...written, ...temp].map((table) => table.sql).join('\n'));
   const calls = (name: string) => effects.functions.has(name) || callsInDefinitions.some(({ text }) => text === name);
   const isRowChange = setsChanges(sql);

@@ -7,7 +7,7 @@ import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node
 import { type Row, type RowOptions, rowObject, rowsOf } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Position, TermStart } from '../../position/interface.ts';
-import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
+import { classifyStatement, firstKeyword, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from '../driver/program-functions.ts';
 import { hasProgressHandler, installTimeLimiter, type TimeLimiter } from '../driver/progress-handler.ts';
@@ -53,6 +53,7 @@ import { isSchemaTable, withInternalTablesHidden } from '../sql/rewritten-statem
 import { readSingleStatement } from '../sql/statement-text.ts';
 import { counterFunctions, initialCounters } from '../statements/connection-counters.ts';
 import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from '../statements/forwarded-triggers.ts';
+import { ReportedFunctions } from '../statements/reported-functions.ts';
 import { readRefusal, reservedNameRefusal, revealsPath } from '../statements/statement-authorizer.ts';
 import { StateTable, suspendedTriggersTable } from '../tables/internal-schema.ts';
 import { withVectorSyntax } from '../vectors/vector-syntax.ts';
@@ -79,8 +80,8 @@ export interface ReadOptions {
 
 /** The functions that a statement calls and the tables that it changes. */
 interface StatementUsage {
-  readonly calledFunctionNames: Set<string>;
-  readonly writtenTables: Set<string>;
+  readonly calledFunctionNames: ReadonlySet<string>;
+  readonly writtenTables: ReadonlySet<string>;
 }
 
 /** Errors that SQLite can report while it compiles the foreign keys of a write, or the triggers that their actions fire. */
@@ -105,7 +106,7 @@ export class ReadConnection implements Disposable {
   /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
   readonly #counters = { current: initialCounters };
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
-  #usage: StatementUsage | undefined;
+  #usage: { readonly functions: ReportedFunctions; readonly writtenTables: Set<string> } | undefined;
   readonly #functions: ProgramFunction[] = [];
   /** Prepares writes whose foreign keys are broken. `#db` cannot: SQLite ignores `PRAGMA foreign_keys` while a snapshot is pinned. */
   #withoutForeignKeys: DatabaseSync | undefined;
@@ -223,14 +224,14 @@ export class ReadConnection implements Disposable {
   }
 
   #usageOf(sql: string): StatementUsage {
-    const usage = { calledFunctionNames: new Set<string>(), writtenTables: new Set<string>() };
+    const usage = { functions: new ReportedFunctions(), writtenTables: new Set<string>() };
     this.#usage = usage;
     try {
       closeStatement(this.prepare(sql).statement);
-      return usage;
+      return { calledFunctionNames: usage.functions.calledBy(this.#db, sql), writtenTables: usage.writtenTables };
     } catch {
       return {
-        calledFunctionNames: new Set(calledFunctions(sql)),
+        calledFunctionNames: calledFunctions(sql),
         writtenTables: new Set(classifyStatement(sql) === 'read' ? [] : namesIn(sql)),
       };
     } finally {
@@ -472,7 +473,7 @@ export class ReadConnection implements Disposable {
       return sqlite.SQLITE_OK;
     }
     if (code === sqlite.SQLITE_FUNCTION) {
-      this.#usage?.calledFunctionNames.add(foldCase(second as string));
+      this.#usage?.functions.add(second as string, triggerOrView);
     } else if (code === sqlite.SQLITE_INSERT || code === sqlite.SQLITE_UPDATE || code === sqlite.SQLITE_DELETE) {
       this.#usage?.writtenTables.add(first as string);
     }

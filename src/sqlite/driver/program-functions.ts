@@ -94,8 +94,16 @@ export function hasSameSignature(one: ProgramFunction, other: ProgramFunction): 
   return one.name === other.name && one.length === other.length;
 }
 
-/** Operators that call the function with their name: https://www.sqlite.org/lang_expr.html#like */
-const callingOperators = new Set(['LIKE', 'GLOB', 'REGEXP', 'MATCH']);
+/** Keywords that call the function with their name: https://www.sqlite.org/lang_expr.html#like */
+const callingKeywords = new Set([
+  'LIKE',
+  'GLOB',
+  'REGEXP',
+  'MATCH',
+  'CURRENT_DATE',
+  'CURRENT_TIME',
+  'CURRENT_TIMESTAMP',
+]);
 
 /** Keywords before the name of a table that is followed by its columns. */
 const keywordsBeforeTableNames = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES']);
@@ -120,12 +128,19 @@ export function functionsCalledByReplicas(sql: string): ReadonlySet<string> {
 function callsIn(sql: string, keywords: readonly string[]): ReadonlySet<string> {
   const all = tokenize(sql);
   const tokens = definesColumns(all) ? bracketsAfter(all, keywords) : all;
-  const isDefinition = all[0]?.text === 'CREATE';
-  const namesTable = (before = '') => keywordsBeforeTableNames.has(before) && (before !== 'ON' || isDefinition);
-  const calls = tokens.filter(
-    ({ text }, i) => callingOperators.has(text) || (tokens[i + 1]?.text === '(' && !namesTable(tokens[i - 1]?.text)),
-  );
-  return new Set(calls.map((token) => foldCase(identifierOf(sql, token))));
+  const createsIndex = all[0]?.text === 'CREATE' && all.slice(1, 3).some(({ text }) => text === 'INDEX');
+  const namesTable = (before = '') => keywordsBeforeTableNames.has(before) && (before !== 'ON' || createsIndex);
+  const names = new Set<string>();
+  for (const [i, token] of tokens.entries()) {
+    const next = tokens[i + 1]?.text;
+    if (token.text === '-' && next === '>') {
+      // The JSON operators are functions, too.
+      names.add(tokens[i + 2]?.text === '>' ? '->>' : '->');
+    } else if (callingKeywords.has(token.text) || (next === '(' && !namesTable(tokens[i - 1]?.text))) {
+      names.add(foldCase(identifierOf(sql, token)));
+    }
+  }
+  return names;
 }
 
 /** Whether a statement creates or alters a table other than from a query. */

@@ -34,9 +34,9 @@ export function isBuiltIn(name: string): boolean {
   return cachedBuiltInNames.has(name);
 }
 
-/** The least stability among these functions. A user-defined function may return another result at each call. */
+/** The least stability among these functions, named in lower case. A user-defined function may return another result at each call. */
 export function resultStabilityOf(functions: Iterable<string>): Stability {
-  const names = [...functions].map((name) => name.toLowerCase()).filter((name) => !isInternalName(name));
+  const names = [...functions].filter((name) => !isInternalName(name));
   if (names.some((name) => volatileFunctions.has(name) || !isBuiltIn(name))) {
     return 'call';
   }

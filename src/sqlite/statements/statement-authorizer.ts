@@ -11,6 +11,7 @@ import { isClientScopedPragma, pragmaRefusal, triggersPragma } from '../sql/prag
 import { isInternalName } from '../tables/internal-schema.ts';
 import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import { internalFunctionNames } from './internal-functions.ts';
+import { ReportedFunctions } from './reported-functions.ts';
 
 /** Effects of a statement, recorded while SQLite prepares it. */
 export type StatementEffects = Readonly<EffectsRecording>;
@@ -34,8 +35,9 @@ class EffectsRecording {
   readonly updatedByTriggers = new Map<string, string>();
   /** Columns that it reads, in any table. */
   readonly readColumns = new Set<string>();
-  /** Names of the functions that it calls, including those of its triggers. */
-  readonly functions = new Set<string>();
+  /** Names of the functions that it calls, in lower case. They include those of its views and triggers, but not those of defaults. */
+  functions: ReadonlySet<string> = new Set();
+  readonly reportedFunctions = new ReportedFunctions();
   /** It contains a SELECT. */
   hasSelect = false;
   /** How often it mentions columns and functions, including those of its triggers. */
@@ -44,8 +46,6 @@ class EffectsRecording {
   updatesOnly = true;
   /** It may fire triggers of the schema. */
   firesTriggers = false;
-  /** It may select different rows when it runs again. */
-  isVolatile = false;
   /** Names of the tables that a schema change affects; their capture triggers must be removed first. */
   readonly alteredTables = new Set<string>();
   /** The table that `CREATE TABLE` creates. */
@@ -56,8 +56,6 @@ class EffectsRecording {
   /** It creates something in the temp schema. */
   createsTemp = false;
   createsTrigger = false;
-  /** It calls optimize(), which rewrites the index of an FTS3 or FTS4 table, even in a SELECT. */
-  callsFtsOptimize = false;
   /** Dropping a table drops its capture triggers; dropping one by name is refused. */
   droppedCaptureTrigger: string | undefined;
   /** Connecting a virtual table prepares writes to its shadow tables, which the statement itself does not contain. */
@@ -71,6 +69,16 @@ class EffectsRecording {
   /** The table that `CREATE TABLE … AS SELECT` creates. */
   get tableFromSelect(): string | undefined {
     return this.hasSelect ? this.createdTable : undefined;
+  }
+
+  /** It may select different rows when it runs again. */
+  get isVolatile(): boolean {
+    return !this.functions.isDisjointFrom(volatileFunctions);
+  }
+
+  /** It calls optimize(), which rewrites the index of an FTS3 or FTS4 table, even in a SELECT. */
+  get callsFtsOptimize(): boolean {
+    return this.functions.has('optimize');
   }
 }
 
@@ -162,8 +170,9 @@ export class StatementAuthorizer {
       if (recording.refusal !== undefined) {
         throw recording.refusal;
       }
-      // The check can run statements of its own, which are no effects of this one.
+      // The next steps can run statements of their own, which are no effects of this one.
       this.#recording = undefined;
+      recording.functions = recording.reportedFunctions.calledBy(this.#db, sql);
       this.checkFunctions(sql, recording);
       return { statement, effects: recording };
     } catch (error) {
@@ -230,9 +239,7 @@ export class StatementAuthorizer {
     } else if (code === sqlite.SQLITE_READ) {
       recording.readColumns.add(second as string);
     } else if (code === sqlite.SQLITE_FUNCTION) {
-      recording.functions.add(second as string);
-      recording.isVolatile ||= volatileFunctions.has(second as string);
-      recording.callsFtsOptimize ||= second?.toLowerCase() === 'optimize';
+      recording.reportedFunctions.add(second as string, trigger);
     }
   }
 
@@ -438,7 +445,7 @@ const nameLikeStringPattern = /^'[A-Za-z0-9_$]+'$/;
 
 /**
  * Refuses statements that use internal names. The authorizer alone does not see all of them: SQLite does not call it for foreign
- * keys to an internal table, the content table of a full-text index or the functions of a DEFAULT, and it cannot distinguish a
+ * keys to an internal table, the content table of a full-text index or the functions of a new DEFAULT, and it cannot distinguish a
  * common table expression from a trigger with the same name.
  * @throws QuorateError UNSUPPORTED_STATEMENT
  */

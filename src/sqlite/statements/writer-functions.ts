@@ -12,7 +12,7 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { firstKeyword, foldCase } from '../../sql-text/interface.ts';
+import { firstKeyword } from '../../sql-text/interface.ts';
 import {
   calledFunctions,
   createsViewOrTrigger,
@@ -78,7 +78,7 @@ export class WriterFunctions {
       return;
     }
     for (const called of effects.functions) {
-      this.#requireCallable(foldCase(called));
+      this.#requireCallable(called);
     }
     const storesDefinition =
       effects.changesSchema && effects.tableFromSelect === undefined && !createsViewOrTrigger(sql);
