@@ -34,5 +34,5 @@ export function pragmaOf(sql: string): PragmaCall | undefined {
 
 /** Whether SQLite interprets the argument of a pragma as "on". */
 export function isPragmaValueOn(argument: string): boolean {
-  return /^(on|yes|true)$/i.test(argument) || (/^\d+$/.test(argument) && Number(argument) % 256 !== 0);
+  return /^(on|yes|true)$/i.test(argument) || (/^\d+$/.test(argument) && Number(argument) !== 0);
 }
