@@ -7,7 +7,7 @@ import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node
 import { type Row, type RowOptions, rowObject, rowsOf } from '../../api/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Position, TermStart } from '../../position/interface.ts';
-import { classifyStatement, firstKeyword, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
+import { classifyStatement, firstKeyword, foldCase, pragmaOf, singleStatement } from '../../sql-text/interface.ts';
 import { PreparedStatement } from '../driver/prepared-statement.ts';
 import { calledFunctions, createsViewOrTrigger, type ProgramFunction } from '../driver/program-functions.ts';
 import { hasProgressHandler, installTimeLimiter, type TimeLimiter } from '../driver/progress-handler.ts';
@@ -53,7 +53,7 @@ import { isSchemaTable, withInternalTablesHidden } from '../sql/rewritten-statem
 import { readSingleStatement } from '../sql/statement-text.ts';
 import { counterFunctions, initialCounters } from '../statements/connection-counters.ts';
 import { calledBySuspendedTriggers, namesIn, needsSuspendedTrigger } from '../statements/forwarded-triggers.ts';
-import { ReportedFunctions } from '../statements/reported-functions.ts';
+import { type FunctionReports, functionsOfStatement } from '../statements/reported-functions.ts';
 import { readRefusal, reservedNameRefusal, revealsPath } from '../statements/statement-authorizer.ts';
 import { StateTable, suspendedTriggersTable } from '../tables/internal-schema.ts';
 import { withVectorSyntax } from '../vectors/vector-syntax.ts';
@@ -84,6 +84,13 @@ interface StatementUsage {
   readonly writtenTables: ReadonlySet<string>;
 }
 
+/** Collects what the authorizer reports for a `StatementUsage`. */
+class UsageRecording implements FunctionReports {
+  readonly reportedFunctions: string[] = [];
+  readonly contexts = new Set<string>();
+  readonly writtenTables = new Set<string>();
+}
+
 /** Errors that SQLite can report while it compiles the foreign keys of a write, or the triggers that their actions fire. */
 const foreignKeyErrors = /^(foreign key mismatch|no such (table: main\.|column|function))/;
 
@@ -106,7 +113,7 @@ export class ReadConnection implements Disposable {
   /** What `changes()`, `total_changes()` and `last_insert_rowid()` return for the client of the running query. */
   readonly #counters = { current: initialCounters };
   /** Filled by the authorizer while `#usageOf` prepares a statement. */
-  #usage: { readonly functions: ReportedFunctions; readonly writtenTables: Set<string> } | undefined;
+  #usage: UsageRecording | undefined;
   readonly #functions: ProgramFunction[] = [];
   /** Prepares writes whose foreign keys are broken. `#db` cannot: SQLite ignores `PRAGMA foreign_keys` while a snapshot is pinned. */
   #withoutForeignKeys: DatabaseSync | undefined;
@@ -224,11 +231,11 @@ export class ReadConnection implements Disposable {
   }
 
   #usageOf(sql: string): StatementUsage {
-    const usage = { functions: new ReportedFunctions(), writtenTables: new Set<string>() };
+    const usage = new UsageRecording();
     this.#usage = usage;
     try {
       closeStatement(this.prepare(sql).statement);
-      return { calledFunctionNames: usage.functions.calledBy(this.#db, sql), writtenTables: usage.writtenTables };
+      return { calledFunctionNames: functionsOfStatement(this.#db, sql, usage), writtenTables: usage.writtenTables };
     } catch {
       return {
         calledFunctionNames: calledFunctions(sql),
@@ -472,8 +479,11 @@ export class ReadConnection implements Disposable {
     if (!this.#isPreparing || (first === suspendedTriggersTable && isSchemaTable(triggerOrView))) {
       return sqlite.SQLITE_OK;
     }
+    if (triggerOrView !== null) {
+      this.#usage?.contexts.add(triggerOrView);
+    }
     if (code === sqlite.SQLITE_FUNCTION) {
-      this.#usage?.functions.add(second as string, triggerOrView);
+      this.#usage?.reportedFunctions.push(foldCase(second as string));
     } else if (code === sqlite.SQLITE_INSERT || code === sqlite.SQLITE_UPDATE || code === sqlite.SQLITE_DELETE) {
       this.#usage?.writtenTables.add(first as string);
     }

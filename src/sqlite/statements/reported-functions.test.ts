@@ -46,6 +46,8 @@ test('a client without the function of a default can use the table, unless it ne
   pair.run(
     'CREATE TABLE item (uuid TEXT DEFAULT (uuid()), stock, changes)',
     'CREATE TRIGGER counting AFTER UPDATE OF stock ON item BEGIN UPDATE item SET changes = 1 WHERE uuid = new.uuid; END',
+    'CREATE TABLE other (id)',
+    'CREATE TRIGGER unrelated AFTER INSERT ON other BEGIN UPDATE other SET id = uuid(); END',
   );
   pair.primary.useFunctions([testFunction('uuid', () => 'a')]);
   pair.run('INSERT INTO item (stock) VALUES (1)');
@@ -66,6 +68,7 @@ test('a statement calls the functions of its text, its views and its triggers, b
     'CREATE TABLE journal (body)',
     'CREATE VIEW plain AS SELECT token, at FROM item',
     'CREATE VIEW nested AS WITH sample AS (SELECT random() AS value) SELECT value FROM sample',
+    "CREATE VIEW 'Quoted' AS SELECT random() AS value",
     'CREATE VIEW joined AS SELECT 1 FROM item JOIN journal ON unicode(item.body)',
     'CREATE TRIGGER noting AFTER DELETE ON item BEGIN INSERT INTO journal VALUES (quote(old.token)); END',
   );
@@ -78,6 +81,7 @@ test('a statement calls the functions of its text, its views and its triggers, b
     'UPDATE item SET body = "HEX"(token), at = current_timestamp': ['current_timestamp', 'hex'],
     "SELECT body -> 'a', body ->> 'b', at LIKE 'c' FROM item": ['->', '->>', 'like'],
     'UPDATE journal SET body = (SELECT value FROM nested)': ['random'],
+    'SELECT 1 FROM QUOTED': ['random'],
     'SELECT * FROM joined': ['unicode'],
     'DELETE FROM item WHERE token = 1': ['quote'],
   };

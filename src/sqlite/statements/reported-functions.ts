@@ -5,53 +5,55 @@
  * column. If these counted, `DEFAULT CURRENT_TIMESTAMP` would make every UPDATE of its table seem to depend on the clock.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { foldCase } from '../../sql-text/interface.ts';
+import { foldCase, identifierOf, tokenize } from '../../sql-text/interface.ts';
 import { calledFunctions } from '../driver/program-functions.ts';
 
-/** The only TEMP triggers are those that capture changes. */
-const definitionsSql = `
-  SELECT sql FROM main.sqlite_schema WHERE type IN ('view', 'trigger')
+const triggerSql = "SELECT sql FROM main.sqlite_schema WHERE type = 'trigger' AND name = ?";
+const viewsSql = `
+  SELECT sql FROM main.sqlite_schema WHERE type = 'view'
   UNION ALL SELECT sql FROM temp.sqlite_schema WHERE type = 'view'`;
 
-/** Collects the functions that SQLite reports while it prepares one statement. */
-export class ReportedFunctions {
-  readonly #names = new Set<string>();
-  readonly #namesInViewsOrTriggers = new Set<string>();
-
-  /** @param triggerOrView the last argument of the authorizer */
-  add(name: string, triggerOrView: string | null): void {
-    this.#names.add(foldCase(name));
-    if (triggerOrView !== null) {
-      this.#namesInViewsOrTriggers.add(foldCase(name));
-    }
-  }
-
-  /**
-   * The functions that the text of the statement calls, or that of its views and triggers, in lower case. This can read the schema, so call
-   * it after the statement is prepared.
-   */
-  calledBy(db: DatabaseSync, sql: string): ReadonlySet<string> {
-    if (this.#names.size === 0) {
-      return this.#names;
-    }
-    const direct = this.#names.intersection(calledFunctions(sql));
-    return direct.union(calledByViewsOrTriggers(db, this.#namesInViewsOrTriggers.difference(direct)));
-  }
+/** What SQLite has reported while it prepared one statement. */
+export interface FunctionReports {
+  /** The name of a function in lower case, for each report. */
+  readonly reportedFunctions: readonly string[];
+  /** The last arguments of the authorizer: the names of the triggers, views and common table expressions that the statement uses. */
+  readonly contexts: ReadonlySet<string>;
 }
 
-/** Searches all views and triggers, because the authorizer may name a common table expression instead of the one that contains it. */
-function calledByViewsOrTriggers(db: DatabaseSync, names: ReadonlySet<string>): ReadonlySet<string> {
-  let called = new Set<string>();
-  if (names.size === 0) {
-    return called;
+/** The reported functions that the text of a statement calls, or that of its views and triggers. This can read the schema. */
+export function functionsOfStatement(
+  db: DatabaseSync,
+  sql: string,
+  { reportedFunctions, contexts }: FunctionReports,
+): ReadonlySet<string> {
+  const reported = new Set(reportedFunctions);
+  if (reported.size === 0) {
+    return reported;
   }
-  for (const row of db.prepare(definitionsSql).all()) {
-    const sql = String(row['sql']);
-    const foldedSql = foldCase(sql);
-    // Only the few definitions that contain such a name are worth tokenizing.
-    if (names.values().some((name) => !called.has(name) && foldedSql.includes(name))) {
-      called = called.union(names.intersection(calledFunctions(sql)));
+  let uncalled = reported.difference(calledFunctions(sql));
+  if (uncalled.size > 0 && contexts.size > 0) {
+    for (const definition of definitionsOf(db, contexts, uncalled)) {
+      uncalled = uncalled.difference(calledFunctions(definition));
     }
   }
-  return called;
+  return reported.difference(uncalled);
+}
+
+/** The definitions of the triggers and views of a statement that may call one of these functions. */
+function definitionsOf(db: DatabaseSync, contexts: ReadonlySet<string>, functions: ReadonlySet<string>): string[] {
+  const selectTrigger = db.prepare(triggerSql);
+  const triggers = [...contexts].flatMap((name) => selectTrigger.all(name)).map(({ sql }) => String(sql));
+  if (triggers.length === contexts.size) {
+    return triggers;
+  }
+  // SQLite may name only a common table expression inside a view, so each view counts that contains the name of a context.
+  const names = new Set([...contexts].map(foldCase));
+  const views = db
+    .prepare(viewsSql)
+    .all()
+    .map(({ sql }) => String(sql))
+    .filter((sql) => functions.values().some((name) => foldCase(sql).includes(name)))
+    .filter((sql) => tokenize(sql).some((token) => names.has(foldCase(identifierOf(sql, token)))));
+  return [...triggers, ...views];
 }

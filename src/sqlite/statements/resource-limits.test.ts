@@ -61,6 +61,15 @@ test('statements that change or copy rows accept values of the full size', () =>
   pair.assertEqual();
 });
 
+test('defaults that an update does not compute leave it values of the full size', () => {
+  using pair = new ReplicatedPair({ ...limits, writerMemoryBytes: 32 * mebibyte });
+  const token = 'token DEFAULT (lower(hex(randomblob(16))))';
+  pair.run(`CREATE TABLE file (id INTEGER PRIMARY KEY, ${token}, at DEFAULT CURRENT_TIMESTAMP, body)`);
+  pair.run('INSERT INTO file (id) VALUES (1)');
+  pair.run(['UPDATE file SET body = ? WHERE id = 1', [Buffer.alloc(4_000_000)]]);
+  assert.equal(pair.run('SELECT length(body) FROM file').rows[0]?.[0], 4_000_000);
+});
+
 test('changes() returns what the statement before has changed, also in a statement that writes', () => {
   using pair = new ReplicatedPair(limits);
   pair.run('CREATE TABLE t (a)', 'CREATE TABLE log (n)', 'INSERT INTO t VALUES (1), (2)');

@@ -5,19 +5,19 @@
  */
 import { type DatabaseSync, type StatementSync, constants as sqlite } from 'node:sqlite';
 import { QuorateError } from '../../errors/interface.ts';
-import { identifierOf, tokenize } from '../../sql-text/interface.ts';
+import { foldCase, identifierOf, tokenize } from '../../sql-text/interface.ts';
 import type { StatementKind } from '../driver/types.ts';
 import { isClientScopedPragma, pragmaRefusal, triggersPragma } from '../sql/pragmas.ts';
 import { isInternalName } from '../tables/internal-schema.ts';
 import type { SchemaSnapshot } from '../tables/table-catalogue.ts';
 import { internalFunctionNames } from './internal-functions.ts';
-import { ReportedFunctions } from './reported-functions.ts';
+import { type FunctionReports, functionsOfStatement } from './reported-functions.ts';
 
 /** Effects of a statement, recorded while SQLite prepares it. */
 export type StatementEffects = Readonly<EffectsRecording>;
 
 /** Collects what the authorizer reports about one statement. In the comments of the fields, "it" is that statement. */
-class EffectsRecording {
+class EffectsRecording implements FunctionReports {
   readonly appliesPragmas: boolean;
   /** Names of the tables in main whose rows it may change, including changes through triggers. */
   readonly writtenTables = new Set<string>();
@@ -37,15 +37,14 @@ class EffectsRecording {
   readonly readColumns = new Set<string>();
   /** Names of the functions that it calls, in lower case. They include those of its views and triggers, but not those of defaults. */
   functions: ReadonlySet<string> = new Set();
-  readonly reportedFunctions = new ReportedFunctions();
+  readonly reportedFunctions: string[] = [];
+  readonly contexts = new Set<string>();
   /** It contains a SELECT. */
   hasSelect = false;
-  /** How often it mentions columns and functions, including those of its triggers. */
-  columnAndFunctionMentions = 0;
+  /** How often it mentions columns, including those of its triggers. */
+  columnMentions = 0;
   /** It inserts and deletes no rows. */
   updatesOnly = true;
-  /** It may fire triggers of the schema. */
-  firesTriggers = false;
   /** Names of the tables that a schema change affects; their capture triggers must be removed first. */
   readonly alteredTables = new Set<string>();
   /** The table that `CREATE TABLE` creates. */
@@ -69,6 +68,16 @@ class EffectsRecording {
   /** The table that `CREATE TABLE … AS SELECT` creates. */
   get tableFromSelect(): string | undefined {
     return this.hasSelect ? this.createdTable : undefined;
+  }
+
+  /** It may fire triggers of the schema. This is also true if it only uses views or common table expressions. */
+  get firesTriggers(): boolean {
+    return this.contexts.size > 0;
+  }
+
+  /** How often it mentions columns and functions, including those of its triggers. */
+  get columnAndFunctionMentions(): number {
+    return this.columnMentions + this.reportedFunctions.filter((name) => this.functions.has(name)).length;
   }
 
   /** It may select different rows when it runs again. */
@@ -172,7 +181,7 @@ export class StatementAuthorizer {
       }
       // The next steps can run statements of their own, which are no effects of this one.
       this.#recording = undefined;
-      recording.functions = recording.reportedFunctions.calledBy(this.#db, sql);
+      recording.functions = functionsOfStatement(this.#db, sql, recording);
       this.checkFunctions(sql, recording);
       return { statement, effects: recording };
     } catch (error) {
@@ -223,10 +232,12 @@ export class StatementAuthorizer {
 
   #recordEffects(recording: EffectsRecording, action: AuthorizerCall): void {
     const { code, first, second, schema, trigger } = action;
-    recording.firesTriggers ||= trigger !== null;
+    if (trigger !== null) {
+      recording.contexts.add(trigger);
+    }
     recording.mayInsert ||= code === sqlite.SQLITE_INSERT;
     this.#recordTarget(recording, action);
-    recording.columnAndFunctionMentions += code === sqlite.SQLITE_READ || code === sqlite.SQLITE_FUNCTION ? 1 : 0;
+    recording.columnMentions += code === sqlite.SQLITE_READ ? 1 : 0;
     if (schema === 'temp' || (code === sqlite.SQLITE_ALTER_TABLE && first === 'temp')) {
       recordTempChange(recording, code, first as string);
     } else if (schemaCodes.has(code)) {
@@ -239,7 +250,7 @@ export class StatementAuthorizer {
     } else if (code === sqlite.SQLITE_READ) {
       recording.readColumns.add(second as string);
     } else if (code === sqlite.SQLITE_FUNCTION) {
-      recording.reportedFunctions.add(second as string, trigger);
+      recording.reportedFunctions.push(foldCase(second as string));
     }
   }
 
