@@ -173,6 +173,21 @@ test('an UPDATE that sets the current time still moves unique values in the orde
   pair.assertEqual();
 });
 
+test('an UPDATE that reads a view or a common table expression moves unique values in the order of its index', () => {
+  using pair = new ReplicatedPair();
+  pair.run('CREATE TABLE item (id INTEGER PRIMARY KEY, rank, position INTEGER UNIQUE)');
+  pair.run('CREATE INDEX by_rank ON item (rank)', 'INSERT INTO item (rank, position) VALUES (4, 4), (3, 3), (2, 2)');
+  const update = 'UPDATE item SET position = position - (SELECT n FROM step) WHERE rank > 1';
+  pair.run(`WITH step (n) AS (SELECT 1) ${update}`);
+  pair.run('CREATE VIEW step (n) AS SELECT 1', update);
+  assert.deepEqual(pair.queryReplica('SELECT position FROM item ORDER BY id'), [
+    { position: 2 },
+    { position: 1 },
+    { position: 0 },
+  ]);
+  pair.assertEqual();
+});
+
 test('an UPDATE of a column named replace moves unique values in the order of its index', () => {
   using pair = new ReplicatedPair();
   pair.run('CREATE TABLE item (id INTEGER PRIMARY KEY, rank, replace INTEGER UNIQUE)');

@@ -24,7 +24,7 @@ interface UpdateStatement {
  */
 export function reorderedTable(
   db: DatabaseSync,
-  { tables }: SchemaSnapshot,
+  { tables, rows }: SchemaSnapshot,
   { sql, effects, returnsRows }: UpdateStatement,
 ): TableShape | undefined {
   const { writtenTables, updatedColumns, readColumns, hasSelect } = effects;
@@ -38,7 +38,8 @@ export function reorderedTable(
   if (
     changesKey ||
     !effects.updatesOnly ||
-    effects.firesTriggers ||
+    // Views and common table expressions are contexts, too, but leave the order as it is.
+    (effects.contexts.size > 0 && rows.triggers.some(({ name }) => effects.contexts.has(name))) ||
     // A volatile statement calls a function such as `random()`, so it may find other rows when it runs again.
     effects.isVolatile ||
     returnsRows ||
