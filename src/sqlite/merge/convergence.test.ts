@@ -31,6 +31,10 @@ test('a deletion is logged if its member had received the new row with that key'
   runWorlds(VersionWorld, [278]);
 });
 
+test('a later insert wins with the default of a column that its member lacks, and the lost value is logged', () => {
+  runWorlds(VersionWorld, [5_396_270]);
+});
+
 test('the hub decides as a model that knows who wrote what after having seen what', () => {
   runWorlds(VersionWorld, seeds);
 });

@@ -244,7 +244,7 @@ export class VersionWorld implements Disposable {
     const found = rows.get(write.id);
     const isSame = found !== undefined && joinedLifetimeOf(found.lifetime) === joinedLifetimeOf(write.row.lifetime);
     if (write.kind === 'insert') {
-      return this.#mergeInsert(write, found);
+      return this.#mergeInsert(write, found, writerSlot);
     }
     if (write.kind === 'delete') {
       // The member may have meant the new row with this key if it had received that row, so its deletion is then logged.
@@ -314,16 +314,22 @@ export class VersionWorld implements Disposable {
   }
 
   /** Two rows with the same key: the later one wins as a whole, apart from columns with another rule. */
-  #mergeInsert(write: Write, found: Row | undefined): void {
+  #mergeInsert(write: Write, found: Row | undefined, writerSlot: number): void {
     const { schema, rows } = this.#hubView;
     const cells = [...write.row.cells];
     const isDropped = cells.some(([column, { value }]) => !hasColumn(schema, column) && value !== null);
     this.#lostWriteCount += Number(isDropped);
-    const known = cells.filter(([column]) => hasColumn(schema, column));
     if (found === undefined) {
-      this.#hubView.rows = applyWrite(rows, { ...write, row: { ...write.row, cells: new Map(known) } });
+      // An insert writes the whole row, including the defaults of columns that its member does not have yet.
+      const byDefault = { writerSlot, atMs: write.row.insertedAtMs, value: null, replaced: undefined };
+      const all = Array.from(
+        schema.columns.values(),
+        (column) => [column, write.row.cells.get(column) ?? byDefault] as const,
+      );
+      this.#hubView.rows = applyWrite(rows, { ...write, row: { ...write.row, cells: new Map(all) } });
       return;
     }
+    const known = cells.filter(([column]) => hasColumn(schema, column));
     const next = new Map(found.cells);
     const groups = Map.groupBy(known, ([column]) => {
       const name = nameOf(schema, column);
