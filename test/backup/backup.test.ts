@@ -374,6 +374,33 @@ test('each member of a cluster tells whether everything is in the backup', async
   }
 });
 
+test('each member waits for the backup after a login there, also if the primary lacks the settings for backups', async (t) => {
+  const fixture = new GroupFixture(t);
+  const { url, flags } = backupPlace(fixture.root);
+  const one = await fixture.startCluster('one', []);
+  const servers = [
+    one,
+    await fixture.start('two', '--join', ...flags),
+    await fixture.start('three', '--join', ...flags),
+  ];
+  await createItems(one);
+  await untilGroup(one, ({ members }) => members.length === 3 && members.every(({ learner }) => !learner));
+  const wait = ['backup', 'status', database, '--wait'] as const;
+  for (const server of servers) {
+    assert.match(await command(server, ...wait, '--wait-timeout=1m'), /current/);
+  }
+  const place = fileURLToPath(url);
+  renameSync(place, `${place}-away`);
+  writeFileSync(place, '');
+  const txId = await insert(one, 1);
+  for (const server of servers) {
+    await server.until(database, shows(txId));
+    const { exitCode, stderr } = await attempt(server, ...wait, '--wait-timeout=300ms');
+    assert.notEqual(exitCode, 0);
+    assert.match(stderr, /not everything is in the backup/);
+  }
+});
+
 /** The only server that uploads, once it has uploaded a transaction. */
 async function untilUploader(
   servers: readonly ServerProcess[],

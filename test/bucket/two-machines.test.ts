@@ -170,10 +170,7 @@ test('a cluster moves from a bucket to etcd and back', { skip: skip || etcdMissi
   const moved = await restart('--coordinator=etcd', `--etcd-endpoints=${etcd.endpoints}`);
   const leader = await untilLeader(moved);
   await insertItem(leader, 2);
-  // The command asks the member that uploads, which need not accept the token of a login on the other.
-  const env = { QUORATE_TOKEN: (await command(leader, 'token', 'create')).trim() };
-  const waited = await quorate(['backup', 'status', '--wait', '--port', String(leader.port)], { env });
-  assert.equal(waited.exitCode, 0, waited.stderr);
+  await command(leader, 'backup', 'status', '--wait');
   await move('etcd', 'bucket');
   await Promise.all(moved.map((server) => server.stop()));
   const back = await restart();

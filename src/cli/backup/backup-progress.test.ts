@@ -28,3 +28,21 @@ test('without the primary, it takes a majority of the members to know the last t
   assert.equal(verdict('b open 4 current', 'former open 4 current'), 'unknown');
   assert.equal(verdict('b open 4 current', 'c open 4 standby'), 'complete');
 });
+
+/** The verdict of the first member in a cluster without placement. Each answer is "TRANSACTION BACKUP", or "TRANSACTION" without backups. */
+function verdictOfMember(...answers: string[]): string | undefined {
+  const [asked, ...others] = answers.map((answer, i) => {
+    const [txId, backup] = answer.split(' ');
+    const backups = backup === undefined ? [] : [{ ...BackupStatus.decode(new Uint8Array()), state: backup }];
+    return { nodeName: `node ${i}`, databases: [{ ...shop, inGroup: true, appliedTxId: Number(txId), backups }] };
+  });
+  return backupProgress(asked ?? assert.fail('no answer'), others)[0]?.state;
+}
+
+test('a member without settings for backups does not make the backup of the others complete', () => {
+  assert.equal(verdictOfMember('5 standby', '5 uploading', '5'), 'waiting');
+  assert.equal(verdictOfMember('5 standby', '5'), 'waiting');
+  assert.equal(verdictOfMember('5', '5 standby', '4 current'), 'waiting');
+  assert.equal(verdictOfMember('5', '5 standby', '5 current'), 'complete');
+  assert.equal(verdictOfMember('5', '5', '5'), 'complete');
+});

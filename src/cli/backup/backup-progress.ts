@@ -39,9 +39,18 @@ export function backupProgress(asked: Answer, others: readonly Answer[]): Backup
     if (own.nodes !== undefined) {
       return placedProgress(own, own.nodes, copies);
     }
-    const isUploader = ({ status }: Copy) => !isStandby(status) && status.appliedTxId >= own.appliedTxId;
-    return progressOf((isStandby(own) ? copies.findLast(isUploader)?.status : undefined) ?? own);
+    return isStandby(own) || isMemberWithoutBackup(own) ? progressOfOthers(own, copies) : progressOf(own);
   });
+}
+
+/** The progress of a database that the asked member does not upload. Members that lack the settings for backups say nothing about it. */
+function progressOfOthers(own: DatabaseStatus, copies: readonly Copy[]): BackupProgress {
+  const backedUp = copies.map(({ status }) => status).filter(({ backups }) => backups.length > 0);
+  const uploader = backedUp.findLast((status) => !isStandby(status) && status.appliedTxId >= own.appliedTxId);
+  if (uploader !== undefined) {
+    return progressOf(uploader);
+  }
+  return { status: backedUp[0] ?? own, state: backedUp.length === 0 ? 'complete' : 'waiting' };
 }
 
 /** Only the primary, or a majority of the members together, knows the last transaction: the member that uploads may lag. */
@@ -82,6 +91,11 @@ export function isSystemGroup({ database, inGroup }: DatabaseStatus): boolean {
 /** Whether only other members of the group can upload the backups. */
 export function isStandby({ backups }: DatabaseStatus): boolean {
   return backups.length > 0 && backups.every(({ state }) => state === 'standby');
+}
+
+/** Whether a member of a group has no location for backups, although others may have one. */
+export function isMemberWithoutBackup({ inGroup, backups }: DatabaseStatus): boolean {
+  return inGroup === true && backups.length === 0;
 }
 
 /** Whether something will be uploaded, maybe by nobody yet. @throws QuorateError BACKUP_CONFLICT if that is impossible */

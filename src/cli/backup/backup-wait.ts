@@ -4,8 +4,15 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
 import type { DatabaseStatus, StatusResponse } from '../../proto/interface.ts';
 import type { CommandContext, Given } from '../command-context.ts';
-import { type BackupProgress, backupProgress, isStandby, isSystemGroup } from './backup-progress.ts';
+import {
+  type BackupProgress,
+  backupProgress,
+  isMemberWithoutBackup,
+  isStandby,
+  isSystemGroup,
+} from './backup-progress.ts';
 import { backupErrorsText } from './backup-text.ts';
+import { OtherMembers } from './other-members.ts';
 
 /** The options of `quorate backup status`. */
 export const statusOptions = defineOptions('Waiting', {
@@ -33,19 +40,14 @@ export async function untilBackedUp(
   const { client, json } = values;
   const { clock, timers } = context.runtime;
   const endMs = clock.monotonicMs() + values.waitTimeoutMs;
-  using members = new DisposableStack();
-  let others: readonly NodeClient[] | undefined;
-  const connect = async () => {
-    others ??= (await otherMembers(context, values)).map((other) => members.use(other));
-    return others;
-  };
+  using members = new OtherMembers(context, values);
   // Busy databases may never be complete at the same moment, so each has to be only once.
   const complete = new Map<string, BackupProgress>();
   await requireDatabasesKnown(client, database);
   for (let reported = ''; ;) {
     const beganMs = clock.monotonicMs();
     const own = await statusWithNodes(client, database);
-    const { answers, refusal } = await askOthers(own, connect, database);
+    const { answers, refusal } = await askOthers(own, members, database);
     const all = backupProgress(own, answers).map((one) => complete.get(one.status.database) ?? one);
     const late = all.filter(({ state }) => state !== 'complete');
     const databases = all.map(({ status }) => status);
@@ -102,37 +104,27 @@ async function statusWithNodes(client: NodeClient, database: string): Promise<St
   return named === undefined ? all : { ...named, databases: named.databases.map((one) => ({ ...one, nodes })) };
 }
 
-/** Connects to the members of all groups of a server. */
-async function otherMembers(
-  context: CommandContext,
-  values: Given<typeof statusOptions>,
-): Promise<readonly NodeClient[]> {
-  const groups = await values.client.groups.list('');
-  const members = groups.flatMap((group) => group.members.filter(({ witness }) => !witness));
-  const addresses = new Map(members.map(({ host, port }) => [`${host}:${port}`, { host, port }]));
-  return [...addresses.values()].map((address) => context.connectToMember(values, address));
-}
-
 /**
  * Asks the members if they may know more than `own`. Returns their answers, and the error of the first one that gave none.
  * @throws QuorateError UNAUTHENTICATED, UNAVAILABLE … if an answer is needed and none comes
  */
 async function askOthers(
   own: StatusResponse,
-  connect: () => Promise<readonly NodeClient[]>,
+  members: OtherMembers,
   database: string,
-): Promise<{ answers: StatusResponse[]; refusal: QuorateError | undefined }> {
+): Promise<{ answers: readonly StatusResponse[]; refusal: QuorateError | undefined }> {
   const needsAnswer = own.databases.some((one) => one.nodes !== undefined || isStandby(one));
   // A replica may upload all databases that it knows, while another node has a publication.
   const isReplica = own.databases.some((one) => isSystemGroup(one) && one.role === 'replica');
-  const others = needsAnswer || isReplica ? await connect() : [];
-  const results = await Promise.allSettled(others.map((other) => other.status(database)));
-  const rejected = results.find((result) => result.status === 'rejected');
-  const answers = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
-  if (needsAnswer && rejected !== undefined && answers.length === 0) {
-    throw rejected.reason;
+  if (!needsAnswer && !isReplica && !own.databases.some(isMemberWithoutBackup)) {
+    return { answers: [], refusal: undefined };
   }
-  return { answers, refusal: rejected && asQuorateError(rejected.reason) };
+  const { answers, refusals } = await members.statuses(database);
+  const [refusal] = refusals;
+  if (needsAnswer && refusal !== undefined && answers.length === 0) {
+    throw refusal;
+  }
+  return { answers, refusal };
 }
 
 /** Empty if the state of all backups is known. */
