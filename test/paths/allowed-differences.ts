@@ -292,7 +292,8 @@ const ofStatements: readonly AllowedDifference[] = [
   {
     id: 'update-order',
     paths: replicated,
-    subject: 'an `UPDATE` inside a trigger',
+    subject:
+      'an `UPDATE` inside a trigger, or one that calls `random()`, `randomblob()`, `changes()` or `total_changes()`',
     here: 'can change its rows [in another order](sql-differences.md#the-order-of-an-update)',
     examples: [
       program(
@@ -301,6 +302,11 @@ const ofStatements: readonly AllowedDifference[] = [
         table,
         'CREATE TRIGGER move AFTER INSERT ON t BEGIN UPDATE OR IGNORE item SET position = position - 1 WHERE rank > 0; END',
         insert,
+      ),
+      program(
+        'CREATE TABLE item (id INTEGER PRIMARY KEY, position UNIQUE, rank UNIQUE)',
+        'INSERT INTO item VALUES (1, 3, 2), (2, 2, 1)',
+        'UPDATE OR IGNORE item SET position = position - 1 WHERE rank > 0 AND random() IS NOT NULL',
       ),
     ],
   },
