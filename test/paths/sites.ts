@@ -198,7 +198,8 @@ export class Sites implements AsyncDisposable {
   async #group(database: string, members?: readonly ServerProcess[]): Promise<Servers> {
     const servers = await this.servers();
     await (await servers[0].client()).createDatabase({ database, role: 'primary' });
-    await servers[0].execute(database, 'CREATE TABLE first (a)');
+    // The first transaction leaves no table, because `clear` would miss it on a replica that has not applied it yet.
+    await servers[0].execute(database, 'CREATE TABLE first (a)', 'DROP TABLE first');
     await formGroup(members ?? servers, database);
     return servers;
   }
