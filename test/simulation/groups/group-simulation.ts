@@ -130,10 +130,16 @@ export class GroupSimulation {
   /** When all is well, the groups get their members back, and whoever writes to or reads from any member gets an answer. */
   async #recover(): Promise<void> {
     await this.#awaitNodes();
-    await this.#completeForAll('all members count', async ({ operator, clients }) => {
+    await this.#completeForAll('all members count', async (group) => {
+      const { operator, clients, plan } = group;
       operator.finish();
       await clients?.stop();
-      await until(this.#world, () => operator.isWhole);
+      await until(this.#world, () => {
+        if (!operator.isWhole && operator.config?.members.length === plan.members.length && group.isIdleAndLevel) {
+          group.use();
+        }
+        return operator.isWhole;
+      });
     });
     await this.#completeForAll('a write reaches all members', (group) => group.probeReplication());
     await this.#completeForAll('all members answer', async ({ clients }) => await clients?.probeAll());

@@ -104,6 +104,12 @@ export class SimulatedGroup {
     }
   }
 
+  /** Whether all members have closed the database with the same transactions. A learner among them gets its vote only at the next use. */
+  get isIdleAndLevel(): boolean {
+    const applied = new Set(this.memberCopies.map(({ managed }) => managed?.idleSummary?.positions.applied));
+    return applied.size === 1 && !applied.has(undefined);
+  }
+
   /** Whether one member leads, all follow it, and each shows what it has. */
   get isLevel(): boolean {
     const { primary } = this;
