@@ -180,10 +180,11 @@ test('an UPDATE that reads a view or a common table expression moves unique valu
   const update = 'UPDATE item SET position = position - (SELECT n FROM step) WHERE rank > 1';
   pair.run(`WITH step (n) AS (SELECT 1) ${update}`);
   pair.run('CREATE VIEW step (n) AS SELECT 1', update);
+  pair.run('CREATE TRIGGER step INSTEAD OF INSERT ON step BEGIN SELECT 1; END', update);
   assert.deepEqual(pair.queryReplica('SELECT position FROM item ORDER BY id'), [
-    { position: 2 },
     { position: 1 },
     { position: 0 },
+    { position: -1 },
   ]);
   pair.assertEqual();
 });

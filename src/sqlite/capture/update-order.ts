@@ -34,12 +34,15 @@ export function reorderedTable(
   }
   const updated = new Set([...updatedColumns].map((name) => foldCase(name)));
   const changesKey = table.keyColumns.some(({ name }) => updated.has(foldCase(name)));
+  // Views and common table expressions are contexts, too, and can have the name of a trigger. They leave the order as it is.
+  const firesTrigger =
+    effects.contexts.size > 0 &&
+    rows.triggers.some((row) => effects.contexts.has(row.name) && foldCase(row.tbl_name) === table.foldedName);
   // SQLite itself also finds all rows first for new keys, REPLACE, triggers of the schema, RETURNING and foreign-key actions.
   if (
     changesKey ||
     !effects.updatesOnly ||
-    // Views and common table expressions are contexts, too, but leave the order as it is.
-    (effects.contexts.size > 0 && rows.triggers.some(({ name }) => effects.contexts.has(name))) ||
+    firesTrigger ||
     // A volatile statement calls a function such as `random()`, so it may find other rows when it runs again.
     effects.isVolatile ||
     returnsRows ||

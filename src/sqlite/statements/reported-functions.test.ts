@@ -70,6 +70,8 @@ test('a statement calls the functions of its text, its views and its triggers, b
     'CREATE VIEW nested AS WITH sample AS (SELECT random() AS value) SELECT value FROM sample',
     "CREATE VIEW 'Quoted' AS SELECT random() AS value",
     'CREATE VIEW joined AS SELECT 1 FROM item JOIN journal ON unicode(item.body)',
+    'CREATE VIEW namesake AS SELECT last_insert_rowid() AS id',
+    'CREATE TRIGGER namesake INSTEAD OF INSERT ON namesake BEGIN SELECT 1; END',
     'CREATE TRIGGER noting AFTER DELETE ON item BEGIN INSERT INTO journal VALUES (quote(old.token)); END',
   );
   using reader = ReadConnection.open(pair.primaryFile);
@@ -83,6 +85,7 @@ test('a statement calls the functions of its text, its views and its triggers, b
     'UPDATE journal SET body = (SELECT value FROM nested)': ['random'],
     'SELECT 1 FROM QUOTED': ['random'],
     'SELECT * FROM joined': ['unicode'],
+    'INSERT INTO journal SELECT id FROM namesake': ['last_insert_rowid'],
     'DELETE FROM item WHERE token = 1': ['quote'],
   };
   for (const [sql, expected] of Object.entries(cases)) {

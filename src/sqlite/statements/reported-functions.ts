@@ -44,9 +44,7 @@ export function functionsOfStatement(
 function definitionsOf(db: DatabaseSync, contexts: ReadonlySet<string>, functions: ReadonlySet<string>): string[] {
   const selectTrigger = db.prepare(triggerSql);
   const triggers = [...contexts].flatMap((name) => selectTrigger.all(name)).map(({ sql }) => String(sql));
-  if (triggers.length === contexts.size) {
-    return triggers;
-  }
+  // A view can have the name of a trigger, so the views are searched in any case.
   // SQLite may name only a common table expression inside a view, so each view counts that contains the name of a context.
   const names = new Set([...contexts].map(foldCase));
   const views = db
