@@ -51,6 +51,7 @@ export async function createEmptyInGroup(
 export async function checkCreation({ node }: Context, name: string, rule?: PlacementRule): Promise<void> {
   requireJoined(node);
   await node.groups?.creator.awaitOwnPromotion();
+  await node.groups?.creator.settleInterruptedCreation(name);
   await checkNewDatabase(node, name, rule);
   node.groups?.refuseCollectionName(name);
 }
@@ -73,12 +74,12 @@ async function createWithLearners(
   }
 }
 
-/** Adds a new database to a group if there is one for all databases; deletes the database if that fails. */
+/** Adds a new database to a group if there is one for all databases; deletes the database if it certainly gets none. */
 export async function includeInGroup({ node }: Context, name: string, rule?: PlacementRule): Promise<void> {
   try {
     await node.groups?.creator.createInheritedGroup(name, rule);
   } catch (error) {
-    if (!node.databases.isInGroup(name)) {
+    if (!node.databases.isInGroup(name) && !node.databases.creations.mayHaveGroup(name)) {
       await node.databases.delete(name);
     }
     await reportLostRace({ node }, name, error);

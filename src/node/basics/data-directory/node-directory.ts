@@ -376,7 +376,7 @@ export function workFolderOf(directory: string): string {
   return path.resolve(directory, 'work');
 }
 
-/** A creation that a request is running, or that a crash has interrupted. */
+/** A creation that a request is running, or that has ended without a known outcome, as in a crash. */
 export type CreationState = 'running' | 'interrupted';
 
 /**
@@ -387,7 +387,11 @@ export class CreationMarks {
   readonly #directory: string;
   readonly #files: FileSystem;
   readonly #marks: Map<string, CreationState>;
+  /** Running creations whose group the coordinator may have stored. */
+  readonly #mayHaveGroup = new Set<string>();
   #isDirectoryDurable = false;
+  /** Called when `interrupt` has left a creation to be completed or undone. */
+  onInterrupted: (name: string) => void = () => {};
 
   constructor(directory: string, files: FileSystem) {
     this.#directory = directory;
@@ -424,7 +428,30 @@ export class CreationMarks {
     this.#marks.set(name, 'running');
   }
 
+  /** Whether a running creation must keep its marker and its files after an error, because its group may exist. */
+  mayHaveGroup(name: string): boolean {
+    return this.#mayHaveGroup.has(name);
+  }
+
+  /** Has no effect unless the creation is running. */
+  setMayHaveGroup(name: string, { mayHaveGroup }: { readonly mayHaveGroup: boolean }): void {
+    if (mayHaveGroup && this.stateOf(name) === 'running') {
+      this.#mayHaveGroup.add(name);
+    } else {
+      this.#mayHaveGroup.delete(name);
+    }
+  }
+
+  /** Ends a running creation, and keeps its marker as a crash would. */
+  interrupt(name: string): void {
+    if (this.#mayHaveGroup.delete(name)) {
+      this.#marks.set(name, 'interrupted');
+      this.onInterrupted(name);
+    }
+  }
+
   delete(name: string): void {
+    this.#mayHaveGroup.delete(name);
     if (this.#marks.delete(name)) {
       this.#files.removeSync(path.join(this.#directory, name));
       this.#files.syncDirectorySync(this.#directory);

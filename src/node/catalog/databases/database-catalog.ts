@@ -314,17 +314,36 @@ export class DatabaseCatalog {
 
   /**
    * Runs `create`, which creates a database and its group, under a marker on disk. If this node is killed meanwhile, its next start finds
-   * the marker and completes or undoes the creation.
+   * the marker and completes or undoes the creation. The marker also stays after an error if the group may exist without this node's copy.
    */
   async createWithCrashMarker(name: string, create: () => Promise<void>): Promise<void> {
     this.checkNewName(name);
     this.creations.add(name);
     try {
       await create();
+    } catch (error) {
+      if (this.creations.mayHaveGroup(name) && !this.isInGroup(name)) {
+        await this.#interruptCreation(name);
+      } else {
+        // A database that has its group stays after an error, and needs its backups too.
+        this.#completeCreation(name);
+      }
+      throw error;
+    }
+    this.#completeCreation(name);
+  }
+
+  #completeCreation(name: string): void {
+    this.creations.delete(name);
+    this.find(name)?.onCreated();
+  }
+
+  /** Closes the database until its group is known, because another member may create one with the same name. */
+  async #interruptCreation(name: string): Promise<void> {
+    try {
+      await this.find(name)?.close('unloaded');
     } finally {
-      this.creations.delete(name);
-      // A database that has its group stays after an error, and needs its backups too.
-      this.find(name)?.onCreated();
+      this.creations.interrupt(name);
     }
   }
 

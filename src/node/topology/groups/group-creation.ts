@@ -6,7 +6,7 @@ import { restrictionOf } from '../../basics/group-config/zone-rules.ts';
 import type { DatabaseCatalog } from '../../catalog/databases/database-catalog.ts';
 import type { GroupReconcilerOptions } from '../membership/group-reconciler.ts';
 
-type GroupCreationContext = Pick<GroupReconcilerOptions, 'coordinator' | 'identity'>;
+type GroupCreationContext = Pick<GroupReconcilerOptions, 'coordinator' | 'databases' | 'identity'>;
 
 /**
  * Checks that no live group has this name, and returns the coordinator's state for it. That may be the group of a deleted database that
@@ -35,17 +35,20 @@ export async function createGroup(
   config: GroupConfig,
   { isPlaced, withLease }: { readonly isPlaced: boolean; readonly withLease?: FirstLease },
 ): Promise<number> {
-  const { coordinator, identity } = context;
+  const { coordinator, databases, identity } = context;
   const store = new GroupStore(coordinator, config.database);
   for (;;) {
     const deletedGroup = await requireNoGroup(context, config.database);
     // Offline members may have promised terms of the deleted group, and refuse lower ones (I5), so the new terms must not start below them.
     const termBase = Math.max(config.termBase, deletedGroup.config?.termBase ?? 0);
     const created = isPlaced ? releaseDeletedCopies(config, deletedGroup.config) : config;
+    // Nobody could lead the group if this node dropped its copy or its marker. Only a bucket has the content for any node to restore.
+    databases.creations.setMayHaveGroup(config.database, { mayHaveGroup: !config.acks.hasBucket });
     const acquiredRevision = await store.create({ ...created, termBase }, identity.nodeId, deletedGroup, withLease);
     if (acquiredRevision !== undefined) {
       return acquiredRevision;
     }
+    databases.creations.setMayHaveGroup(config.database, { mayHaveGroup: false });
   }
 }
 

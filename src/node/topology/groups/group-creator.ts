@@ -45,6 +45,8 @@ interface GroupCreatorOptions
   readonly isAlive: (nodeId: string) => boolean | undefined;
   /** The group of a database, if this node is a member. */
   readonly config: (database: string) => GroupConfig | undefined;
+  /** See `GroupReconciler.checkNow`. */
+  readonly reconcile: (database: string) => Promise<void>;
   readonly startMembership: (database: string) => Membership;
   readonly describe: (database: string) => wire.Group;
 }
@@ -108,6 +110,18 @@ export class GroupCreator {
     const config = () => this.#options.config(systemDatabaseName);
     if (automaticMembership === undefined && config()?.newDatabases) {
       await awaitPromotion(runtime, () => config()?.members.find(({ nodeId }) => nodeId === identity.nodeId));
+    }
+  }
+
+  /**
+   * Completes or undoes an interrupted creation of this name. A new creation would otherwise remove its marker, which its group may need.
+   * @throws QuorateError UNAVAILABLE, COORDINATOR_UNAVAILABLE, DISK_FULL …
+   */
+  async settleInterruptedCreation(name: string): Promise<void> {
+    const { databases, automaticMembership, reconcile } = this.#options;
+    if (automaticMembership === undefined && databases.creations.stateOf(name) === 'interrupted') {
+      await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
+      await reconcile(name);
     }
   }
 

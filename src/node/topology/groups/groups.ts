@@ -175,6 +175,7 @@ export class Groups implements AsyncDisposable {
       acceptInvitation: (database, databaseId) => this.acceptInvitation(database, databaseId),
       isAlive: (nodeId) => this.isAlive(nodeId),
       config,
+      reconcile: (database) => this.#reconciler.checkNow(database),
       startMembership: (database) => this.#startMembership(database),
       describe: (database) => this.#describeLoadedGroup(database),
     });

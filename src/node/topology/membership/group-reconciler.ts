@@ -87,6 +87,7 @@ export class GroupReconciler implements Disposable {
   constructor(options: GroupReconcilerOptions) {
     this.#options = options;
     this.#schedule = new Schedule(options.runtime.timers);
+    options.databases.creations.onInterrupted = (name) => this.#retryLater(name);
   }
 
   /** Call this with the groups that have changed in the map, and with all of them when it was loaded. */
@@ -290,10 +291,11 @@ export class GroupReconciler implements Disposable {
   }
 
   async #resumeCreation(config: GroupConfig): Promise<void> {
-    const { databases, invitations } = this.#options;
-    // A failure, as on a full disk, removes the marker. The invitation then lets the next check try again.
-    invitations.add(config.database, config.databaseId);
-    await databases.createWithCrashMarker(config.database, () => createEmptyCopy(databases, config));
+    const { databases } = this.#options;
+    await databases.createWithCrashMarker(config.database, () => {
+      databases.creations.setMayHaveGroup(config.database, { mayHaveGroup: true });
+      return createEmptyCopy(databases, config);
+    });
   }
 
   async #giveUpVote(name: string): Promise<void> {
