@@ -389,6 +389,9 @@ test('each member waits for the backup after a login there, also if the primary 
   for (const server of servers) {
     assert.match(await command(server, ...wait, '--wait-timeout=1m'), /current/);
   }
+  const token = (await command(one, 'token', 'create', `--scope=read:${database}`)).trim();
+  const scoped = await quorate([...wait, `--port=${one.port}`], { env: { QUORATE_TOKEN: token } });
+  assert.match(scoped.stdout, /current/, scoped.stderr);
   const place = fileURLToPath(url);
   renameSync(place, `${place}-away`);
   writeFileSync(place, '');
@@ -399,6 +402,10 @@ test('each member waits for the backup after a login there, also if the primary 
     assert.notEqual(exitCode, 0);
     assert.match(stderr, /not everything is in the backup/);
   }
+  await Promise.all(servers.slice(1).map((server) => server.stop('SIGKILL')));
+  const alone = await quorate([...wait, `--port=${one.port}`], { env: { QUORATE_TOKEN: token } });
+  assert.notEqual(alone.exitCode, 0);
+  assert.match(alone.stderr, /cannot tell whether another member has a backup/);
 });
 
 /** The only server that uploads, once it has uploaded a transaction. */

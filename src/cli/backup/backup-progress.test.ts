@@ -29,12 +29,16 @@ test('without the primary, it takes a majority of the members to know the last t
   assert.equal(verdict('b open 4 current', 'c open 4 standby'), 'complete');
 });
 
-/** The verdict of the first member in a cluster without placement. Each answer is "TRANSACTION BACKUP", or "TRANSACTION" without backups. */
+/**
+ * The verdict of the first member in a cluster without placement. Each answer is "TRANSACTION BACKUP", "TRANSACTION" without backups, or
+ * "opening".
+ */
 function verdictOfMember(...answers: string[]): string | undefined {
   const [asked, ...others] = answers.map((answer, i) => {
     const [txId, backup] = answer.split(' ');
     const backups = backup === undefined ? [] : [{ ...BackupStatus.decode(new Uint8Array()), state: backup }];
-    return { nodeName: `node ${i}`, databases: [{ ...shop, inGroup: true, appliedTxId: Number(txId), backups }] };
+    const copy = answer === 'opening' ? { state: answer } : { state: 'open', appliedTxId: Number(txId), backups };
+    return { nodeName: `node ${i}`, databases: [{ ...shop, inGroup: true, ...copy }] };
   });
   return backupProgress(asked ?? assert.fail('no answer'), others)[0]?.state;
 }
@@ -45,4 +49,10 @@ test('a member without settings for backups does not make the backup of the othe
   assert.equal(verdictOfMember('5', '5 standby', '4 current'), 'waiting');
   assert.equal(verdictOfMember('5', '5 standby', '5 current'), 'complete');
   assert.equal(verdictOfMember('5', '5', '5'), 'complete');
+});
+
+test('a copy that is not open says nothing about transactions or backups', () => {
+  assert.equal(verdictOfMember('5', 'opening', '5'), 'unknown');
+  assert.equal(verdictOfMember('opening', '9 standby', '4 current'), 'waiting');
+  assert.equal(verdictOfMember('opening', '9 standby', '9 current'), 'complete');
 });

@@ -45,12 +45,23 @@ export function backupProgress(asked: Answer, others: readonly Answer[]): Backup
 
 /** The progress of a database that the asked member does not upload. Members that lack the settings for backups say nothing about it. */
 function progressOfOthers(own: DatabaseStatus, copies: readonly Copy[]): BackupProgress {
-  const backedUp = copies.map(({ status }) => status).filter(({ backups }) => backups.length > 0);
-  const uploader = backedUp.findLast((status) => !isStandby(status) && status.appliedTxId >= own.appliedTxId);
+  const statuses = copies.map(({ status }) => status);
+  const lastTxId = isWorking(own) ? own.appliedTxId : Math.max(...statuses.map(({ appliedTxId }) => appliedTxId));
+  const backedUp = statuses.filter(({ backups }) => backups.length > 0);
+  const uploader = backedUp.findLast((status) => !isStandby(status) && status.appliedTxId >= lastTxId);
   if (uploader !== undefined) {
     return progressOf(uploader);
   }
-  return { status: backedUp[0] ?? own, state: backedUp.length === 0 ? 'complete' : 'waiting' };
+  if (backedUp[0] !== undefined) {
+    return { status: backedUp[0], state: 'waiting' };
+  }
+  const silentNodes = copies.filter(({ status }) => !isWorking(status)).map(({ nodeName }) => nodeName);
+  return silentNodes.length === 0 ? { status: own, state: 'complete' } : { status: own, state: 'unknown', silentNodes };
+}
+
+/** Any other copy, such as one that is opening or has failed, shows neither its transactions nor its backups. */
+function isWorking({ state }: DatabaseStatus): boolean {
+  return state === 'open' || state === 'idle';
 }
 
 /** Only the primary, or a majority of the members together, knows the last transaction: the member that uploads may lag. */
@@ -59,9 +70,7 @@ function placedProgress(
   { names, primary }: DatabaseNodes,
   copies: readonly Copy[],
 ): BackupProgress {
-  const working = copies.filter(
-    ({ nodeName, status }) => names.includes(nodeName) && ['open', 'idle'].includes(status.state),
-  );
+  const working = copies.filter(({ nodeName, status }) => names.includes(nodeName) && isWorking(status));
   const silentNodes = names.filter((name) => !working.some(({ nodeName }) => nodeName === name));
   if (!working.some(({ nodeName }) => nodeName === primary) && silentNodes.length * 2 >= names.length) {
     return { status: own, state: 'unknown', silentNodes };

@@ -119,10 +119,17 @@ async function askOthers(
   if (!needsAnswer && !isReplica && !own.databases.some(isMemberWithoutBackup)) {
     return { answers: [], refusal: undefined };
   }
-  const { answers, refusals } = await members.statuses(database);
+  const { answers, refusals } = await members.statuses(database, own.databases);
   const [refusal] = refusals;
   if (needsAnswer && refusal !== undefined && answers.length === 0) {
     throw refusal;
+  }
+  const seesBackup = [own, ...answers].some(({ databases }) => databases.some(({ backups }) => backups.length > 0));
+  if (refusal !== undefined && !seesBackup && own.databases.some(isMemberWithoutBackup)) {
+    throw new QuorateError(refusal.code, `cannot tell whether another member has a backup: ${refusal.message}`, {
+      hint: 'Check the nodes with quorate status, and give all of them the same settings for backups.',
+      cause: refusal,
+    });
   }
   return { answers, refusal };
 }

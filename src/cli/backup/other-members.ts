@@ -1,6 +1,6 @@
 import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import type { NodeClient } from '../../grpc-client/interface.ts';
-import type { StatusResponse } from '../../proto/interface.ts';
+import type { DatabaseStatus, Group, StatusResponse } from '../../proto/interface.ts';
 import type { CommandContext, Given } from '../command-context.ts';
 
 /** The answers of the members to one question, and the errors of those that gave none. */
@@ -15,6 +15,7 @@ export class OtherMembers implements Disposable {
   readonly #values: Given<Record<never, never>>;
   readonly #connections = new DisposableStack();
   #clients: readonly NodeClient[] | undefined;
+  #groups: readonly Group[] | undefined;
   #hasRequestedToken = false;
 
   constructor(context: CommandContext, values: Given<Record<never, never>>) {
@@ -22,14 +23,18 @@ export class OtherMembers implements Disposable {
     this.#values = values;
   }
 
-  /** @param database empty for all */
-  async statuses(database: string): Promise<MemberStatuses> {
-    this.#clients ??= await this.#connect(this.#values.token);
+  /**
+   * @param database empty for all
+   * @param listed the databases that the asked server has shown to the user
+   */
+  async statuses(database: string, listed: readonly DatabaseStatus[]): Promise<MemberStatuses> {
+    this.#groups ??= await this.#readGroups(listed);
+    this.#clients ??= this.#connect(this.#values.token);
     const results = await Promise.allSettled(this.#clients.map((client) => client.status(database)));
     const answers = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
     const refusals = results.flatMap((result) => (result.status === 'rejected' ? [asQuorateError(result.reason)] : []));
     if (refusals.some(({ code }) => code === 'UNAUTHENTICATED') && (await this.#reconnectWithNewToken())) {
-      return await this.statuses(database);
+      return await this.statuses(database, listed);
     }
     return { answers, refusals };
   }
@@ -46,14 +51,27 @@ export class OtherMembers implements Disposable {
     const request = { user: '', scope: [], ttlMs: 0, name: 'backup status --wait' };
     const created = await this.#values.client.users.createToken(request).catch(() => undefined);
     if (created !== undefined) {
-      this.#clients = await this.#connect(created.token);
+      this.#clients = this.#connect(created.token);
     }
     return created !== undefined;
   }
 
-  async #connect(token: string | undefined): Promise<readonly NodeClient[]> {
-    const groups = await this.#values.client.groups.list('');
-    const members = groups.flatMap((group) => group.members.filter(({ witness }) => !witness));
+  /** Listing all groups at once needs the permission `read:*`. */
+  async #readGroups(listed: readonly DatabaseStatus[]): Promise<readonly Group[]> {
+    const { groups } = this.#values.client;
+    try {
+      return await groups.list('');
+    } catch (error) {
+      if (asQuorateError(error).code !== 'PERMISSION_DENIED') {
+        throw error;
+      }
+      const grouped = listed.filter(({ inGroup }) => inGroup);
+      return (await Array.fromAsync(grouped, ({ database }) => groups.list(database))).flat();
+    }
+  }
+
+  #connect(token: string | undefined): readonly NodeClient[] {
+    const members = (this.#groups ?? []).flatMap((group) => group.members.filter(({ witness }) => !witness));
     const addresses = new Map(members.map(({ host, port }) => [`${host}:${port}`, { host, port }]));
     return [...addresses.values()].map((address) =>
       this.#connections.use(this.#context.connectToMember({ ...this.#values, token }, address)),
