@@ -311,6 +311,7 @@ export class NodeHost {
     const wait = { limitMs: options.limits.groupWriteWaitMs, tickMs: ensureTickMs };
     const isThere = () => databases.has(name) && databases.creations.stateOf(name) !== 'running';
     let cause: unknown;
+    await this.#node.groups?.creator.settleInterruptedCreation(name);
     await pinCopy(this.#node, name);
     if (!databases.has(name)) {
       try {

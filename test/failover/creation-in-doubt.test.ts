@@ -102,6 +102,7 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
       );
       link.lose(lost, name);
       assert.equal(await create(two, name, template), 'COORDINATOR_UNAVAILABLE');
+      await assert.rejects((await two.client()).deleteDatabase(name), { code: 'COORDINATOR_UNAVAILABLE' });
       if (restarts) {
         await two.stop('SIGTERM');
       }

@@ -74,6 +74,7 @@ export class ApplicationFiles implements Disposable {
       const name = relativePath === '' ? applicationFiles.ownName : rootDatabaseName(relativePath);
       await this.#start(name, request);
       await awaitRestored(this.#node, name);
+      await this.#node.groups?.creator.settleInterruptedCreation(name);
       const warnings = databases.has(name) ? await this.#reopen(name, request) : await this.#create(name, request);
       if (warnings === 'unadopted') {
         const problems = this.#hasCopies(databases.get(name)) ? [unadoptedChangeProblem(name, request.file)] : [];

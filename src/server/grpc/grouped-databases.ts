@@ -100,6 +100,7 @@ async function reportLostRace({ node }: Context, name: string, error: unknown): 
  */
 export async function deleteEverywhere({ node }: Context, name: string): Promise<readonly string[]> {
   const { databases, groups, security, backupExpiry } = node;
+  await groups?.creator.settleInterruptedCreation(name);
   databases.creations.requireNotRunning(name);
   // A member may lack the database, but not the group.
   if (groups !== undefined && (!databases.has(name) || databases.isInGroup(name))) {

@@ -84,6 +84,7 @@ export async function runImport(
 /** Checks the name and the zones of an import before any of its bytes is stored. @throws QuorateError DATABASE_EXISTS, INVALID_ARGUMENT … */
 async function checkImport(node: Node, request: CreateDatabaseRequest, identity: Identity): Promise<void> {
   const { database } = request;
+  await node.groups?.creator.settleInterruptedCreation(database);
   await node.databases.checkImport(database);
   const rule = await requestedRule(node, request, identity);
   if (!node.databases.has(database)) {

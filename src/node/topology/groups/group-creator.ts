@@ -114,14 +114,20 @@ export class GroupCreator {
   }
 
   /**
-   * Completes or undoes an interrupted creation of this name. A new creation would otherwise remove its marker, which its group may need.
+   * Completes or undoes an interrupted creation of this name. Call this before anything that depends on whether the database exists:
+   * a new creation or a deletion would remove the marker that its group may need, and a write could be undone with the database.
    * @throws QuorateError UNAVAILABLE, COORDINATOR_UNAVAILABLE, DISK_FULL …
    */
   async settleInterruptedCreation(name: string): Promise<void> {
     const { databases, automaticMembership, reconcile } = this.#options;
-    if (automaticMembership === undefined && databases.creations.stateOf(name) === 'interrupted') {
-      await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
-      await reconcile(name);
+    const isInterrupted = () => databases.creations.stateOf(name) === 'interrupted';
+    if (automaticMembership !== undefined || !isInterrupted()) {
+      return;
+    }
+    await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
+    await reconcile(name);
+    if (isInterrupted()) {
+      throw new QuorateError('UNAVAILABLE', `database ${name} is being created`, { hint: 'Try again in a moment.' });
     }
   }
 

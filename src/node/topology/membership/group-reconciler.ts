@@ -211,12 +211,15 @@ export class GroupReconciler implements Disposable {
     if (expected === 'become a learner') {
       await this.#options.addAsLearner?.(name);
     }
+    // A creation that is interrupted later may store its group after this read, so it gets a check of its own.
+    const isInterrupted = () => databases.creations.stateOf(name) === 'interrupted';
+    const wasInterrupted = isInterrupted();
     const state = expected === 'become a learner' ? coordination.map.group(name) : await store.read();
-    while (databases.creations.stateOf(name) === 'interrupted' && !this.#schedule.hasEnded) {
+    while (wasInterrupted && isInterrupted() && !this.#schedule.hasEnded) {
       await this.#executeStep(this.#nextStep(name, state), name, state);
     }
     await this.#publishAddress(store, state);
-    const step = this.#schedule.hasEnded ? 'nothing' : this.#nextStep(name, state);
+    const step = this.#schedule.hasEnded || isInterrupted() ? 'nothing' : this.#nextStep(name, state);
     await this.#executeStep(step, name, state);
     if (step === 'open') {
       await this.#executeStep(this.#nextStep(name, state), name, state);
