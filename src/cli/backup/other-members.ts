@@ -29,11 +29,11 @@ export class OtherMembers implements Disposable {
    */
   async statuses(database: string, listed: readonly DatabaseStatus[]): Promise<MemberStatuses> {
     this.#groups ??= await this.#readGroups(listed);
-    this.#clients ??= this.#connect(this.#values.token);
+    this.#clients ??= this.#connect(this.#groups, this.#values.token);
     const results = await Promise.allSettled(this.#clients.map((client) => client.status(database)));
     const answers = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
     const refusals = results.flatMap((result) => (result.status === 'rejected' ? [asQuorateError(result.reason)] : []));
-    if (refusals.some(({ code }) => code === 'UNAUTHENTICATED') && (await this.#reconnectWithNewToken())) {
+    if (refusals.some(({ code }) => code === 'UNAUTHENTICATED') && (await this.#reconnectWithNewToken(this.#groups))) {
       return await this.statuses(database, listed);
     }
     return { answers, refusals };
@@ -43,7 +43,7 @@ export class OtherMembers implements Disposable {
    * The token of a login on a replica of `systemdb` is valid only there, but one that is created on request is valid on all members.
    * Returns false if this was tried before, or if the caller cannot create tokens.
    */
-  async #reconnectWithNewToken(): Promise<boolean> {
+  async #reconnectWithNewToken(groups: readonly Group[]): Promise<boolean> {
     if (this.#hasRequestedToken) {
       return false;
     }
@@ -51,7 +51,7 @@ export class OtherMembers implements Disposable {
     const request = { user: '', scope: [], ttlMs: 0, name: 'backup status --wait' };
     const created = await this.#values.client.users.createToken(request).catch(() => undefined);
     if (created !== undefined) {
-      this.#clients = this.#connect(created.token);
+      this.#clients = this.#connect(groups, created.token);
     }
     return created !== undefined;
   }
@@ -70,8 +70,8 @@ export class OtherMembers implements Disposable {
     }
   }
 
-  #connect(token: string | undefined): readonly NodeClient[] {
-    const members = (this.#groups ?? []).flatMap((group) => group.members.filter(({ witness }) => !witness));
+  #connect(groups: readonly Group[], token: string | undefined): readonly NodeClient[] {
+    const members = groups.flatMap((group) => group.members.filter(({ witness }) => !witness));
     const addresses = new Map(members.map(({ host, port }) => [`${host}:${port}`, { host, port }]));
     return [...addresses.values()].map((address) =>
       this.#connections.use(this.#context.connectToMember({ ...this.#values, token }, address)),

@@ -379,6 +379,10 @@ export function workFolderOf(directory: string): string {
 /** A creation that a request is running, or that has ended without a known outcome, as in a crash. */
 export type CreationState = 'running' | 'interrupted';
 
+export function beingCreatedError(name: string): QuorateError {
+  return new QuorateError('UNAVAILABLE', `database ${name} is being created`, { hint: 'Try again in a moment.' });
+}
+
 /**
  * Markers on disk for new databases that may still lack their group. After a crash, no user was told that such a database exists, and
  * another member may have created one with the same name. So this node keeps it closed until it knows the groups.
@@ -412,7 +416,7 @@ export class CreationMarks {
   /** @throws QuorateError UNAVAILABLE while a request is creating the database */
   requireNotRunning(name: string): void {
     if (this.stateOf(name) === 'running') {
-      throw new QuorateError('UNAVAILABLE', `database ${name} is being created`, { hint: 'Try again in a moment.' });
+      throw beingCreatedError(name);
     }
   }
 

@@ -10,6 +10,7 @@ import {
 import { asQuorateError, QuorateError } from '../../../errors/interface.ts';
 import type * as wire from '../../../proto/interface.ts';
 import { answerInTime, isFastPathOn } from '../../../runtime/interface.ts';
+import { beingCreatedError } from '../../basics/data-directory/node-directory.ts';
 import {
   emptyDatabaseConfig,
   hexDatabaseId,
@@ -127,7 +128,7 @@ export class GroupCreator {
     await clusterGroupConfig(this.#options, () => this.#options.config(systemDatabaseName));
     await reconcile(name);
     if (isInterrupted()) {
-      throw new QuorateError('UNAVAILABLE', `database ${name} is being created`, { hint: 'Try again in a moment.' });
+      throw beingCreatedError(name);
     }
   }
 
