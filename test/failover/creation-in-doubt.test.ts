@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
@@ -55,22 +56,34 @@ async function lossyPath(t: TestContext, endpoint: string) {
   };
 }
 
+type Source = 'nothing' | 'template' | 'file';
+
+async function* fileWithTable(): AsyncIterable<Uint8Array> {
+  using db = new DatabaseSync(':memory:');
+  db.exec('CREATE TABLE kept (a)');
+  yield db.serialize();
+}
+
 /** Resolves with the code of the error, if there is one. */
-async function create(server: ServerProcess, database: string, template: string | undefined): Promise<string> {
+async function create(server: ServerProcess, database: string, source: Source = 'nothing'): Promise<string> {
   const client = await server.client();
-  return await client.createDatabase({ database, role: '', template }).then(
+  const request = { database, role: '', template: source === 'template' ? source : undefined };
+  const created = source === 'file' ? client.importDatabase(request, fileWithTable()) : client.createDatabase(request);
+  return await created.then(
     () => 'created',
     ({ code }) => code as string,
   );
 }
 
 const cases = [
-  { name: 'empty', lost: 'answer', restarts: false },
-  { name: 'empty-restarted', lost: 'answer', restarts: true },
-  { name: 'empty-unsent', lost: 'commit', restarts: false },
-  { name: 'copy', template: 'template', lost: 'answer', restarts: false },
-  { name: 'copy-restarted', template: 'template', lost: 'answer', restarts: true },
-  { name: 'copy-unsent', template: 'template', lost: 'commit', restarts: false },
+  { name: 'empty', source: 'nothing', lost: 'answer', restarts: false },
+  { name: 'empty-restarted', source: 'nothing', lost: 'answer', restarts: true },
+  { name: 'empty-unsent', source: 'nothing', lost: 'commit', restarts: false },
+  { name: 'copy', source: 'template', lost: 'answer', restarts: false },
+  { name: 'copy-restarted', source: 'template', lost: 'answer', restarts: true },
+  { name: 'copy-unsent', source: 'template', lost: 'commit', restarts: false },
+  { name: 'import', source: 'file', lost: 'answer', restarts: false },
+  { name: 'import-unsent', source: 'file', lost: 'commit', restarts: false },
 ] as const;
 
 test('a creation whose commit is in doubt leaves a usable database, or none', { skip: etcdMissing }, async (t) => {
@@ -88,20 +101,19 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
   const untilWhole = (database: string) =>
     untilGroup(one, ({ members }) => members.length === 3 && members.every(({ learner }) => !learner), database);
   await untilWhole('systemdb');
-  await create(one, 'template', undefined);
+  await create(one, 'template');
   await one.execute('template', 'CREATE TABLE kept (a)');
   await untilEqual([one, two, three], 'template');
 
-  for (const { name, lost, restarts, ...source } of cases) {
+  for (const { name, source, lost, restarts } of cases) {
     await t.test(name, async () => {
-      const template = 'template' in source ? source.template : undefined;
       // This shows that the node has found its coordinator again.
       await eventually(
-        () => create(two, `before-${name}`, undefined),
+        () => create(two, `before-${name}`),
         (answer) => ['created', 'DATABASE_EXISTS'].includes(answer),
       );
       link.lose(lost, name);
-      assert.equal(await create(two, name, template), 'COORDINATOR_UNAVAILABLE');
+      assert.equal(await create(two, name, source), 'COORDINATOR_UNAVAILABLE');
       await assert.rejects((await two.client()).deleteDatabase(name), { code: 'COORDINATOR_UNAVAILABLE' });
       if (restarts) {
         await two.stop('SIGTERM');
@@ -111,12 +123,12 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
         two = await fixture.start('two', '--join', `--port=${two.port}`);
       }
       const repeated = await eventually(
-        () => create(two, name, template),
+        () => create(two, name, source),
         (answer) => !answer.includes('UNAVAILABLE'),
       );
       assert.equal(repeated, lost === 'answer' ? 'DATABASE_EXISTS' : 'created');
       await untilWhole(name);
-      await two.execute(name, template === undefined ? 'CREATE TABLE t (a)' : 'INSERT INTO kept VALUES (1)');
+      await two.execute(name, source === 'nothing' ? 'CREATE TABLE t (a)' : 'INSERT INTO kept VALUES (1)');
       await untilEqual([one, two, three], name);
       assert.deepEqual(readdirSync(path.join(two.directory, 'creating')), []);
     });
