@@ -128,6 +128,8 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
       );
       assert.equal(repeated, lost === 'answer' ? 'DATABASE_EXISTS' : 'created');
       await untilWhole(name);
+      // A node that has restarted may still be creating its copy.
+      await two.until(name, ({ state }) => state === 'open');
       await two.execute(name, source === 'nothing' ? 'CREATE TABLE t (a)' : 'INSERT INTO kept VALUES (1)');
       await untilEqual([one, two, three], name);
       assert.deepEqual(readdirSync(path.join(two.directory, 'creating')), []);
