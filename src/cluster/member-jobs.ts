@@ -404,13 +404,12 @@ export class MemberJobs implements Disposable {
 
   /** Tries to become primary, unless another member is about to. */
   async #tryElection(state: GroupState, purpose: ViewRequestPurpose | undefined): Promise<Decision | undefined> {
-    const { nodeId, runtime, runElection } = this.#options;
-    const { planned } = state;
-    const isPlanned = planned !== undefined && planned.untilMs > runtime.clock.nowMs();
-    if (isPlanned && planned.to !== nodeId) {
+    const { nodeId, runElection } = this.#options;
+    const targetId = this.#awaitedTarget(state);
+    if (targetId !== undefined && targetId !== nodeId) {
       return undefined;
     }
-    const kind = isPlanned || this.#isLastIdlePrimary(state) ? 'switchover' : 'automatic';
+    const kind = targetId === nodeId || this.#isLastIdlePrimary(state) ? 'switchover' : 'automatic';
     const askPurpose = kind === 'automatic' ? purpose : undefined;
     const decision = await runElection(kind, askPurpose);
     const rule = decision === undefined ? 'not-eligible' : decision.refusal?.rule;
@@ -418,6 +417,16 @@ export class MemberJobs implements Disposable {
       this.#wakeCandidates(state);
     }
     return decision;
+  }
+
+  /** The node for which a running switchover reserves the role. The others do not wait for a target that has stopped or crashed. */
+  #awaitedTarget({ planned }: GroupState): string | undefined {
+    const { nodeId, runtime, coordination } = this.#options;
+    if (planned === undefined || planned.untilMs <= runtime.clock.nowMs()) {
+      return undefined;
+    }
+    const isLost = planned.to !== nodeId && coordination.monitor.isAlive(planned.to) === false;
+    return isLost ? undefined : planned.to;
   }
 
   /**

@@ -78,6 +78,7 @@ class Cluster {
   /** By host. */
   readonly #nodes = new Map<string, RunningNode>();
   refusesPromises = false;
+  beforeTakeOver = async (_host: string) => {};
   refusesCommit = (_changes: readonly CoordinatorChange[]) => false;
 
   private constructor(automatic: boolean) {
@@ -123,6 +124,7 @@ class Cluster {
       return await this.node(host).membership.promise(term, candidate);
     },
     takeOver: async ({ host }) => {
+      await this.beforeTakeOver(host);
       const { refusal } = await this.node(host).membership.takeOver('switchover');
       if (refusal !== undefined) {
         throw new QuorateError('WRONG_ROLE', refusal.message);
@@ -266,4 +268,26 @@ test('a primary reports its switchover until it knows its successor, or until th
   await cluster.pass(20);
   assert.deepEqual(await atReturn, { primary: undefined, isSwitchingOver: true });
   assert.deepEqual(known(), { primary: 'bert', isSwitchingOver: false });
+});
+
+test('the role is reserved for the target of a switchover only while its node holds a lease', async () => {
+  for (const stops of [false, true]) {
+    const cluster = await Cluster.start({ automatic: true });
+    const target = cluster.node('cleo');
+    // The target cannot stand for election while its database is closed.
+    target.database.wake = async () => {};
+    target.database.isOpen = false;
+    cluster.beforeTakeOver = async (host) => {
+      await (stops ? cluster.stop(host) : undefined);
+      throw new QuorateError('UNAVAILABLE', 'it does not answer');
+    };
+    const switching = cluster.node('anna').membership.switchOver({ to: 'cleo', dryRun: false });
+    const failed = assert.rejects(switching, { code: 'UNAVAILABLE' });
+    await cluster.pass(1_000);
+    await failed;
+    const hasPrimary = () => ['anna', 'bert'].some((host) => cluster.node(host).membership.isLeading);
+    assert.equal(hasPrimary(), stops);
+    await cluster.pass(6_000);
+    assert.ok(hasPrimary());
+  }
 });

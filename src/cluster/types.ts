@@ -151,7 +151,7 @@ export interface PlannedSwitch {
   readonly to: string;
   /** Last transaction that the new primary must have. */
   readonly txId: number;
-  /** Milliseconds since 1970 until which other members do not start an election. */
+  /** Milliseconds since 1970 until which other members do not start an election, unless the lease of the target's node ends. */
   readonly untilMs: number;
   /** Why the old primary gives up its role, as a sentence without its full stop; absent if somebody has asked for the switchover. */
   readonly reason?: string | undefined;
