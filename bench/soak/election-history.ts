@@ -51,7 +51,8 @@ export class ElectionHistory {
         nodeId: decision.previousLeader,
         sinceMs: won[index - 1]?.atMs ?? sinceMs,
         atMs: decision.atMs,
-        isPlanned: decision.kind === 'switchover',
+        // If the target of a move stops, another member wins an automatic election, which still has the reason for the move.
+        isPlanned: decision.kind === 'switchover' || decision.reason !== undefined,
         decision,
       }));
     });
