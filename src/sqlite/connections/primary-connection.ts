@@ -280,11 +280,15 @@ export class PrimaryConnection extends WritingConnection {
       this.#capture.buffer.append(operationKinds.marker, compactionMarker);
       return emptyResult;
     }
-    const result = withErrorsOf(this.#db, () =>
-      this.#run(client, statement, options.bigint === true ? 'bigint' : 'number'),
-    );
-    client.statementCount++;
-    return result;
+    const integerType = options.bigint === true ? 'bigint' : 'number';
+    try {
+      const result = withErrorsOf(this.#db, () => this.#run(client, statement, integerType));
+      client.statementCount++;
+      return result;
+    } catch (error) {
+      this.#multiPrimaryRules?.checkFailedStatement(client, error);
+      throw error;
+    }
   }
 
   #run(client: ClientTransaction, statement: Statement, integerType: IntegerType): StatementResult {

@@ -57,3 +57,18 @@ test('a member changes its own rows, and leaves those of others to the hub', () 
   take(pair, 'DELETE FROM quorate_owners');
   run('UPDATE stock SET count = 3');
 });
+
+for (const multi of [
+  { kind: 'collection', sources: ['near'] },
+  { kind: 'publication', source: 'shop' },
+] as const) {
+  test(`a ${multi.kind} says that it accepts no writes, also if they violate a constraint`, () => {
+    using pair = new ReplicatedPair({ multi });
+    take(pair, 'CREATE TABLE item (source TEXT NOT NULL, name TEXT UNIQUE)', "INSERT INTO item VALUES ('near', 'a')");
+    for (const values of ["('near', 'b')", "(NULL, 'b')", "('near', 'a')"]) {
+      assert.throws(() => pair.capture(`INSERT INTO item VALUES ${values}`), /accepts no writes/, values);
+    }
+    assert.throws(() => pair.capture('SELECT * FROM missing'), /no such table/);
+    assert.throws(() => take(pair, "INSERT INTO item VALUES (NULL, 'b')"), /NOT NULL/);
+  });
+}

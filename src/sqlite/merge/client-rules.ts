@@ -4,7 +4,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
-import { QuorateError } from '../../errors/interface.ts';
+import { isQuorateError, QuorateError } from '../../errors/interface.ts';
 import { foldCase, quoteIdentifier, quoteString } from '../../sql-text/interface.ts';
 import type { MergeConnection } from '../apply/captured-rows.ts';
 import type { CaptureBuffer } from '../capture/capture-buffer.ts';
@@ -88,6 +88,16 @@ export class ClientRules {
       const operations = writer.bytes.subarray(0, length);
       this.#ownerCheck?.check(operations);
       this.#subscriptionCheck.check(operations);
+    }
+  }
+
+  /**
+   * Call this when a statement has failed. A violated constraint, such as that of the column `source`, must not hide that no write is accepted.
+   * @throws QuorateError UNSUPPORTED_STATEMENT
+   */
+  checkFailedStatement({ isMerging }: ClientTransaction, error: unknown): void {
+    if (!isMerging && isQuorateError(error) && error.code === 'CONSTRAINT_VIOLATION') {
+      this.#refuseIfReadOnly();
     }
   }
 
