@@ -1,60 +1,16 @@
 /** Creations of databases whose group the coordinator has stored, although the creating node has not heard so. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
+import { Quorate } from 'quorate';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
 import { GroupFixture, patientWrites, untilEqual, untilGroup } from './group-fixture.ts';
-
-/** A path to etcd that can lose the commit of a new group, or its answer. It is then cut until `mend` is called. */
-async function lossyPath(t: TestContext, endpoint: string) {
-  const { hostname, port } = new URL(endpoint);
-  const sockets = new Set<Socket>();
-  let loss: { readonly key: string; readonly lost: 'commit' | 'answer' } | undefined;
-  let isCut = false;
-  const cut = () => {
-    for (const socket of sockets) {
-      socket.destroy();
-    }
-  };
-  const server = createServer((client) => {
-    const etcd = connect(Number(port), hostname);
-    for (const socket of [client, etcd]) {
-      sockets.add(socket);
-      socket.on('error', () => {}).on('close', () => sockets.delete(socket));
-    }
-    etcd.on('data', (bytes) => isCut || client.write(bytes));
-    client.on('close', () => etcd.end());
-    client.on('data', (bytes: Buffer) => {
-      const lost = loss !== undefined && bytes.includes(loss.key) ? loss.lost : undefined;
-      if (!isCut && lost !== 'commit') {
-        etcd.write(bytes);
-      }
-      isCut ||= lost !== undefined;
-    });
-  }).listen(0, '127.0.0.1');
-  t.after(() => {
-    cut();
-    server.close();
-  });
-  await once(server, 'listening');
-  return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    lose(lost: 'commit' | 'answer', database: string): void {
-      loss = { key: `group-names/${database}`, lost };
-    },
-    mend(): void {
-      loss = undefined;
-      isCut = false;
-      cut();
-    },
-  };
-}
+import { lossyPath } from './lossy-path.ts';
 
 type Source = 'nothing' | 'template' | 'file';
 
@@ -75,6 +31,12 @@ async function create(server: ServerProcess, database: string, source: Source = 
   );
 }
 
+function ignoreUnavailable(error: Error & { code?: string }): undefined {
+  if (!error.code?.includes('UNAVAILABLE')) {
+    throw error;
+  }
+}
+
 const cases = [
   { name: 'empty', source: 'nothing', lost: 'answer', restarts: false },
   { name: 'empty-restarted', source: 'nothing', lost: 'answer', restarts: true },
@@ -86,7 +48,8 @@ const cases = [
   { name: 'import-unsent', source: 'file', lost: 'commit', restarts: false },
 ] as const;
 
-test('a creation whose commit is in doubt leaves a usable database, or none', { skip: etcdMissing }, async (t) => {
+/** A cluster of three servers, of which `two` reaches etcd through `link`. */
+async function startCluster(t: TestContext) {
   const etcd = await EtcdCluster.start({ size: 1 });
   let lossyUrl = '';
   const fixture = new GroupFixture(t, ['--coordinator=etcd'], (node) => ({
@@ -96,11 +59,18 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
   t.after(() => etcd.stop());
   lossyUrl = link.url;
   const one = await fixture.startCluster('one');
-  let two = await fixture.start('two', '--join');
+  const two = await fixture.start('two', '--join');
   const three = await fixture.start('three', '--join');
   const untilWhole = (database: string) =>
     untilGroup(one, ({ members }) => members.length === 3 && members.every(({ learner }) => !learner), database);
   await untilWhole('systemdb');
+  return { fixture, link, one, two, three, untilWhole };
+}
+
+test('a creation whose commit is in doubt leaves a usable database, or none', { skip: etcdMissing }, async (t) => {
+  const cluster = await startCluster(t);
+  const { fixture, link, one, three, untilWhole } = cluster;
+  let { two } = cluster;
   await create(one, 'template');
   await one.execute('template', 'CREATE TABLE kept (a)');
   await untilEqual([one, two, three], 'template');
@@ -132,6 +102,55 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
       await two.until(name, ({ state }) => state === 'open');
       await two.execute(name, source === 'nothing' ? 'CREATE TABLE t (a)' : 'INSERT INTO kept VALUES (1)');
       await untilEqual([one, two, three], name);
+      assert.deepEqual(readdirSync(path.join(two.directory, 'creating')), []);
+    });
+  }
+});
+
+test('an application opens the database whose creation was in doubt, and keeps its writes', {
+  skip: etcdMissing,
+}, async (t) => {
+  const { fixture, link, one, two, three, untilWhole } = await startCluster(t);
+  await two.stop();
+  const options = {
+    coordinator: 'etcd',
+    'etcd-endpoints': link.url,
+    'cluster-secret': fixture.secret,
+    'node-name': 'two',
+    join: true,
+    port: two.port,
+    'http-port': 0,
+    'group-write-wait': '2m',
+  };
+  await writeFile(path.join(two.directory, 'quorate.json'), JSON.stringify(options));
+  await using quorate = await Quorate.open({ directory: two.directory });
+  const openWhenAvailable = (name: string) =>
+    eventually(
+      () => quorate.openOrCreate(name).catch(ignoreUnavailable),
+      (database) => database !== undefined,
+    );
+  const file = path.join(fixture.root, 'import.sqlite');
+  await writeFile(file, fileWithTable());
+
+  for (const { name, source, lost } of cases.filter(({ source, restarts }) => source !== 'template' && !restarts)) {
+    await t.test(name, async () => {
+      await openWhenAvailable(`before-${name}`);
+      link.lose(lost, name);
+      const created = source === 'file' ? quorate.importDatabase(name, file) : quorate.createDatabase(name);
+      await assert.rejects(created, { code: 'COORDINATOR_UNAVAILABLE' });
+      await assert.rejects(quorate.openOrCreate(name), { code: 'COORDINATOR_UNAVAILABLE' });
+      link.mend();
+      const database = await openWhenAvailable(name);
+      const tables = await database?.all("SELECT name FROM sqlite_schema WHERE name = 'kept'");
+      assert.equal(tables?.length, source === 'file' && lost === 'answer' ? 1 : 0);
+      await database?.run('CREATE TABLE written AS SELECT 7 AS a');
+      await untilWhole(name);
+      for (const server of [one, three]) {
+        await eventually(
+          () => server.query(name, 'SELECT a FROM written').catch(() => []),
+          (rows) => Number(rows[0]?.[0]) === 7,
+        );
+      }
       assert.deepEqual(readdirSync(path.join(two.directory, 'creating')), []);
     });
   }

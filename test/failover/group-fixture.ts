@@ -30,8 +30,9 @@ export const shortLease = { leaseMs: 1_500 };
 export type Place = Pick<StartOptions, 'args' | 'command' | 'reach' | 'security'>;
 
 export class GroupFixture {
+  /** The cluster secret of all its servers. */
+  readonly secret = randomBytes(32).toString('hex');
   readonly #servers: ServerFixture;
-  readonly #secret = randomBytes(32).toString('hex');
   readonly #coordinator: readonly string[];
   readonly #place: (name: string) => Place;
 
@@ -53,7 +54,7 @@ export class GroupFixture {
 
   start(name: string, ...more: string[]): Promise<ServerProcess> {
     const { args = [], ...place } = this.#place(name);
-    const own = [`--cluster-secret=${this.#secret}`, `--node-name=${name}`];
+    const own = [`--cluster-secret=${this.secret}`, `--node-name=${name}`];
     return this.#servers.startWith(name, { ...place, args: [...this.#coordinator, ...own, ...args, ...more] });
   }
 
@@ -70,7 +71,7 @@ export class GroupFixture {
   /** Changes a group as a member of it does; others may not change members. */
   async change({ port }: ServerProcess, request: ChangeGroupRequest): Promise<void> {
     using login = new NodeClient({ host: '127.0.0.1', port });
-    const { token } = await login.login(clusterUserName, this.#secret);
+    const { token } = await login.login(clusterUserName, this.secret);
     const metadata = new Metadata();
     metadata.set('authorization', `Bearer ${token}`);
     const client = new MembershipClient(`127.0.0.1:${port}`, credentials.createInsecure());
