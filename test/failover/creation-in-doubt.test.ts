@@ -1,11 +1,12 @@
 /** Creations of databases whose group the coordinator has stored, although the creating node has not heard so. */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { rename, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { Quorate } from 'quorate';
+import { insert, selectNotes, usePlain, Workplace } from '../application-files/workplace.ts';
 import { EtcdCluster, etcdMissing } from '../coordinators/etcd-cluster.ts';
 import type { ServerProcess } from '../server-process.ts';
 import { eventually } from '../until.ts';
@@ -67,6 +68,24 @@ async function startCluster(t: TestContext) {
   return { fixture, link, one, two, three, untilWhole };
 }
 
+/** Stops the server `two`, and runs its node in this process, with its data in `directory`. */
+async function replaceByLibrary({ fixture, link, two }: Awaited<ReturnType<typeof startCluster>>, directory: string) {
+  await two.stop();
+  await rename(two.directory, directory);
+  const options = {
+    coordinator: 'etcd',
+    'etcd-endpoints': link.url,
+    'cluster-secret': fixture.secret,
+    'node-name': 'two',
+    join: true,
+    port: two.port,
+    'http-port': 0,
+    'group-write-wait': '2m',
+  };
+  await writeFile(path.join(directory, 'quorate.json'), JSON.stringify(options));
+  return await Quorate.open({ directory });
+}
+
 test('a creation whose commit is in doubt leaves a usable database, or none', { skip: etcdMissing }, async (t) => {
   const cluster = await startCluster(t);
   const { fixture, link, one, three, untilWhole } = cluster;
@@ -110,20 +129,9 @@ test('a creation whose commit is in doubt leaves a usable database, or none', { 
 test('an application opens the database whose creation was in doubt, and keeps its writes', {
   skip: etcdMissing,
 }, async (t) => {
-  const { fixture, link, one, two, three, untilWhole } = await startCluster(t);
-  await two.stop();
-  const options = {
-    coordinator: 'etcd',
-    'etcd-endpoints': link.url,
-    'cluster-secret': fixture.secret,
-    'node-name': 'two',
-    join: true,
-    port: two.port,
-    'http-port': 0,
-    'group-write-wait': '2m',
-  };
-  await writeFile(path.join(two.directory, 'quorate.json'), JSON.stringify(options));
-  await using quorate = await Quorate.open({ directory: two.directory });
+  const cluster = await startCluster(t);
+  const { fixture, link, one, two, three, untilWhole } = cluster;
+  await using quorate = await replaceByLibrary(cluster, two.directory);
   const openWhenAvailable = (name: string) =>
     eventually(
       () => quorate.openOrCreate(name).catch(ignoreUnavailable),
@@ -154,4 +162,37 @@ test('an application opens the database whose creation was in doubt, and keeps i
       assert.deepEqual(readdirSync(path.join(two.directory, 'creating')), []);
     });
   }
+});
+
+test('a program cannot write to a file whose creation is in doubt', { skip: etcdMissing }, async (t) => {
+  const cluster = await startCluster(t);
+  const { link, one, three, untilWhole } = cluster;
+  const place = new Workplace(t);
+  const file = place.file('notes.db');
+  usePlain(file, insert('before'));
+  // The settings of a file cannot name etcd, so its programs join the node of the library.
+  await using quorate = await replaceByLibrary(cluster, `${file}-quorate`);
+  await eventually(
+    () => quorate.openOrCreate('first').catch(ignoreUnavailable),
+    (database) => database !== undefined,
+  );
+  const write = (note: string) => place.run(`new Database('notes.db').exec("${insert(note)}")`);
+
+  link.lose('commit', 'notes');
+  assert.match((await write('interrupted')).stderr, /COORDINATOR_UNAVAILABLE/);
+  assert.deepEqual(readdirSync(`${file}-quorate/creating`), ['notes']);
+  assert.match((await write('in doubt')).stderr, /COORDINATOR_UNAVAILABLE/);
+  link.mend();
+  await eventually(
+    () => write('after'),
+    ({ end }) => end === 0,
+  );
+  await untilWhole('notes');
+  for (const server of [one, three]) {
+    await eventually(
+      () => server.query('notes', selectNotes).catch(() => []),
+      (rows) => rows[0]?.[0] === 'before,after',
+    );
+  }
+  assert.deepEqual(readdirSync(`${file}-quorate/creating`), []);
 });
