@@ -460,6 +460,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       if (this.#term?.lease.matchesTermIn(state) !== true) {
         throw new QuorateError('WRONG_ROLE', 'this member is not primary', {
           hint: 'Send the command to any member of the group; it is forwarded to the primary.',
+          details: { isNotPrimary: true },
         });
       }
       try {

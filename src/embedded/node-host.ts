@@ -413,6 +413,7 @@ export class NodeHost {
   async #import(name: string, path: string): Promise<undefined> {
     const { databases } = this.#node;
     await awaitRestored(this.#node, name);
+    await this.#node.groups?.creator.settleInterruptedCreation(name);
     const fill = () => databases.import(name, standalonePrimary, path);
     if (databases.has(name)) {
       await fill();

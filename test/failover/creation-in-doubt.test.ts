@@ -147,6 +147,10 @@ test('an application opens the database whose creation was in doubt, and keeps i
       const created = source === 'file' ? quorate.importDatabase(name, file) : quorate.createDatabase(name);
       await assert.rejects(created, { code: 'COORDINATOR_UNAVAILABLE' });
       await assert.rejects(quorate.openOrCreate(name), { code: 'COORDINATOR_UNAVAILABLE' });
+      await assert.rejects(quorate.importDatabase(name, file), { code: 'COORDINATOR_UNAVAILABLE' });
+      if (source === 'file') {
+        await assert.rejects(quorate.database(name), { code: 'DATABASE_UNLOADED', hint: /creation was interrupted/ });
+      }
       link.mend();
       const database = await openWhenAvailable(name);
       const tables = await database?.all("SELECT name FROM sqlite_schema WHERE name = 'kept'");
@@ -162,6 +166,25 @@ test('an application opens the database whose creation was in doubt, and keeps i
       assert.deepEqual(readdirSync(path.join(two.directory, 'creating')), []);
     });
   }
+});
+
+test('a database whose creation was in doubt can be deleted as soon as the coordinator answers', {
+  skip: etcdMissing,
+}, async (t) => {
+  const { link, two } = await startCluster(t);
+  await eventually(
+    () => create(two, 'first'),
+    (answer) => ['created', 'DATABASE_EXISTS'].includes(answer),
+  );
+  link.lose('answer', 'shop');
+  assert.equal(await create(two, 'shop'), 'COORDINATOR_UNAVAILABLE');
+  link.mend();
+  const client = await two.client();
+  await eventually(
+    () => client.deleteDatabase('shop').then(() => true, ignoreUnavailable),
+    (isDeleted) => isDeleted === true,
+  );
+  await assert.rejects(two.query('shop', 'SELECT 1'), { code: 'DATABASE_NOT_FOUND' });
 });
 
 test('a program cannot write to a file whose creation is in doubt', { skip: etcdMissing }, async (t) => {

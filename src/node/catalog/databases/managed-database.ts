@@ -25,7 +25,7 @@ import {
 } from '../../../replication/interface.ts';
 import type { MultiPart } from '../../../sqlite/interface.ts';
 import { builtInDatabases } from '../../basics/settings/database-names.ts';
-import { type DatabaseState, notOpenError } from '../../basics/settings/database-state.ts';
+import { creationInDoubtError, type DatabaseState, notOpenError } from '../../basics/settings/database-state.ts';
 import { DatabaseSpecification } from '../../basics/settings/specification.ts';
 import { versions } from '../../basics/settings/version.ts';
 import { SerialQueue } from '../../basics/tasks/serial-queue.ts';
@@ -342,7 +342,9 @@ export class ManagedDatabase {
   #requireOpenParts(): OpenParts {
     this.#usage.touch();
     if (this.#openParts === undefined) {
-      throw notOpenError(this.name, this.#state, this.#failure);
+      const { creations } = this.#services.directory;
+      const isInDoubt = this.#state === 'unloaded' && creations.stateOf(this.name) === 'interrupted';
+      throw isInDoubt ? creationInDoubtError(this.name) : notOpenError(this.name, this.#state, this.#failure);
     }
     return this.#openParts;
   }

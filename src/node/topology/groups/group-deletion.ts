@@ -126,7 +126,7 @@ async function markDeleted(
         databases.get(database);
         throw error;
       }
-      const mayRepeat = isQuorateError(error) && error.code === 'UNAVAILABLE' && runtime.clock.monotonicMs() < untilMs;
+      const mayRepeat = isCausedByElection(error) && runtime.clock.monotonicMs() < untilMs;
       if (hasPrimary() && !mayRepeat) {
         throw error;
       }
@@ -136,6 +136,11 @@ async function markDeleted(
     }
     await runtime.timers.sleep(deletionTimeouts.tickMs);
   }
+}
+
+/** Whether a request may have failed because the group had no primary, or had just got another one. */
+function isCausedByElection(error: unknown): boolean {
+  return isQuorateError(error) && (error.code === 'UNAVAILABLE' || error.details?.['isNotPrimary'] === true);
 }
 
 /**
