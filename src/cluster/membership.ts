@@ -673,7 +673,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       peers,
       silentMs: this.#group.primarySilenceMs,
       hasConfirmedPrimary: this.#hasConfirmedPrimary,
-      hasLostLease: ({ nodeId }) => coordination.monitor.isAlive(nodeId) === false,
+      hasLostLease: (member) => this.#hasLostLease(member),
       askPurpose,
       winsTies: this.#jobs.claimsIdleGroup,
       slackMs: coordination.slackMs,
@@ -731,7 +731,11 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     if (this.#schedule.hasEnded) {
       lease.withdraw();
     }
-    return new PrimaryTerm({ ...shared, lease }, config);
+    return new PrimaryTerm({ ...shared, lease, hasLostLease: (member) => this.#hasLostLease(member) }, config);
+  }
+
+  #hasLostLease({ nodeId }: GroupMember): boolean {
+    return this.#options.coordination.monitor.isAlive(nodeId) === false;
   }
 
   async #follow(config: GroupConfig, member: GroupMember, term: number): Promise<void> {

@@ -291,3 +291,19 @@ test('the role is reserved for the target of a switchover only while its node ho
     assert.ok(hasPrimary());
   }
 });
+
+test('a primary stops waiting for a silent target of its switchover when the lease of that node ends', async () => {
+  const cluster = await Cluster.start({ automatic: true });
+  cluster.beforeTakeOver = async (host) => {
+    await cluster.stop(host);
+    await new Promise(() => {});
+  };
+  const { membership } = cluster.node('anna');
+  let failure: QuorateError | undefined;
+  membership.switchOver({ to: 'cleo', dryRun: false }).catch((error: QuorateError) => {
+    failure = error;
+  });
+  await cluster.pass(1_000);
+  assert.equal(failure?.code, 'UNAVAILABLE');
+  assert.match(membership.primary?.member.name ?? '', /^(anna|bert)$/);
+});

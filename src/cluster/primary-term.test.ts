@@ -97,6 +97,7 @@ async function lagOf(own: number, ofTarget: number): Promise<number> {
       nodeId: 'anna',
       lease: {} as PrimaryLease,
       config: () => config,
+      hasLostLease: () => false,
     },
     config,
   );
@@ -136,6 +137,7 @@ test('a primary that leaves its group does not count as a holder, and resigns be
       nodeId: 'anna',
       lease: { changeDuration: () => {}, resign: note('resign') } as unknown as PrimaryLease,
       config: () => config,
+      hasLostLease: () => false,
     },
     config,
   );
@@ -170,6 +172,7 @@ test('in a bucket, a new voter pauses writes unless each of them waits for its u
         nodeId: 'anna',
         lease: { changeDuration: () => {}, setReplaceableByAnyNode: () => {} } as unknown as PrimaryLease,
         config: () => config,
+        hasLostLease: () => false,
       },
       config,
     );
@@ -256,6 +259,7 @@ async function stepsOfRemoval(third: Partial<GroupMember>, failures: Failures = 
       nodeId: 'anna',
       lease: lease as unknown as PrimaryLease,
       config: () => config,
+      hasLostLease: () => false,
     },
     config,
   );

@@ -47,6 +47,7 @@ interface PrimaryTermOptions {
   readonly nodeId: string;
   readonly lease: PrimaryLease;
   readonly config: () => GroupConfig | undefined;
+  readonly hasLostLease: (member: GroupMember) => boolean;
 }
 
 /** How long a primary that becomes idle waits until everything is committed and replicated, and how often it checks, in milliseconds. */
@@ -61,6 +62,8 @@ const targetAnswerTimeoutMs = 3_000;
 const connectTimeoutMs = 2_000;
 /** Milliseconds for which the other members leave the role to the target. */
 const targetReservationMs = 5_000;
+/** Milliseconds between checks of the lease of a target that has not answered yet. */
+const targetLeasePollMs = 100;
 /** Maximum number of transactions that the target may lack at the start; it catches up on them while writes are paused. */
 const maxTargetLagTransactions = 10_000;
 
@@ -272,7 +275,7 @@ export class PrimaryTerm {
    */
   async switchOver({ config }: GroupState, request: SwitchoverRequest): Promise<SwitchoverReport> {
     const { to, dryRun, reason } = request;
-    const { peers, runtime, nodeId } = this.#options;
+    const { runtime, nodeId } = this.#options;
     const { database, members } = config as GroupConfig;
     const self = members.find((member) => member.nodeId === nodeId) as GroupMember;
     const target = targetOf(members, to, nodeId);
@@ -284,8 +287,37 @@ export class PrimaryTerm {
     const txId = await this.#pauseUntilCaughtUp(target, request);
     const untilMs = runtime.clock.nowMs() + targetReservationMs;
     await this.resign({ from: nodeId, to: target.nodeId, txId, untilMs, reason });
-    await Promise.all([this.end(), peers.takeOver(target, database)]);
+    await Promise.all([this.end(), this.#askToTakeOver(target, database)]);
     return { ...report, pauseMs: Math.round(runtime.clock.monotonicMs() - startMs) };
+  }
+
+  /**
+   * Waits for the election of the target, but not beyond the end of its lease. Until this returns, this member neither follows another
+   * primary nor stands for election, and a call to a machine that has lost power takes several seconds to fail.
+   */
+  async #askToTakeOver(target: GroupMember, database: string): Promise<void> {
+    const { peers, runtime, hasLostLease } = this.#options;
+    const answer = peers.takeOver(target, database);
+    // The target has just answered. If its lease has ended already, the lease says nothing about whether it runs.
+    if (hasLostLease(target)) {
+      return await answer;
+    }
+    const finished = new AbortController();
+    const failWhenLost = async () => {
+      while (!finished.signal.aborted) {
+        if (hasLostLease(target)) {
+          throw new QuorateError('UNAVAILABLE', `${target.name} lost its lease during the switchover`, {
+            hint: `The group elects a primary as after a failure. Check with: quorate status ${database}`,
+          });
+        }
+        await runtime.timers.sleep(targetLeasePollMs, finished.signal);
+      }
+    };
+    try {
+      await Promise.race([answer, failWhenLost()]);
+    } finally {
+      finished.abort();
+    }
   }
 
   /** Number of transactions that a member lacks. @throws QuorateError WRONG_ROLE if it is too far behind to become primary */
