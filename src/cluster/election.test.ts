@@ -94,16 +94,32 @@ test('an attempt after a failed one still tells whom it replaces, and what may b
   const heartbeat = { term: 1, tipTxId: 3, startTxId: 0, atMs: 0, count: 1, resigned: false };
   const first = await anna.run('failover', { ...heartbeat, nodeId: 'bert' });
   assert.deepEqual([first.previousLeader, first.mayLose], ['bert', 2]);
-  const second = await anna.run('failover', { ...heartbeat, nodeId: 'anna', term: 2, resigned: true });
+  // An attempt that ends without releasing the role leaves only the log position of its candidate.
+  const ofAttempt = { nodeId: 'anna', term: 2, tipTxId: 1, atMs: 0, count: 0, resigned: true };
+  const second = await anna.run('failover', ofAttempt);
   assert.deepEqual([second.previousLeader, second.mayLose], ['bert', 2]);
 });
 
-test('max-lag also holds if the member with the newest records answers, but then gives no promise', async () => {
-  const at = (txId: number) => ({ promisedTerm: 1, durable: { term: 1, txId } });
+const at = (txId: number) => ({ promisedTerm: 1, durable: { term: 1, txId } });
+
+const lastEntryOfBert = { nodeId: 'bert', term: 1, tipTxId: 100, startTxId: 0, atMs: 0, count: 1, resigned: false };
+
+/**
+ * Runs an election of anna, who has one transaction, in an `async` group with a max-lag of 5. Nobody gives a promise.
+ * @param logEnds the last transaction of each member that answers
+ */
+async function electLagging(kind: ElectionKind, leader: LeaderEntry, logEnds: Record<string, number>) {
   const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
-  const ask = async ({ nodeId }: GroupMember) => (nodeId === 'cleo' ? { position: at(100) } : await unreachable());
-  const decision = await new Candidacy(createNodeRuntime(nullLogger), () => {}).run({
-    kind: 'failover',
+  const ask = async ({ nodeId }: GroupMember) => {
+    const txId = logEnds[nodeId];
+    return txId === undefined ? await unreachable() : { position: at(txId) };
+  };
+  let leaderAfterwards = leader;
+  const resign = async (_revision: number, entry: LeaderEntry) => {
+    leaderAfterwards = entry;
+  };
+  const { refusal, mayLose } = await new Candidacy(createNodeRuntime(nullLogger), () => {}).run({
+    kind,
     dryRun: false,
     state: {
       config: {
@@ -111,13 +127,13 @@ test('max-lag also holds if the member with the newest records answers, but then
         acks: { ...config.acks, level: { kind: 'async' } },
         failover: { ...config.failover, maxLag: 5 },
       },
-      leader: { nodeId: 'bert', term: 1, tipTxId: 100, startTxId: 0, atMs: 0, count: 1, resigned: false },
+      leader,
       planned: undefined,
       revisions: { config: 1, leader: 1, term: 1, planned: 0 },
     },
     self: members[0] as GroupMember,
-    local: { position: () => at(1), promise: async () => at(1) } as unknown as MemberDatabase,
-    store: { acquire: async () => 2, resign: async () => {} } as unknown as GroupStore,
+    local: { position: () => at(1), promise: async () => at(1), lead: async () => {} } as unknown as MemberDatabase,
+    store: { acquire: async () => 2, resign } as unknown as GroupStore,
     peers: { requestView: ask, requestPromise: unreachable } as unknown as GroupPeers,
     silentMs: 1_500,
     hasConfirmedPrimary: false,
@@ -127,5 +143,21 @@ test('max-lag also holds if the member with the newest records answers, but then
     lease: () => undefined,
     onAcquired: () => {},
   });
-  assert.deepEqual([decision.refusal?.rule, decision.mayLose], ['max-lag', 99]);
+  return { outcome: [refusal?.rule ?? 'elected', mayLose], leaderAfterwards };
+}
+
+test('max-lag also holds if the member with the newest records answers, but then gives no promise', async () => {
+  const first = await electLagging('failover', lastEntryOfBert, { cleo: 100 });
+  assert.deepEqual(first.outcome, ['max-lag', 99]);
+  assert.equal(first.leaderAfterwards.nodeId, 'anna');
+  const second = await electLagging('failover', first.leaderAfterwards, {});
+  assert.deepEqual(second.outcome, ['max-lag', 99], 'the failed attempt has not hidden the loss');
+});
+
+test('max-lag also holds if the primary has resigned', async () => {
+  const resigned = { ...lastEntryOfBert, resigned: true };
+  assert.deepEqual((await electLagging('automatic', resigned, { cleo: 1 })).outcome, ['max-lag', 99]);
+  assert.deepEqual((await electLagging('forced', resigned, {})).outcome, ['elected', 99]);
+  assert.deepEqual((await electLagging('automatic', { ...resigned, tipTxId: 6 }, { cleo: 1 })).outcome, ['elected', 5]);
+  assert.deepEqual((await electLagging('automatic', { ...resigned, tipTxId: 1 }, { cleo: 1 })).outcome, ['elected', 0]);
 });

@@ -445,11 +445,11 @@ class Election {
       ...positions.map(({ promisedTerm, durable }) => Math.max(promisedTerm, durable.term)),
     );
     const withData = answered.filter(hasData);
-    this.#possiblyLostTransactions = this.#countLostTransactions([
-      ownPosition,
-      ...withData.flatMap(({ view }) => view?.position ?? []),
-    ]);
     this.#answeringDataMembers = withData.length + 1;
+    // With enough answers, a primary that has resigned has lost only writes that it never acknowledged.
+    const isComplete = this.#context.state.leader?.resigned === true && this.#answeringDataMembers >= needed;
+    const logs = [ownPosition, ...withData.flatMap(({ view }) => view?.position ?? [])];
+    this.#possiblyLostTransactions = isComplete ? 0 : this.#countLostTransactions(logs);
     if (this.#answeringDataMembers < needed && this.#context.kind !== 'forced') {
       this.#requireBoundedLoss(
         `${this.#answeringDataMembers} of ${dataMembers} members with data answer, ${needed} are needed, because acknowledged writes ` +
@@ -501,11 +501,11 @@ class Election {
     }
   }
 
-  /** Number of transactions in the last heartbeat of the old primary that none of these logs has. */
+  /** Number of transactions in the last heartbeat or the resignation of the old primary that none of these logs has. */
   #countLostTransactions(positions: readonly MemberPosition[]): number {
     const { leader } = this.#context.state;
     const logEnds = positions.map(({ durable }) => durable);
-    return leader === undefined || leader.resigned ? 0 : countMissingTransactions(logEnds, leader);
+    return leader === undefined ? 0 : countMissingTransactions(logEnds, leader);
   }
 
   #requireBoundedLoss(reason: string): void {
@@ -687,7 +687,8 @@ class Election {
       term: this.#term as number,
       count: 0,
       resigned: true,
-      tipTxId: local.position()?.durable.txId ?? 0,
+      // This entry replaces that of the old primary, from which the next election would have learned how much it may lose.
+      tipTxId: Math.max(local.position()?.durable.txId ?? 0, state.leader?.tipTxId ?? 0),
       atMs: runtime.clock.nowMs(),
       // The idle position is still the end of the log, unless this member has begun to lead and may have committed since.
       idleAt: this.#stepDurationsMs['lead'] === undefined ? idleAt : undefined,

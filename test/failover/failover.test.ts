@@ -202,6 +202,27 @@ test('without enough members nobody is elected, and the rule and its numbers are
   await assert.rejects(again, { code: 'WRONG_ROLE', message: /three is already the primary of shop/ });
 });
 
+test('members that lag by more than max-lag do not replace a primary that was stopped', async (t) => {
+  const fixture = new GroupFixture(t);
+  const [one, ...lagging] = await fixture.group(['one', 'two', 'three'], { level: 'async', maxLag: 5 });
+  await untilEqual([one, ...lagging]);
+  await Promise.all(lagging.map((server) => server.stop('SIGTERM')));
+  const writer = new SteadyWriter(t, one, 0);
+  await writer.more(20);
+  await writer.stop();
+  await one.stop('SIGTERM');
+  const [two, three] = await Promise.all([fixture.start('two'), fixture.start('three')]);
+  await untilGroup(three, () => true);
+  await untilGroup(two, () => true);
+  const { groups } = await two.client();
+  const decision = JSON.parse(await groups.failover({ database, to: 'two', force: false, dryRun: false }));
+  assert.equal(decision.refusal?.rule, 'max-lag');
+  assert.ok(decision.mayLose >= writer.acknowledged.length);
+  const again = await fixture.start('one');
+  await untilEqual([again, two, three]);
+  await assertKept(two, writer);
+});
+
 test('a group of systemdb makes the users of one node those of all, also after another has become its primary', async (t) => {
   const fixture = new GroupFixture(t);
   const one = await fixture.start('one');
