@@ -94,70 +94,137 @@ test('an attempt after a failed one still tells whom it replaces, and what may b
   const heartbeat = { term: 1, tipTxId: 3, startTxId: 0, atMs: 0, count: 1, resigned: false };
   const first = await anna.run('failover', { ...heartbeat, nodeId: 'bert' });
   assert.deepEqual([first.previousLeader, first.mayLose], ['bert', 2]);
-  // An attempt that ends without releasing the role leaves only the log position of its candidate.
+  // An attempt that has begun to lead leaves only the position of its own log.
   const ofAttempt = { nodeId: 'anna', term: 2, tipTxId: 1, atMs: 0, count: 0, resigned: true };
   const second = await anna.run('failover', ofAttempt);
   assert.deepEqual([second.previousLeader, second.mayLose], ['bert', 2]);
 });
 
-const at = (txId: number) => ({ promisedTerm: 1, durable: { term: 1, txId } });
+/** The term and the number of the last transaction of a log. */
+type LogEnd = readonly [term: number, txId: number];
 
-const lastEntryOfBert = { nodeId: 'bert', term: 1, tipTxId: 100, startTxId: 0, atMs: 0, count: 1, resigned: false };
+const at = ([term, txId]: LogEnd) => ({ promisedTerm: term, durable: { term, txId } });
 
-/**
- * Runs an election of anna, who has one transaction, in an `async` group with a max-lag of 5. Nobody gives a promise.
- * @param logEnds the last transaction of each member that answers
- */
-async function electLagging(kind: ElectionKind, leader: LeaderEntry, logEnds: Record<string, number>) {
-  const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
-  const ask = async ({ nodeId }: GroupMember) => {
-    const txId = logEnds[nodeId];
-    return txId === undefined ? await unreachable() : { position: at(txId) };
-  };
-  let leaderAfterwards = leader;
-  const resign = async (_revision: number, entry: LeaderEntry) => {
-    leaderAfterwards = entry;
-  };
-  const { refusal, mayLose } = await new Candidacy(createNodeRuntime(nullLogger), () => {}).run({
-    kind,
-    dryRun: false,
-    state: {
-      config: {
-        ...config,
-        acks: { ...config.acks, level: { kind: 'async' } },
-        failover: { ...config.failover, maxLag: 5 },
+const withMaxLag: GroupConfig = {
+  ...config,
+  acks: { ...config.acks, level: { kind: 'async' } },
+  failover: { ...config.failover, maxLag: 5 },
+};
+
+/** The log of bert had 100 transactions when his term began. */
+const ofBert = { nodeId: 'bert', term: 2, tipTxId: 200, startTxId: 100, atMs: 0, count: 1, resigned: false };
+
+interface Attempt {
+  readonly kind?: ElectionKind;
+  readonly own: LogEnd;
+  /** The other members that answer. */
+  readonly answers?: Record<string, LogEnd>;
+  readonly arePromisesLost?: boolean;
+  readonly isFetchFailing?: boolean;
+}
+
+/** The elections of anna in a group whose writes wait for no replica. */
+class AsyncGroup {
+  leader: LeaderEntry | undefined;
+  config = withMaxLag;
+  readonly #candidacy = new Candidacy(createNodeRuntime(nullLogger), () => {});
+
+  constructor(leader: LeaderEntry | undefined) {
+    this.leader = leader;
+  }
+
+  /** Returns the outcome, followed by the number of lost transactions and a plus if more may be lost. */
+  async elect({ kind = 'failover', own, answers = {}, arePromisesLost, isFetchFailing }: Attempt): Promise<string> {
+    const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
+    const positionOf = async ({ nodeId }: GroupMember) => (answers[nodeId] ? at(answers[nodeId]) : await unreachable());
+    let position = at(own);
+    const nothing = async () => {};
+    const local = {
+      position: () => position,
+      promise: async () => position,
+      follow: async (member: GroupMember) => {
+        position = await (isFetchFailing ? unreachable() : positionOf(member));
       },
-      leader,
-      planned: undefined,
-      revisions: { config: 1, leader: 1, term: 1, planned: 0 },
-    },
-    self: members[0] as GroupMember,
-    local: { position: () => at(1), promise: async () => at(1), lead: async () => {} } as unknown as MemberDatabase,
-    store: { acquire: async () => 2, resign } as unknown as GroupStore,
-    peers: { requestView: ask, requestPromise: unreachable } as unknown as GroupPeers,
-    silentMs: 1_500,
-    hasConfirmedPrimary: false,
-    hasLostLease: () => false,
-    askPurpose: undefined,
-    slackMs: 0,
-    lease: () => undefined,
-    onAcquired: () => {},
-  });
-  return { outcome: [refusal?.rule ?? 'elected', mayLose], leaderAfterwards };
+      unfollow: nothing,
+      lead: nothing,
+      catchUpWithBucket: nothing,
+    };
+    const resign = async (_revision: number, entry: LeaderEntry) => {
+      this.leader = entry;
+    };
+    const revisions = { config: 1, leader: 1, term: 1, planned: 0 };
+    const { refusal, mayLose, isLossUnknown } = await this.#candidacy.run({
+      kind,
+      dryRun: false,
+      state: { config: this.config, leader: this.leader, planned: undefined, revisions },
+      self: members[0] as GroupMember,
+      local: local as unknown as MemberDatabase,
+      store: { acquire: async () => 9, resign } as unknown as GroupStore,
+      peers: {
+        requestView: async (member: GroupMember) => ({ position: await positionOf(member) }),
+        requestPromise: arePromisesLost ? unreachable : positionOf,
+      } as unknown as GroupPeers,
+      silentMs: 1_500,
+      hasConfirmedPrimary: false,
+      hasLostLease: () => false,
+      askPurpose: undefined,
+      slackMs: 0,
+      lease: () => undefined,
+      onAcquired: () => {},
+    });
+    return `${refusal?.rule ?? 'elected'} ${mayLose}${isLossUnknown ? '+' : ''}`;
+  }
 }
 
 test('max-lag also holds if the member with the newest records answers, but then gives no promise', async () => {
-  const first = await electLagging('failover', lastEntryOfBert, { cleo: 100 });
-  assert.deepEqual(first.outcome, ['max-lag', 99]);
-  assert.equal(first.leaderAfterwards.nodeId, 'anna');
-  const second = await electLagging('failover', first.leaderAfterwards, {});
-  assert.deepEqual(second.outcome, ['max-lag', 99], 'the failed attempt has not hidden the loss');
+  const group = new AsyncGroup({ ...ofBert, resigned: true });
+  const attempt = { own: [2, 101], answers: { cleo: [2, 200] } } as const;
+  assert.equal(await group.elect({ ...attempt, arePromisesLost: true }), 'max-lag 99');
+  assert.equal(group.leader?.nodeId, 'anna');
+  assert.equal(await group.elect({ own: attempt.own }), 'max-lag 99', 'the failed attempt has not hidden the loss');
+  assert.equal(await group.elect(attempt), 'elected 0');
 });
 
 test('max-lag also holds if the primary has resigned', async () => {
-  const resigned = { ...lastEntryOfBert, resigned: true };
-  assert.deepEqual((await electLagging('automatic', resigned, { cleo: 1 })).outcome, ['max-lag', 99]);
-  assert.deepEqual((await electLagging('forced', resigned, {})).outcome, ['elected', 99]);
-  assert.deepEqual((await electLagging('automatic', { ...resigned, tipTxId: 6 }, { cleo: 1 })).outcome, ['elected', 5]);
-  assert.deepEqual((await electLagging('automatic', { ...resigned, tipTxId: 1 }, { cleo: 1 })).outcome, ['elected', 0]);
+  const elect = (attempt: Attempt) => new AsyncGroup({ ...ofBert, resigned: true }).elect(attempt);
+  assert.equal(await elect({ kind: 'automatic', own: [2, 101], answers: { cleo: [2, 101] } }), 'max-lag 99');
+  assert.equal(await elect({ kind: 'forced', own: [2, 101] }), 'elected 99');
+  assert.equal(await elect({ own: [2, 195] }), 'elected 5');
+  assert.equal(await elect({ own: [2, 200] }), 'elected 0');
+});
+
+test('the log of a failed candidate that has diverged neither hides a loss nor causes one', async () => {
+  const short = new AsyncGroup(ofBert);
+  assert.equal(
+    await short.elect({ own: [1, 198], answers: { cleo: [2, 200] }, arePromisesLost: true }),
+    'max-lag 100+',
+  );
+  assert.equal(await short.elect({ own: [1, 198] }), 'max-lag 100+');
+  const long = new AsyncGroup(ofBert);
+  assert.equal(await long.elect({ own: [1, 250], answers: { cleo: [2, 200] }, isFetchFailing: true }), 'failed 0+');
+  assert.equal(await long.elect({ own: [2, 200] }), 'elected 0+');
+});
+
+test('a primary that has resigned to restore an earlier state loses nothing by continuing', async () => {
+  const group = new AsyncGroup({ ...ofBert, nodeId: 'anna', resigned: true });
+  assert.equal(await group.elect({ own: [2, 50] }), 'elected 0');
+});
+
+test('an election does not rule out a loss that nobody can know of', async () => {
+  const own = [2, 200] as const;
+  assert.equal(await new AsyncGroup(ofBert).elect({ own, answers: { cleo: own } }), 'elected 0+');
+  assert.equal(await new AsyncGroup(ofBert).elect({ own, answers: { bert: own, cleo: own } }), 'elected 0');
+  assert.equal(await new AsyncGroup(undefined).elect({ own }), 'elected 0+');
+  const predecessor = { nodeId: 'anna', term: 2, tipTxId: 200, isFinal: true };
+  const soonAfterSwitchover = new AsyncGroup({ ...ofBert, term: 3, startTxId: 200, predecessor });
+  assert.equal(await soonAfterSwitchover.elect({ own }), 'elected 0+');
+  for (const [kind, resigned, expected] of [
+    ['async', false, 'elected 0+'],
+    ['async', true, 'elected 0'],
+    ['bucket', false, 'elected 0'],
+  ] as const) {
+    const group = new AsyncGroup({ ...ofBert, resigned, lease: { leaseMs: 1_000, epoch: 1 } });
+    group.config = { ...config, acks: { ...config.acks, level: { kind }, hasBucket: true } };
+    assert.equal(await group.elect({ own }), expected, `${kind}, resigned: ${resigned}`);
+  }
 });

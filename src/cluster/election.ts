@@ -44,6 +44,7 @@ import {
   hasGivenUpRole,
   isAhead,
   lacksData,
+  lastWriterOf,
   mayBeElected,
   mayLeadFromBucket,
   primaryAckSettings,
@@ -59,6 +60,7 @@ import type {
   GroupConfig,
   GroupMember,
   GroupPeers,
+  LastWriter,
   LeaseEpoch,
   MemberDatabase,
   MemberPosition,
@@ -124,7 +126,7 @@ export class Candidacy {
   }
 
   async run(context: CandidacyContext): Promise<Decision> {
-    const { state, self } = context;
+    const { state } = context;
     const nowMs = this.#runtime.clock.monotonicMs();
     const termRevision = state.revisions.term;
     const { sinceMs = nowMs } = this.#deferral?.termRevision === termRevision ? this.#deferral : {};
@@ -136,7 +138,7 @@ export class Candidacy {
       isFlapping: this.#isFlapping,
       defersToBetterCandidate,
     });
-    const decision = this.#withEarlierAttempt(await election.run(), self);
+    const decision = this.#withEarlierAttempt(await election.run(), context);
     if (!context.dryRun) {
       this.#deferral = decision.refusal?.rule === 'better-member' ? { sinceMs, termRevision } : this.#deferral;
       this.#recordDecision(decision, { wakesGroup: continuesAfterIdle(context) || state.leader?.idleAt !== undefined });
@@ -148,9 +150,9 @@ export class Candidacy {
    * Carries the facts about the old primary over from a failed attempt. An attempt that has acquired the role leaves this member as the
    * last primary in the coordinator, so the next decision would otherwise name the wrong predecessor and hide lost transactions.
    */
-  #withEarlierAttempt(decision: Decision, { nodeId }: GroupMember): Decision {
+  #withEarlierAttempt(decision: Decision, { self, state }: CandidacyContext): Decision {
     const before = this.#lastDecision;
-    if (before?.refusal === undefined || decision.previousLeader !== nodeId) {
+    if (before?.refusal === undefined || decision.previousLeader !== self.nodeId) {
       return decision;
     }
     const { previousLeader, silentMs, resigned, reason } = before;
@@ -160,7 +162,7 @@ export class Candidacy {
       silentMs,
       resigned,
       reason,
-      mayLose: Math.max(before.mayLose, decision.mayLose),
+      mayLose: state.leader?.predecessor ? decision.mayLose : Math.max(before.mayLose, decision.mayLose),
       isLossUnknown:
         decision.isLossUnknown ?? (decision.answered < decision.numbers.answers ? before.isLossUnknown : undefined),
     };
@@ -234,6 +236,8 @@ export interface AcquiredRole {
   readonly lease: LeaseEpoch | undefined;
   /** The group in this term. */
   readonly config: GroupConfig;
+  /** Absent for the first primary of a group. */
+  readonly predecessor?: LastWriter | undefined;
 }
 
 /** Milliseconds for a member to answer. */
@@ -299,10 +303,12 @@ class Election {
   #isFetching = false;
   /** Whether the copy of this member has every acknowledged write without the help of a bucket. */
   readonly #wasVoter: boolean;
+  readonly #lastWriter: LastWriter | undefined;
 
   constructor(context: ElectionContext) {
     const { self, state } = context;
     this.#wasVoter = countsForAcks(self);
+    this.#lastWriter = lastWriterOf(state.leader);
     this.#context = mayLeadFromBucket(state.config) ? { ...context, self: asVotingMember(self) } : context;
     const last = context.local.position()?.durable;
     const config = configForCandidate(state, self.nodeId, last);
@@ -446,10 +452,11 @@ class Election {
     );
     const withData = answered.filter(hasData);
     this.#answeringDataMembers = withData.length + 1;
-    // With enough answers, a primary that has resigned has lost only writes that it never acknowledged.
-    const isComplete = this.#context.state.leader?.resigned === true && this.#answeringDataMembers >= needed;
-    const logs = [ownPosition, ...withData.flatMap(({ view }) => view?.position ?? [])];
-    this.#possiblyLostTransactions = isComplete ? 0 : this.#countLostTransactions(logs);
+    const logs = withData.flatMap(({ member, view }) => (view?.position ? [{ member, position: view.position }] : []));
+    this.#possiblyLostTransactions = this.#countLostTransactions([
+      { member: this.#context.self, position: ownPosition },
+      ...logs,
+    ]);
     if (this.#answeringDataMembers < needed && this.#context.kind !== 'forced') {
       this.#requireBoundedLoss(
         `${this.#answeringDataMembers} of ${dataMembers} members with data answer, ${needed} are needed, because acknowledged writes ` +
@@ -502,10 +509,30 @@ class Election {
   }
 
   /** Number of transactions in the last heartbeat or the resignation of the old primary that none of these logs has. */
-  #countLostTransactions(positions: readonly MemberPosition[]): number {
-    const { leader } = this.#context.state;
-    const logEnds = positions.map(({ durable }) => durable);
-    return leader === undefined ? 0 : countMissingTransactions(logEnds, leader);
+  #countLostTransactions(logs: readonly Candidate[]): number {
+    const last = this.#lastWriter;
+    if (last === undefined) {
+      return 0;
+    }
+    // What a quorum lacks was not acknowledged, and what the old primary itself lacks was replaced by a restore.
+    const isComplete =
+      logs.length >= this.#quorumSizes.answers || logs.some(({ member }) => member.nodeId === last.nodeId);
+    const logEnds = logs.map(({ position }) => position.durable);
+    return last.isFinal && isComplete ? 0 : countMissingTransactions(logEnds, last);
+  }
+
+  /** Whether the old primary may have acknowledged transactions that neither the coordinator nor a member that answered knows of. */
+  get #isLossUnknown(): boolean {
+    const { self, state } = this.#context;
+    const { acks } = this.#config;
+    const last = this.#lastWriter;
+    if (this.#answeringDataMembers === 0 || last?.isFinal || last?.nodeId === self.nodeId) {
+      return false;
+    }
+    // One answer is enough with a bucket, but at the level `async` only a primary that stops cleanly has uploaded everything.
+    const hasCrashed = last !== undefined && !state.leader?.resigned && !this.#votes.get(last.nodeId)?.position;
+    const mayLackUpload = acks.hasBucket === true && acks.level.kind === 'async' && hasCrashed;
+    return mayLackUpload || this.#answeringDataMembers < this.#quorumSizes.answers;
   }
 
   #requireBoundedLoss(reason: string): void {
@@ -547,7 +574,7 @@ class Election {
     }
     this.#acquiredRevision = acquiredRevision;
     this.#term = termBase + acquiredRevision;
-    onAcquired({ revision: acquiredRevision, term: this.#term, sinceMs, lease, config });
+    onAcquired({ revision: acquiredRevision, term: this.#term, sinceMs, lease, config, predecessor: this.#lastWriter });
   }
 
   /** Members store a promise durably before they give it, and never confirm a lower term afterwards. */
@@ -597,12 +624,10 @@ class Election {
 
   /** Records are fetched only from members that have promised. One that answered, but gave no promise, may be the one that had them. */
   #checkLossAgain(promised: readonly Candidate[]): void {
-    const positions = promised.filter(({ member }) => countsForAcks(member)).map(({ position }) => position);
-    this.#possiblyLostTransactions = this.#countLostTransactions([this.#ownPosition(), ...positions]);
+    const logs = promised.filter(({ member }) => countsForAcks(member));
+    this.#possiblyLostTransactions = this.#countLostTransactions(logs);
     if (this.#context.kind !== 'forced') {
-      this.#requireBoundedLoss(
-        `${positions.length} of ${this.#quorumSizes.dataMembers} members with data have promised`,
-      );
+      this.#requireBoundedLoss(`${logs.length} of ${this.#quorumSizes.dataMembers} members with data have promised`);
     }
   }
 
@@ -687,8 +712,8 @@ class Election {
       term: this.#term as number,
       count: 0,
       resigned: true,
-      // This entry replaces that of the old primary, from which the next election would have learned how much it may lose.
-      tipTxId: Math.max(local.position()?.durable.txId ?? 0, state.leader?.tipTxId ?? 0),
+      tipTxId: local.position()?.durable.txId ?? 0,
+      predecessor: local.position()?.durable.term === this.#term ? undefined : this.#lastWriter,
       atMs: runtime.clock.nowMs(),
       // The idle position is still the end of the log, unless this member has begun to lead and may have committed since.
       idleAt: this.#stepDurationsMs['lead'] === undefined ? idleAt : undefined,
@@ -712,7 +737,6 @@ class Election {
 
   #buildDecision(refusal: Decision['refusal']): Decision {
     const { kind, state, self, silentMs } = this.#context;
-    const hasTooFewAnswers = this.#answeringDataMembers > 0 && this.#answeringDataMembers < this.#quorumSizes.answers;
     return {
       database: this.#config.database,
       kind,
@@ -729,8 +753,7 @@ class Election {
       refusal,
       answered: this.#answeringDataMembers,
       mayLose: this.#possiblyLostTransactions,
-      isLossUnknown:
-        hasTooFewAnswers && state.leader?.lease !== undefined && state.leader.nodeId !== self.nodeId ? true : undefined,
+      isLossUnknown: this.#isLossUnknown || undefined,
       timings: this.#stepDurationsMs,
     };
   }

@@ -98,6 +98,9 @@ const heartbeatSchema = v.object({
   count,
   resigned: v.boolean(),
   idleAt: v.optional(v.object({ term: count, txId: count })),
+  predecessor: v.optional(
+    v.object({ nodeId: textSchema, term: count, tipTxId: count, startTxId: v.optional(count), isFinal: v.boolean() }),
+  ),
 });
 
 /**

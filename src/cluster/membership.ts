@@ -715,7 +715,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
     return decision;
   }
 
-  #newTerm(local: MemberDatabase, { revision, term, sinceMs, config }: AcquiredRole): PrimaryTerm {
+  #newTerm(local: MemberDatabase, { revision, term, sinceMs, config, predecessor }: AcquiredRole): PrimaryTerm {
     const { peers, runtime, nodeId, database, coordination } = this.#options;
     const shared = { store: this.store, peers, local, runtime, nodeId, config: () => this.config };
     const lease = new PrimaryLease({
@@ -724,6 +724,7 @@ export class Membership implements CoordinatedMembership, AsyncDisposable {
       term,
       acquiredRevision: revision,
       sinceMs,
+      predecessor,
       leaseMs: config.failover.leaseMs,
       slackMs: () => coordination.slackMs,
       onStateChanged: () => local.isOpen && this.scheduleReconcile(),

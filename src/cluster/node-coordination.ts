@@ -15,6 +15,7 @@ import { HeartbeatBatch } from './leases/heartbeat-batch.ts';
 import { LeaseMonitor } from './leases/lease-monitor.ts';
 import { NodeLease } from './leases/node-lease.ts';
 import { type NodeEntry, NodeStore } from './leases/node-store.ts';
+import { lastWriterOf } from './promotion-rules.ts';
 import type { GroupConfig, GroupPeers, LeaseEpoch } from './types.ts';
 
 export interface NodeCoordinationOptions {
@@ -316,7 +317,8 @@ export class NodeCoordination implements AsyncDisposable {
       const { leader, revisions } = await store.read();
       // If this node has joined the group again meanwhile, the new membership resigns by itself.
       if (leader?.nodeId === nodeId && leader.lease !== undefined && !this.#memberships.has(database)) {
-        await store.resign(revisions.term, leader);
+        // The position in that entry is not the end of the log, which a resignation would otherwise claim.
+        await store.resign(revisions.term, { ...leader, predecessor: lastWriterOf(leader) });
       }
     } catch (error) {
       runtime.logger.warn({ database, error: asQuorateError(error).message }, 'could not give up the primary role');

@@ -15,8 +15,9 @@ test('heartbeats say where the log ended before the term, also when it has grown
     flushHeartbeats: () => {},
     resign: async (_revision: number, last: LeaderEntry) => void sent.push(last),
   };
-  let durable = { term: 1, txId: 60 };
-  const local = { position: () => ({ durable }), setLease: () => {}, writerStalledMs: () => 0 };
+  let position: object | undefined = { durable: { term: 1, txId: 60 } };
+  const predecessor = { nodeId: 'bert', term: 1, tipTxId: 70, isFinal: false };
+  const local = { position: () => position, setLease: () => {}, writerStalledMs: () => 0 };
   const runtime = createNodeRuntime(nullLogger);
   const lease = new PrimaryLease({
     store: store as unknown as GroupStore,
@@ -26,6 +27,7 @@ test('heartbeats say where the log ended before the term, also when it has grown
     nodeId: 'anna',
     database: 'db',
     acquiredRevision: 2,
+    predecessor,
     term: 2,
     sinceMs: runtime.clock.monotonicMs(),
     leaseMs: 60_000,
@@ -34,12 +36,16 @@ test('heartbeats say where the log ended before the term, also when it has grown
     onStateChanged: () => {},
   });
   lease.useHeartbeat();
-  durable = { term: 2, txId: 75 };
+  position = { durable: { term: 2, txId: 75 } };
   await lease.resign();
-  const ends = sent.map(({ tipTxId, startTxId }) => [tipTxId, startTxId]);
+  // A database that has failed reports no position.
+  position = undefined;
+  await lease.resign();
+  const ends = sent.map((entry) => [entry.tipTxId, entry.startTxId, entry.predecessor]);
   assert.deepEqual(ends, [
-    [60, 60],
-    [75, 60],
+    [60, 60, predecessor],
+    [75, 60, undefined],
+    [75, 60, undefined],
   ]);
 });
 

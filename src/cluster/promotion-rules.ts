@@ -5,7 +5,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type AckSettings, type Position, replicaIdOf } from '../database/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
-import type { GroupConfig, GroupMember, LeaderEntry, MemberDatabase, MemberPosition, MemberView } from './types.ts';
+import type {
+  GroupConfig,
+  GroupMember,
+  LastWriter,
+  LeaderEntry,
+  MemberDatabase,
+  MemberPosition,
+  MemberView,
+} from './types.ts';
 
 /** Numbers that decide whether a member can become primary; docs/internals/elections.md explains them. */
 export interface QuorumSizes {
@@ -236,6 +244,19 @@ export function isAhead(one: MemberPosition, other: MemberPosition): boolean {
   );
 }
 
+/** The primary whose log a candidate is compared with. The entry of a node lease does not change when its node stops. */
+export function lastWriterOf(leader: LeaderEntry | undefined): LastWriter | undefined {
+  if (leader === undefined) {
+    return undefined;
+  }
+  const { predecessor, nodeId, term, tipTxId, startTxId, resigned, lease } = leader;
+  if (predecessor !== undefined) {
+    // A candidate that has not resigned may have begun to write after its last heartbeat.
+    return resigned ? predecessor : { ...predecessor, nodeId, isFinal: false };
+  }
+  return { nodeId, term, tipTxId, startTxId, isFinal: resigned && lease === undefined };
+}
+
 /**
  * Number of transactions of a primary that are in no other log; `ends` are the ends of the others. A log that ends in an earlier
  * term may have more transactions than the primary had when it started, but those are not the same.
@@ -304,7 +325,7 @@ export interface Decision {
   readonly answered: number;
   /** Transactions in the last heartbeat of the old primary that the new one lacks. */
   readonly mayLose: number;
-  /** True if too few members have answered, and the old primary had no heartbeats that would show how many transactions they lack. */
+  /** True if the members that have answered may lack acknowledged transactions beyond those of `mayLose`. */
   readonly isLossUnknown?: boolean | undefined;
   /** Duration of each step in milliseconds. */
   readonly timings: Readonly<Record<string, number>>;

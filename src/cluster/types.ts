@@ -143,6 +143,14 @@ export interface LeaderEntry {
   readonly resigned: boolean;
   /** The last transaction, if the primary has resigned because nobody uses the database. Previous releases elect a primary at once. */
   readonly idleAt?: Position | undefined;
+  /** Replaces the position of this entry where that would hide a loss, as it does until the log has a record of this term. */
+  readonly predecessor?: LastWriter | undefined;
+}
+
+/** The last primary that may have written, and what is known about its log. */
+export interface LastWriter extends Pick<LeaderEntry, 'nodeId' | 'term' | 'tipTxId' | 'startTxId'> {
+  /** Whether its log ends at `tipTxId`, which only a resignation shows. */
+  readonly isFinal: boolean;
 }
 
 /** A switchover in progress. */

@@ -8,7 +8,15 @@ import type { Runtime } from '../../runtime/interface.ts';
 import type { GroupState } from '../group-state.ts';
 import type { GroupStore } from '../group-store.ts';
 import { countsInQuorumSize, mayLeadFromBucket } from '../promotion-rules.ts';
-import type { GroupConfig, GroupMember, GroupPeers, LeaderEntry, MemberDatabase, PlannedSwitch } from '../types.ts';
+import type {
+  GroupConfig,
+  GroupMember,
+  GroupPeers,
+  LastWriter,
+  LeaderEntry,
+  MemberDatabase,
+  PlannedSwitch,
+} from '../types.ts';
 import { GroupHeartbeat } from './group-heartbeat.ts';
 import type { LeaseHolder, NodeLease } from './node-lease.ts';
 import { SuccessorCheck } from './successor-check.ts';
@@ -27,6 +35,7 @@ export interface PrimaryLeaseOptions {
   readonly acquiredRevision: number;
   /** Monotonic time before the role was acquired. */
   readonly sinceMs: number;
+  readonly predecessor?: LastWriter | undefined;
   readonly leaseMs: number;
   readonly config: () => GroupConfig | undefined;
   /** Extra milliseconds for timeouts while this node is short of processor time. */
@@ -54,6 +63,8 @@ export class PrimaryLease implements LeaseHolder {
   #isReplaceableByAnyNode = false;
   /** The last transaction of the log before this term, as far as known. */
   #startTxId: number | undefined;
+  /** The end of the log when the database last reported it. A closed or failed one does not. */
+  #tip: Position | undefined;
   /** Resolves when the renewals of earlier leases have ended. */
   #earlierRenewalsEnded: Promise<unknown> = Promise.resolve();
 
@@ -280,13 +291,24 @@ export class PrimaryLease implements LeaseHolder {
 
   #leaderEntry(): LeaderEntry {
     const { nodeId, term, local, runtime } = this.#options;
-    const tip = local.position()?.durable ?? { txId: 0, term };
-    if (tip.term < term) {
-      this.#startTxId = tip.txId;
+    this.#tip = local.position()?.durable ?? this.#tip;
+    const tipTxId = this.#tip?.txId ?? 0;
+    if (this.#tip !== undefined && this.#tip.term < term) {
+      this.#startTxId = tipTxId;
     }
+    const predecessor = this.#tip?.term === term ? undefined : this.#options.predecessor;
     const atMs = runtime.clock.nowMs();
     // `count` numbers the heartbeats; `#sendHeartbeat` sets it.
-    return { nodeId, term, tipTxId: tip.txId, startTxId: this.#startTxId, atMs, count: 0, resigned: false };
+    return {
+      nodeId,
+      term,
+      tipTxId,
+      startTxId: this.#startTxId,
+      atMs,
+      count: 0,
+      resigned: false,
+      ...(predecessor && { predecessor }),
+    };
   }
 
   get isOpen(): boolean {

@@ -37,7 +37,8 @@ export function electionEvent(decision: Decision): NewEvent | undefined {
 
 function lossText({ mayLose, isLossUnknown }: Decision): string {
   if (mayLose > 0) {
-    return `Up to ${mayLose} ${mayLose === 1 ? 'transaction' : 'transactions'} may be lost.`;
+    const later = isLossUnknown ? ', and any that followed the last heartbeat' : '';
+    return `Up to ${mayLose} ${mayLose === 1 ? 'transaction' : 'transactions'} may be lost${later}.`;
   }
   return isLossUnknown ? 'Transactions that only the missing members have are lost.' : 'Nothing was lost.';
 }

@@ -69,6 +69,7 @@ test('a history is bounded, and a damaged one begins anew', (t) => {
 test('a loss is told, and a member that continues after an idle time is no event', () => {
   const loss = elected('shop', { mayLose: 3 });
   assert.deepEqual([loss?.level, loss?.detail.endsWith('Up to 3 transactions may be lost.')], ['at-risk', true]);
+  assert.match(elected('shop', { mayLose: 3, isLossUnknown: true })?.detail ?? '', /lost, and any that followed/);
   assert.equal(elected('shop', { previousLeader: 'two itself' }), undefined);
   assert.equal(
     elected('shop', { refusal: { rule: 'better-member', message: 'three is a better candidate' } }),
