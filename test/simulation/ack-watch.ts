@@ -34,6 +34,8 @@ export class AckWatch {
   readonly #asked = new Map<string, AckRule>();
   /** The settings that may be in force: the newest ones last, and those before them until the change is done. */
   #inForce: (AckSettings | undefined)[];
+  /** For each write, the settings since it was sent. An answer that is on its way during a change has counted by the earlier ones. */
+  readonly #settingsSince = new Map<string, (AckSettings | undefined)[]>();
   #primary: SimulatedNode;
   /** The life of the primary in which this was looked at last. */
   #life: unknown;
@@ -56,6 +58,7 @@ export class AckWatch {
   /** A write goes out; `level` is what it asks for itself. */
   asked(name: string, level: AckLevel | undefined): void {
     this.#asked.set(name, this.#rule(level));
+    this.#settingsSince.set(name, [...this.#inForce]);
   }
 
   #rule(level: AckLevel | undefined): AckRule {
@@ -66,6 +69,9 @@ export class AckWatch {
   /** The settings are about to change: what waits then asks for no more than they do. */
   changes(settings: AckSettings | undefined): void {
     this.#inForce.push(settings);
+    for (const since of this.#settingsSince.values()) {
+      since.push(settings);
+    }
     this.#lower();
   }
 
@@ -134,9 +140,9 @@ export class AckWatch {
   }
 
   /** Replicas that count and have confirmed the transaction. */
-  #holders(txId: number): SimulatedNode[] {
+  #holders(txId: number, settings = this.#inForce): SimulatedNode[] {
     const counts = ({ name }: SimulatedNode) =>
-      this.#inForce.some(({ members } = defaultAckSettings) => members.length === 0 || members.includes(name));
+      settings.some(({ members } = defaultAckSettings) => members.length === 0 || members.includes(name));
     return this.#options.nodes.filter((node) => node !== this.#primary && counts(node) && node.watch.confirmed >= txId);
   }
 
@@ -147,7 +153,7 @@ export class AckWatch {
 
   async #checkAnswer({ name, txId, acks }: Answer): Promise<void> {
     const { nodes, onDefect } = this.#options;
-    const confirming = this.#holders(txId);
+    const confirming = this.#holders(txId, this.#settingsSince.get(name));
     const contents = await Promise.all(confirming.map((node) => this.#contentOf(node, txId)));
     const holders = confirming.filter((_, index) => contents[index] !== 'another');
     const { durable, applied } = this.#asked.get(name) ?? asyncRule;

@@ -57,6 +57,7 @@ const rareSeeds = {
   'a congested stream continues although a small message has passed meanwhile': 360_000_469,
   'a former primary whose log is as long as that of its successor rejoins': 173_646_465,
   'a replica whose writer stops right after it has reported a write shows that write': 173_646_504,
+  'an answer counts a replica that a change of the members excludes while it is on its way': 850_388_917,
 };
 
 for (const [name, seed] of Object.entries(rareSeeds)) {
