@@ -32,6 +32,20 @@ const config: GroupConfig = {
   failover: { automatic: true, leaseMs: 1_000 },
 };
 
+const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
+
+/** What all elections of these tests have in common. */
+const contextOfAnna = {
+  self: members[0] as GroupMember,
+  silentMs: 1_500,
+  hasConfirmedPrimary: false,
+  hasLostLease: () => false,
+  askPurpose: undefined,
+  slackMs: 0,
+  lease: () => undefined,
+  onAcquired: () => {},
+};
+
 /** The elections of anna, whom nobody answers, by a clock that the test moves. */
 class Anna {
   nowMs = 0;
@@ -57,23 +71,15 @@ class Anna {
 
   /** @param leader the last primary; then it is no dry run */
   async run(kind: ElectionKind, leader?: LeaderEntry): Promise<Decision> {
-    const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
     const revisions = { config: 1, leader: 0, term: 0, planned: 0 };
     return await this.#candidacy.run({
+      ...contextOfAnna,
       kind,
       dryRun: leader === undefined,
       state: { config, leader, planned: undefined, revisions },
-      self: members[0] as GroupMember,
       local: { position: () => ({ promisedTerm: 0, durable: { term: 1, txId: 1 } }) } as unknown as MemberDatabase,
       store: {} as GroupStore,
       peers: { requestView: unreachable } as unknown as GroupPeers,
-      silentMs: 1_500,
-      hasConfirmedPrimary: false,
-      hasLostLease: () => false,
-      askPurpose: undefined,
-      slackMs: 0,
-      lease: () => undefined,
-      onAcquired: () => {},
     });
   }
 }
@@ -135,7 +141,6 @@ class AsyncGroup {
 
   /** Returns the outcome, followed by the number of lost transactions and a plus if more may be lost. */
   async elect({ kind = 'failover', own, answers = {}, arePromisesLost, isFetchFailing }: Attempt): Promise<string> {
-    const unreachable = () => Promise.reject(new QuorateError('UNAVAILABLE', 'nobody is there'));
     const positionOf = async ({ nodeId }: GroupMember) => (answers[nodeId] ? at(answers[nodeId]) : await unreachable());
     let position = at(own);
     const nothing = async () => {};
@@ -154,23 +159,16 @@ class AsyncGroup {
     };
     const revisions = { config: 1, leader: 1, term: 1, planned: 0 };
     const { refusal, mayLose, isLossUnknown } = await this.#candidacy.run({
+      ...contextOfAnna,
       kind,
       dryRun: false,
       state: { config: this.config, leader: this.leader, planned: undefined, revisions },
-      self: members[0] as GroupMember,
       local: local as unknown as MemberDatabase,
       store: { acquire: async () => 9, resign } as unknown as GroupStore,
       peers: {
         requestView: async (member: GroupMember) => ({ position: await positionOf(member) }),
         requestPromise: arePromisesLost ? unreachable : positionOf,
       } as unknown as GroupPeers,
-      silentMs: 1_500,
-      hasConfirmedPrimary: false,
-      hasLostLease: () => false,
-      askPurpose: undefined,
-      slackMs: 0,
-      lease: () => undefined,
-      onAcquired: () => {},
     });
     return `${refusal?.rule ?? 'elected'} ${mayLose}${isLossUnknown ? '+' : ''}`;
   }
