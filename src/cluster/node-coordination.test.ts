@@ -307,3 +307,14 @@ test('a primary stops waiting for a silent target of its switchover when the lea
   assert.equal(failure?.code, 'UNAVAILABLE');
   assert.match(membership.primary?.member.name ?? '', /^(anna|bert)$/);
 });
+
+test('a node that resigns from a group which it has left does not claim to know the end of its log', async () => {
+  const cluster = await Cluster.start({ automatic: false });
+  const store = new GroupStore(cluster.coordinator, 'left');
+  const withLease = { lease: { leaseMs: 1_500, epoch: 1 }, tipTxId: 7, atMs: 0 };
+  const term = await store.create({ ...cluster.config, database: 'left' }, 'anna', undefined, withLease);
+  await cluster.node('anna').coordination.resignFrom('left');
+  const { leader } = await store.read();
+  assert.equal(leader?.resigned, true);
+  assert.deepEqual(leader.predecessor, { nodeId: 'anna', term, tipTxId: 7, isFinal: false });
+});
