@@ -6,6 +6,7 @@ import type {
   Writer,
 } from '../database/interface.ts';
 import { type ConnectionSettings, pragmaOf, type Statement } from '../sqlite/interface.ts';
+import { processGate } from './better-sqlite3/process-gate.ts';
 
 /** Writes with the pragmas set on one handle, so that the handle behaves like a SQLite connection. */
 export class HandleWriter implements Writer {
@@ -18,6 +19,8 @@ export class HandleWriter implements Writer {
   }
 
   transact(statements: readonly Statement[], options?: TransactOptions): Promise<TransactResult> {
+    // The program may also have files open through a drop-in.
+    processGate().awaitEarlierWrites();
     const { pragmas } = this.#settings;
     this.#settings.applyPragmasOf(statements);
     return this.#writer.transact(statements, pragmas === undefined ? options : { ...options, pragmas });
@@ -35,6 +38,15 @@ export class HandleWriter implements Writer {
           this.#settings.set(pragma, { inTransaction: true });
         }
         return transaction.run(statement, runOptions);
+      },
+      commit: async (key) => {
+        try {
+          processGate().awaitEarlierWrites();
+        } catch (error) {
+          await transaction.rollback();
+          throw error;
+        }
+        return await transaction.commit(key);
       },
     };
   }

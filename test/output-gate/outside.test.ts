@@ -1,4 +1,7 @@
-/** Everything that anybody has seen of a web application survives, whatever happens to its instances. Each starts with an empty disk. */
+/**
+ * Everything that anybody has seen of a web application survives, whatever happens to its instances, and what survives is a prefix of its
+ * writes over all files. Each instance starts with an empty disk.
+ */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
@@ -22,11 +25,24 @@ const { certificate: cert, privateKey: key } = await issueCertificate(authority,
 /** The seven servers of the application, and the webhook. */
 const channelCount = 8;
 const retryMs = 200;
+const files = ['app.db', 'archive.db', 'jobs.db'];
 
 const serversOf = ({ output }: Container) =>
   [...output.matchAll(/^serves (.*) at (.*)$/gm)].map(([, name = '', url = '']) => ({ name, url }));
 
-async function openWorld(t: TestContext, { lacksHooks = false } = {}) {
+async function notesOf(container: Container): Promise<Set<string>> {
+  return new Set((await (await fetch(`${serversOf(container)[0]?.url}/all`)).text()).split(',').filter(Boolean));
+}
+
+/** The notes that have survived without the write before them. */
+function notesAfterGaps(notes: ReadonlySet<string>): string[] {
+  return [...notes].filter((note) => {
+    const [run, number] = note.split(':');
+    return number !== '1' && !notes.has(`${run}:${Number(number) - 1}`);
+  });
+}
+
+async function openWorld(t: TestContext, { lacksHooks = false, files = ['app.db'] } = {}) {
   const containers: Container[] = [];
   t.after(() => Promise.all(containers.map((container) => container.kill())));
   const fixture = await BucketFixture.open(t, { delayMs: [20, 120] });
@@ -54,12 +70,19 @@ async function openWorld(t: TestContext, { lacksHooks = false } = {}) {
   };
   const start = async () => {
     const name = `instance-${containers.length}`;
-    const options = { tls: { cert, key }, webhookUrl, lacksHooks, callsFunction: random.chance(0.3) };
+    const choices = { callsFunction: random.chance(0.3), seed: random.int(1, 1e9) };
+    const options = { tls: { cert, key }, webhookUrl, lacksHooks, files, ...choices };
     const fastPathsOff = (firstSeed + containers.length) % 2 === 0 ? 'commit-delay' : '';
     const edit = () => `process.env.${fastPathsVariable} = '${fastPathsOff}';
       (await import('${import.meta.resolve('./web-app.ts')}')).runWebApp(${JSON.stringify(options)})`;
-    const settings = { 'output-gate': true, 'node-name': name };
-    const container = await Container.start(t, fixture, name, { edit, settings });
+    const variables = {
+      QUORATE_BACKUP_TO: await fixture.urlFor(name),
+      QUORATE_COORDINATOR: 'bucket',
+      QUORATE_OUTPUT_GATE: 'true',
+      QUORATE_NODE_NAME: name,
+      ...(files.length > 1 && { QUORATE_ROOT: '.' }),
+    };
+    const container = await Container.start(t, fixture, name, { edit, variables });
     containers.push(container);
     for (const server of serversOf(container)) {
       void visit(container, server.name, server.url);
@@ -76,16 +99,16 @@ async function openWorld(t: TestContext, { lacksHooks = false } = {}) {
   };
   const channelsWithLosses = async (container: Container) => {
     const earlier = structuredClone(seen);
-    const kept = new Set((await (await fetch(`${serversOf(container)[0]?.url}/all`)).text()).split(','));
+    const kept = await notesOf(container);
     return [...earlier].filter(([, notes]) => [...notes].some((text) => !kept.has(text))).map(([channel]) => channel);
   };
   return { random, start, untilMoreIsSeen, channelsWithLosses };
 }
 
-test('what clients and a webhook have seen survives kills, suspensions, overlaps and outages', {
+test('kills, suspensions, overlaps and outages keep all that was seen, and a prefix of the writes to three files', {
   skip: s3ServerMissing,
 }, async (t) => {
-  const { random, start, untilMoreIsSeen, channelsWithLosses } = await openWorld(t);
+  const { random, start, untilMoreIsSeen, channelsWithLosses } = await openWorld(t, { files });
   const faults = ['kill', 'stop', 'suspend', 'overlap', 'silent', 'refusing'] as const;
   const order = new Map(faults.map((fault) => [fault, random.next()]));
   let current = await start();
@@ -108,6 +131,7 @@ test('what clients and a webhook have seen survives kills, suspensions, overlaps
     await untilMoreIsSeen(40);
     await container.kill();
     assert.deepEqual(await channelsWithLosses(current.container), [], fault);
+    assert.deepEqual(notesAfterGaps(await notesOf(current.container)), [], fault);
   }
 });
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
+import http2 from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { maxHoldMs } from '../../src/database/interface.ts';
@@ -158,12 +159,73 @@ for (const hasGate of [false, true]) {
   });
 }
 
+test('an HTTP/2 session from before the first open makes writes block only while it is used', options, async (t) => {
+  const server = http2.createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.after(() => server.close());
+  const prelude = `await new Promise((resolve) => {
+    globalThis.session = ${builtin('http2')}.connect('http://127.0.0.1:${(server.address() as AddressInfo).port}', resolve);
+  })`;
+  const { app, file, stopUploads, untilUploading } = await (await machines(t))('one', { prelude });
+  let resume = stopUploads();
+  await app.run(write('1'));
+  const arrived = once(server, 'stream');
+  const requested = app.run(
+    `globalThis.closed = new Promise((resolve) => session.request().resume().on('close', resolve)); 0`,
+  );
+  await untilUploading();
+  assert.equal(await Promise.race([arrived, requested, 'held']), 'held');
+  resume();
+  const [[stream]] = await Promise.all([arrived, requested]);
+
+  resume = stopUploads();
+  const written = app.run(write('2'));
+  await untilUploading();
+  assert.equal(usePlain(file), '1');
+  resume();
+  await written;
+
+  stream.respond({}, { endStream: true });
+  await app.run('closed');
+  stopUploads();
+  assert.equal(await app.run(write('3') + read), '1,2,3');
+  assert.doesNotMatch(app.takePrinted(), /Writes block/);
+});
+
+const insert = "'INSERT INTO note VALUES (2)'";
+
+/** Each writes to `db`, whose uploads are stopped, and then to another database. */
+const laterWrites = {
+  'a statement': `${write('1')} other.exec(${insert})`,
+  'a transaction that began earlier': `other.exec('BEGIN'); other.exec(${insert}); ${write('1')} other.exec('COMMIT')`,
+  'a function that a statement calls': `db.function('audit', () => other.exec(${insert}) && 3); ${write('1')} ${write('audit()')}`,
+  'the library': `${write('1')} await library.run(${insert})`,
+  'a transaction of the library': `await library.transaction(async (tx) => { await tx.run(${insert}); ${write('1')} })`,
+};
+
+test('a write waits until the earlier ones to other files are acknowledged', options, async (t) => {
+  const { app, file, toBucket, stopUploads } = await (await machines(t))('one');
+  await app.run(`(async () => {
+    globalThis.other = new Database('${file}-other.db').exec('PRAGMA journal_mode = WAL; ${createTable}');
+    const { Quorate } = await import('${import.meta.resolve('../../src/embedded/interface.ts')}');
+    globalThis.library = await (await Quorate.open({ directory: '${file}-library' })).openOrCreate('notes');
+    await library.exec('${createTable}');
+  })()`);
+  for (const [name, code] of Object.entries(laterWrites)) {
+    const resume = stopUploads();
+    let isResumed = false;
+    const written = app.run(`(async () => { ${code} })()`).then(() => isResumed);
+    // A write that does not wait needs less time than the first attempt of the upload.
+    await until('the upload is repeated', () => toBucket.heldRequests.length > 1);
+    isResumed = true;
+    resume();
+    assert.equal(await written, true, name);
+    await app.run('db.durable()');
+  }
+});
+
 const obstacles = {
-  'TLS bypasses the hook': `${builtin('tls')}.TLSSocket.prototype._write = ${builtin('net')}.Socket.prototype._write`,
-  'an HTTP/2 session is older': `await new Promise((resolve) => {
-    const server = ${builtin('http2')}.createServer();
-    server.listen(0, '127.0.0.1', () => ${builtin('http2')}.connect('http://127.0.0.1:' + server.address().port, resolve));
-  })`,
+  'TLS bypasses the hook': `${builtin('tls')}.TLSSocket.prototype._writeGeneric = ${builtin('net')}.Socket.prototype._writeGeneric`,
   'another process has the file open': '',
 };
 

@@ -11,6 +11,7 @@ import fastify from 'fastify';
 import { Hono } from 'hono';
 import { WebSocketServer } from 'ws';
 import { Database } from '../application-files/workplace.ts';
+import { RandomSource } from '../random-source.ts';
 
 export interface WebAppOptions {
   readonly tls: { readonly cert: string; readonly key: string };
@@ -19,31 +20,62 @@ export interface WebAppOptions {
   readonly lacksHooks: boolean;
   /** Whether the writes call a function, which brings the writer to the program's thread. */
   readonly callsFunction: boolean;
+  readonly files: readonly string[];
+  /** Chooses the file of each write. */
+  readonly seed: number;
 }
+
+type Connection = InstanceType<typeof Database>;
 
 /** Returns notes, separated by commas. */
 type Answer = (route: string) => string;
 
-function openNotes({ webhookUrl, lacksHooks, callsFunction }: WebAppOptions): Answer {
-  const { _write, _writev } = net.Socket.prototype;
-  const db = new Database('app.db').function('uuid', () => randomUUID());
+/** Runs an insert in one of the ways in which programs commit. */
+const commitStyles = [
+  (_db: Connection, insert: () => string) => insert(),
+  (db: Connection, insert: () => string): string => db.transaction(insert)(),
+];
+
+/** Each note is `RUN:NUMBER`. The numbers count the writes of a run over all files, and a failed write begins another run. */
+function openNotes({ webhookUrl, lacksHooks, callsFunction, files, seed }: WebAppOptions): Answer {
+  const writeGeneric = Reflect.get(net.Socket.prototype, '_writeGeneric');
+  const connections = files.map((file) => new Database(file).function('same', (text: unknown) => text));
   if (lacksHooks) {
-    Object.assign(net.Socket.prototype, { _write, _writev });
+    Reflect.set(net.Socket.prototype, '_writeGeneric', writeGeneric);
   }
   process.on('SIGTERM', () => {
-    db.close();
+    for (const db of connections) {
+      db.close();
+    }
     process.exit();
   });
-  db.exec('PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS note (text)');
-  const query = (sql: string) => db.prepare(sql).pluck().all().join();
+  for (const db of connections) {
+    db.exec('PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS note (text)');
+  }
+  const query = (db: Connection, sql: string, ...values: string[]) => db.prepare(sql).pluck().all(values).join();
+  const random = new RandomSource(seed);
+  let current = random.pick(connections);
+  let run = { id: randomUUID(), count: 0 };
+  const write = () => {
+    current = random.chance(0.3) ? random.pick(connections) : current;
+    const sql = `INSERT INTO note VALUES (${callsFunction ? 'same(?)' : '?'}) RETURNING text`;
+    run.count += 1;
+    try {
+      return random.pick(commitStyles)(current, () => query(current, sql, `${run.id}:${run.count}`));
+    } catch (error) {
+      run = { id: randomUUID(), count: 0 };
+      throw error;
+    }
+  };
   let cached = '';
   return (route) => {
     if (route === 'write') {
-      cached = query(`INSERT INTO note VALUES (${callsFunction ? 'uuid()' : 'hex(randomblob(16))'}) RETURNING text`);
+      cached = write();
       fetch(`${webhookUrl}/${cached}`).catch(() => {});
     }
     const limit = { newest: 3, all: -1 }[route];
-    return limit === undefined ? cached : query(`SELECT text FROM note ORDER BY rowid DESC LIMIT ${limit}`);
+    const newest = `SELECT text FROM note ORDER BY rowid DESC LIMIT ${limit}`;
+    return limit === undefined ? cached : connections.map((db) => query(db, newest)).join();
   };
 }
 

@@ -18,6 +18,7 @@ import {
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
 import type { OwnWriter } from './own-writer.ts';
+import { processGate } from './process-gate.ts';
 
 export interface ConnectionWriterOptions {
   /** To the node, which finds the writer wherever it is. */
@@ -27,6 +28,8 @@ export interface ConnectionWriterOptions {
   readonly clock: Clock;
   /** Whether writes may return while they are provisional. */
   readonly isGated: boolean;
+  /** Whether the program has another file open, to which its functions could write. */
+  readonly hasOtherFiles: () => boolean;
   /** How long a write waits for the lock now, in milliseconds. */
   readonly timeoutMs: () => number;
   /** The functions that a statement calls, in lower case. */
@@ -75,7 +78,7 @@ export class ConnectionWriter {
   transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
     const { ownWriter, isGated } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
-    this.#receiveAcknowledgements();
+    this.#receiveAcknowledgements(statement.sql);
     const send: Send<StatementResult> = (writer, lockTimeoutMs) =>
       writer.transact(statement, { pragmas, lockTimeoutMs, isGated });
     if (ownWriter.isHere) {
@@ -112,7 +115,7 @@ export class ConnectionWriter {
 
   run({ writer, number }: WriteTransaction, statement: Statement): StatementResult {
     this.#requireFunctions(writer, statement.sql);
-    this.#receiveAcknowledgements();
+    this.#receiveAcknowledgements(statement.sql);
     return writer.run(number, statement);
   }
 
@@ -128,10 +131,15 @@ export class ConnectionWriter {
   }
 
   /** The event loop does not run between synchronous statements, so readers and replicas would wait until the last one. */
-  #receiveAcknowledgements(): void {
-    const { ownWriter, positions } = this.#options;
-    if (positions.hasProvisional) {
-      ownWriter.receiveAcknowledgements();
+  #receiveAcknowledgements(nextSql: string): void {
+    const { ownWriter, positions, hasOtherFiles } = this.#options;
+    if (!positions.hasProvisional) {
+      return;
+    }
+    ownWriter.receiveAcknowledgements();
+    // A function that writes to another file waits for this one, whose writer receives nothing in the middle of a statement.
+    if (this.hasFunctions && hasOtherFiles() && this.#calledIn(nextSql) !== undefined) {
+      processGate().awaitEarlierWrites();
     }
   }
 

@@ -111,6 +111,10 @@ function connect(location: FileLocation, options: FileOptions): Engine {
   if (isNew && staysPlain(location, settings, options)) {
     return openPlain(location, timeoutMs);
   }
+  if (isNew) {
+    // Creating a database is a write too.
+    processGate().awaitEarlierWrites();
+  }
   rememberLink(location);
   holder[registry] ??= new OpenFiles(BlockingHost.start(clock, { hasBucket: settings.restoresFiles }));
   try {
@@ -289,6 +293,7 @@ class OpenFiles {
         liveness: this.#host.client.liveness,
         awaitContent,
         afterWrite,
+        hasOtherFiles: () => this.#nodes.size > 1 || files.size > 1,
         onClosed,
       });
     files.set(request.file, file);

@@ -24,6 +24,8 @@ interface OpenFileOptions {
   /** Waits until a replica whose file was set aside has its content again. @throws QuorateError UNAVAILABLE */
   readonly awaitContent: (formerTxId: number) => void;
   readonly afterWrite: () => void;
+  /** Whether this thread has other files open. */
+  readonly hasOtherFiles: () => boolean;
   /** Called when the last connection was closed. */
   readonly onClosed: () => void;
 }
@@ -62,6 +64,7 @@ export class OpenFile {
         pragmas: new ConnectionPragmas(new ConnectionSettings((message) => process.emitWarning(message)), options),
         attach: () => this.#attach(),
         beforeWrite: () => this.#adopted?.beforeWrite(),
+        beforeCommit: () => processGate().awaitEarlierWrites({ except: this.#options.request.file }),
         afterWrite: () => this.#afterWrite(),
         onFileChanged: () => this.#takeOver(),
         filePragmas: new FilePragmas({
@@ -86,7 +89,7 @@ export class OpenFile {
   }
 
   #attach(): EngineAttachment {
-    const { node, opened, writers, clock } = this.#options;
+    const { node, opened, writers, clock, hasOtherFiles } = this.#options;
     const { name } = opened;
     if (this.#positions?.get('replaced') === 1) {
       this.#options.awaitContent(this.#positions.get('applied'));
@@ -109,7 +112,7 @@ export class OpenFile {
       positions,
       beforeOpen: () => (isGated && processGate().holdsOutput ? undefined : gate.passSync(() => {})),
       hasCurrentPositions: attachment.isJoined !== true,
-      writing: { channel, ownWriter: this.#ownWriter, positions, clock, isGated },
+      writing: { channel, ownWriter: this.#ownWriter, positions, clock, isGated, hasOtherFiles },
       // The node of another process learns of it from the end of the channel, which must arrive before a close.
       detach: () => (attachment.isJoined ? node.request('detach', { name }) : node.notify('detach', { name })),
     };

@@ -46,12 +46,14 @@ export function processGate(): ProcessGate {
 }
 
 export class ProcessGate {
-  /** Each file has a suspension of its gate if output cannot be held. */
+  /** Each file has a suspension of its gate while output cannot be held. */
   readonly #files = new Map<GatedFile, Disposable | undefined>();
   /** Oldest first. Output with the same tickets shares a hold, so there are no more of them than provisional transactions. */
   readonly #holds: PendingHold[] = [];
   readonly #schedule = new Schedule(timers);
-  #mode: 'unused' | 'holding' | 'blocking' = 'unused';
+  #isInstalled = false;
+  /** Number of reasons for which output cannot be held now. */
+  #suspensionCount = 0;
   /** The tickets of the last wait that has timed out. */
   #overdue: readonly FileTicket[] = [];
   #isWaiting = false;
@@ -59,11 +61,11 @@ export class ProcessGate {
 
   /** Whether the program may see provisional transactions. */
   get holdsOutput(): boolean {
-    return this.#mode === 'holding';
+    return this.#isInstalled && this.#suspensionCount === 0;
   }
 
   add(file: GatedFile): void {
-    if (this.#mode === 'unused') {
+    if (!this.#isInstalled) {
       this.#install();
     }
     this.#files.set(file, this.holdsOutput ? undefined : file.gate.beginSuspension());
@@ -81,6 +83,18 @@ export class ProcessGate {
       this.#files.delete(file);
     }
     return isCommitted;
+  }
+
+  /**
+   * A commit is output too: its upload must not overtake those of earlier writes to other files, or a crash could keep it without them.
+   * So this blocks until they are acknowledged. The log of a file keeps its own writes in order.
+   * @throws QuorateError UNAVAILABLE after the time limit
+   */
+  awaitEarlierWrites({ except }: { readonly except?: string } = {}): void {
+    const tickets = this.#tickets().filter(({ of }) => of.file !== except);
+    if (tickets.length > 0 && !this.#waitSync(tickets)) {
+      throw overtakingWriteError(tickets);
+    }
   }
 
   /** Resolves when output of this moment may leave. @throws QuorateError COMMIT_IN_DOUBT after the time limit */
@@ -108,34 +122,46 @@ export class ProcessGate {
   }
 
   #install(): void {
-    this.#mode = 'holding';
+    this.#isInstalled = true;
     if (!isMainThread) {
-      this.#fallBack('a worker thread has opened the file, and cannot hold the output of other threads');
-      return;
+      return this.#fallBack('a worker thread has opened the file, and cannot hold the output of other threads');
     }
     try {
       holdNetworkOutput(
         () => this.#takeHold(),
-        () => {
-          if (!this.#fallBack('an HTTP/2 session is older than the first open file; open the file earlier')) {
-            // Nothing else keeps that session from sending its pending frames.
-            process.exit(1);
-          }
-        },
+        () => this.#suspend(),
       );
     } catch (error) {
       this.#fallBack(`output cannot be held on Node.js ${process.version}: ${asQuorateError(error).message}`);
     }
   }
 
-  /** Makes all later writes block, and waits for the earlier ones. Returns whether these are committed. */
-  #fallBack(reason: string): boolean {
-    this.#mode = 'blocking';
+  /** Makes all writes block. No file is open yet. */
+  #fallBack(reason: string): void {
+    this.#suspensionCount += 1;
     warnOnce(`Writes block in spite of output-gate, because ${reason}.`);
-    for (const [file, suspension] of this.#files) {
-      this.#files.set(file, suspension ?? file.gate.beginSuspension());
+  }
+
+  /** Makes writes block until the result is disposed of, and waits for the earlier ones. @throws QuorateError COMMIT_IN_DOUBT */
+  #suspend(): Disposable {
+    using suspension = new DisposableStack();
+    this.#countSuspensions(1);
+    suspension.defer(() => this.#countSuspensions(-1));
+    const tickets = this.#tickets();
+    if (!this.#waitSync(tickets)) {
+      throw unacknowledgedError(tickets);
     }
-    return this.#waitSync(this.#tickets());
+    return suspension.move();
+  }
+
+  #countSuspensions(change: number): void {
+    this.#suspensionCount += change;
+    for (const [file, suspension] of this.#files) {
+      if (this.holdsOutput) {
+        suspension?.[Symbol.dispose]();
+      }
+      this.#files.set(file, this.holdsOutput ? undefined : (suspension ?? file.gate.beginSuspension()));
+    }
   }
 
   #tickets(): FileTicket[] {
@@ -245,6 +271,17 @@ function unacknowledgedError(tickets: readonly FileTicket[]): QuorateError {
   return new QuorateError('COMMIT_IN_DOUBT', message, {
     hint: 'The output gate has sent nothing that depends on them. Start the program again.',
   });
+}
+
+function overtakingWriteError(tickets: readonly FileTicket[]): QuorateError {
+  const files = tickets.map(({ of }) => of.file).join(', ');
+  return new QuorateError(
+    'UNAVAILABLE',
+    `this write must follow earlier ones to ${files}, which are not acknowledged`,
+    {
+      hint: 'It has not been committed. Check the bucket or the replicas, and try again.',
+    },
+  );
 }
 
 export function unacknowledgedWritesError(file: string): QuorateError {

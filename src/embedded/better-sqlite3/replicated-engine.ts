@@ -67,6 +67,8 @@ export interface ReplicatedEngineOptions {
   readonly attach: () => EngineAttachment;
   /** Called before each transaction that writes. @throws when it must not */
   readonly beforeWrite: () => void;
+  /** Called before one commits. @throws when it must not yet */
+  readonly beforeCommit: () => void;
   /** Called when one has committed. */
   readonly afterWrite: () => void;
   /** Called when another program has written to the file. @throws if it cannot be used any more */
@@ -243,12 +245,13 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
   }
 
   #write(statement: Statement): StatementResult {
-    const { beforeWrite, afterWrite } = this.#options;
+    const { beforeWrite, beforeCommit, afterWrite } = this.#options;
     const transaction = this.#transaction;
     this.#followReplacement();
     if (transaction !== undefined) {
       return this.#inside(transaction, (writing) => this.#writer.run(writing, statement));
     }
+    beforeCommit();
     beforeWrite();
     const { pragmas } = this.pragmas.ofTransactions;
     this.pragmas.ofTransactions.transactionEnded();
@@ -385,6 +388,7 @@ export class ReplicatedEngine implements Engine, StatementOwner, SettingOwner, C
     if (transaction.writing === undefined) {
       return this.#end();
     }
+    this.#options.beforeCommit();
     try {
       transaction.writing.writer.commit(transaction.writing.number);
     } catch (error) {

@@ -8,3 +8,9 @@ export interface Hold {
 
 /** Returns what output of this moment must wait for, or undefined if it may leave. */
 export type TakeHold = () => Hold | undefined;
+
+/**
+ * For output that cannot be held: blocks until output may leave, and keeps it so until the result is disposed of.
+ * @throws Error if it may not leave
+ */
+export type SuspendGate = () => Disposable;

@@ -1,14 +1,19 @@
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import dgram from 'node:dgram';
 import { once } from 'node:events';
+import http from 'node:http';
 import http2 from 'node:http2';
 import net from 'node:net';
+import { Readable } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import tls from 'node:tls';
 import { RandomSource } from '../../../test/random-source.ts';
 import { seedRange } from '../../../test/seeds.ts';
+import { createAuthority, issueCertificate } from '../../tls/interface.ts';
+import { hasHeldOutput } from './held-sockets.ts';
 import type { Hold } from './hold.ts';
 import { holdNetworkOutput } from './network-hooks.ts';
 
@@ -43,19 +48,38 @@ async function listen(t: TestContext, server: net.Server): Promise<number> {
   return (server.address() as net.AddressInfo).port;
 }
 
-async function connect(t: TestContext) {
-  const server = net.createServer();
-  const near = net.connect({ port: await listen(t, server), host, noDelay: true });
-  const [[far]] = await Promise.all([once(server, 'connection'), once(near, 'connect')]);
-  t.after(() => [near.destroy(), far.destroy()]);
-  return { near, far: far as net.Socket };
-}
-
 /** TLS with a shared key, which needs no certificate. */
 const psk = Buffer.alloc(32, 1);
 const ciphers = 'PSK+HIGH';
 const serverTls = { ciphers, pskCallback: () => psk };
 const clientTls = { ciphers, pskCallback: () => ({ psk, identity: 'test' }), checkServerIdentity: () => undefined };
+
+async function connect(t: TestContext, { isSecure = false } = {}) {
+  const server = isSecure ? tls.createServer(serverTls) : net.createServer();
+  const options = { port: await listen(t, server), host, noDelay: true };
+  const near = isSecure ? tls.connect({ ...options, ...clientTls }) : net.connect(options);
+  const [[raw], [far]] = await Promise.all([
+    once(server, 'connection'),
+    once(server, isSecure ? 'secureConnection' : 'connection'),
+    once(near, isSecure ? 'secureConnect' : 'connect'),
+  ]);
+  t.after(() => [near.destroy(), far.destroy()]);
+  return { server, near, far: far as net.Socket, raw: raw as net.Socket };
+}
+
+/** Writes held data that completes at once, until the kernel takes no more of it. Returns its size. */
+async function fillKernel(socket: net.Socket): Promise<number> {
+  const data = Buffer.alloc(100_000);
+  for (let sizeBytes = data.length; ; sizeBytes += data.length) {
+    hold();
+    assert.ifError(await new Promise((resolve) => socket.write(data, resolve)));
+    settle();
+    await deliver();
+    if (hasHeldOutput(socket)) {
+      return sizeBytes;
+    }
+  }
+}
 
 test('each write and the end wait for the hold of their own time', async (t) => {
   const { near, far } = await connect(t);
@@ -117,6 +141,88 @@ test('a held socket has backpressure, and a failed hold ends it with its error a
   settle(error);
   assert.deepEqual(await once(near, 'error'), [error]);
   assert.equal(await text(far), '');
+});
+
+test('a response that is streamed while its output is held gets its drain', async (t) => {
+  const parts = Array.from({ length: 50 }, (_, index) => Buffer.alloc(65_536, index));
+  const server = http.createServer((_request, response) => {
+    hold();
+    Readable.from(parts).pipe(response);
+    void deliver().then(() => settle());
+  });
+  const [response] = await once(http.get({ host, port: await listen(t, server), agent: false }), 'response');
+  assert.ok((await buffer(response)).equals(Buffer.concat(parts)));
+});
+
+const endings = { 'a socket': [false, 'far'], TLS: [true, 'far'], 'the socket below TLS': [true, 'raw'] } as const;
+
+for (const [name, [isSecure, destroyed]] of Object.entries(endings)) {
+  test(`${name} closes at once, and a peer that has paused still gets the completed writes`, async (t) => {
+    const sockets = await connect(t, { isSecure });
+    const { server, near, far } = sockets;
+    const sizeBytes = await fillKernel(far);
+    hold();
+    far.write('last');
+    assert.equal(far.bytesWritten, sizeBytes + 4);
+    sockets[destroyed].destroy();
+    await Promise.all([once(far, 'close'), once(sockets.raw, 'close')]);
+    settle();
+    const serverClosed = once(server.close(), 'close');
+    assert.equal(await Promise.race([serverClosed, deliver()]), undefined, 'the program must not exit yet');
+    assert.equal((await buffer(near)).length, sizeBytes + 4);
+    await serverClosed;
+  });
+}
+
+test('destroying a socket cancels the write that waits, and its server does not wait for the peer', async (t) => {
+  const { server, near, far } = await connect(t);
+  const sizeBytes = await fillKernel(far);
+  const cancelled = new Promise((resolve) => far.write(Buffer.alloc(2_000_000), resolve));
+  far.destroy();
+  assert.equal(((await cancelled) as NodeJS.ErrnoException).code, 'ECANCELED');
+  await once(server.close(), 'close');
+  assert.equal((await buffer(near)).length, sizeBytes);
+});
+
+test('a socket can connect again while its former connection delivers', async (t) => {
+  const { server, near, far } = await connect(t);
+  hold();
+  near.write('first');
+  await once(near.destroy(), 'close');
+  near.connect((server.address() as net.AddressInfo).port, host).end('second');
+  const [next] = await once(server, 'connection');
+  settle();
+  assert.deepEqual([await text(far), await text(next)], ['first', 'second']);
+});
+
+test('a callback that waits keeps its asynchronous context', async (t) => {
+  const { near, far } = await connect(t);
+  const storage = new AsyncLocalStorage();
+  far.resume();
+  hold();
+  const seen = storage.run('request', () => {
+    return new Promise((resolve) => near.write(Buffer.alloc(2_000_000), () => resolve(storage.getStore())));
+  });
+  settle();
+  assert.equal(await seen, 'request');
+});
+
+test('a held request never reaches a server whose certificate is refused', async (t) => {
+  const validity = { nowMs: Date.now(), ttlMs: 86_400_000 };
+  const authority = await createAuthority({ ...validity, commonName: 'unknown' });
+  const { certificate: cert, privateKey: key } = await issueCertificate(authority, [host], validity);
+  let received = '';
+  const server = tls.createServer({ cert, key }, (socket) => socket.on('data', (data) => (received += data)));
+  const near = tls.connect(await listen(t, server), host);
+  const refused = once(near, 'error');
+  hold();
+  near.write('password');
+  const [raw] = await once(server, 'connection');
+  const closed = once(raw, 'close');
+  await refused;
+  settle();
+  await closed;
+  assert.equal(received, '');
 });
 
 test('a refused connection reports its own error', async (t) => {
@@ -183,8 +289,26 @@ test('datagrams are held, and dropped if their hold fails', async () => {
   for (const message of ['lost', 'kept']) {
     hold();
     socket.send(message, socket.address().port, host);
+    await deliver();
   }
   settle(new Error('too late'));
   settle();
   assert.equal(String((await once(socket, 'message'))[0]), 'kept');
+});
+
+test('a held datagram is checked at once, and arrives although its buffer is reused and its socket closed', async () => {
+  await using receiver = dgram.createSocket('udp4').bind(0, host);
+  await once(receiver, 'listening');
+  const sender = dgram.createSocket('udp4');
+  sender.connect(receiver.address().port, host);
+  await once(sender, 'connect');
+  const data = Buffer.from('kept');
+  hold();
+  assert.throws(() => sender.send(1 as never), { code: 'ERR_INVALID_ARG_TYPE' });
+  const sent = new Promise((resolve) => sender.send(data, (...result) => resolve(result)));
+  data.fill(0);
+  const closed = once(sender.close(), 'close');
+  settle();
+  assert.deepEqual([String((await once(receiver, 'message'))[0]), await sent], ['kept', [null, 4]]);
+  await closed;
 });

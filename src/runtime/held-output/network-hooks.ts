@@ -4,14 +4,13 @@ import process from 'node:process';
 import { holdDatagrams } from './held-datagrams.ts';
 import { holdHttp2 } from './held-http2.ts';
 import { hasHeldOutput, holdSockets } from './held-sockets.ts';
-import type { Hold, TakeHold } from './hold.ts';
+import type { Hold, SuspendGate, TakeHold } from './hold.ts';
 
 /**
  * From now on, whatever this thread sends waits for the hold of its time. Call this once.
- * @param onEarlierSession see `holdHttp2`
  * @throws Error if some output would not wait
  */
-export function holdNetworkOutput(takeHold: TakeHold, onEarlierSession: () => void): void {
+export function holdNetworkOutput(takeHold: TakeHold, suspendGate: SuspendGate): void {
   let probe: Hold | undefined = { state: 'held', listeners: new Set() };
   try {
     holdSockets(() => probe ?? takeHold());
@@ -19,7 +18,7 @@ export function holdNetworkOutput(takeHold: TakeHold, onEarlierSession: () => vo
   } finally {
     probe = undefined;
   }
-  holdHttp2(onEarlierSession);
+  holdHttp2(suspendGate);
   holdDatagrams(takeHold);
 }
 
@@ -34,8 +33,8 @@ function checkSockets(): void {
     response.assignSocket(socket);
     response.end('probe');
   });
-  const methods = ['write', 'end', '_write', '_writev', '_final', '_destroy'] as const;
-  if (methods.some((name) => TLSSocket.prototype[name] !== net.Socket.prototype[name])) {
+  const methods = ['write', 'end', '_write', '_writev', '_writeGeneric', '_final', '_destroy'];
+  if (methods.some((name) => Reflect.get(TLSSocket.prototype, name) !== Reflect.get(net.Socket.prototype, name))) {
     throw new Error('TLS bypasses the hook');
   }
 }

@@ -1,0 +1,58 @@
+/**
+ * An HTTP/2 session that was connected before the hooks writes to a native handle, and cannot be moved to the adapter of held-http2.ts.
+ * `fetch()` keeps such a session for each server. So nothing may be provisional while one of its streams is open.
+ */
+import type { Http2Session, Http2Stream } from 'node:http2';
+import type { Socket } from 'node:net';
+import process from 'node:process';
+import type { SuspendGate } from './hold.ts';
+import { symbolProperty } from './socket-internals.ts';
+
+/** Node.js publishes to these channels before it sends anything for the event. */
+const streamChannels = [
+  'http2.client.stream.created',
+  'http2.client.stream.bodyChunkSent',
+  'http2.server.stream.created',
+  'http2.server.stream.finish',
+];
+
+export interface EarlierSessionsOptions {
+  readonly Session: new () => Http2Session;
+  readonly isAdapted: (session: Http2Session) => boolean;
+  readonly suspendGate: SuspendGate;
+}
+
+/** Suspends the gate for each open stream of a session that is not adapted, from now on. */
+export function watchEarlierSessions({ Session, isAdapted, suspendGate }: EarlierSessionsOptions): void {
+  const watched = new WeakSet<Http2Stream>();
+  const watch = (stream: Http2Stream) => {
+    const { session } = stream;
+    if (session === undefined || session.connecting || isAdapted(session) || watched.has(stream)) {
+      return;
+    }
+    watched.add(stream);
+    try {
+      const suspension = suspendGate();
+      stream.once('close', () => suspension[Symbol.dispose]());
+    } catch (error) {
+      // Nothing else keeps the session from sending its pending frames.
+      (symbolProperty(session, 'socket') as Socket).destroy(error as Error);
+    }
+  };
+  const { subscribe } = process.getBuiltinModule('node:diagnostics_channel');
+  for (const name of streamChannels) {
+    subscribe(name, (message) => watch((message as { readonly stream: Http2Stream }).stream));
+  }
+  for (const owner of Reflect.get(process, '_getActiveHandles').call(process)) {
+    // The key under which a socket has its session is not reliable.
+    const values = Reflect.ownKeys(owner).map((key) => Object.getOwnPropertyDescriptor(owner, key)?.value);
+    for (const stream of values.filter((value) => value instanceof Session).flatMap(openStreamsOf)) {
+      watch(stream);
+    }
+  }
+}
+
+function openStreamsOf(session: Http2Session): Http2Stream[] {
+  const { streams } = symbolProperty(session, 'state') as { readonly streams: Map<number, Http2Stream> };
+  return [...streams.values()];
+}
