@@ -75,6 +75,7 @@ const seededTests = [
   'test/simulation/simulation.test.ts',
   'test/simulation/output-gate.test.ts',
   'test/simulation/bucket',
+  'test/output-gate/transparency',
   'test/random-sessions/upserts.test.ts',
   'test/paths/fast-paths.test.ts',
 ];
