@@ -89,11 +89,18 @@ export class SendBuffer {
   /** Call this before the socket is destroyed. What has completed is still delivered, unless the program resets the connection. */
   abandon(): void {
     const socket = this.#socket;
+    const { length } = this.#unsent;
     if (this.#sizeBytes === 0 || socket.resetAndClosing === true || socket._handle === null) {
-      return this.#close();
+      this.#close();
+    } else {
+      this.#takeOverConnection();
     }
+    socket._pendingData = { length };
+  }
+
+  #takeOverConnection(): void {
     // A program that exits when its server has closed must not cut off what it believes to be sent. An aborted transfer delays nothing.
-    this.#socket = detachConnection(socket, { keepsServerOpen: socket.writableLength === 0 });
+    this.#socket = detachConnection(this.#socket, { keepsServerOpen: this.#socket.writableLength === 0 });
     this.#linger = setTimeout(() => this.#close(), lingerMs).unref();
     this.#failWaiting();
     this.#options.onLeft();
