@@ -11,5 +11,6 @@ export * from './generated/quorate/v1/publications.ts';
 export * from './generated/quorate/v1/query.ts';
 export * from './generated/quorate/v1/recovery.ts';
 export * from './generated/quorate/v1/replication.ts';
+export * from './generated/quorate/v1/request-fields.ts';
 export * from './generated/quorate/v1/users.ts';
 export * from './generated/quorate/v1/verification.ts';
