@@ -26,7 +26,12 @@ const maximumInteger = 2n ** 63n - 1n;
 const maxParameters = 32_766;
 
 /** Lists the parameters of a statement in SQLite's numbering, up to the first invalid one, which SQLite reports. */
-export const listParameters: (sql: string) => ParameterList = cachedByText(parseParameters);
+export const listParameters: (sql: string) => ParameterList = cachedByText(parseParameters, hasFewParameters);
+
+/** False if a text may have far more parameters than characters, as `SELECT ?32766` has. A cache of such texts would fill the heap. */
+export function hasFewParameters(sql: string): boolean {
+  return !/\?\d{3}/.test(sql);
+}
 
 function parseParameters(sql: string): ParameterList {
   const names: (string | null)[] = [];

@@ -22,7 +22,7 @@ import {
   verbOf,
 } from '../../sql-text/interface.ts';
 import type { Statement, StatementKind } from '../driver/types.ts';
-import { listParameters, type ParameterList } from '../driver/value-binding.ts';
+import { hasFewParameters, listParameters, type ParameterList } from '../driver/value-binding.ts';
 import { isInternalName } from '../tables/internal-schema.ts';
 import { isClientScopedPragma, isContentPragma, isReadPragma } from './pragmas.ts';
 
@@ -50,13 +50,15 @@ export interface StatementText {
 }
 
 /** Describes each statement of a text. Omits comments and empty statements. */
-export const readStatements: (text: string) => readonly StatementText[] = cachedByText((text) =>
-  splitStatements(text).map(readStatement),
+export const readStatements: (text: string) => readonly StatementText[] = cachedByText(
+  (text) => splitStatements(text).map(readStatement),
+  hasFewParameters,
 );
 
 /** Describes the only statement of a text. @throws QuorateError INVALID_ARGUMENT if there is none, or more than one */
-export const readSingleStatement: (text: string) => StatementText = cachedByText((text) =>
-  readStatement(singleStatement(text)),
+export const readSingleStatement: (text: string) => StatementText = cachedByText(
+  (text) => readStatement(singleStatement(text)),
+  hasFewParameters,
 );
 
 /** Describes one statement, as `splitStatements` returns it. */
