@@ -82,10 +82,15 @@ export function requestOf(message: Buffer): number | undefined {
   return message[0] === mark && message.length >= lengthBytes ? message.readUInt32LE(1) : undefined;
 }
 
+/** The number of values that a read announces. */
+export function valueCountOf(message: Buffer): number {
+  return message.length < readHeadBytes ? 0 : message.readUInt16LE(33);
+}
+
 /** Decodes a read. An INTEGER becomes a bigint. @throws QuorateError PROTOCOL_ERROR */
 export function decodeRead(message: Buffer): BinaryRead {
   const reader = new MessageReader(message, readHeadBytes);
-  const values = reader.values(message.readUInt16LE(33), true);
+  const values = reader.values(valueCountOf(message), true);
   reader.end();
   return {
     requestId: message.readUInt32LE(1),

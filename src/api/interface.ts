@@ -8,6 +8,7 @@ export {
   encodeRows,
   requestOf,
   type UndecodedRows,
+  valueCountOf,
 } from './binary-read.ts';
 export { type ChangeFeed, iterateChanges } from './change-iteration.ts';
 export { TextBytes } from './change-messages.ts';

@@ -25,6 +25,26 @@ const requestStreams: ReadonlySet<string> = new Set(
     .map(({ path }) => path),
 );
 
+/** Private members of a call in gRPC. */
+interface GrpcCall {
+  readonly stream: ServerHttp2Stream;
+  /** Ends the call for its handler; gRPC then ignores what arrives. */
+  notifyOnCancel(): void;
+}
+
+const admitted = new WeakMap<ServerHttp2Stream, { readonly user: string; call?: GrpcCall }>();
+
+/** Links a call of gRPC to its admission. Returns the user whose token it had; empty for a login. */
+export function claimAdmission(grpcCall: object): string {
+  const call = grpcCall as GrpcCall;
+  assertInvariant('stream' in call && 'notifyOnCancel' in call, 'a call of gRPC has a stream, and can be cancelled');
+  const admission = admitted.get(call.stream);
+  if (admission !== undefined) {
+    admission.call = call;
+  }
+  return admission?.user ?? '';
+}
+
 type Serve = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, ...more: unknown[]) => void;
 
 /**
@@ -47,7 +67,9 @@ export function admitCalls(context: RpcContext, server: Http2Server): void {
         const origin = { address: stream.session?.socket.remoteAddress, userAgent: headers['user-agent'] };
         const { user } = context.node.authenticator.authenticate(authorization, forwardedUser?.toString(), origin);
         acceptPeer(context, stream.session, user);
+        admitted.set(stream, { user });
         countReceived(stream, {
+          maxMessageBytes: context.node.options.limits.maxMessageBytes,
           received: context.received.begin(user),
           isRequestStream: requestStreams.has(headers[':path'] ?? ''),
           refuse: (error) => interrupt(context, stream, error),
@@ -117,6 +139,8 @@ function limitLogin(
 
 /** Ends a call while its request arrives. */
 function interrupt(context: RpcContext, stream: ServerHttp2Stream, error: unknown): void {
+  // Otherwise gRPC would still decompress the data that was refused.
+  admitted.get(stream)?.call?.notifyOnCancel();
   if (stream.headersSent) {
     stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
   } else {
@@ -147,26 +171,35 @@ function refuse(context: RpcContext, stream: ServerHttp2Stream, error: unknown):
 /** Size of the head of a gRPC message: a flag and the length, https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md */
 const headBytes = 5;
 
-/** Measures the messages of a call, each as soon as its head has arrived: gRPC keeps it in memory until it is complete. */
+/** How many times as large data can become when it is decompressed, https://www.zlib.net/zlib_tech.html. */
+const maxCompressionRatio = 1032;
+
+/**
+ * Measures the messages of a call, each as soon as its head has arrived: gRPC keeps it in memory until it is complete. A compressed one
+ * counts as what it can become, because gRPC decompresses all that arrive at the same time.
+ */
 class Messages {
+  readonly #maxBytes: number;
   #missingHead = headBytes;
+  #isCompressed = false;
   #length = 0;
   #missing = 0;
 
-  /** Returns the size of the messages that begin and end with this data. */
-  add(chunk: Buffer): { readonly begun: number; readonly ended: number } {
-    let begun = 0;
-    let ended = 0;
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  get #size(): number {
+    return this.#isCompressed ? Math.min(this.#length * maxCompressionRatio, this.#maxBytes) : this.#length;
+  }
+
+  /** Returns the size of the messages that begin and end with this data; of those that end, the compressed ones apart. */
+  add(chunk: Buffer): { readonly begun: number; readonly ended: number; readonly endedCompressed: number } {
+    const sizes = { begun: 0, ended: 0, endedCompressed: 0 };
     for (let at = 0; at < chunk.length;) {
       if (this.#missingHead > 0) {
-        const isFlag = this.#missingHead === headBytes;
-        this.#length = isFlag ? 0 : this.#length * 256 + (chunk[at] as number);
-        this.#missingHead -= 1;
+        sizes.begun += this.#addToHead(chunk[at] as number);
         at += 1;
-        if (this.#missingHead === 0) {
-          this.#missing = this.#length;
-          begun += this.#length;
-        }
       } else {
         const part = Math.min(this.#missing, chunk.length - at);
         this.#missing -= part;
@@ -174,27 +207,45 @@ class Messages {
       }
       if (this.#missingHead === 0 && this.#missing === 0) {
         this.#missingHead = headBytes;
-        ended += this.#length;
+        sizes[this.#isCompressed ? 'endedCompressed' : 'ended'] += this.#size;
       }
     }
-    return { begun, ended };
+    return sizes;
+  }
+
+  /** Returns the size of the message if the byte completes its head; otherwise 0. */
+  #addToHead(byte: number): number {
+    if (this.#missingHead === headBytes) {
+      this.#isCompressed = byte === 1;
+      this.#length = 0;
+    } else {
+      this.#length = this.#length * 256 + byte;
+    }
+    this.#missingHead -= 1;
+    this.#missing = this.#length;
+    return this.#missingHead === 0 ? this.#size : 0;
   }
 }
 
 interface CountedCall {
   readonly received: ReceivedRequest;
   readonly isRequestStream: boolean;
+  readonly maxMessageBytes: number;
   /** Called when the user has too much; must end the call. */
   readonly refuse: (error: unknown) => void;
 }
 
 /** Counts what a call sends: a request until it is answered, or the unfinished message of a request stream. */
-function countReceived(stream: ServerHttp2Stream, { received, isRequestStream, refuse }: CountedCall): void {
-  const messages = new Messages();
+function countReceived(stream: ServerHttp2Stream, call: CountedCall): void {
+  const { received, isRequestStream, refuse } = call;
+  const messages = new Messages(call.maxMessageBytes);
+  // gRPC reads on only when it has decompressed and passed on the messages so far.
+  let decompressing = 0;
   const count = (chunk: Buffer) => {
     try {
-      const { begun, ended } = messages.add(chunk);
-      received.add(begun - (isRequestStream ? ended : 0));
+      const { begun, ended, endedCompressed } = messages.add(chunk);
+      received.add(begun - (isRequestStream ? ended + decompressing : 0));
+      decompressing = endedCompressed;
     } catch (error) {
       stream.off('data', count);
       received.end();

@@ -2,7 +2,7 @@
 import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js';
 import { QuorateError } from '../../errors/interface.ts';
 import {
-  ExecuteRequest,
+  type ExecuteRequest,
   ExecuteResponse,
   type ForwardRequest,
   type ForwardResponse,
@@ -21,7 +21,7 @@ import {
   type RpcContext,
   rpcSpan,
 } from './rpc.ts';
-import { MalformedRequest } from './served-calls.ts';
+import { grpcSender, RefusedRequest } from './served-calls.ts';
 
 type ForwardCall = ServerDuplexStream<ForwardRequest, ForwardResponse>;
 type Execute = Operation<ExecuteRequest, ExecuteResponse>;
@@ -68,7 +68,7 @@ class ForwardedRequests {
   }
 
   start(): void {
-    this.#call.on('data', (message: ForwardRequest | MalformedRequest) => this.#onMessage(message));
+    this.#call.on('data', (message: ForwardRequest | RefusedRequest) => this.#onMessage(message));
     this.#call.on('cancelled', () => this.#abort());
     this.#call.write({ id: 0, answer: { $case: 'ready', value: true } });
     this.#schedule.every(idleIntervalMs, () => this.#closeIfIdle());
@@ -83,11 +83,11 @@ class ForwardedRequests {
     this.#wasUsed = false;
   }
 
-  #onMessage(message: ForwardRequest | MalformedRequest): void {
+  #onMessage(message: ForwardRequest | RefusedRequest): void {
     if (this.#schedule.hasEnded) {
       return;
     }
-    if (message instanceof MalformedRequest) {
+    if (message instanceof RefusedRequest) {
       this.#abort();
       this.#call.emit('error', failure(this.#context, message.error));
     } else if (message.request === undefined) {
@@ -115,16 +115,17 @@ class ForwardedRequests {
   }
 
   async #run(bytes: Buffer, user: string, signal: AbortSignal): Promise<ExecuteResponse> {
-    const { node, received } = this.#context;
+    const { node, received, decoded } = this.#context;
     const identity = node.authenticator.authenticate(
       String(this.#call.metadata.get('authorization')),
       user || undefined,
     );
     const release = received.reserve(identity.user, bytes.length);
     try {
-      const request = ExecuteRequest.decode(bytes);
+      const sender = grpcSender(this.#context, identity.user);
+      const { value: request, hold } = await decoded.protobuf(bytes, QueryService.execute, sender);
       const run = () => perform(this.#context, this.#execute, request, { identity, ...this.#peer, signal });
-      return await inSpan(() => rpcSpan(tracedCall, request.database), run);
+      return await inSpan(() => rpcSpan(tracedCall, request.database), run).finally(hold.release);
     } finally {
       release();
     }

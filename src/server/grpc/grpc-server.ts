@@ -12,7 +12,7 @@ import { holdsInTime } from '../../runtime/interface.ts';
 import { checkListening, type LoadedCertificate, type ServerCertificate } from '../../tls/interface.ts';
 import { admitCalls } from './call-admission.ts';
 import type { RpcContext } from './rpc.ts';
-import { ServedCalls, tolerant } from './served-calls.ts';
+import { forServedCalls, ServedCalls } from './served-calls.ts';
 import { type NodeServices, nodeServices, serviceDefinitions } from './services.ts';
 
 /** Usage of a node's gRPC endpoint. */
@@ -95,7 +95,7 @@ export class GrpcServer {
     tolerateCancellations(server);
     const services = nodeServices({ ...context, host: address.host });
     for (const [name, definition] of Object.entries(serviceDefinitions)) {
-      server.addService(tolerant(definition), calls.handlers(services[name as keyof NodeServices]));
+      server.addService(forServedCalls(definition), calls.handlers(services[name as keyof NodeServices]));
     }
     const connections = server.createConnectionInjector(
       serverCredentials(certificate, options.tls.tlsClientAuth !== 'none'),

@@ -32,6 +32,7 @@ import {
   type RpcContext,
   runAs,
 } from './rpc.ts';
+import { accepted } from './served-calls.ts';
 
 /** The request to create a database, followed by the parts of its file. */
 type Upload = AsyncIterable<ImportDatabaseRequest>;
@@ -124,7 +125,8 @@ async function receive(
   let file: FileHandle | undefined;
   let sizeBytes = 0;
   try {
-    for await (const { message } of messagesOf(upload)) {
+    for await (const request of messagesOf(upload)) {
+      const { message } = accepted(request);
       if (message?.$case === 'create' && create === undefined) {
         // An import ignores the template, so it must not get its zones either.
         create = { ...message.value, template: undefined };

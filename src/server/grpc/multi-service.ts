@@ -9,6 +9,8 @@ import {
 import type { MultiServer, PushRequest, PushResponse, PushStart } from '../../proto/interface.ts';
 import type { Clock } from '../../runtime/interface.ts';
 import { hubReplicaNameOf } from '../../sqlite/interface.ts';
+import { scanJson } from '../decoding/json-scan.ts';
+import { commandLimits } from '../decoding/request-limits.ts';
 import { checkCreation, includeInGroup } from './grouped-databases.ts';
 import {
   authenticate,
@@ -20,6 +22,7 @@ import {
   statusAfter,
   sysadminOnly,
 } from './rpc.ts';
+import { accepted } from './served-calls.ts';
 
 /** The Multi service: multi-primary replication. */
 export function multiService(context: RpcContext): Methods<MultiServer> {
@@ -106,9 +109,12 @@ async function receive(
   let start: PushStart | undefined;
   let startedAtMs = 0;
   const parts: Buffer[] = [];
-  for await (const { message } of messagesOf(call)) {
+  for await (const request of messagesOf(call)) {
+    const { message } = accepted(request);
     if (message?.$case === 'start' && start === undefined) {
       check(message.value);
+      // The writer parses it.
+      scanJson(Buffer.from(message.value.scope), commandLimits);
       start = message.value;
       startedAtMs = clock.nowMs();
     } else if (message?.$case === 'records' && start !== undefined) {

@@ -8,7 +8,7 @@ import { type Span, tracing } from '../../tracing/interface.ts';
 import { forwardRpc } from './forwarded-requests.ts';
 import { answerProxiedRead, proxiedAccess } from './proxied-reads.ts';
 import { type Methods, noteFailure, onDatabase, type RpcContext, rpcSpan } from './rpc.ts';
-import { receivedBytes } from './served-calls.ts';
+import { memoryOf, type ReceivedMessage } from './served-calls.ts';
 import { ServerChannel, serveStream } from './server-channel.ts';
 
 /** The Query service: SQL over gRPC. */
@@ -81,7 +81,7 @@ class TransactionStream {
   }
 
   /** @throws QuorateError OVERLOADED, PERMISSION_DENIED */
-  accept({ request, integersAsReals = false }: TransactionRequest, sizeBytes: number): void {
+  accept({ request, integersAsReals = false }: TransactionRequest, { sizeBytes, hold }: ReceivedMessage): void {
     if (request === undefined) {
       return;
     }
@@ -94,9 +94,10 @@ class TransactionStream {
       this.#span?.set({ 'db.namespace': database });
     }
     const endReceived = this.#context.received.reserve(this.#channel.identity.user, sizeBytes);
+    const release = hold.extend();
     this.#waiting += 1;
     this.#hasCommit ||= request.$case === 'commit' || request.$case === 'keyedCommit';
-    const answer = () => this.#answer(request, { bigint: !integersAsReals }).finally(endReceived);
+    const answer = () => this.#answer(request, { bigint: !integersAsReals }).finally(endReceived).finally(release);
     this.#tail = this.#tail.then(() => this.#span?.run(answer) ?? answer());
   }
 
@@ -194,7 +195,7 @@ function transactionRpc(context: RpcContext): QueryServer['transaction'] {
     const channel: Channel = new ServerChannel(context, call, (response) => ({ response }));
     const stream = new TransactionStream(context, channel, tracing()?.begin(rpcSpan(call)));
     serveStream<TransactionRequest, TransactionResponse>(call, channel, {
-      onMessage: (message) => stream.accept(message, receivedBytes(message)),
+      onMessage: (message) => stream.accept(message, memoryOf(message)),
       onDrain: () => {},
       onEnd: () => stream.close({ isCancelled: call.cancelled }),
     });

@@ -16,6 +16,7 @@ import {
   VerificationService,
 } from '../../proto/interface.ts';
 import { type Caller, type Operation, perform, type RpcContext, sysadminOnly } from './rpc.ts';
+import { grpcSender } from './served-calls.ts';
 
 /** The services that users can reach through another node. */
 const definitions = {
@@ -34,6 +35,7 @@ const definitions = {
 const usersWaitMs = 2_000;
 
 interface Definition {
+  readonly path: string;
   readonly requestSerialize: (message: object) => Buffer;
   readonly requestDeserialize: (bytes: Buffer) => object;
   readonly responseSerialize: (message: object) => Buffer;
@@ -135,21 +137,28 @@ export function relayedMethod(context: RpcContext, services: object): Operation<
   const { node } = context;
   return {
     may: sysadminOnly,
-    async run({ member, service, method, request, user, address, routing }, { signal }) {
+    async run({ member, service, method, request, user, address, routing }, { identity, signal }) {
       checkNodeId(member, node.identity.nodeId);
-      const { requestDeserialize, responseSerialize } = definitionOf(service, method);
+      const definition = definitionOf(service, method);
       const operation = (services as Record<string, Record<string, object>>)[service]?.[method] ?? {};
       if (user === undefined || !('run' in operation)) {
         throw new QuorateError('PROTOCOL_ERROR', `${service}/${method} cannot be relayed`);
       }
       const relayed = operation as Operation<object, object>;
-      const message = requestDeserialize(request);
-      if (routing) {
-        await acceptRouted(context, routing, relayed.neededDatabase?.(message) ?? '');
+      const { value: message, hold } = await context.decoded.protobuf(
+        request,
+        definition,
+        grpcSender(context, identity.user),
+      );
+      try {
+        if (routing) {
+          await acceptRouted(context, routing, relayed.neededDatabase?.(message) ?? '');
+        }
+        const caller = { identity: node.security.identityOfRelayedUser(user), address, signal, isFinalNode: true };
+        return { response: definition.responseSerialize(await perform(context, relayed, message, caller)) };
+      } finally {
+        hold.release();
       }
-      const caller = { identity: node.security.identityOfRelayedUser(user), address, signal, isFinalNode: true };
-      const answer = await perform(context, relayed, message, caller);
-      return { response: responseSerialize(answer) };
     },
   };
 }

@@ -16,6 +16,7 @@ import {
 import type { DatabaseStatus } from '../../proto/interface.ts';
 import { errorToGrpc } from '../../replication/interface.ts';
 import { inSpan, type SpanStart, tracing } from '../../tracing/interface.ts';
+import { DecodedRequests } from '../decoding/decoded-requests.ts';
 import { Keepalive } from './keepalive.ts';
 
 /** Dependencies of all RPCs. */
@@ -30,6 +31,7 @@ export interface RpcContext {
   readonly sql: SqlEndpoint;
   readonly longWork: CooperativeScheduler;
   readonly received: ReceivedRequests;
+  readonly decoded: DecodedRequests;
   /** Address that gRPC listens on. */
   readonly host?: string | undefined;
 }
@@ -47,6 +49,7 @@ export function rpcContext(node: Node): RpcContext {
     sql: { node, admit: (user) => unread.admit(user), positionWaitMs: options.databaseLimits.queryTimeoutMs },
     longWork: new CooperativeScheduler(runtime.timers),
     received: new ReceivedRequests(options.limits),
+    decoded: new DecodedRequests(runtime),
   };
 }
 

@@ -6,30 +6,59 @@ import {
   type ServiceDefinition,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { QuorateError } from '../../errors/interface.ts';
+import { asQuorateError, type QuorateError } from '../../errors/interface.ts';
 import type { ConnectionAddresses, Peer, UnreadAnswers } from '../../node/interface.ts';
 import { QueryService, ReplicationService } from '../../proto/interface.ts';
+import { type Decoded, type HeapHold, noHold, type RequestType, type Sender } from '../decoding/decoded-requests.ts';
+import { requestLimits } from '../decoding/request-limits.ts';
+import { claimAdmission } from './call-admission.ts';
 import type { Keepalive } from './keepalive.ts';
 import { failure, handlerOf, type RpcContext } from './rpc.ts';
 
-/** Replaces a request that cannot be parsed; gRPC itself would report an internal error to the caller. */
-export class MalformedRequest {
+/** Replaces a request that is invalid or beyond a limit; gRPC itself would report an internal error to the caller. */
+export class RefusedRequest {
   readonly error: QuorateError;
 
-  constructor(cause: unknown) {
-    this.error = new QuorateError('PROTOCOL_ERROR', 'the request is not a valid message for this method', { cause });
+  constructor(error: unknown) {
+    this.error = asQuorateError(error);
   }
 }
 
-const sizeBytes = Symbol('size in bytes');
-
-interface Measured {
-  [sizeBytes]?: number;
+/** Returns a message of a request stream. @throws QuorateError if it was refused */
+export function accepted<Message>(message: Message | RefusedRequest): Message {
+  if (message instanceof RefusedRequest) {
+    throw message.error;
+  }
+  return message;
 }
 
-/** Size in bytes of a message of a request stream. */
-export function receivedBytes(message: object): number {
-  return (message as Measured)[sizeBytes] ?? 0;
+/** A message as it has arrived. gRPC would decode it at once, without telling for which call. */
+interface Undecoded {
+  readonly bytes: Buffer;
+  readonly type: RequestType<object>;
+}
+
+/** The memory of a message of a request stream. */
+export interface ReceivedMessage {
+  readonly sizeBytes: number;
+  /** It ends when the next message arrives, unless the handler extends it. */
+  readonly hold: HeapHold;
+}
+
+const memory = Symbol('memory');
+
+interface Measured {
+  [memory]?: ReceivedMessage;
+}
+
+/** Returns the memory of a message of a request stream. */
+export function memoryOf(message: object): ReceivedMessage {
+  return (message as Measured)[memory] ?? { sizeBytes: 0, hold: noHold };
+}
+
+/** Returns the limits for the gRPC messages of a user. */
+export function grpcSender({ node }: RpcContext, user: string): Sender {
+  return { user, limits: requestLimits('protobuf', node.options.limits.maxMessageBytes) };
 }
 
 /** Common part of all kinds of calls; `request` is absent for request streams. */
@@ -40,7 +69,7 @@ interface ServedCall {
 
 type Handler = (call: ServedCall, callback?: (status: object) => void) => void;
 
-/** Counts the open calls of a server, and rejects malformed requests. */
+/** Counts the open calls of a server, and decodes their requests. */
 export class ServedCalls {
   readonly #context: RpcContext;
   #open = 0;
@@ -64,10 +93,11 @@ export class ServedCalls {
    * Tracks the start and end of calls. It also prevents gRPC from running the handler of a call whose caller has already
    * disconnected.
    */
-  readonly interceptor: ServerInterceptor = ({ path, responseStream }, call) => {
+  readonly interceptor: ServerInterceptor = ({ path, requestStream, responseStream }, call) => {
     const isRequest = !responseStream || path === QueryService.forward.path;
     let isOpen = false;
     const sent = new SentMessages(this.#context, call, path);
+    const received = new ReceivedMessages(this.#context, claimAdmission(call), { isStream: requestStream });
     return new CountedCall(call, sent, {
       start: (next) =>
         next({
@@ -78,18 +108,20 @@ export class ServedCalls {
             sent.request = metadata;
             pass(metadata);
           },
+          onReceiveMessage: (message: Undecoded, pass) => received.decode(message, pass),
           // gRPC calls this at the end of every call.
           onCancel: () => {
             this.#open -= Number(isOpen);
             this.#openRequests -= Number(isOpen && isRequest);
             isOpen = false;
             sent.end();
+            received.end();
           },
         }),
     });
   };
 
-  /** Returns the handlers of a service, which reject malformed requests. */
+  /** Returns the handlers of a service, which answer refused requests with their error. */
   handlers(service: object): UntypedServiceImplementation {
     const entries = Object.entries(service).map(([name, method]) => [
       name,
@@ -100,7 +132,7 @@ export class ServedCalls {
 
   #serve(handler: Handler): Handler {
     return (call, callback) => {
-      if (!(call.request instanceof MalformedRequest)) {
+      if (!(call.request instanceof RefusedRequest)) {
         handler(call, callback);
         return;
       }
@@ -114,26 +146,67 @@ export class ServedCalls {
   }
 }
 
-/**
- * Adapts a service definition: handlers get a `MalformedRequest` for requests that cannot be parsed, and responses are
- * measured.
- */
-export function tolerant(service: ServiceDefinition): ServiceDefinition {
-  const entries = Object.entries(service).map(([name, method]) => {
-    const requestDeserialize = (bytes: Buffer) => {
-      try {
-        const message = method.requestDeserialize(bytes) as Measured;
-        if (method.requestStream) {
-          message[sizeBytes] = bytes.length;
-        }
-        return message;
-      } catch (cause) {
-        return new MalformedRequest(cause);
-      }
-    };
-    return [name, { ...method, requestDeserialize, responseSerialize: measured(method.responseSerialize) }];
+/** Adapts a service definition to `ServedCalls`: its interceptor decodes the requests, and responses are measured. */
+export function forServedCalls(service: ServiceDefinition): ServiceDefinition {
+  const entries = Object.entries(service).map(([name, type]) => {
+    const requestDeserialize = (bytes: Buffer): Undecoded => ({ bytes, type });
+    return [name, { ...type, requestDeserialize, responseSerialize: measured(type.responseSerialize) }];
   });
   return Object.fromEntries(entries) as ServiceDefinition;
+}
+
+/** Decodes the messages of a call, which gRPC passes one at a time. The first one, which begins a stream, and the latest count as in use. */
+class ReceivedMessages {
+  readonly #context: RpcContext;
+  readonly #sender: Sender;
+  readonly #isStream: boolean;
+  #first: HeapHold | undefined;
+  #latest = noHold;
+  #hasEnded = false;
+
+  constructor(context: RpcContext, user: string, { isStream }: { readonly isStream: boolean }) {
+    this.#context = context;
+    this.#sender = grpcSender(context, user);
+    this.#isStream = isStream;
+  }
+
+  decode({ bytes, type }: Undecoded, pass: (message: object) => void): void {
+    this.#latest.release();
+    const accept = (decoded: Decoded<object>) => pass(this.#keep(decoded, bytes.length));
+    const refuse = (error: unknown) => pass(new RefusedRequest(error));
+    let decoded: Decoded<object> | Promise<Decoded<object>>;
+    try {
+      decoded = this.#context.decoded.protobuf(bytes, type, this.#sender);
+    } catch (error) {
+      refuse(error);
+      return;
+    }
+    if (decoded instanceof Promise) {
+      void decoded.then(accept, refuse);
+    } else {
+      accept(decoded);
+    }
+  }
+
+  #keep({ value, hold }: Decoded<Measured>, sizeBytes: number): object {
+    if (this.#isStream) {
+      value[memory] = { sizeBytes, hold };
+    }
+    if (this.#hasEnded) {
+      hold.release();
+    } else if (this.#first === undefined) {
+      this.#first = hold;
+    } else {
+      this.#latest = hold;
+    }
+    return value;
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    this.#first?.release();
+    this.#latest.release();
+  }
 }
 
 /** A call as passed to an interceptor. */

@@ -3,7 +3,7 @@ import { asQuorateError, assertInvariant, type QuorateError } from '../../errors
 import type { ConnectionAddresses, Identity, Permission } from '../../node/interface.ts';
 import type { ChannelListener, MessageChannel } from '../../replication/interface.ts';
 import { authenticate, failure, peerOf, type RpcContext } from './rpc.ts';
-import { MalformedRequest } from './served-calls.ts';
+import { accepted, type RefusedRequest } from './served-calls.ts';
 
 /** The server's end of a bidirectional stream. @typeParam Wire wire format of a message */
 export class ServerChannel<Out, Wire> implements MessageChannel<Out> {
@@ -117,13 +117,8 @@ export function serveStream<In, Wire>(
     call.on(event, end);
   }
   guard(channel, () => channel.authenticate());
-  call.on('data', (message: In | MalformedRequest) =>
-    guard(channel, () => {
-      if (message instanceof MalformedRequest) {
-        throw message.error;
-      }
-      return ended || listener.onMessage(message);
-    }),
+  call.on('data', (message: In | RefusedRequest) =>
+    guard(channel, () => ended || listener.onMessage(accepted(message))),
   );
   call.on('drain', () => listener.onDrain());
 }

@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { HranaLimits } from '../../config/interface.ts';
 import type { SpanStart, TraceHeaders } from '../../tracing/interface.ts';
+import { type RequestLimits, requestLimits } from '../decoding/request-limits.ts';
 import type { RpcContext } from '../grpc/rpc.ts';
 import { RequestDecoder } from './request-decoder.ts';
 import { SqlTexts } from './sql-texts.ts';
@@ -8,6 +9,7 @@ import { SqlTexts } from './sql-texts.ts';
 /** Shared dependencies of the Hrana endpoints. */
 export interface HranaContext extends RpcContext {
   readonly limits: HranaLimits;
+  readonly jsonLimits: RequestLimits;
   readonly decoder: RequestDecoder;
   readonly texts: SqlTexts;
 }
@@ -22,6 +24,7 @@ export function hranaContext(context: RpcContext, limits: HranaLimits): HranaCon
       positionWaitMs: limits.hranaPositionWaitMs,
     },
     limits,
+    jsonLimits: requestLimits('json', limits.hranaMaxRequestBytes),
     decoder: new RequestDecoder(limits),
     texts: new SqlTexts(limits.hranaMaxSqlBytes, context.longWork),
   };

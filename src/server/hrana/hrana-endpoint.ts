@@ -6,14 +6,15 @@ import { QuorateError } from '../../errors/interface.ts';
 import { DatabaseAccess, type ReceivedRequest, type UnreadAnswers, version } from '../../node/interface.ts';
 import { exceedsShare } from '../../runtime/interface.ts';
 import { inSpan } from '../../tracing/interface.ts';
+import { maxSmallJsonBytes } from '../decoding/decoded-requests.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import {
   authenticateRequest,
   beginStream,
   countUnread,
   objectOf,
+  readBody,
   readerOf,
-  readJson,
   sendJson,
   sendPreflight,
   sendText,
@@ -114,7 +115,14 @@ export class HranaEndpoint {
       access.stopToken = request.headers['quorate-stop-token']?.toString();
       await access.checkAccess('read');
       const body = await this.#read(request, received);
-      await this.#run(route, access, body, response);
+      const { decoded, jsonLimits } = this.#context;
+      const decode = () => decoded.json(body, 'the body', { user: identity.user, limits: jsonLimits });
+      const { value, hold } = body.length > maxSmallJsonBytes ? await decoded.inTurn(identity.user, decode) : decode();
+      try {
+        await this.#run(route, access, value, response);
+      } finally {
+        hold.release();
+      }
     } finally {
       received.end();
       this.#count(identity.user, -1);
@@ -122,15 +130,15 @@ export class HranaEndpoint {
     }
   }
 
-  /** Counts the whole body before it arrives, if its length is known. @throws QuorateError as `readJson` does */
-  #read(request: IncomingMessage, received: ReceivedRequest): Promise<unknown> {
+  /** Counts the whole body before it arrives, if its length is known. @throws QuorateError as `readBody` does */
+  #read(request: IncomingMessage, received: ReceivedRequest): Promise<Buffer> {
     const { hranaMaxRequestBytes } = this.#context.limits;
     const length = request.headers['content-length'];
     if (length === undefined) {
-      return readJson(request, hranaMaxRequestBytes, received.add);
+      return readBody(request, hranaMaxRequestBytes, received.add);
     }
     received.add(Math.min(Number(length), hranaMaxRequestBytes));
-    return readJson(request, hranaMaxRequestBytes);
+    return readBody(request, hranaMaxRequestBytes);
   }
 
   /** @throws QuorateError OVERLOADED */
@@ -213,7 +221,7 @@ export class HranaEndpoint {
     let next: string | undefined;
     let answer: string | undefined;
     try {
-      const results = await runEntries(stream, requests);
+      const results = await runEntries(this.#context, stream, requests);
       // A client that has rolled back a lost transaction knows about it, and continues with a new stream.
       const hasEnded = ends || stream.session.isLossKnown || response.destroyed;
       next = hasEnded || isEmpty(stream) ? undefined : this.#streams.newBaton();
@@ -243,11 +251,24 @@ function runsSql({ type }: PipelineEntry): boolean {
   return type === 'execute' || type === 'batch' || type === 'sequence';
 }
 
+/** Milliseconds after which a pipeline lets others be served. Requests that fail early never wait for anything by themselves. */
+const maxBusyMs = 50;
+
 /** Later requests run even if an earlier one fails. */
-async function runEntries(stream: SqlStream, requests: readonly PipelineEntry[]): Promise<string[]> {
+async function runEntries(
+  { node, longWork }: HranaContext,
+  stream: SqlStream,
+  requests: readonly PipelineEntry[],
+): Promise<string[]> {
   const results: string[] = [];
   const budget = stream.newBudget();
+  const { clock } = node.runtime;
+  let sinceMs = clock.monotonicMs();
   for (const request of requests) {
+    if (runsSql(request) && clock.monotonicMs() - sinceMs > maxBusyMs) {
+      await longWork.yieldToEventLoop();
+      sinceMs = clock.monotonicMs();
+    }
     try {
       results.push(`{"type":"ok","response":${await runEntry(stream, request, budget)}}`);
     } catch (error) {

@@ -1,9 +1,9 @@
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { type RawData, type WebSocket, WebSocketServer } from 'ws';
-import { requestOf } from '../../api/interface.ts';
-import { QuorateError } from '../../errors/interface.ts';
+import { type WebSocket, WebSocketServer } from 'ws';
+import { requestOf, valueCountOf } from '../../api/interface.ts';
+import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import { type Identity, type Peer, UnauthenticatedPeers, unauthenticatedTimeoutMs } from '../../node/interface.ts';
 import {
   countUsers,
@@ -14,8 +14,16 @@ import {
   WebSocketFrames,
 } from '../../runtime/interface.ts';
 import { inSpan, type TraceHeaders } from '../../tracing/interface.ts';
+import {
+  type Decoded,
+  type HeapHold,
+  maxSmallJsonBytes,
+  noHold,
+  parseSmallJson,
+} from '../decoding/decoded-requests.ts';
+import { heapCosts } from '../decoding/request-limits.ts';
 import { noteFailure } from '../grpc/rpc.ts';
-import { type JsonObject, parseJson } from '../http/http-messages.ts';
+import type { JsonObject } from '../http/http-messages.ts';
 import { type HranaContext, hranaSpan, traceHeaders } from './hrana-context.ts';
 import { binaryMessage, type ClientMessage, type ConnectionRequest } from './request-decoder.ts';
 import { routedSocket } from './routes.ts';
@@ -165,6 +173,10 @@ const maxUntrackedBytes = 16 * 1024;
 /** Bytes that a shared connection receives between two signs of life, while its pings wait behind a large request. */
 const signOfLifeBytes = 64 * 1024;
 
+/** How all known clients begin a request. It tells the id of one that is refused without being parsed. */
+const requestHead = /^\s*\{\s*(?:"type"\s*:\s*"request"\s*,\s*)?"request_id"\s*:\s*(-?\d{1,10})\s*,/;
+const requestHeadBytes = 128;
+
 const frames = new WebSocketFrames();
 
 interface ClientSocket {
@@ -177,6 +189,11 @@ interface ClientSocket {
   readonly trace: TraceHeaders;
   /** Called when the client has authenticated. @throws QuorateError OVERLOADED if it must not stay */
   readonly onGreeted: (user: string) => void;
+}
+
+interface SocketMessage {
+  readonly bytes: Buffer;
+  readonly isBinary: boolean;
 }
 
 interface ConnectionUsage {
@@ -210,6 +227,8 @@ export class SocketConnection {
   /** Pings, and `end`: closes the connection of a client that does not authenticate, or does not confirm the closing. */
   readonly #schedule: Schedule;
   #isAlive = true;
+  /** A large message that waits for its turn, and those that have arrived with it. The connection reads no more meanwhile. */
+  readonly #backlog: SocketMessage[] = [];
 
   constructor(context: HranaContext, { client, socket, database, trace, onGreeted }: ClientSocket) {
     this.#context = context;
@@ -218,7 +237,7 @@ export class SocketConnection {
     this.#trace = trace;
     this.#onGreeted = onGreeted;
     this.#streams = new SocketStreams(context, database, socket, () => client.terminate());
-    client.on('message', (data, isBinary) => this.#receive(data, isBinary));
+    client.on('message', (data, isBinary) => this.#receive({ bytes: data as Buffer, isBinary }));
     client.on('pong', () => {
       this.#isAlive = true;
     });
@@ -306,14 +325,50 @@ export class SocketConnection {
     this.#streams.closeAll().catch(() => {});
   }
 
-  #receive(data: RawData, isBinary: boolean): void {
+  #receive(message: SocketMessage): void {
+    if (this.#backlog.length === 0 && !needsTurn(message)) {
+      this.#handleMessage(message);
+    } else if (this.#backlog.push(message) === 1) {
+      this.#client.pause();
+      this.#handleBacklog().catch((error: unknown) => this.#refuse(undefined, noteFailure(this.#context, error)));
+    }
+  }
+
+  /** @throws QuorateError OVERLOADED */
+  async #handleBacklog(): Promise<void> {
+    const { received, decoded } = this.#context;
+    const user = this.user ?? '';
+    try {
+      // The iterator also visits the messages that are added meanwhile.
+      for (const message of this.#backlog) {
+        if (needsTurn(message)) {
+          // Not before the listener that counts incomplete messages has seen this one end.
+          await Promise.resolve();
+          const endReceived = received.reserve(user, message.bytes.length);
+          await decoded.inTurn(user, () => {
+            endReceived();
+            this.#handleMessage(message);
+          });
+        } else {
+          this.#handleMessage(message);
+        }
+      }
+    } finally {
+      this.#backlog.length = 0;
+    }
+    if (this.#running < this.#context.limits.hranaMaxConnectionRequests) {
+      this.#resume();
+    }
+  }
+
+  #handleMessage({ bytes, isBinary }: SocketMessage): void {
     if (this.#client.readyState !== this.#client.OPEN) {
       return;
     }
     if (isBinary) {
-      this.#handleBinary(data as Buffer);
+      this.#handleBinary(bytes);
     } else {
-      this.#handleText(data.toString());
+      this.#handleText(bytes);
     }
   }
 
@@ -324,25 +379,54 @@ export class SocketConnection {
       this.#disconnect(closeCodes.unsupportedData, 'the binary message is no read');
       return;
     }
+    let hold = noHold;
     try {
-      this.#handle(binaryMessage(message), message.length);
+      hold = this.user === undefined ? noHold : this.#context.decoded.hold(this.user, readHeapBytes(message));
     } catch (error) {
-      this.#refuse({ type: 'request', request_id: requestId }, noteFailure(this.#context, error));
-    }
-  }
-
-  #handleText(text: string): void {
-    let json: unknown;
-    try {
-      json = parseJson(text, 'the message');
-    } catch {
-      this.#disconnect(closeCodes.badText, 'the message is not JSON');
+      this.#sendError(requestId, this.#encode(error));
       return;
     }
     try {
-      this.#handle(this.#context.decoder.clientMessage(json), text.length);
+      this.#handle(binaryMessage(message), message.length, hold);
     } catch (error) {
-      this.#refuse(json, noteFailure(this.#context, error));
+      this.#refuse({ type: 'request', request_id: requestId }, noteFailure(this.#context, error));
+    } finally {
+      hold.release();
+    }
+  }
+
+  #handleText(bytes: Buffer): void {
+    const decoded = this.#decode(bytes);
+    if (decoded === undefined) {
+      return;
+    }
+    try {
+      this.#handle(this.#context.decoder.clientMessage(decoded.value), bytes.length, decoded.hold);
+    } catch (error) {
+      this.#refuse(decoded.value, noteFailure(this.#context, error));
+    } finally {
+      decoded.hold.release();
+    }
+  }
+
+  /** Returns undefined for a message that it has refused. */
+  #decode(bytes: Buffer): Decoded<unknown> | undefined {
+    const { user } = this;
+    try {
+      return user === undefined
+        ? { value: parseSmallJson(bytes, 'the message'), hold: noHold }
+        : this.#context.decoded.json(bytes, 'the message', { user, limits: this.#context.jsonLimits });
+    } catch (thrown) {
+      const error = asQuorateError(thrown);
+      const [, requestId] = requestHead.exec(bytes.toString('latin1', 0, requestHeadBytes)) ?? [];
+      if (error.code === 'PROTOCOL_ERROR') {
+        this.#disconnect(closeCodes.badText, error.message);
+      } else if (user !== undefined && requestId !== undefined) {
+        this.#sendError(Number(requestId), this.#encode(error));
+      } else {
+        this.#disconnect(closeCodes.tooBig, noteFailure(this.#context, error).message);
+      }
+      return undefined;
     }
   }
 
@@ -358,7 +442,7 @@ export class SocketConnection {
   }
 
   /** @throws QuorateError PROTOCOL_ERROR, OVERLOADED */
-  #handle(message: ClientMessage, sizeBytes: number): void {
+  #handle(message: ClientMessage, sizeBytes: number, hold: HeapHold): void {
     if (message.type === 'hello') {
       this.#greet(message.token);
       return;
@@ -367,15 +451,17 @@ export class SocketConnection {
       throw new QuorateError('PROTOCOL_ERROR', 'the first message must be hello');
     }
     const endReceived = this.#context.received.reserve(this.#identity.user, sizeBytes);
+    const release = hold.extend();
     this.#begin();
     const { requestId, request } = message;
     const respond = async () => {
       try {
-        const response = await this.#answer(request);
+        const response = await this.#answer(request, hold);
         this.#unsent.add(typeof response === 'string' ? okMessage(requestId, response) : response);
       } catch (error) {
         this.#sendError(requestId, this.#encode(error));
       } finally {
+        release();
         endReceived();
         this.#end();
       }
@@ -391,14 +477,14 @@ export class SocketConnection {
   }
 
   /** Queues the request synchronously, before the next message is handled, which may refer to what this one opens. */
-  #answer(request: ConnectionRequest): string | Promise<string | Buffer> {
+  #answer(request: ConnectionRequest, hold: HeapHold): string | Promise<string | Buffer> {
     if (request.type === 'open_stream' && request.database !== undefined) {
       this.#share();
     }
     if (this.#context.node.runtime.clock.monotonicMs() - this.#checkedAtMs > recheckIntervalMs) {
       this.#authenticate();
     }
-    return this.#streams.run(request, this.#identity as Identity);
+    return this.#streams.run(request, this.#identity as Identity, hold);
   }
 
   /** Sends unsolicited pongs while data arrives. Otherwise the slow upload of one client would end the connection of all. */
@@ -458,7 +544,13 @@ export class SocketConnection {
 
   #end(): void {
     this.#running -= 1;
-    if (this.#client.isPaused && this.#running * 2 <= this.#context.limits.hranaMaxConnectionRequests) {
+    if (this.#running * 2 <= this.#context.limits.hranaMaxConnectionRequests) {
+      this.#resume();
+    }
+  }
+
+  #resume(): void {
+    if (this.#client.isPaused && this.#backlog.length === 0) {
       this.#client.resume();
     }
   }
@@ -480,6 +572,15 @@ export class SocketConnection {
       this.#client.terminate();
     }
   }
+}
+
+function needsTurn({ bytes }: SocketMessage): boolean {
+  return bytes.length > maxSmallJsonBytes;
+}
+
+/** Bytes of the heap that a binary read takes at most when it is decoded. */
+function readHeapBytes(message: Buffer): number {
+  return message.length * heapCosts.character + valueCountOf(message) * heapCosts.buffer;
 }
 
 /** Tells a client the limits of its connection, and the extensions that it may use. */

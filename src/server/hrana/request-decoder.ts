@@ -3,6 +3,7 @@ import type { HranaLimits } from '../../config/interface.ts';
 import { type AckLevel, decodePosition, type Position } from '../../database/interface.ts';
 import { decodeAckLevel, type ReadConsistency } from '../../node/interface.ts';
 import type { SqlValue } from '../../sqlite/interface.ts';
+import { tooMany } from '../decoding/request-limits.ts';
 import {
   checkCount,
   countOf,
@@ -133,6 +134,9 @@ export type ClientMessage =
 /** Maximum nesting of conditions. */
 const maxConditionDepth = 64;
 
+/** The batches of a pipeline may together have as many steps as this many of the longest. */
+const maxFullBatches = 10;
+
 /** Maximum number of entries per fetch of a cursor. */
 const maxFetchCount = 10_000;
 
@@ -152,6 +156,10 @@ export class RequestDecoder {
     const requests = listOf(body.requests, 'requests');
     checkCount(requests, this.#limits.hranaMaxPipeline, 'requests in a pipeline', 'hrana-max-pipeline');
     const entries = requests.map((request) => this.#pipelineEntry(request));
+    const maxSteps = maxFullBatches * this.#limits.hranaMaxBatchSteps;
+    if (entries.reduce((sum, entry) => sum + (entry.type === 'batch' ? entry.batch.steps.length : 0), 0) > maxSteps) {
+      throw tooMany('steps in all batches', maxSteps);
+    }
     const closeAt = entries.findIndex(({ type }) => type === 'close');
     if (closeAt >= 0 && closeAt < entries.length - 1) {
       malformed('close must be the last request of a pipeline');

@@ -1,5 +1,6 @@
 import { QuorateError } from '../../errors/interface.ts';
 import { type ConnectionAddresses, DatabaseAccess, type Identity } from '../../node/interface.ts';
+import type { HeapHold } from '../decoding/decoded-requests.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { ConnectionRequest, StreamRequest, WireBatch, WireRead } from './request-decoder.ts';
 import { CursorEntries, SqlStore, SqlStream } from './sql-stream.ts';
@@ -17,6 +18,8 @@ interface OpenCursor {
   readonly entries: CursorEntries;
   /** Stops counting rows that were not fetched yet. */
   uncount: () => void;
+  /** Stops counting the memory of its batch. */
+  readonly release: () => void;
 }
 
 /** Streams, cursors and stored SQL of one WebSocket connection, by the ids chosen by its client. */
@@ -58,7 +61,7 @@ export class SocketStreams {
   }
 
   /** Runs a request and returns the response as JSON, or the answer to a read as a binary message. @throws QuorateError */
-  run(request: ConnectionRequest, identity: Identity): string | Promise<string | Buffer> {
+  run(request: ConnectionRequest, identity: Identity, hold: HeapHold): string | Promise<string | Buffer> {
     switch (request.type) {
       case 'read':
         return this.#read(request);
@@ -82,7 +85,7 @@ export class SocketStreams {
         this.#store.close(request.sqlId);
         return '{"type":"close_sql"}';
       case 'open_cursor':
-        this.#openCursor(request);
+        this.#openCursor(request, hold);
         return '{"type":"open_cursor"}';
       case 'fetch_cursor':
         return this.#fetch(request);
@@ -147,13 +150,17 @@ export class SocketStreams {
     return '{"type":"close_stream"}';
   }
 
-  #openCursor({ streamId, cursorId, batch }: { streamId: number; cursorId: number; batch: WireBatch }): void {
+  #openCursor(
+    { streamId, cursorId, batch }: { streamId: number; cursorId: number; batch: WireBatch },
+    hold: HeapHold,
+  ): void {
     const owner = this.#unlocked(streamId);
     if (this.#cursors.has(cursorId)) {
       throw new QuorateError('PROTOCOL_ERROR', `cursor ${cursorId} is already open`);
     }
     owner.cursorId = cursorId;
-    this.#cursors.set(cursorId, { owner, entries: new CursorEntries(owner.stream, batch), uncount: () => {} });
+    const entries = new CursorEntries(owner.stream, batch);
+    this.#cursors.set(cursorId, { owner, entries, uncount: () => {}, release: hold.extend() });
   }
 
   async #fetch({ cursorId, maxCount }: { cursorId: number; maxCount: number }): Promise<string> {
@@ -186,7 +193,9 @@ export class SocketStreams {
   }
 
   #forgetCursor(cursorId: number): void {
-    this.#cursors.get(cursorId)?.uncount();
+    const cursor = this.#cursors.get(cursorId);
+    cursor?.uncount();
+    cursor?.release();
     this.#cursors.delete(cursorId);
   }
 

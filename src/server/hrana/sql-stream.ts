@@ -4,6 +4,7 @@ import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess, ExecutionReceipt, SqlResults } from '../../node/interface.ts';
 import { rowBytes, type StatementResult, type StatementText } from '../../sqlite/interface.ts';
 import { noteFailure } from '../grpc/rpc.ts';
+import { BatchSize } from './batch-size.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type {
   SqlReference,
@@ -33,6 +34,8 @@ export class SqlStream {
   readonly session: SqlSession;
   readonly store: SqlStore;
   readonly #context: HranaContext;
+  /** Of the last batch or sequence. */
+  #size: BatchSize | undefined;
 
   /** @param store shared by a WebSocket connection, or separate for an HTTP stream */
   constructor(context: HranaContext, access: DatabaseAccess, store: SqlStore) {
@@ -55,7 +58,7 @@ export class SqlStream {
       case 'sequence':
         return `{"type":"sequence"${encodeReceipt(await this.#sequence(request))}}`;
       case 'describe':
-        return `{"type":"describe","result":${await this.#describe(request)}}`;
+        return `{"type":"describe","result":${await this.#describe(request, budget)}}`;
       case 'get_autocommit':
         return `{"type":"get_autocommit","is_autocommit":${this.session.isAutocommit}}`;
     }
@@ -100,7 +103,8 @@ export class SqlStream {
 
   /** Whether a batch may leave state behind, such as an open transaction. */
   async mayHoldAfter(batch: WireBatch): Promise<boolean> {
-    const steps = await this.#read(batch);
+    const size = this.#newSize();
+    const steps = await this.#read(batch, size).finally(() => size.release());
     return steps.some((step) => {
       try {
         const { command, clientScopedPragma } = step.ready().text;
@@ -116,12 +120,24 @@ export class SqlStream {
   async *steps(batch: WireBatch): AsyncGenerator<{ readonly outcome: StepOutcome; readonly step: BatchStep }> {
     const awaited = Math.max(batch.waitForTxId, ...batch.steps.map(({ statement }) => statement.waitForTxId));
     await this.#waitFor(awaited, batch.extension);
-    const steps = await this.#read(batch);
-    let index = 0;
-    for await (const outcome of runBatch(this.session, steps, batch.extension)) {
-      yield { outcome, step: steps[index] as BatchStep };
-      index += 1;
+    const size = this.#newSize();
+    try {
+      const steps = await this.#read(batch, size);
+      let index = 0;
+      for await (const outcome of runBatch(this.session, steps, batch.extension)) {
+        yield { outcome, step: steps[index] as BatchStep };
+        index += 1;
+      }
+    } finally {
+      size.release();
     }
+  }
+
+  /** Also releases the last one, because a cursor that is closed early never ends its batch. */
+  #newSize(): BatchSize {
+    this.#size?.release();
+    this.#size = new BatchSize(this.#context, this.session.access.identity.user);
+    return this.#size;
   }
 
   #encodeOutcome(outcome: StepOutcome, step: BatchStep, budget: ResponseBudget): [result: string, error: string] {
@@ -144,20 +160,26 @@ export class SqlStream {
   }
 
   /** Reads the statements of a batch before it runs, because long ones take several turns of the event loop. */
-  async #read(batch: WireBatch): Promise<BatchStep[]> {
+  async #read(batch: WireBatch, size: BatchSize): Promise<BatchStep[]> {
     const steps: BatchStep[] = [];
     const reading = this.#context.texts.reading();
     for (const { condition, statement } of batch.steps) {
       const { wantRows } = statement;
+      let text: StatementText | undefined;
       try {
-        await reading(this.store.textOf(statement.sql));
-        const ready = this.#ready(statement);
+        const sql = this.store.textOf(statement.sql);
+        await reading(sql);
+        text = this.#context.texts.one(sql);
+        const ready = { text, statement: bound(text, statement) };
         steps.push({ condition, wantRows, ready: () => ready });
       } catch (error) {
         const ready = () => {
           throw error;
         };
         steps.push({ condition, wantRows, ready });
+      }
+      if (text !== undefined) {
+        size.add(text, statement);
       }
     }
     return steps;
@@ -172,32 +194,48 @@ export class SqlStream {
   async #sequence(request: Extract<StreamRequest, { type: 'sequence' }>): Promise<ExecutionReceipt | undefined> {
     const { sql, waitForTxId, extension } = request;
     await this.#waitFor(waitForTxId, extension);
-    const texts = await this.#context.texts.all(this.store.textOf(sql), this.#context.limits.hranaMaxBatchSteps);
-    if (extension !== undefined) {
-      const statements = texts.map((text) => ({ sql: text.sql }));
-      return await this.session.transact(statements, extension);
+    const size = this.#newSize();
+    try {
+      const { hranaMaxBatchSteps } = this.#context.limits;
+      const texts = await this.#context.texts.all(this.store.textOf(sql), hranaMaxBatchSteps, (text) => size.add(text));
+      if (extension !== undefined) {
+        const statements = texts.map((text) => ({ sql: text.sql }));
+        return await this.session.transact(statements, extension);
+      }
+      for (const text of texts) {
+        await this.session.execute(withoutValues(text));
+      }
+      return undefined;
+    } finally {
+      size.release();
     }
-    for (const text of texts) {
-      await this.session.execute(withoutValues(text));
-    }
-    return undefined;
   }
 
-  async #describe({ sql, waitForTxId }: Extract<StreamRequest, { type: 'describe' }>): Promise<string> {
+  async #describe(
+    { sql, waitForTxId }: Extract<StreamRequest, { type: 'describe' }>,
+    budget: ResponseBudget,
+  ): Promise<string> {
     await this.#waitFor(waitForTxId);
     const reference = this.store.textOf(sql);
     await this.#context.texts.read(reference);
     const text = this.#context.texts.one(reference);
-    return encodeDescription(await this.session.describe(text), text);
+    const description = encodeDescription(await this.session.describe(text), text);
+    budget.take(description.length);
+    return description;
   }
 
   async #waitFor(txId: number, extension?: WireExtension): Promise<void> {
     const position = extension?.position ?? { txId, term: 0 };
+    if (position.txId > 0 && this.session.signal.aborted) {
+      // Otherwise each queued request of a closed stream would wait for its whole time limit, and keep its memory.
+      throw new QuorateError('CANCELLED', 'the stream was closed');
+    }
     await this.session.access.waitForPosition(position, this.session.signal, extension?.waitMs);
   }
 
   /** Closes the stream and rolls back an open transaction. */
   async close(): Promise<void> {
+    this.#size?.release();
     await this.session.close();
   }
 }

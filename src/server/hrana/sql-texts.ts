@@ -22,8 +22,8 @@ const maxKnownLength = 8 * 1024 * 1024;
 export class SqlTexts {
   readonly #maxSqlBytes: number;
   readonly #longWork: CooperativeScheduler;
-  readonly #known = new BoundedCache<string, StatementText>(maxKnownTexts, (_statement, sql) => {
-    this.#knownLength -= sql.length;
+  readonly #known = new BoundedCache<string, StatementText>(maxKnownTexts, (statement, sql) => {
+    this.#knownLength -= cachedLength(sql, statement);
   });
   #knownLength = 0;
 
@@ -65,8 +65,16 @@ export class SqlTexts {
     return statement;
   }
 
-  /** Analyses a text with several statements. @throws QuorateError MESSAGE_TOO_LARGE */
-  async all(sql: string, maxStatements: number): Promise<readonly StatementText[]> {
+  /**
+   * Analyses a text with several statements.
+   * @param count called with each statement; may throw
+   * @throws QuorateError MESSAGE_TOO_LARGE
+   */
+  async all(
+    sql: string,
+    maxStatements: number,
+    count: (text: StatementText) => void = () => {},
+  ): Promise<readonly StatementText[]> {
     refuseNul(sql);
     const statements = await splitCooperatively(sql, {
       maxStatements,
@@ -84,14 +92,16 @@ export class SqlTexts {
       this.#checkLength(statement);
       await reading(statement);
       // Statements become keys of caches, where a slice would keep all of the script in memory.
-      texts.push(readStatement(unslicedCopy(statement)));
+      const text = readStatement(unslicedCopy(statement));
+      count(text);
+      texts.push(text);
     }
     return texts;
   }
 
   #remember(sql: string, statement: StatementText): void {
     this.#known.set(sql, statement);
-    this.#knownLength += sql.length;
+    this.#knownLength += cachedLength(sql, statement);
     while (this.#knownLength > maxKnownLength) {
       this.#known.evictOldest();
     }
@@ -108,6 +118,11 @@ export class SqlTexts {
       });
     }
   }
+}
+
+/** A short text can have many parameters, such as `SELECT ?32766`. */
+function cachedLength(sql: string, { parameters }: StatementText): number {
+  return Math.max(sql.length, parameters.names.length);
 }
 
 function refuseNul(sql: string): void {

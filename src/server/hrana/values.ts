@@ -167,6 +167,9 @@ export function encodeReceipt(receipt: ExecutionReceipt | undefined): string {
   return `,"quorate":${JSON.stringify({ position: encodePosition(position), acks, repeated })}`;
 }
 
+/** Length up to which the columns of a result do not count towards the size of its response. */
+const maxFreeColumnsLength = 256;
+
 /** Encodes a result as JSON. @throws QuorateError RESULT_TOO_LARGE */
 export function encodeResult(
   execution: Execution,
@@ -174,7 +177,11 @@ export function encodeResult(
   { wantRows, budget }: { readonly wantRows: boolean; readonly budget: ResponseBudget },
 ): string {
   const { result } = execution;
-  const rows = `"cols":${encodeColumns(result)},"rows":${wantRows ? encodeRows(result.rows, budget) : '[]'}`;
+  const columns = encodeColumns(result);
+  if (columns.length > maxFreeColumnsLength) {
+    budget.take(columns.length);
+  }
+  const rows = `"cols":${columns},"rows":${wantRows ? encodeRows(result.rows, budget) : '[]'}`;
   const counts = `"rows_read":0,"rows_written":${result.changes},"query_duration_ms":0`;
   const extension = execution.hasOutputGate ? ',"quorate":{"output_gate":true}' : encodeReceipt(execution.receipt);
   return `{${rows},${encodeChanges(execution, text)},${counts},"replication_index":${encodeIndex(execution)}${extension}}`;

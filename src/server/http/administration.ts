@@ -34,12 +34,14 @@ import {
   UsersDefinition,
   VerificationDefinition,
 } from '../../proto/interface.ts';
+import { maxSmallJsonBytes, noHold } from '../decoding/decoded-requests.ts';
+import { commandLimits } from '../decoding/request-limits.ts';
 import { relay } from '../grpc/relay.ts';
 import { noteFailure, type Operation, perform } from '../grpc/rpc.ts';
 import { type Answer, json } from './answer.ts';
 import { callerOf } from './client-routes.ts';
 import type { HttpContext } from './http-context.ts';
-import { isAbsent, listOf, malformed, objectOf, readJson } from './http-messages.ts';
+import { isAbsent, listOf, malformed, objectOf, readBody } from './http-messages.ts';
 
 /** The services for administrators. */
 const definitions = {
@@ -101,10 +103,16 @@ export async function operationAnswer(
   const { user } = caller.identity;
   context.unread.admit(user);
   const received = context.received.begin(user);
+  let held = noHold;
   try {
-    const body = await readJson(httpRequest, context.hrana.limits.hranaMaxRequestBytes, received.add);
+    const body = await readBody(httpRequest, context.hrana.limits.hranaMaxRequestBytes, received.add);
+    const decode = () => {
+      const { value, hold } = context.decoded.json(body, 'the body', { user, limits: commandLimits });
+      held = hold;
+      return messageOf(request, value);
+    };
     const methods = context.grpc.services[service] as unknown as Readonly<Record<string, Operation<object, object>>>;
-    const message = messageOf(request, body);
+    const message = body.length > maxSmallJsonBytes ? await context.decoded.inTurn(user, decode) : decode();
     const nodeId = new URLSearchParams(httpRequest.url?.split('?')[1]).get('node') ?? '';
     const answer = await (nodeId === '' || nodeId === context.node.identity.nodeId
       ? perform(context, methods[method] as Operation<object, object>, message, {
@@ -116,6 +124,7 @@ export async function operationAnswer(
   } catch (error) {
     throw noteFailure(context, error);
   } finally {
+    held.release();
     received.end();
   }
 }

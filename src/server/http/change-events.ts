@@ -3,6 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { ChangeMessage } from '../../changes/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { openChangeStream, type SubscriptionRequest, storeConsumerPosition } from '../../node/interface.ts';
+import { parseSmallJson } from '../decoding/decoded-requests.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import { membersForChanges, proxyEvents } from './change-proxy.ts';
 import { anyOrigin, authenticateRequest, type JsonObject, requesterOf, sendJson, textOf } from './http-messages.ts';
@@ -168,7 +169,7 @@ function conditions(where: string | undefined): SubscriptionRequest['where'] {
     return where;
   }
   try {
-    const given = Object.entries(JSON.parse(where) as JsonObject);
+    const given = Object.entries(parseSmallJson(Buffer.from(where), 'where') as JsonObject);
     if (given.length === 0) {
       throw new Error('there is no condition');
     }

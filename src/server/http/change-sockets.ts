@@ -6,10 +6,11 @@ import type { ChangeMessage } from '../../changes/interface.ts';
 import { QuorateError } from '../../errors/interface.ts';
 import { type ChangeSubscription, openChangeStream, unauthenticatedTimeoutMs } from '../../node/interface.ts';
 import { inTime } from '../../runtime/interface.ts';
+import { parseSmallJson } from '../decoding/decoded-requests.ts';
 import { noteFailure, type RpcContext } from '../grpc/rpc.ts';
 import { changeQuery, cloudEvent } from './change-events.ts';
 import { membersForChanges, proxySocket } from './change-proxy.ts';
-import { objectOf, originOf, parseJson, textOf } from './http-messages.ts';
+import { objectOf, originOf, textOf } from './http-messages.ts';
 
 /** Maximum size of a message from a client in bytes: a token of a row with a long key is the largest. */
 const maxMessageBytes = 64 * 1024;
@@ -66,7 +67,7 @@ export class ChangeSockets {
       return;
     }
     client.once('close', () => void subscription[Symbol.asyncDispose]());
-    client.on('message', (data) => receive(subscription, data.toString()));
+    client.on('message', (data) => receive(subscription, data as Buffer));
     const jsonOf = (message: ChangeMessage) => (isCloudEvents ? cloudEvent(database, message) : message.json);
     const peer = { owner: identity.user, disconnect: () => client.terminate() };
     for (let messages = await subscription.next(); messages.length > 0; messages = await subscription.next()) {
@@ -87,7 +88,7 @@ export class ChangeSockets {
       });
     const { timers } = this.#context.node.runtime;
     const [data] = (await inTime(timers, unauthenticatedTimeoutMs, once(client, 'message'), late)) as [Buffer];
-    return `Bearer ${textOf(objectOf(parseJson(data.toString(), 'the message'), 'the message')['token'], 'token')}`;
+    return `Bearer ${textOf(objectOf(parseSmallJson(data, 'the message'), 'the message')['token'], 'token')}`;
   }
 }
 
@@ -104,9 +105,9 @@ function send(
   });
 }
 
-function receive(subscription: ChangeSubscription, text: string): void {
+function receive(subscription: ChangeSubscription, data: Buffer): void {
   try {
-    const { ack, end } = objectOf(parseJson(text, 'the message'), 'the message');
+    const { ack, end } = objectOf(parseSmallJson(data, 'the message'), 'the message');
     if (ack !== undefined) {
       subscription.markProcessed(textOf(ack, 'ack'));
     }

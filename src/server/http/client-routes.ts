@@ -20,7 +20,7 @@ import {
   listOf,
   malformed,
   objectOf,
-  readJson,
+  readSmallJson,
   textOf,
 } from './http-messages.ts';
 
@@ -72,7 +72,7 @@ export async function manageAnswer(
     await runImport(context, uploadOf(request, database), caller).catch(blameUpload);
     return json(200, { database });
   }
-  const body = objectOf(await readJson(request, maxBodyBytes), 'the body');
+  const body = objectOf(await readSmallJson(request, maxBodyBytes), 'the body');
   const template = isAbsent(body.template) ? undefined : textOf(body.template, 'template');
   const creation = { database, role: '', template, ...placementOf(body) };
   await perform(context, createDatabase, creation, caller);
@@ -133,7 +133,7 @@ export async function joinAnswer({ node }: HttpContext, request: IncomingMessage
 /** Reads a body for which nobody has logged in. */
 async function readUnauthenticated(node: Node, request: IncomingMessage): Promise<unknown> {
   const timer = node.runtime.timers.after(unauthenticatedTimeoutMs, () => request.destroy());
-  return await readJson(request, maxBodyBytes).finally(() => timer.cancel());
+  return await readSmallJson(request, maxBodyBytes).finally(() => timer.cancel());
 }
 
 /** Logs in with user and password, or with a code that works once. @throws QuorateError UNAUTHENTICATED, OVERLOADED, UNAVAILABLE, PROTOCOL_ERROR */

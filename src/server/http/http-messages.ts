@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { QuorateError } from '../../errors/interface.ts';
 import type { Identity, Peer, RequestOrigin, UnreadAnswers } from '../../node/interface.ts';
+import { parseSmallJson } from '../decoding/decoded-requests.ts';
 import type { RpcContext } from '../grpc/rpc.ts';
 
 /** Node.js sends a short text together with the headers. A long one would be copied for that. */
@@ -31,20 +32,21 @@ export function originOf({ socket, headers }: IncomingMessage): RequestOrigin {
   return { address: socket.remoteAddress, userAgent: headers['user-agent'] };
 }
 
+/** Reads a body of a few kilobytes. @throws QuorateError MESSAGE_TOO_LARGE, PROTOCOL_ERROR, CANCELLED */
+export async function readSmallJson(request: IncomingMessage, limitBytes: number): Promise<unknown> {
+  return parseSmallJson(await readBody(request, limitBytes), 'the body');
+}
+
 /**
+ * Reads with events, which take a fraction of the time of an asynchronous iterator. After an error, the rest is read and dropped.
  * @param count called with the size of each part as it arrives; may throw
- * @throws QuorateError MESSAGE_TOO_LARGE, PROTOCOL_ERROR, CANCELLED, OVERLOADED
+ * @throws QuorateError MESSAGE_TOO_LARGE, CANCELLED, OVERLOADED
  */
-export async function readJson(
+export function readBody(
   request: IncomingMessage,
   limitBytes: number,
   count: (bytes: number) => void = () => {},
-): Promise<unknown> {
-  return parseJson(await readBody(request, limitBytes, count), 'the body');
-}
-
-/** With events, which take a fraction of the time of an asynchronous iterator. After an error, the rest is read and dropped. */
-function readBody(request: IncomingMessage, limitBytes: number, count: (bytes: number) => void): Promise<string> {
+): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   let size = 0;
   return new Promise((resolve, reject) => {
@@ -65,7 +67,7 @@ function readBody(request: IncomingMessage, limitBytes: number, count: (bytes: n
       return fail();
     }
     request.on('data', add);
-    request.once('end', () => resolve(Buffer.concat(chunks).toString('utf8')));
+    request.once('end', () => resolve(Buffer.concat(chunks.splice(0))));
     request.once('error', fail);
     request.once('close', () => (request.readableEnded ? undefined : fail()));
   });
@@ -77,15 +79,6 @@ function checkSize(size: number, limitBytes: number): void {
       hint: 'Split it into several requests, or raise hrana-max-request-bytes.',
       details: { limitBytes },
     });
-  }
-}
-
-/** @throws QuorateError PROTOCOL_ERROR */
-export function parseJson(text: string, what: string): unknown {
-  try {
-    return JSON.parse(text) as unknown;
-  } catch {
-    return malformed(`${what} is not JSON`);
   }
 }
 
@@ -142,9 +135,13 @@ export type JsonObject = Readonly<Record<string, unknown>>;
 const largestId = 2 ** 31 - 1;
 const smallestId = -(2 ** 31);
 
+/** Maximum length of a message about an invalid request, which may quote any part of it. */
+const maxMessageLength = 300;
+
 /** @throws QuorateError PROTOCOL_ERROR */
 export function malformed(what: string): never {
-  throw new QuorateError('PROTOCOL_ERROR', what);
+  const isLong = what.length > maxMessageLength;
+  throw new QuorateError('PROTOCOL_ERROR', isLong ? `${what.slice(0, maxMessageLength).toWellFormed()}…` : what);
 }
 
 /** @throws QuorateError MESSAGE_TOO_LARGE if the list exceeds the limit of the option */
