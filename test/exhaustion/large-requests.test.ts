@@ -197,7 +197,63 @@ test('a short request cannot multiply stored SQL or parameters', (t) =>
     await http.pipeline(Array.from({ length: 1_000 }, (_, i) => execute(`SELECT ${i}, ?32766`)));
     const requests = Array.from({ length: 11 }, () => batchOf(10_000, () => ({ sql_id: 1 })));
     assert.match((await http.send('POST', '/v2/pipeline', { requests })).text, /100000 steps in all batches/);
+    const statements = Array.from({ length: 10_000 }, (_, i) => ({
+      q: `EXPLAIN SELECT ${i}, ?32766`,
+      params: { a: null },
+    }));
+    assert.match((await http.send('POST', '/', { statements })).text, /1048576 parameters/);
   }));
+
+/** Whether a large request of the reader is accepted, which needs half of the share to be free. */
+const hasRoom = async () =>
+  (await http.send('POST', '/v2/pipeline', pipelineWith(`"${'x'.repeat(1_000_000)}"`))).status === 200;
+
+test('a cursor that is closed before the end of its batch gives its memory back', async () => {
+  const socket = await RawSocket.ready(reader);
+  await socket.ask({ type: 'store_sql', sql_id: 1, sql: `SELECT length('${'x'.repeat(100_000)}')` });
+  const batch = { steps: Array(400).fill({ stmt: { sql_id: 1 } }) };
+  for (let id = 1; id <= 6; id += 1) {
+    const requests = [
+      { type: 'open_stream', stream_id: id },
+      { type: 'open_cursor', stream_id: id, cursor_id: id, batch },
+      { type: 'fetch_cursor', cursor_id: id, max_count: 1 },
+      id <= 3
+        ? { type: 'close_stream', stream_id: id, quorate: { at_once: true } }
+        : { type: 'close_cursor', cursor_id: id },
+    ];
+    for (const _ of socket.sendTogether(requests)) {
+      await socket.next();
+    }
+    assert.ok(await hasRoom(), `after cursor ${id}`);
+  }
+  socket.close();
+});
+
+test('the stored SQL of many connections and streams counts towards the heap until they end', async () => {
+  const store = (id: number) => ({ type: 'store_sql', sql_id: id, sql: `SELECT 'ā${'x'.repeat(400_000)}'` });
+  const stores = Array.from({ length: 10 }, (_, id) => store(id));
+  const sockets: RawSocket[] = [];
+  const batons: string[] = [];
+  const codes = new Set<string>();
+  for (let count = 0; count < 30 && !codes.has('OVERLOADED'); count += 1) {
+    batons.push((await http.send('POST', '/v2/pipeline', { requests: stores })).body.baton);
+    const socket = await RawSocket.ready(reader);
+    sockets.push(socket);
+    for (const request of stores) {
+      codes.add((await socket.ask(request)).error?.code ?? 'ok');
+    }
+  }
+  assert.deepEqual([...codes], ['ok', 'OVERLOADED']);
+  for (const socket of sockets) {
+    socket.close();
+  }
+  for (const baton of batons.filter((each) => each !== undefined)) {
+    await http.pipeline([{ type: 'close' }], baton);
+  }
+  // This request needs nearly all of the share.
+  const { status, text } = await http.send('POST', '/v2/pipeline', pipelineWith(list('{}', 1_700_000)));
+  assert.equal(status, 200, text);
+});
 
 /** A protobuf field with a length. */
 function field(number: number, content: Buffer | string = ''): Buffer {

@@ -185,6 +185,40 @@ export class DecodedRequests {
   }
 }
 
+/** Bytes of the heap that a `GrowingHold` sets aside at once. A large part would be refused because of the request that asks for it. */
+const stepBytes = 2 * maxUncountedBytes;
+
+/** A part of the heap for what a user builds up piece by piece. */
+export class GrowingHold {
+  readonly #decoded: DecodedRequests;
+  readonly #user: string;
+  readonly #steps: HeapHold[] = [];
+
+  constructor(decoded: DecodedRequests, user: string) {
+    this.#decoded = decoded;
+    this.#user = user;
+  }
+
+  /** @throws QuorateError OVERLOADED; it then keeps its size */
+  growTo(heapBytes: number): void {
+    const beforeBytes = this.#steps.length * stepBytes;
+    try {
+      while ((this.#steps.length + 1) * stepBytes <= heapBytes) {
+        this.#steps.push(this.#decoded.hold(this.#user, stepBytes));
+      }
+    } catch (error) {
+      this.shrinkTo(beforeBytes);
+      throw error;
+    }
+  }
+
+  shrinkTo(heapBytes: number): void {
+    while (this.#steps.length * stepBytes > heapBytes) {
+      this.#steps.pop()?.release();
+    }
+  }
+}
+
 /**
  * Parses JSON of a few kilobytes that needs no hold, such as a login.
  * @throws QuorateError MESSAGE_TOO_LARGE, PROTOCOL_ERROR

@@ -1,5 +1,5 @@
 import type { StatementText } from '../../sqlite/interface.ts';
-import type { HeapHold } from '../decoding/decoded-requests.ts';
+import { GrowingHold } from '../decoding/decoded-requests.ts';
 import { tooMany } from '../decoding/request-limits.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { WireStatement } from './request-decoder.ts';
@@ -10,29 +10,25 @@ const maxSqlFactor = 4;
 /** Bytes of the heap for a parameter that has no value in the request: its name, and a place for its value. */
 const parameterBytes = 24;
 
-/** Bytes of the heap that are set aside at once. A large part would be refused because of the batch's own request. */
-const holdBytes = 256 * 1024;
-
 /**
  * Limits what the statements of a batch or sequence amount to, which the size of their request does not: each step can name a long
  * stored text, and `SELECT ?32766` has that many parameters.
  */
 export class BatchSize {
   readonly #context: HranaContext;
-  readonly #user: string;
-  readonly #holds: HeapHold[] = [];
+  readonly #hold: GrowingHold;
   #sqlLength = 0;
   #parameters = 0;
-  #unheldBytes = 0;
+  #heapBytes = 0;
 
   constructor(context: HranaContext, user: string) {
     this.#context = context;
-    this.#user = user;
+    this.#hold = new GrowingHold(context.decoded, user);
   }
 
   /** @param given the step, whose own values are counted with its request. @throws QuorateError MESSAGE_TOO_LARGE, OVERLOADED */
   add({ sql, parameters }: StatementText, given?: WireStatement): void {
-    const { limits, jsonLimits, decoded } = this.#context;
+    const { limits, jsonLimits } = this.#context;
     this.#sqlLength += sql.length;
     this.#parameters += parameters.names.length;
     const maxSqlLength = maxSqlFactor * limits.hranaMaxRequestBytes;
@@ -45,18 +41,14 @@ export class BatchSize {
       throw tooMany('parameters', maxParameters);
     }
     const givenCount = given === undefined ? 0 : given.values.length + given.namedValues.length;
-    this.#unheldBytes += Math.max(0, parameters.names.length - givenCount) * parameterBytes;
+    this.#heapBytes += Math.max(0, parameters.names.length - givenCount) * parameterBytes;
     // Each step has its own copy of a stored text on the way to SQLite.
-    this.#unheldBytes += given !== undefined && 'sql' in given.sql ? 0 : sql.length;
-    for (; this.#unheldBytes >= holdBytes; this.#unheldBytes -= holdBytes) {
-      this.#holds.push(decoded.hold(this.#user, holdBytes));
-    }
+    this.#heapBytes += given !== undefined && 'sql' in given.sql ? 0 : sql.length;
+    this.#hold.growTo(this.#heapBytes);
   }
 
   /** Call this when the statements have run; may be repeated. */
   release(): void {
-    for (const hold of this.#holds.splice(0)) {
-      hold.release();
-    }
+    this.#hold.shrinkTo(0);
   }
 }

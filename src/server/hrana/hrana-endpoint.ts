@@ -281,7 +281,7 @@ async function runEntries(
 async function runEntry(stream: SqlStream, request: PipelineEntry, budget: ResponseBudget): Promise<string> {
   switch (request.type) {
     case 'store_sql':
-      stream.store.store(request.sqlId, request.sql);
+      stream.store.store(request.sqlId, request.sql, stream.session.access.identity.user);
       return '{"type":"store_sql"}';
     case 'close_sql':
       stream.store.close(request.sqlId);
@@ -312,11 +312,11 @@ async function answerCursor(
   // The baton is sent before the batch runs, so the stream must be kept if it might hold state afterwards.
   const next = isEmpty(stream) && !(await stream.mayHoldAfter(batch)) ? undefined : streams.newBaton();
   const reader = readerOf(unread, response);
+  const entries = new CursorEntries(stream, batch);
   let keeps = false;
   try {
     beginStream(response);
     response.write(`{"baton":${JSON.stringify(next ?? idleBaton)},"base_url":null}\n`);
-    const entries = new CursorEntries(stream, batch);
     let lines = await entries.next(entriesAtOnce);
     while (lines.length > 0 && !response.destroyed) {
       if (!response.write(`${lines.join('\n')}\n`)) {
@@ -333,7 +333,7 @@ async function answerCursor(
     if (keeps && next !== undefined) {
       await streams.keep(next, stream);
     } else {
-      await stream.close();
+      await Promise.all([entries.close(), stream.close()]);
     }
   }
 }

@@ -4,7 +4,7 @@ import { QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess } from '../../node/interface.ts';
 import { BoundedCache, countUsers, exceedsShare, type Timer } from '../../runtime/interface.ts';
 import type { HranaContext } from './hrana-context.ts';
-import { SqlStore, SqlStream } from './sql-stream.ts';
+import { type SqlStore, SqlStream } from './sql-stream.ts';
 
 const batonBytes = 24;
 const batonPattern = /^[A-Za-z0-9_-]{32}$/;
@@ -80,7 +80,7 @@ export class HttpStreams {
         details: { limit: hranaMaxHttpStreams },
       });
     }
-    return new SqlStream(this.#context, access, new SqlStore(this.#context.limits));
+    return new SqlStream(this.#context, access);
   }
 
   #isFullFor(user: string): boolean {

@@ -38,7 +38,7 @@ export class SocketStreams {
     this.#client = client;
     this.#disconnect = disconnect;
     this.#database = database;
-    this.#store = new SqlStore(context.limits);
+    this.#store = new SqlStore(context);
   }
 
   get size(): number {
@@ -79,7 +79,7 @@ export class SocketStreams {
       case 'quorate_progress':
         return `{"type":"quorate_progress","is_working":${this.#stream(request.streamId).stream.session.access.isAtLongWork}}`;
       case 'store_sql':
-        this.#store.store(request.sqlId, request.sql);
+        this.#store.store(request.sqlId, request.sql, identity.user);
         return '{"type":"store_sql"}';
       case 'close_sql':
         this.#store.close(request.sqlId);
@@ -194,15 +194,19 @@ export class SocketStreams {
 
   #forgetCursor(cursorId: number): void {
     const cursor = this.#cursors.get(cursorId);
-    cursor?.uncount();
-    cursor?.release();
-    this.#cursors.delete(cursorId);
+    if (cursor !== undefined) {
+      cursor.uncount();
+      this.#cursors.delete(cursorId);
+      // A fetch that is queued or running still uses the batch, or even begins it.
+      void inTurn(cursor.owner, () => cursor.entries.close()).then(cursor.release, cursor.release);
+    }
   }
 
   /** Rolls back everything immediately, even while requests are running. */
   async closeAll(): Promise<void> {
     const streams = [...this.#streams.values()];
     this.#streams.clear();
+    this.#store.release();
     for (const cursorId of this.#cursors.keys()) {
       this.#forgetCursor(cursorId);
     }

@@ -1,8 +1,9 @@
 import { binarySize, encodeRows } from '../../api/interface.ts';
-import type { HranaLimits } from '../../config/interface.ts';
 import { asQuorateError, QuorateError } from '../../errors/interface.ts';
 import type { DatabaseAccess, ExecutionReceipt, SqlResults } from '../../node/interface.ts';
 import { rowBytes, type StatementResult, type StatementText } from '../../sqlite/interface.ts';
+import { GrowingHold } from '../decoding/decoded-requests.ts';
+import { heapCosts } from '../decoding/request-limits.ts';
 import { noteFailure } from '../grpc/rpc.ts';
 import { BatchSize } from './batch-size.ts';
 import type { HranaContext } from './hrana-context.ts';
@@ -34,14 +35,14 @@ export class SqlStream {
   readonly session: SqlSession;
   readonly store: SqlStore;
   readonly #context: HranaContext;
-  /** Of the last batch or sequence. */
-  #size: BatchSize | undefined;
+  readonly #ownsStore: boolean;
 
-  /** @param store shared by a WebSocket connection, or separate for an HTTP stream */
-  constructor(context: HranaContext, access: DatabaseAccess, store: SqlStore) {
+  /** @param sharedStore that of a WebSocket connection; an HTTP stream has its own */
+  constructor(context: HranaContext, access: DatabaseAccess, sharedStore?: SqlStore) {
     this.#context = context;
     this.session = new SqlSession(access);
-    this.store = store;
+    this.store = sharedStore ?? new SqlStore(context);
+    this.#ownsStore = sharedStore === undefined;
   }
 
   newBudget(): ResponseBudget {
@@ -133,11 +134,8 @@ export class SqlStream {
     }
   }
 
-  /** Also releases the last one, because a cursor that is closed early never ends its batch. */
   #newSize(): BatchSize {
-    this.#size?.release();
-    this.#size = new BatchSize(this.#context, this.session.access.identity.user);
-    return this.#size;
+    return new BatchSize(this.#context, this.session.access.identity.user);
   }
 
   #encodeOutcome(outcome: StepOutcome, step: BatchStep, budget: ResponseBudget): [result: string, error: string] {
@@ -235,7 +233,9 @@ export class SqlStream {
 
   /** Closes the stream and rolls back an open transaction. */
   async close(): Promise<void> {
-    this.#size?.release();
+    if (this.#ownsStore) {
+      this.store.release();
+    }
     await this.session.close();
   }
 }
@@ -454,6 +454,11 @@ export class CursorEntries {
     return entries;
   }
 
+  /** Ends the batch after the entries that were asked for, which gives its memory back. */
+  async close(): Promise<void> {
+    await this.#entries.return(undefined);
+  }
+
   /** An error of the whole batch is its last entry. */
   async *#entriesOf(stream: SqlStream, batch: WireBatch): AsyncGenerator<string> {
     let index = 0;
@@ -503,13 +508,15 @@ const maxKnownColumnsLength = 4 * 1024;
 
 /** SQL texts that a client has stored under its own ids, per connection or HTTP stream. */
 export class SqlStore {
-  readonly #limits: Pick<HranaLimits, 'hranaMaxStoredSql' | 'hranaMaxStoredSqlBytes'>;
+  readonly #context: HranaContext;
   readonly #texts = new Map<number, string>();
   readonly #columns = new Map<number, readonly string[]>();
   #length = 0;
+  /** Counts for the user who stored the first text. */
+  #hold: GrowingHold | undefined;
 
-  constructor(limits: Pick<HranaLimits, 'hranaMaxStoredSql' | 'hranaMaxStoredSqlBytes'>) {
-    this.#limits = limits;
+  constructor(context: HranaContext) {
+    this.#context = context;
   }
 
   get isEmpty(): boolean {
@@ -521,9 +528,9 @@ export class SqlStore {
     return { texts: this.#texts.size, bytes: this.#length };
   }
 
-  /** Stores a text, replacing one with the same id. @throws QuorateError SQL_STORE_TOO_MANY, SQL_STORE_TOO_LARGE */
-  store(sqlId: number, sql: string): void {
-    const { hranaMaxStoredSql, hranaMaxStoredSqlBytes } = this.#limits;
+  /** Stores a text, replacing one with the same id. @throws QuorateError SQL_STORE_TOO_MANY, SQL_STORE_TOO_LARGE, OVERLOADED */
+  store(sqlId: number, sql: string, user: string): void {
+    const { hranaMaxStoredSql, hranaMaxStoredSqlBytes } = this.#context.limits;
     this.close(sqlId);
     if (this.#texts.size >= hranaMaxStoredSql) {
       throw new QuorateError('SQL_STORE_TOO_MANY', `limit of ${hranaMaxStoredSql} stored SQL texts reached`, {
@@ -535,6 +542,8 @@ export class SqlStore {
         hint: 'Close unused texts, or raise hrana-max-stored-sql-bytes.',
       });
     }
+    this.#hold ??= new GrowingHold(this.#context.decoded, user);
+    this.#hold.growTo((this.#length + sql.length) * heapCosts.character);
     this.#texts.set(sqlId, sql);
     this.#length += sql.length;
   }
@@ -544,6 +553,12 @@ export class SqlStore {
     this.#length -= this.#texts.get(sqlId)?.length ?? 0;
     this.#texts.delete(sqlId);
     this.#columns.delete(sqlId);
+    this.#hold?.shrinkTo(this.#length * heapCosts.character);
+  }
+
+  /** Call this when the connection or HTTP stream has ended; may be repeated. */
+  release(): void {
+    this.#hold?.shrinkTo(0);
   }
 
   /** Returns the columns of a binary answer unless the client knows them from the last one for this text. */

@@ -1,6 +1,7 @@
 import { QuorateError } from '../../errors/interface.ts';
 import type { SqlValue, StatementResult } from '../../sqlite/interface.ts';
 import { checkCount, listOf, objectOf, textOf } from '../http/http-messages.ts';
+import { BatchSize } from './batch-size.ts';
 import type { HranaContext } from './hrana-context.ts';
 import type { NamedValue, WireStatement } from './request-decoder.ts';
 import type { ReadyStatement, SqlSession } from './sql-session.ts';
@@ -13,10 +14,16 @@ import { decodeBlob, ResponseBudget } from './values.ts';
  * @returns the body of the response
  * @throws QuorateError if nothing was executed
  */
-export async function runStatements(
+export async function runStatements(context: HranaContext, session: SqlSession, body: unknown): Promise<string> {
+  const size = new BatchSize(context, session.access.identity.user);
+  return await runList(context, session, body, size).finally(() => size.release());
+}
+
+async function runList(
   context: HranaContext,
   { access, signal }: SqlSession,
   body: unknown,
+  size: BatchSize,
 ): Promise<string> {
   const list = listOf(objectOf(body, 'the body').statements, 'statements');
   const { hranaMaxBatchSteps, hranaMaxResponseBytes } = context.limits;
@@ -33,6 +40,7 @@ export async function runStatements(
         hint: 'Remove BEGIN and COMMIT. If a statement fails, all of them are undone.',
       });
     }
+    size.add(text, statement);
     ready.push({ text, statement: bound(text, statement) });
   }
   const onlyReads = ready.every(({ text }) => text.kind === 'read');
