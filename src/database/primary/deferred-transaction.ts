@@ -8,12 +8,13 @@ import {
   type PragmaCall,
   parseSavepoint,
   quoteIdentifier,
-  readStatements,
+  readStatement,
   readsContent,
   requireSavepointRoom,
   type Statement,
   type StatementDescription,
   type StatementResult,
+  splitStatements,
   sqlError,
   type TransactionPragmas,
 } from '../../sqlite/interface.ts';
@@ -287,9 +288,10 @@ export class DeferredTransaction implements ClientTransaction {
 
 /** The transaction pragma in a statement, if it is one. */
 function transactionPragmaOf(sql: string): PragmaCall | undefined {
-  const [first, second] = readStatements(sql);
+  // Reading every statement of a long text would take as much memory as a client wants.
+  const [first, second] = splitStatements(sql, 1);
   // A client-scoped pragma, such as `foreign_keys`, is stored for one client instead of being set for all.
-  return second === undefined ? first?.clientScopedPragma : undefined;
+  return first !== undefined && second === undefined ? readStatement(first).clientScopedPragma : undefined;
 }
 
 /** The error for a failed validation of reads. Clients know SQLite's code for it: https://www.sqlite.org/rescode.html#busy_snapshot */
