@@ -38,6 +38,7 @@ import { isQuorateError, QuorateError, withCaller } from '../errors/interface.ts
 import type { ReadConsistency } from '../node/interface.ts';
 import type { Runtime } from '../runtime/interface.ts';
 import { ConnectionSettings, keyWithOwner, pragmaOf, splitStatements } from '../sqlite/interface.ts';
+import { processGate } from './better-sqlite3/process-gate.ts';
 import { EarlierDatabase } from './deprecated-methods.ts';
 import { EmbeddedTransaction } from './embedded-transaction.ts';
 import { HandleWriter } from './handle-writer.ts';
@@ -84,6 +85,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   readonly #scope = new TransactionScope();
   readonly #transactions = new Set<EmbeddedTransaction>();
   readonly #feeds = new Set<HostFeed>();
+  readonly #counted: Disposable;
   #closing: Promise<void> | undefined;
 
   /** @throws QuorateError IO_ERROR, DATABASE_CORRUPT when the file cannot be read */
@@ -111,6 +113,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
       settings,
     );
     this.#reader = new LocalReader({ name, directory, positions: this.#positions, clock: runtime.clock, settings });
+    this.#counted = processGate().countDatabase();
   }
 
   /**
@@ -379,6 +382,7 @@ export class EmbeddedDatabase extends EarlierDatabase implements QuorateDatabase
   /** The writer has ended because the database was closed or deleted, so its file must not be read any more. */
   #lose(): void {
     this.#reader.close();
+    this.#counted[Symbol.dispose]();
     this.#onClose(this);
   }
 

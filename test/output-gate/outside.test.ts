@@ -25,6 +25,7 @@ const { certificate: cert, privateKey: key } = await issueCertificate(authority,
 /** The seven servers of the application, and the webhook. */
 const channelCount = 8;
 const retryMs = 200;
+const isSlow = (request: string) => /^PUT .*archive.*\/log\//.test(request);
 const files = ['app.db', 'archive.db', 'jobs.db'];
 
 const serversOf = ({ output }: Container) =>
@@ -105,35 +106,45 @@ async function openWorld(t: TestContext, { lacksHooks = false, files = ['app.db'
   return { random, start, untilMoreIsSeen, channelsWithLosses };
 }
 
-test('kills, suspensions, overlaps and outages keep all that was seen, and a prefix of the writes to three files', {
-  skip: s3ServerMissing,
-}, async (t) => {
-  const { random, start, untilMoreIsSeen, channelsWithLosses } = await openWorld(t, { files });
-  const faults = ['kill', 'stop', 'suspend', 'overlap', 'silent', 'refusing'] as const;
-  const order = new Map(faults.map((fault) => [fault, random.next()]));
-  let current = await start();
-  for (const [fault] of [...order].sort(([, one], [, other]) => one - other)) {
-    await untilMoreIsSeen();
-    const { container, toBucket } = current;
-    if (fault === 'kill' || fault === 'stop') {
-      await container.stop(fault === 'kill' ? 'SIGKILL' : 'SIGTERM');
-    } else if (fault === 'suspend') {
-      container.suspend();
-    } else if (fault !== 'overlap') {
-      toBucket.set({ outage: fault });
+const faultLists = [
+  ['kill', 'stop', 'suspend', 'one slow file'],
+  ['overlap', 'silent', 'refusing'],
+] as const;
+
+for (const faults of faultLists) {
+  test(`all that was seen survives, and a prefix of the writes to three files: ${faults.join(', ')}`, {
+    skip: s3ServerMissing,
+  }, async (t) => {
+    const { random, start, untilMoreIsSeen, channelsWithLosses } = await openWorld(t, { files });
+    const order = new Map(faults.map((fault) => [fault, random.next()]));
+    let current = await start();
+    for (const [fault] of [...order].sort(([, one], [, other]) => one - other)) {
+      await untilMoreIsSeen();
+      const { container, toBucket } = current;
+      if (fault === 'kill' || fault === 'stop') {
+        await container.stop(fault === 'kill' ? 'SIGKILL' : 'SIGTERM');
+      } else if (fault === 'suspend') {
+        container.suspend();
+      } else if (fault === 'one slow file') {
+        toBucket.beforeRequest = async (request) => (isSlow(request) ? await new Promise(() => {}) : undefined);
+        await until('its upload is repeated', () => toBucket.heldRequests.filter(isSlow).length > 1);
+        await container.kill();
+      } else if (fault !== 'overlap') {
+        toBucket.set({ outage: fault });
+      }
+      current = await start();
+      await untilMoreIsSeen();
+      if (fault === 'suspend') {
+        container.resume();
+      }
+      toBucket.set({ outage: 'none' });
+      await untilMoreIsSeen(40);
+      await container.kill();
+      assert.deepEqual(await channelsWithLosses(current.container), [], fault);
+      assert.deepEqual(notesAfterGaps(await notesOf(current.container)), [], fault);
     }
-    current = await start();
-    await untilMoreIsSeen();
-    if (fault === 'suspend') {
-      container.resume();
-    }
-    toBucket.set({ outage: 'none' });
-    await untilMoreIsSeen(40);
-    await container.kill();
-    assert.deepEqual(await channelsWithLosses(current.container), [], fault);
-    assert.deepEqual(notesAfterGaps(await notesOf(current.container)), [], fault);
-  }
-});
+  });
+}
 
 test('without the hooks, each of them sees something that is lost', { skip: s3ServerMissing }, async (t) => {
   const { start, untilMoreIsSeen, channelsWithLosses } = await openWorld(t, { lacksHooks: true });

@@ -199,6 +199,9 @@ const laterWrites = {
   'a statement': `${write('1')} other.exec(${insert})`,
   'a transaction that began earlier': `other.exec('BEGIN'); other.exec(${insert}); ${write('1')} other.exec('COMMIT')`,
   'a function that a statement calls': `db.function('audit', () => other.exec(${insert}) && 3); ${write('1')} ${write('audit()')}`,
+  'a statement whose function has written': `other.function('keep', () => db.exec('INSERT INTO note VALUES (1)') && 1);
+    other.exec('INSERT INTO note VALUES (keep())')`,
+  'the library from a function': `db.function('tell', () => library.run(${insert}) && 3); ${write('1')} ${write('tell()')}`,
   'the library': `${write('1')} await library.run(${insert})`,
   'a transaction of the library': `await library.transaction(async (tx) => { await tx.run(${insert}); ${write('1')} })`,
 };

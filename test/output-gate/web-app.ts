@@ -20,8 +20,8 @@ export interface WebAppOptions {
   readonly lacksHooks: boolean;
   /** Whether the writes call a function, which brings the writer to the program's thread. */
   readonly callsFunction: boolean;
+  /** Most requests write to the first, and the others to each, from the last one. */
   readonly files: readonly string[];
-  /** Chooses the file of each write. */
   readonly seed: number;
 }
 
@@ -54,14 +54,12 @@ function openNotes({ webhookUrl, lacksHooks, callsFunction, files, seed }: WebAp
   }
   const query = (db: Connection, sql: string, ...values: string[]) => db.prepare(sql).pluck().all(values).join();
   const random = new RandomSource(seed);
-  let current = random.pick(connections);
   let run = { id: randomUUID(), count: 0 };
-  const write = () => {
-    current = random.chance(0.3) ? random.pick(connections) : current;
+  const write = (db: Connection) => {
     const sql = `INSERT INTO note VALUES (${callsFunction ? 'same(?)' : '?'}) RETURNING text`;
     run.count += 1;
     try {
-      return random.pick(commitStyles)(current, () => query(current, sql, `${run.id}:${run.count}`));
+      return random.pick(commitStyles)(db, () => query(db, sql, `${run.id}:${run.count}`));
     } catch (error) {
       run = { id: randomUUID(), count: 0 };
       throw error;
@@ -70,7 +68,8 @@ function openNotes({ webhookUrl, lacksHooks, callsFunction, files, seed }: WebAp
   let cached = '';
   return (route) => {
     if (route === 'write') {
-      cached = write();
+      const written = random.chance(0.2) ? connections.toReversed() : connections.slice(0, 1);
+      cached = written.map(write).join();
       fetch(`${webhookUrl}/${cached}`).catch(() => {});
     }
     const limit = { newest: 3, all: -1 }[route];

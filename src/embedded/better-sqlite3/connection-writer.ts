@@ -28,8 +28,6 @@ export interface ConnectionWriterOptions {
   readonly clock: Clock;
   /** Whether writes may return while they are provisional. */
   readonly isGated: boolean;
-  /** Whether the program has another file open, to which its functions could write. */
-  readonly hasOtherFiles: () => boolean;
   /** How long a write waits for the lock now, in milliseconds. */
   readonly timeoutMs: () => number;
   /** The functions that a statement calls, in lower case. */
@@ -78,7 +76,8 @@ export class ConnectionWriter {
   transact(statement: Statement, pragmas: TransactionPragmas | undefined): StatementResult {
     const { ownWriter, isGated } = this.#options;
     const timeoutMs = this.#options.timeoutMs();
-    this.#receiveAcknowledgements(statement.sql);
+    using _guard = this.#guardFunctions(statement.sql);
+    this.#receiveAcknowledgements();
     const send: Send<StatementResult> = (writer, lockTimeoutMs) =>
       writer.transact(statement, { pragmas, lockTimeoutMs, isGated });
     if (ownWriter.isHere) {
@@ -115,7 +114,8 @@ export class ConnectionWriter {
 
   run({ writer, number }: WriteTransaction, statement: Statement): StatementResult {
     this.#requireFunctions(writer, statement.sql);
-    this.#receiveAcknowledgements(statement.sql);
+    using _guard = this.#guardFunctions(statement.sql);
+    this.#receiveAcknowledgements();
     return writer.run(number, statement);
   }
 
@@ -131,16 +131,15 @@ export class ConnectionWriter {
   }
 
   /** The event loop does not run between synchronous statements, so readers and replicas would wait until the last one. */
-  #receiveAcknowledgements(nextSql: string): void {
-    const { ownWriter, positions, hasOtherFiles } = this.#options;
-    if (!positions.hasProvisional) {
-      return;
+  #receiveAcknowledgements(): void {
+    const { ownWriter, positions } = this.#options;
+    if (positions.hasProvisional) {
+      ownWriter.receiveAcknowledgements();
     }
-    ownWriter.receiveAcknowledgements();
-    // A function that writes to another file waits for this one, whose writer receives nothing in the middle of a statement.
-    if (this.hasFunctions && hasOtherFiles() && this.#calledIn(nextSql) !== undefined) {
-      processGate().awaitEarlierWrites();
-    }
+  }
+
+  #guardFunctions(sql: string): Disposable | undefined {
+    return this.hasFunctions ? processGate().guardFunctions(() => this.#calledIn(sql) !== undefined) : undefined;
   }
 
   #requireFunctions(writer: BlockingWriter, sql: string): void {

@@ -293,7 +293,6 @@ class OpenFiles {
         liveness: this.#host.client.liveness,
         awaitContent,
         afterWrite,
-        hasOtherFiles: () => this.#nodes.size > 1 || files.size > 1,
         onClosed,
       });
     files.set(request.file, file);

@@ -24,8 +24,6 @@ interface OpenFileOptions {
   /** Waits until a replica whose file was set aside has its content again. @throws QuorateError UNAVAILABLE */
   readonly awaitContent: (formerTxId: number) => void;
   readonly afterWrite: () => void;
-  /** Whether this thread has other files open. */
-  readonly hasOtherFiles: () => boolean;
   /** Called when the last connection was closed. */
   readonly onClosed: () => void;
 }
@@ -36,6 +34,7 @@ export class OpenFile {
   readonly #engines = new Set<ReplicatedEngine>();
   /** Present if the database is not in the file. */
   readonly #adopted: AdoptedFile | undefined;
+  readonly #counted = processGate().countDatabase();
   #ownWriter: OwnWriter | undefined;
   /** Unless a program has chosen WAL mode, it may read or copy the file after each commit. */
   #journalMode: JournalMode | undefined;
@@ -89,7 +88,7 @@ export class OpenFile {
   }
 
   #attach(): EngineAttachment {
-    const { node, opened, writers, clock, hasOtherFiles } = this.#options;
+    const { node, opened, writers, clock } = this.#options;
     const { name } = opened;
     if (this.#positions?.get('replaced') === 1) {
       this.#options.awaitContent(this.#positions.get('applied'));
@@ -112,7 +111,7 @@ export class OpenFile {
       positions,
       beforeOpen: () => (isGated && processGate().holdsOutput ? undefined : gate.passSync(() => {})),
       hasCurrentPositions: attachment.isJoined !== true,
-      writing: { channel, ownWriter: this.#ownWriter, positions, clock, isGated, hasOtherFiles },
+      writing: { channel, ownWriter: this.#ownWriter, positions, clock, isGated },
       // The node of another process learns of it from the end of the channel, which must arrive before a close.
       detach: () => (attachment.isJoined ? node.request('detach', { name }) : node.notify('detach', { name })),
     };
@@ -202,6 +201,7 @@ export class OpenFile {
           warnOnce(warning);
         }
       } finally {
+        this.#counted[Symbol.dispose]();
         onClosed();
       }
       if (!isAcknowledged) {

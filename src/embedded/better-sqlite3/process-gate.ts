@@ -54,6 +54,8 @@ export class ProcessGate {
   #isInstalled = false;
   /** Number of reasons for which output cannot be held now. */
   #suspensionCount = 0;
+  /** Number of open files, also those without the gate, and of handles of the library. */
+  #databaseCount = 0;
   /** The tickets of the last wait that has timed out. */
   #overdue: readonly FileTicket[] = [];
   #isWaiting = false;
@@ -97,6 +99,27 @@ export class ProcessGate {
     }
   }
 
+  /** Counts a database to which the program can write, until the result is disposed of. */
+  countDatabase(): Disposable {
+    const counted = new DisposableStack();
+    this.#databaseCount += 1;
+    counted.defer(() => {
+      this.#databaseCount -= 1;
+    });
+    return counted;
+  }
+
+  /**
+   * Call this for a statement of a writer on this thread, and dispose of the result after it. A function that it calls may write to another
+   * database. That write cannot wait for this file, whose writer receives no acknowledgements meanwhile, and the statement would commit
+   * without waiting for that write. So nothing is provisional during such a statement.
+   * @throws QuorateError UNAVAILABLE after the time limit
+   */
+  guardFunctions(callsFunction: () => boolean): Disposable | undefined {
+    const isNeeded = this.#files.size > 0 && this.#databaseCount > 1 && callsFunction();
+    return isNeeded ? this.#suspend(overtakingWriteError) : undefined;
+  }
+
   /** Resolves when output of this moment may leave. @throws QuorateError COMMIT_IN_DOUBT after the time limit */
   async durable(): Promise<void> {
     const hold = this.#takeHold();
@@ -129,7 +152,7 @@ export class ProcessGate {
     try {
       holdNetworkOutput(
         () => this.#takeHold(),
-        () => this.#suspend(),
+        () => this.#suspend(unacknowledgedError),
       );
     } catch (error) {
       this.#fallBack(`output cannot be held on Node.js ${process.version}: ${asQuorateError(error).message}`);
@@ -142,14 +165,14 @@ export class ProcessGate {
     warnOnce(`Writes block in spite of output-gate, because ${reason}.`);
   }
 
-  /** Makes writes block until the result is disposed of, and waits for the earlier ones. @throws QuorateError COMMIT_IN_DOUBT */
-  #suspend(): Disposable {
+  /** Makes writes block until the result is disposed of, and waits for the earlier ones. */
+  #suspend(errorOf: (tickets: readonly FileTicket[]) => QuorateError): Disposable {
     using suspension = new DisposableStack();
     this.#countSuspensions(1);
     suspension.defer(() => this.#countSuspensions(-1));
     const tickets = this.#tickets();
     if (!this.#waitSync(tickets)) {
-      throw unacknowledgedError(tickets);
+      throw errorOf(tickets);
     }
     return suspension.move();
   }

@@ -44,12 +44,18 @@ export function watchEarlierSessions({ Session, isAdapted, suspendGate }: Earlie
     subscribe(name, (message) => watch((message as { readonly stream: Http2Stream }).stream));
   }
   for (const owner of Reflect.get(process, '_getActiveHandles').call(process)) {
-    // The key under which a socket has its session is not reliable.
-    const values = Reflect.ownKeys(owner).map((key) => Object.getOwnPropertyDescriptor(owner, key)?.value);
-    for (const stream of values.filter((value) => value instanceof Session).flatMap(openStreamsOf)) {
+    for (const stream of sessionsOf(owner, Session).flatMap(openStreamsOf)) {
       watch(stream);
     }
   }
+}
+
+/** The session of a socket, and those of its server. A server with TLS shows only the sockets below it. */
+function sessionsOf(owner: { readonly _server?: object | null }, Session: new () => Http2Session): Http2Session[] {
+  // The key under which a socket has its session is not reliable.
+  const values = Reflect.ownKeys(owner).map((key) => Object.getOwnPropertyDescriptor(owner, key)?.value);
+  const ofServer = symbolProperty(owner._server ?? owner, 'sessions') as Set<Http2Session> | undefined;
+  return [...values.filter((value) => value instanceof Session), ...(ofServer ?? [])];
 }
 
 function openStreamsOf(session: Http2Session): Http2Stream[] {

@@ -30,11 +30,6 @@ function settle(state: Hold['state'] = 'released'): void {
   }
 }
 
-holdNetworkOutput(
-  () => holds.at(-1),
-  () => assert.fail('no session is older than the hooks'),
-);
-
 /** On loopback, whatever was sent can be read in the next turn of the event loop. */
 async function deliver(): Promise<void> {
   for (let turn = 0; turn < 10; turn += 1) {
@@ -53,6 +48,50 @@ const psk = Buffer.alloc(32, 1);
 const ciphers = 'PSK+HIGH';
 const serverTls = { ciphers, pskCallback: () => psk };
 const clientTls = { ciphers, pskCallback: () => ({ psk, identity: 'test' }), checkServerIdentity: () => undefined };
+
+/** What a program may have made before its first open file: a socket for IPv6, and a stream of events over HTTP/2 with TLS. */
+const earlierSender = dgram.createSocket('udp6');
+const earlierServer = http2.createSecureServer(serverTls);
+await once(earlierServer.listen(0, host), 'listening');
+const earlierClient = http2.connect(`https://${host}:${(earlierServer.address() as net.AddressInfo).port}`, clientTls);
+earlierClient.request().resume();
+earlierClient.unref();
+const [earlierStream] = await once(earlierServer, 'stream');
+earlierStream.respond();
+
+let suspensionCount = 0;
+holdNetworkOutput(
+  () => holds.at(-1),
+  () => {
+    while (holds.length > 0) {
+      settle();
+    }
+    suspensionCount += 1;
+    return { [Symbol.dispose]: () => (suspensionCount -= 1) };
+  },
+);
+
+test('a stream of HTTP/2 from before the hooks suspends the gate until it ends', async () => {
+  try {
+    assert.ok(suspensionCount > 0);
+  } finally {
+    await once(earlierStream.end().resume(), 'close');
+    earlierClient.close();
+    await earlierServer[Symbol.asyncDispose]();
+  }
+  assert.equal(suspensionCount, 0);
+});
+
+test('a UDP socket from before the hooks is held', async () => {
+  await using sender = earlierSender;
+  await once(sender.bind(0, `::ffff:${host}`), 'listening');
+  hold();
+  const { port, address } = sender.address();
+  const sent = new Promise((resolve) => sender.send('a', port, address, () => resolve('sent')));
+  assert.equal(await Promise.race([sent, deliver()]), undefined);
+  settle(new Error('too late'));
+  await sent;
+});
 
 async function connect(t: TestContext, { isSecure = false } = {}) {
   const server = isSecure ? tls.createServer(serverTls) : net.createServer();
@@ -184,6 +223,44 @@ test('destroying a socket cancels the write that waits, and its server does not 
   assert.equal((await buffer(near)).length, sizeBytes);
 });
 
+test('a large response that is held while its server closes arrives, and the server waits for it', async (t) => {
+  const server = http.createServer();
+  const request = http.get({ host, port: await listen(t, server) });
+  const [, response] = await once(server, 'request');
+  hold();
+  response.end(Buffer.alloc(5_000_000));
+  await deliver();
+  const closed = once(server.close(), 'close');
+  assert.equal(await Promise.race([closed, deliver()]), undefined);
+  settle();
+  assert.equal((await buffer((await once(request, 'response'))[0])).length, 5_000_000);
+  await closed;
+});
+
+test('a half-closed socket learns that its peer is gone, although all its writes are held', async (t) => {
+  const { near, far } = await connect(t);
+  far.allowHalfOpen = true;
+  near.destroy();
+  await once(far.resume(), 'end');
+  const failed = once(far, 'error');
+  for (let count = 0; !far.destroyed; count += 1) {
+    assert.ok(count < 10);
+    hold();
+    far.write('a');
+    settle();
+    await deliver();
+  }
+  assert.equal((await failed)[0].code, 'EPIPE');
+});
+
+test('a write after a release completes only when the kernel has it, so that the program may exit', async (t) => {
+  const { near } = await connect(t, { isSecure: true });
+  hold();
+  near.write('a');
+  settle();
+  assert.equal(await new Promise((resolve) => near.write('b', () => resolve(hasHeldOutput(near)))), false);
+});
+
 test('a socket can connect again while its former connection delivers', async (t) => {
   const { server, near, far } = await connect(t);
   hold();
@@ -308,7 +385,6 @@ test('a held datagram is checked at once, and arrives although its buffer is reu
   const sent = new Promise((resolve) => sender.send(data, (...result) => resolve(result)));
   data.fill(0);
   const closed = once(sender.close(), 'close');
-  settle();
   assert.deepEqual([String((await once(receiver, 'message'))[0]), await sent], ['kept', [null, 4]]);
   await closed;
 });

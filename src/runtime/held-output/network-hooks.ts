@@ -19,7 +19,7 @@ export function holdNetworkOutput(takeHold: TakeHold, suspendGate: SuspendGate):
     probe = undefined;
   }
   holdHttp2(suspendGate);
-  holdDatagrams(takeHold);
+  holdDatagrams(takeHold, suspendGate);
 }
 
 /** Writes to sockets that are connected to nothing, in each way in which programs do. */

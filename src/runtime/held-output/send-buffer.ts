@@ -6,7 +6,7 @@
 import { AsyncResource } from 'node:async_hooks';
 import process from 'node:process';
 import type { Hold } from './hold.ts';
-import { type Callback, type Chunk, detachConnection, type Socket } from './socket-internals.ts';
+import { type Callback, type Chunk, detachConnection, type Handle, type Socket } from './socket-internals.ts';
 
 /** Size of the buffer of one socket, and of all of them together, in bytes. */
 const maxSocketBytes = 1024 * 1024;
@@ -18,6 +18,9 @@ const writeOverheadBytes = 256;
 /** How long a destroyed socket delivers its buffer, in milliseconds. Linux gives up on a peer that does not read after about half of it. */
 const lingerMs = 10 * 60_000;
 
+/** The same for a transfer that was aborted under backpressure. It is shorter, because the process cannot end meanwhile. */
+const abortedLingerMs = 30_000;
+
 /** A write or the end of a socket. */
 export interface Operation {
   readonly hold: Hold | undefined;
@@ -26,6 +29,8 @@ export interface Operation {
   /** Does it as Node.js would. */
   readonly run: (callback: Callback) => void;
   readonly callback: Callback;
+  /** Whether it is a write that may be delivered after `destroy()`. */
+  readonly mayBeBuffered?: boolean;
 }
 
 interface BufferedWrite {
@@ -41,6 +46,9 @@ export interface SendBufferOptions {
 }
 
 let totalBytes = 0;
+
+/** Connections whose next write must reach the kernel, which reports their error. */
+const broken = new WeakSet<Handle>();
 
 /** The output of one socket that the kernel does not have yet, in order. */
 export class SendBuffer {
@@ -66,16 +74,14 @@ export class SendBuffer {
 
   /** Completes a write at once if there is room. */
   write(operation: Operation): void {
-    const { hold, chunks, callback } = operation;
-    const sizeBytes = byteLengthOf(chunks) + writeOverheadBytes;
-    if (this.#sizeBytes + sizeBytes > maxSocketBytes || totalBytes + sizeBytes > maxTotalBytes) {
-      return this.wait(operation);
+    const sizeBytes = byteLengthOf(operation.chunks);
+    // Without a hold, only the peer is in the way, and a program may exit when the write has completed.
+    if (operation.hold === undefined || !this.#hasRoom(sizeBytes) || broken.has(this.#socket._handle as Handle)) {
+      return this.wait({ ...operation, mayBeBuffered: true });
     }
-    const data = copyOf(chunks);
-    this.#count(data.length + writeOverheadBytes);
-    this.#writes.push({ hold, data });
-    this.#accept(hold, data.length);
-    callback();
+    this.#buffer(operation);
+    this.#accept(operation.hold, sizeBytes);
+    operation.callback();
   }
 
   /** Runs an operation when it is released, and the kernel has the buffered writes. */
@@ -90,20 +96,45 @@ export class SendBuffer {
   abandon(): void {
     const socket = this.#socket;
     const { length } = this.#unsent;
+    const isKept = this.#bufferWaitingWrite();
+    const isWhole = socket.writableLength === 0 || (isKept && !this.#isSending);
     if (this.#sizeBytes === 0 || socket.resetAndClosing === true || socket._handle === null) {
       this.#close();
     } else {
-      this.#takeOverConnection();
+      // A program that exits when its server has closed must not cut off an answer. A transfer that is aborted anyway delays nothing.
+      this.#socket = detachConnection(socket, { keepsServerOpen: isWhole });
+      this.#linger = setTimeout(() => this.#close(), isWhole ? lingerMs : abortedLingerMs).unref();
+      this.#failWaiting();
+      this.#options.onLeft();
     }
     socket._pendingData = { length };
   }
 
-  #takeOverConnection(): void {
-    // A program that exits when its server has closed must not cut off what it believes to be sent. An aborted transfer delays nothing.
-    this.#socket = detachConnection(this.#socket, { keepsServerOpen: this.#socket.writableLength === 0 });
-    this.#linger = setTimeout(() => this.#close(), lingerMs).unref();
-    this.#failWaiting();
-    this.#options.onLeft();
+  /**
+   * Keeps the waiting write unless the peer is in its way. Without the gate it could have left by now, and `server.close()` destroys the
+   * socket of each response that has ended. Returns whether it is kept.
+   */
+  #bufferWaitingWrite(): boolean {
+    const waiting = this.#waiting;
+    if (waiting?.mayBeBuffered !== true) {
+      return false;
+    }
+    const sizeBytes = byteLengthOf(waiting.chunks);
+    const isKept = this.#isSending ? this.#hasRoom(sizeBytes) : fitsInTotal(sizeBytes);
+    if (isKept) {
+      this.#buffer(waiting);
+    }
+    return isKept;
+  }
+
+  #hasRoom(dataBytes: number): boolean {
+    return this.#sizeBytes + dataBytes + writeOverheadBytes <= maxSocketBytes && fitsInTotal(dataBytes);
+  }
+
+  #buffer({ hold, chunks }: Operation): void {
+    const data = copyOf(chunks);
+    this.#count(data.length + writeOverheadBytes);
+    this.#writes.push({ hold, data });
   }
 
   #accept(hold: Hold | undefined, sizeBytes: number): void {
@@ -156,11 +187,13 @@ export class SendBuffer {
     this.#isSending = false;
     this.#count(-sizeBytes);
     // The kernel reports a broken connection to the next read or write. A socket that has read to its end notices only in the latter.
-    if (error && !this.#socket.readableEnded) {
-      this.#fail(error);
-    } else {
-      this.#advance();
+    if (error) {
+      if (!this.#socket.readableEnded || this.#socket._handle === null) {
+        return this.#fail(error);
+      }
+      broken.add(this.#socket._handle);
     }
+    this.#advance();
   }
 
   #finish(): void {
@@ -195,6 +228,10 @@ export class SendBuffer {
       this.#socket.destroy();
     }
   }
+}
+
+function fitsInTotal(dataBytes: number): boolean {
+  return totalBytes + dataBytes + writeOverheadBytes <= maxTotalBytes;
 }
 
 function stateOf(output: Pick<Operation, 'hold'> | undefined): Hold['state'] {
