@@ -48,7 +48,12 @@ class Machines {
     const { directory, databases } = this.#options;
     this.#started += 1;
     const name = `machine-${this.#started}`;
-    const bucketFlags = [`--backup-to=${this.#url}`, '--coordinator=bucket', '--bucket-acks=bucket'];
+    const bucketFlags = [
+      `--backup-to=${this.#url}`,
+      '--coordinator=bucket',
+      '--no-bucket-must-exist',
+      '--bucket-acks=bucket',
+    ];
     const flags = [`--node-name=${name}`, `--max-databases=${databases + 3}`, '--log-level=error'];
     return BenchServer.start(path.join(directory, name), ...bucketFlags, ...flags);
   }
@@ -108,6 +113,7 @@ async function measureWebServers(url: string, { directory, rounds, seconds, repo
     startWebServer(path.join(directory, name), {
       'backup-to': url.replace('/backups', `/${name}`),
       coordinator: 'bucket',
+      'bucket-must-exist': false,
       ...settings,
     });
   await using store = await openObjectStore(url.replace('/backups', '/web-plain'), createNodeRuntime());

@@ -97,6 +97,7 @@ export class AppInstance implements SoakNode {
     const settings = {
       'backup-to': this.#backupUrl,
       coordinator: 'bucket',
+      'bucket-must-exist': false,
       'output-gate': true,
       address: host,
       port: this.#port,

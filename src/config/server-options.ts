@@ -207,8 +207,7 @@ export const bucketOptions = defineOptions('Bucket as coordinator', {
     'Disaster recovery, for one start: continue from the bucket if both nodes are lost, or from this data directory if the bucket is lost.',
   ),
   bucketMustExist: option.boolean(
-    { default: false },
-    'Refuse to start if the prefix has no databases yet, so that a wrong address never leads to an empty database.',
+    'Refuse to start if the prefix has no databases yet, so that a wrong address never leads to an empty database. Set it to false to create a prefix. Default: true, unless the node has data to upload.',
   ),
 });
 

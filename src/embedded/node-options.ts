@@ -76,7 +76,7 @@ export interface BucketOptions {
   readonly leaseMs?: number | undefined;
   /** For one start after both machines or the bucket were lost. Default false. */
   readonly recover?: boolean | undefined;
-  /** Refuse to start if the prefix has no databases yet. Default false. */
+  /** Refuse to start if the prefix has no databases yet; false creates it. Default: true, unless the node has data to upload. */
   readonly mustExist?: boolean | undefined;
   /** Address under which another instance reaches this one. Default: that of `listen`, or the first one of this machine. */
   readonly advertiseAddress?: string | undefined;
@@ -132,6 +132,8 @@ export interface HostOptions extends Pick<QuorateOptions, 'name' | 'listen' | 'a
   readonly directory: string;
   /** Names of options that the config file of a cluster's node has instead. */
   readonly replacedOptions: readonly string[];
+  /** The variables that were read. They replace options of that file, as they do for a server. */
+  readonly variables?: Readonly<Record<string, string | undefined>>;
   readonly limits: Limits;
   readonly backup: OptionValues<typeof backupOptions> | undefined;
   /** Set if the directory is that of a single application file: the name that a new database for it gets. */
@@ -192,8 +194,8 @@ const backupRules: OptionRules<BackupOptions> = {
   retentionMs: milliseconds,
 };
 
-/** @throws QuorateError INVALID_ARGUMENT */
-function checkTypes(options: QuorateOptions): void {
+/** Refuses unknown options and values of a wrong type. @throws QuorateError INVALID_ARGUMENT */
+export function checkTypes(options: QuorateOptions): void {
   checkOptions(options, nodeRules);
   checkOptions(options.listen, listenRules);
   checkOptions(options.tls, tlsRules);
@@ -215,9 +217,7 @@ export function hostOptions(options: QuorateOptions): HostOptions {
   const { groupWriteWaitMs = bucket && bucketWriteWaitMs(bucket.bucketLeaseMs) } = options.limits ?? {};
   return {
     directory: path.resolve(directory),
-    replacedOptions: Object.keys(nodeRules).filter(
-      (key) => !ofApplication.has(key) && options[key as keyof QuorateOptions] !== undefined,
-    ),
+    replacedOptions: replacedOptionsOf(options),
     name,
     listen,
     adminPassword,
@@ -227,6 +227,13 @@ export function hostOptions(options: QuorateOptions): HostOptions {
     backup: backup && backupValues(backup),
     bucket,
   };
+}
+
+/** See `HostOptions.replacedOptions`. */
+export function replacedOptionsOf(options: QuorateOptions): string[] {
+  return Object.keys(nodeRules).filter(
+    (key) => !ofApplication.has(key) && options[key as keyof QuorateOptions] !== undefined,
+  );
 }
 
 /** The backup target in which a node holds a lease, if it does. */
@@ -244,11 +251,11 @@ function bucketValues({ coordinator, bucket, backup }: QuorateOptions): HostOpti
       'INVALID_ARGUMENT',
       'a bucket as coordinator needs both coordinator and the place of the backups',
       {
-        hint: "Pass coordinator: 'bucket' and backup: { to: 's3://BUCKET/PREFIX' }; see docs/bucket.md.",
+        hint: "Pass coordinator: 'bucket' and backup: { to: 's3://BUCKET/PREFIX' }, or set QUORATE_COORDINATOR and QUORATE_BACKUP_TO; see docs/bucket.md.",
       },
     );
   }
-  const { acks, leaseMs, recover = false, mustExist = false, advertiseAddress, clusterSecret } = bucket ?? {};
+  const { acks, leaseMs, recover = false, mustExist, advertiseAddress, clusterSecret } = bucket ?? {};
   const { bucketLeaseMs } = limitValues(bucketOptions, { bucketLeaseMs: leaseMs });
   return {
     bucketAcks: acks,

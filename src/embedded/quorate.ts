@@ -6,17 +6,19 @@ import {
   type RolloutOptions,
   type RolloutReport,
 } from '../migrations/interface.ts';
-import { createNodeRuntime, type Runtime } from '../runtime/interface.ts';
+import { createNodeRuntime, type Runtime, warnOnce } from '../runtime/interface.ts';
 import { requireNodeFeatures } from '../sqlite/interface.ts';
 import { useApplicationTracer } from '../tracing/interface.ts';
 import { alertLogger } from './alert-logger.ts';
+import { readLibrarySettings } from './better-sqlite3/node-settings.ts';
 import { EmbeddedDatabase } from './embedded-database.ts';
 import { type HostClient, nodeClosed } from './host-client.ts';
 import type { Attachment } from './host-messages.ts';
 import { handleClosed } from './local-reader.ts';
-import { hostOptions, type QuorateOptions } from './node-options.ts';
+import type { QuorateOptions } from './node-options.ts';
 import { checkChange, checkNames, checkUpstream } from './option-rules.ts';
 import { SharedHost } from './processes/shared-host.ts';
+import { claimTarget } from './shared-targets.ts';
 import type { DatabaseChange, DatabaseStatus, Health, RoleChange, UpstreamOptions } from './types.ts';
 
 /**
@@ -37,13 +39,20 @@ export class Quorate implements AsyncDisposable {
 
   /**
    * Opens the node in a data folder, which is created if missing, and recovers its databases. If this process or another one has done
-   * this, the node is shared.
+   * this, the node is shared. Variables such as `QUORATE_BACKUP_TO` supply the options that are not given.
    * @throws QuorateError DATABASE_LOCKED if a server has the folder open, ADDRESS_IN_USE, INVALID_ARGUMENT, IO_ERROR …
    */
   static async open(options: QuorateOptions): Promise<Quorate> {
     requireNodeFeatures();
     await useApplicationTracer();
-    return new Quorate(await SharedHost.open(hostOptions(options), options.logger ?? alertLogger), createNodeRuntime());
+    const { host, warnings } = readLibrarySettings(options);
+    if (options.backup?.to === undefined) {
+      claimTarget(host, 'library');
+    }
+    for (const warning of warnings) {
+      warnOnce(warning);
+    }
+    return new Quorate(await SharedHost.open(host, options.logger ?? alertLogger), createNodeRuntime());
   }
 
   /** @throws QuorateError DATABASE_UNLOADED after `close`; others may still use the node */

@@ -50,12 +50,15 @@ export async function bucketCluster({ bucket, listen, tls }: HostOptions): Promi
 }
 
 /** The options of a node that belongs to a cluster, which its folder has; undefined for any other. */
-export function memberOptions({ directory, replacedOptions }: HostOptions, logger: Logger): ServerOptions | undefined {
+export function memberOptions(
+  { directory, replacedOptions, variables = {} }: HostOptions,
+  logger: Logger,
+): ServerOptions | undefined {
   const file = path.join(directory, folderConfigName);
   if (!files.existsSync(file)) {
     return undefined;
   }
-  const parsed = parseOptions(serverOptions, { flags: new Map([['dir', directory]]), files });
+  const parsed = parseOptions(serverOptions, { flags: new Map([['dir', directory]]), env: variables, files });
   if (parsed.values.coordinator === 'none') {
     return undefined;
   }

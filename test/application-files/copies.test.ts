@@ -25,7 +25,11 @@ function twoPrograms(t: TestContext) {
   return { place, primary, replica };
 }
 
-const bucketSettings = (place: Workplace) => ({ coordinator: 'bucket', 'backup-to': place.backupUrl });
+const bucketSettings = (place: Workplace) => ({
+  coordinator: 'bucket',
+  'backup-to': place.backupUrl,
+  'bucket-must-exist': false,
+});
 
 /** Both programs have their files open, with the note `a`. */
 async function replicated(t: TestContext, { hasBucket = false } = {}) {

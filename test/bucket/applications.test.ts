@@ -82,7 +82,7 @@ test('no request fails in rolling deployments of that program', { skip }, async 
     const project = newProject(t, program);
     const settings = { ...JSON.parse(blockOf(blocks, 'json')), 'backup-to': fixture.url, address: '127.0.0.1', port };
     writeFileSync(path.join(project.root, 'app.db-quorate.json'), JSON.stringify(settings));
-    const child = await project.start('node app.ts', project.environment({}));
+    const child = await project.start('node app.ts', project.environment({ QUORATE_BUCKET_MUST_EXIST: 'false' }));
     const url = `http://127.0.0.1:${/listen\((\d+)/.exec(program)?.[1]}`;
     return { visit: async () => await (await fetch(url)).text(), stop: () => project.stop(child) };
   };

@@ -29,7 +29,6 @@ test('the old instance hands over to one that it cannot reach, and continues whe
   const fixture = await BucketFixture.open(t);
   const old = await Container.start(t, fixture, 'old');
   assert.deepEqual(await old.visit(), { number: 1 });
-  assert.match(old.output, /QuorateWarning: s3:.* is empty, so nothing is restored/);
 
   const next = await Container.start(t, fixture, 'next');
   assert.deepEqual(await next.visit(), { number: 2 });

@@ -98,7 +98,7 @@ test('a start with a wrong prefix is refused if the data must exist, and the cor
   const attempts = [
     {
       options: { settings: { ...wrong, 'bucket-must-exist': true } },
-      error: /has no databases, and bucket-must-exist/,
+      error: /has no databases/,
     },
     { options: { settings: wrong, edit: mustExist }, error: /unable to open database file/ },
   ];

@@ -17,6 +17,8 @@ import { BlockingHost, type BlockingNode } from '../blocking-host.ts';
 import { warningOf } from '../files/file-problems.ts';
 import { orderlyExitCodes } from '../host-client.ts';
 import type { FileRequest, OpenedFile } from '../host-messages.ts';
+import type { HostOptions } from '../node-options.ts';
+import { claimTarget } from '../shared-targets.ts';
 import type { Engine } from './engine.ts';
 import { type FileLocation, hasDatabase, locateFile, rememberLink } from './file-location.ts';
 import { MemoryEngine } from './memory-engine.ts';
@@ -163,6 +165,16 @@ function staysPlain(
   return readonly || (isUnderRoot && nodeFileSystem.existsSync(file) && !isWritable(file));
 }
 
+/** Size of a SQLite file without tables, in bytes: one page of the default size. */
+const emptyFileBytes = 4096;
+
+/** The content of a file is data to upload, but its node learns of it only after it has started. */
+function bucketFor(file: string, { host: { bucket } }: NodeSettings): HostOptions['bucket'] {
+  const sizeOf = (one: string) => (nodeFileSystem.existsSync(one) ? nodeFileSystem.fileSizeSync(one) : 0);
+  const hasContent = sizeOf(file) + sizeOf(`${file}-wal`) > emptyFileBytes;
+  return bucket && hasContent ? { ...bucket, bucketMustExist: bucket.bucketMustExist ?? false } : bucket;
+}
+
 function missingFileError(cause?: unknown): QuorateError {
   return new QuorateError('IO_ERROR', 'unable to open database file', { cause, details: { sqliteErrorNumber: 14 } });
 }
@@ -238,10 +250,12 @@ class OpenFiles {
     settings: NodeSettings,
     { readonly, mustExist, timeoutMs }: OpenOptions,
   ): UsedNode {
+    claimTarget(settings.host, 'file');
     const node = this.#host.nodeOf(directory);
     const isRequired = readonly || (mustExist && !nodeFileSystem.existsSync(file));
     const options = {
       ...settings.host,
+      bucket: bucketFor(file, settings),
       ownName,
       requiredDatabase: isRequired && !hasDatabase(directory) ? (ownName ?? rootDatabaseName(relativePath)) : undefined,
     };

@@ -20,9 +20,12 @@ import { nodeFileSystem } from '../../runtime/interface.ts';
 import {
   type BackupOptions,
   type BucketOptions,
+  checkTypes,
   type HostOptions,
   hostOptions,
   leaseUrlOf,
+  type QuorateOptions,
+  replacedOptionsOf,
   type TlsOptions,
 } from '../node-options.ts';
 import type { UpstreamOptions } from '../types.ts';
@@ -53,8 +56,10 @@ type Values = Parsed['values'];
 /** These variables tell the command line which server to use. */
 const ofCommands = { QUORATE_ADDRESS: undefined, QUORATE_PORT: undefined, QUORATE_CONFIG: undefined };
 
-function read(configFile: string) {
-  const flags = new Map(nodeFileSystem.existsSync(configFile) ? [['config', configFile]] : []);
+function read(configFile?: string) {
+  const flags = new Map(
+    configFile !== undefined && nodeFileSystem.existsSync(configFile) ? [['config', configFile]] : [],
+  );
   return parseOptions(options, { flags, env: { ...process.env, ...ofCommands }, files: nodeFileSystem });
 }
 
@@ -99,22 +104,13 @@ export function readNodeSettings(
   const { values, given } = parsed;
   requireHost(parsed, configFile);
   requireUsableCoordinator(parsed, configFile);
-  const limits = Object.fromEntries(
-    Object.keys(limitOptions).flatMap((name) =>
-      given.has(name as keyof typeof options) ? [[name, values[name as keyof Values]]] : [],
-    ),
-  );
   const defaultTimeoutMs = defaultTimeoutOf(values);
   const timeoutMs = givenTimeoutMs ?? defaultTimeoutMs;
   const groupWriteWaitMs = Math.min(Math.round(timeoutMs * searchPart), maxSearchMs);
+  const { limits, ...configured } = withSettings({ directory }, parsed);
   const host = hostOptions({
-    directory,
-    name: values.nodeName,
-    adminPassword: values.adminPassword,
+    ...configured,
     listen: given.has('port') || given.has('address') ? { host: values.address, port: values.port } : undefined,
-    tls: tlsOf(values),
-    backup: backupOf(values),
-    ...(values.coordinator === 'bucket' && { coordinator: 'bucket', bucket: bucketOf(values) }),
     limits: { ...patientLimits, groupWriteWaitMs, ...limits },
   });
   const hasLease = leaseUrlOf(host) !== undefined;
@@ -126,6 +122,53 @@ export function readNodeSettings(
     isTargetShared: !hasLease && givenWith(parsed, 'backup-to').some(({ source }) => source !== configFile),
     warnings: [...parsed.warnings, ...unusedSettings(parsed)],
   };
+}
+
+/**
+ * How the node of `Quorate.open` works: its arguments, and for what they leave open, the variables that application files have too.
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+export function readLibrarySettings(args: QuorateOptions): Pick<NodeSettings, 'host' | 'warnings'> {
+  checkTypes(args);
+  const parsed = read();
+  if (parsed.values.replicationPrimaryHost !== undefined) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      'QUORATE_REPLICATION_PRIMARY_HOST cannot make a replica of Quorate.open',
+      {
+        hint: 'Remove the variable, and pass the address to quorate.replica(name, { host, username, password }).',
+      },
+    );
+  }
+  const names = parsed.report.filter(({ source }) => source !== 'default').map(({ source }) => source);
+  const host = {
+    ...hostOptions(withSettings(args, parsed)),
+    replacedOptions: replacedOptionsOf(args),
+    variables: Object.fromEntries(names.map((name) => [name, process.env[name]])),
+  };
+  return { host, warnings: parsed.warnings };
+}
+
+/** Completes the arguments of a program, field by field. */
+function withSettings(args: QuorateOptions, { values, given }: Parsed): QuorateOptions {
+  const givenLimits = [...given].filter((name) => name in limitOptions).map((name) => [name, values[name]]);
+  const coordinator = args.coordinator ?? (values.coordinator === 'bucket' ? 'bucket' : undefined);
+  const hasBackup = args.backup !== undefined || given.has('backupTo') || given.has('seedFrom');
+  return {
+    ...args,
+    name: args.name ?? values.nodeName,
+    adminPassword: args.adminPassword ?? values.adminPassword,
+    tls: overlay(tlsOf(values), args.tls),
+    backup: hasBackup ? overlay(backupOf(values), args.backup) : undefined,
+    coordinator,
+    bucket: coordinator === undefined ? args.bucket : overlay(bucketOf(values), args.bucket),
+    limits: overlay(Object.fromEntries(givenLimits), args.limits),
+  };
+}
+
+function overlay<Fields extends object>(settings: Fields, args: Fields | undefined): Fields {
+  const defined = Object.entries(args ?? {}).filter(([, value]) => value !== undefined);
+  return { ...settings, ...Object.fromEntries(defined) };
 }
 
 /** With a bucket, a write must outlast a failover, because most programs end with its error. */
@@ -203,7 +246,8 @@ function unusedSettings(parsed: Parsed): string[] {
   if (ofBackup !== undefined && backupTo === undefined && seedFrom === undefined) {
     warnings.push(`${ofBackup.source}: ${ofBackup.flag} has no effect. For a backup, set backup-to.`);
   }
-  const [ofBucket] = givenWith(parsed, 'bucket-');
+  // One value of `bucket-must-exist` can serve all programs of an environment, with or without a bucket.
+  const ofBucket = givenWith(parsed, 'bucket-').find(({ flag }) => flag !== 'bucket-must-exist');
   if (ofBucket !== undefined && parsed.values.coordinator !== 'bucket') {
     warnings.push(`${ofBucket.source}: ${ofBucket.flag} has no effect. To use a bucket, set coordinator to bucket.`);
   }
@@ -216,19 +260,16 @@ function tlsOf(values: Values): TlsOptions {
   return { cert, key, ca, caKey, clientAuth: tlsClientAuth !== 'none', replication, allowPlainText };
 }
 
-function backupOf(values: Values): BackupOptions | undefined {
-  const { backupTo, seedFrom } = values;
-  return backupTo === undefined && seedFrom === undefined
-    ? undefined
-    : {
-        to: backupTo,
-        seedFrom,
-        keyFile: values.backupKeyFile,
-        testSchedule: values.backupTestSchedule,
-        intervalMs: values.backupIntervalMs,
-        snapshotIntervalMs: values.backupSnapshotIntervalMs,
-        retentionMs: values.backupRetentionMs,
-      };
+function backupOf(values: Values): BackupOptions {
+  return {
+    to: values.backupTo,
+    seedFrom: values.seedFrom,
+    keyFile: values.backupKeyFile,
+    testSchedule: values.backupTestSchedule,
+    intervalMs: values.backupIntervalMs,
+    snapshotIntervalMs: values.backupSnapshotIntervalMs,
+    retentionMs: values.backupRetentionMs,
+  };
 }
 
 function bucketOf(values: Values): BucketOptions {

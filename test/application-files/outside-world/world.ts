@@ -107,7 +107,11 @@ export class World {
   }
 
   writeSettings(more: object = {}): void {
-    const bucket = this.setup === 'bucket' && { coordinator: 'bucket', 'bucket-lease': '3s' };
+    const bucket = this.setup === 'bucket' && {
+      coordinator: 'bucket',
+      'bucket-lease': '3s',
+      'bucket-must-exist': false,
+    };
     const backup = { 'backup-to': this.place.backupUrl, 'backup-interval': '100ms' };
     const settings = {
       ...backup,

@@ -93,7 +93,8 @@ class BucketProcess extends MemberProcess {
     const { level, leaseMs } = this.#site.plan;
     const access = { store: this.#store, seal: {}, sealer: plainSealer, timeoutMs: coordinatorTimeoutMs, logLength };
     const coordinator = new CoordinatorClient(await BucketCoordinator.open(access, runtime), runtime);
-    const options = { ...given, replication: noReplication };
+    const cluster = { ...given.cluster, bucketMustExist: false } as NonNullable<typeof given.cluster>;
+    const options = { ...given, cluster, replication: noReplication };
     const security = { counts: () => ({ users: 1, revokedTokens: 0 }), publishKeys: async () => {} };
     this.#starting = {
       options,

@@ -26,7 +26,7 @@ import type { Security } from '../../clients/auth/security.ts';
 import { forEachGroup } from '../../topology/groups/each-group.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
 import { withoutGroup } from '../../topology/membership/group-joining.ts';
-import { requireNoLocalData } from '../modes/cluster-joining.ts';
+import { namesWithLocalData, requireNoLocalData } from '../modes/cluster-joining.ts';
 import type { BucketGroups } from './bucket-groups.ts';
 import { removeCopiesWithoutGroup } from './missed-deletions.ts';
 import { findDatabaseOfFile, type NodeWithFiles, noteRenamedFile } from './renamed-file.ts';
@@ -91,11 +91,6 @@ export async function openBucket(
   const target = bucketUrlOf(settings);
   const coordinator = await openBucketCoordinator(settings, runtime, targetStores.meterOf(target));
   try {
-    if (cluster.bucketMustExist && (await groupNames(coordinator)).length === 0) {
-      throw new QuorateError('BACKUP_NOT_FOUND', `${target} has no databases, and bucket-must-exist is set`, {
-        hint: 'Check backup-to. For the very first start, leave bucket-must-exist out.',
-      });
-    }
     const clusterSecret = cluster.clusterSecret ?? (await coordinator.get(secretKey))?.value;
     backups.bucketTarget = target;
     return { coordinator, cluster: { ...cluster, clusterSecret } };
@@ -131,7 +126,7 @@ export async function checkFolder(node: UngroupedNode, coordinator: CoordinatorC
     throw new QuorateError('DATABASE_NOT_FOUND', `${node.backups.bucketTarget} has no database ${requiredDatabase}`);
   }
   if (config === undefined) {
-    await prepareFounding(node, coordinator);
+    await prepareFounding(node, coordinator, known);
   }
   await noteRenamedFile(node, coordinator);
   await removeCopiesWithoutGroup(node, known);
@@ -181,12 +176,13 @@ async function checkMembership(
 }
 
 /** Decides whether this node may create the groups in a bucket that has none for the users. */
-async function prepareFounding(node: UngroupedNode, coordinator: CoordinatorClient): Promise<void> {
+async function prepareFounding(
+  node: UngroupedNode,
+  coordinator: CoordinatorClient,
+  known: ReadonlySet<string>,
+): Promise<void> {
   const { databases, backups, options } = node;
   const founding = await coordinator.get(foundingKey);
-  if (databases.isInGroup(systemDatabaseName)) {
-    await leaveLostGroups(node);
-  }
   const isEmpty = databases.list().length === 0;
   if (isEmpty && founding?.value !== 'empty') {
     const store = await backups.targetStores.open(backups.bucketTarget ?? '');
@@ -202,12 +198,27 @@ async function prepareFounding(node: UngroupedNode, coordinator: CoordinatorClie
       );
     }
   }
-  if (isEmpty && founding === undefined) {
-    const hint = 'That is right for the first start. Otherwise check backup-to; bucket-must-exist makes this an error.';
-    node.runtime.logger.warn({ ...alertFields, hint }, `${backups.bucketTarget} is empty, so nothing is restored`);
+  if (known.size === 0) {
+    await requireChosenPrefix(node);
+  }
+  if (databases.isInGroup(systemDatabaseName)) {
+    await leaveLostGroups(node);
   }
   if (!isEmpty || founding === undefined) {
     await coordinator.commit([], [{ key: foundingKey, value: isEmpty ? 'empty' : 'data' }]);
+  }
+}
+
+/**
+ * A mistyped prefix looks like a new one. A node with data of its own loses nothing there, but any other would serve empty databases.
+ * @throws QuorateError BACKUP_NOT_FOUND
+ */
+async function requireChosenPrefix(node: UngroupedNode): Promise<void> {
+  const hasData = node.databases.isInGroup(systemDatabaseName) || (await namesWithLocalData(node)).length > 0;
+  if (node.options.cluster?.bucketMustExist ?? !hasData) {
+    throw new QuorateError('BACKUP_NOT_FOUND', `${node.backups.bucketTarget} has no databases`, {
+      hint: 'Check backup-to. If this prefix is new, create it by starting once with QUORATE_BUCKET_MUST_EXIST=false.',
+    });
   }
 }
 

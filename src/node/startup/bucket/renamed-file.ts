@@ -69,7 +69,7 @@ export async function findDatabaseOfFile(
   }
   const message = `${backups.bucketTarget} has no database ${ownName}, but has ${others.slice(0, maxListedDatabases).join(', ')}`;
   const hint = 'If the file was renamed, open it under its former name. Otherwise give it a prefix of its own.';
-  if (options.cluster?.bucketMustExist) {
+  if (options.cluster?.bucketMustExist !== false) {
     throw new QuorateError('BACKUP_NOT_FOUND', message, { hint });
   }
   runtime.logger.warn({ ...alertFields, hint }, `${message}, so the file is not restored`);

@@ -230,11 +230,11 @@ function findOwnMember({ members }: Group, { nodeId }: NodeIdentity): GroupMembe
   return members.find((member) => member.nodeId === nodeId);
 }
 
-/** @throws QuorateError WRONG_DATABASE if this node has databases or users that the cluster does not have */
-export async function requireNoLocalData(
-  { databases, security }: Pick<JoiningNode, 'databases' | 'security'>,
-  hint = 'Start it without --join or --coordinator to export what you need, then join with an empty --dir. To make a cluster of this data, start this node before the others.',
-): Promise<void> {
+/** The databases of this node whose content or users no group and no upstream has. */
+export async function namesWithLocalData({
+  databases,
+  security,
+}: Pick<JoiningNode, 'databases' | 'security'>): Promise<string[]> {
   const found: string[] = [];
   const isEmpty = async (name: string) =>
     name === systemDatabaseName
@@ -246,6 +246,15 @@ export async function requireNoLocalData(
       found.push(name);
     }
   }
+  return found;
+}
+
+/** @throws QuorateError WRONG_DATABASE if this node has databases or users that the cluster does not have */
+export async function requireNoLocalData(
+  node: Pick<JoiningNode, 'databases' | 'security'>,
+  hint = 'Start it without --join or --coordinator to export what you need, then join with an empty --dir. To make a cluster of this data, start this node before the others.',
+): Promise<void> {
+  const found = await namesWithLocalData(node);
   if (found.length > 0) {
     throw new QuorateError('WRONG_DATABASE', `this node has data of its own (${found.join(', ')}) and does not join`, {
       hint,
