@@ -182,7 +182,7 @@ export interface ReplicaStatus {
 
 /** Whether a node works as it should. */
 export interface Health {
-  /** False if a problem stops reads or writes, or the node has started empty by mistake. Others, such as a backup that no write waits for, are only listed. */
+  /** False if a problem stops reads or writes, or a backup belongs to another node. Others, such as an outage of a backup that no write waits for, are only listed. */
   readonly isHealthy: boolean;
   /** At most 100. */
   readonly problems: readonly HealthProblem[];

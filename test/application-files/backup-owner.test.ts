@@ -1,4 +1,4 @@
-/** Copies of a data directory share the id of their database, but only one of them continues its backup. */
+/** Images of a disk share the id of their database, but only one of them continues its backup. */
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -27,7 +27,7 @@ async function liveAndStaging(t: TestContext) {
   const run = async (code: string) => (await place.run(code, { env })).stderr;
   place.file('live/app.db');
   await run(write('live', 'a'));
-  fs.cpSync(place.file('live'), place.file('staging'), { recursive: true });
+  place.clone('live', 'staging');
   return { place, run };
 }
 
@@ -48,7 +48,7 @@ for (const hasBackup of [true, false]) {
 test('a copy does not continue the log of a backup whose owner has adopted its file since', async (t) => {
   const { place, run } = await liveAndStaging(t);
   await run(write('live', 'b'));
-  fs.cpSync(place.file('live'), place.file('late'), { recursive: true });
+  place.clone('live', 'late');
   await run(adopt('live'));
   assert.match(await run(write('late', 'test')), /another history/);
   assert.equal(await run(write('live', 'c')), '');
@@ -104,11 +104,12 @@ for (const store of ['a folder', 'S3']) {
     const live = new Application({ cwd: place.root, env: { ...process.env, ...env } });
     place.file('live/app.db');
     await live.run(`${write('live', 'a')} ${write('live', 'b')} 0`);
-    fs.cpSync(place.file('live'), place.file('staging'), { recursive: true });
+    place.clone('live', 'staging');
     await place.run(adopt('staging'), { env });
     await live.run(`${write('live', 'c')} ${write('live', 'd')} 0`);
     assert.match(live.takePrinted(), /not backed up: .* another history/);
     assert.equal(await live.run("new Database('live/app.db').health().problems[0].code"), 'BACKUP_CONFLICT');
+    assert.equal(await live.run("new Database('live/app.db').health().isHealthy"), false);
     await live.kill();
     assert.match((await place.run("new Database('live/app.db').close()", { env })).stderr, /another history/);
     const restored = place.file('restored/app.db');

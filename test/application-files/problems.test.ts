@@ -22,7 +22,7 @@ test('a backup in conflict is reported, also to a process that does not run the 
   const place = new Workplace(t);
   const file = place.file('data/app.db', { 'backup-to': place.backupUrl });
   await place.run(open);
-  fs.cpSync(place.file('data'), place.file('copy'), { recursive: true, filter: (name) => !name.endsWith('processes') });
+  place.clone('data', 'copy');
   await place.run(open.replace('data/', 'copy/'));
   await assertReported(place, /backup of app with another history/);
   const db = new Database(file);

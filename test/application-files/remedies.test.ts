@@ -54,7 +54,7 @@ test('a restore keeps the log of a file that was deleted after a kill', async (t
 
 test('an adoption offers no restore from the backup of another copy, or from one that began later', async (t) => {
   const { place, file, run } = await backedUp(t);
-  fs.cpSync(place.file('live'), place.file('staging'), { recursive: true });
+  place.clone('live', 'staging');
   await run(write('test', 'staging/app.db'));
   await place.run(write('b'));
   const reasons = new Map([

@@ -1,7 +1,7 @@
 /** A directory in which programs use application files: in this process, in others, and with plain SQLite. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, globSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -62,6 +62,15 @@ export class Workplace {
       writeFileSync(`${file}-quorate.json`, JSON.stringify(settings));
     }
     return file;
+  }
+
+  /** Copies a directory as an image of its disk does, which nothing tells from the original. */
+  clone(from: string, to: string): void {
+    const target = this.file(to);
+    cpSync(this.file(from), target, { recursive: true, filter: (name) => !name.endsWith('processes') });
+    for (const record of globSync(`${target}/**/backup-owner.json`)) {
+      rmSync(record);
+    }
   }
 
   /** Runs a program that has `Database` and `fs`, in this directory. */

@@ -463,6 +463,8 @@ test('an old disk that is started again reports a conflict and damages no newer 
   // The backup is complete after a clean stop.
   await server.stop();
   cpSync(path.join(fixture.root, 'server'), path.join(fixture.root, 'old'), { recursive: true });
+  // Nothing tells an image of a disk from the original.
+  rmSync(path.join(fixture.root, 'old', 'backup-owner.json'));
   const current = await fixture.start('server', ...flags);
   await untilBackedUp(current, await insert(current, 2));
 

@@ -88,6 +88,7 @@ test('a backup stays if its database lives on in another folder', async (t) => {
   await createWithBackup(original, 'quiet');
   await original.stop();
   cpSync(original.directory, path.join(root, 'new'), { recursive: true });
+  rmSync(path.join(root, 'new', 'backup-owner.json'));
   const deleteInOldFolder = async (name: string) => {
     const old = await start('old', brief);
     await run(old, `database delete ${name} --yes`);
@@ -138,6 +139,7 @@ test('deleting an outdated copy keeps the backup that another copy has continued
   await createWithBackup(original, 'shop');
   await original.stop();
   cpSync(original.directory, path.join(root, 'new'), { recursive: true });
+  rmSync(path.join(root, 'new', 'backup-owner.json'));
   const old = await start('old', brief);
   await run(old, 'backup status shop --wait');
   const successor = await start('new');

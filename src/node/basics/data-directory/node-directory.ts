@@ -55,6 +55,7 @@ export interface NodeIdentity {
  *     events.json       what happened, for people who ask later
  *     audit.reserve     disk space reserved for the audit log
  *     backup-tests      time of the last scheduled test of all backups
+ *     backup-owner.json tells this folder from its copies, and names the locations of its backups
  *     deletions.json    deletions of databases that their backups have yet to record, and the locations that have such records
  *     databases/NAME/   one database
  *     databases/NAME/unloaded   marks a database that a user has unloaded
@@ -169,6 +170,10 @@ export class NodeDirectory implements Disposable {
 
   get deletionsPath(): string {
     return path.join(this.#root, 'deletions.json');
+  }
+
+  get backupOwnerPath(): string {
+    return path.join(this.#root, 'backup-owner.json');
   }
 
   get backupTestsPath(): string {

@@ -130,3 +130,8 @@ export interface RoleEvent {
   /** Name of the primary; empty if there is none. */
   readonly primary: string;
 }
+
+/** Whether the node can be a member of groups. */
+export function hasCoordinator({ cluster }: Pick<NodeOptions, 'cluster'>): boolean {
+  return cluster !== undefined && cluster.coordinator !== 'none';
+}

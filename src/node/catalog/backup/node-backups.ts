@@ -16,6 +16,7 @@ import type { Database } from '../../../database/interface.ts';
 import { QuorateError } from '../../../errors/interface.ts';
 import type { Runtime } from '../../../runtime/interface.ts';
 import type { BackupOptions } from '../../basics/settings/node-options.ts';
+import type { FolderOwner } from './folder-owner.ts';
 import { UploadGuard } from './upload-guard.ts';
 
 /** Number of new replicas that read from backups at the same time. Each can take more than 64 MiB of memory. */
@@ -41,6 +42,8 @@ export class NodeBackups implements AsyncDisposable {
   readonly baselineSlots = new Budget(1);
   /** The target that is also the coordinator of the node, if any. Every database of a group is backed up there, by its primary. */
   bucketTarget: string | undefined;
+  /** Undefined with a coordinator, whose groups decide who uploads. */
+  folderOwner: FolderOwner | undefined;
   readonly guard: UploadGuard = new UploadGuard(this);
   readonly #stopping = new AbortController();
   readonly #usersDatabase: () => Pick<Database, 'databaseId'> | undefined;

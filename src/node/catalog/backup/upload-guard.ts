@@ -1,12 +1,13 @@
 /**
  * Keeps a node from uploading to a prefix that belongs to others. The nodes whose coordinator is in a prefix ignore such uploads, so their
- * writes would be lost, and a restore could mistake them for the latest backup.
+ * writes would be lost, and a restore could mistake them for the latest backup. A copy of a data folder would displace the original.
  */
 import type { ObjectStore, SealOptions } from '../../../backup/interface.ts';
 import { hasCommitLog, readGroupInBucket } from '../../../cluster/interface.ts';
 import { asQuorateError, type ErrorCode, QuorateError } from '../../../errors/interface.ts';
 import { answerInTime, inTime, type Runtime } from '../../../runtime/interface.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
+import type { FolderOwner } from './folder-owner.ts';
 
 /** How long a start waits for the first answer of a store, and how long a whole lookup may take, in milliseconds. */
 const startTimeoutMs = 3_000;
@@ -23,6 +24,7 @@ interface GuardedBackups {
   readonly runtime: Runtime;
   readonly seal: SealOptions;
   readonly bucketTarget: string | undefined;
+  readonly folderOwner: FolderOwner | undefined;
   readonly defaultTargets: readonly string[];
   readonly targetStores: { open(target: string): Promise<ObjectStore> };
 }
@@ -103,15 +105,22 @@ export class UploadGuard implements Disposable {
     const { targetStores, runtime } = this.#backups;
     const store = await targetStores.open(target);
     const requests = new AbortController();
-    const reading = this.#hasCoordinator(store, AbortSignal.any([requests.signal, this.#closing.signal]));
+    const reading = this.#findRefusal(store, AbortSignal.any([requests.signal, this.#closing.signal]));
     const late = () => new QuorateError('BACKUP_UNAVAILABLE', `${store.name} does not answer`);
-    const isRefused = await inTime(runtime.timers, lookupTimeoutMs, reading, late).finally(() => requests.abort());
+    const refusal = await inTime(runtime.timers, lookupTimeoutMs, reading, late).finally(() => requests.abort());
     const verdict = {
-      refusal: isRefused ? foreignCoordinatorError(store) : undefined,
-      untilMs: runtime.clock.monotonicMs() + (isRefused ? validMs.refused : validMs.allowed),
+      refusal,
+      untilMs: runtime.clock.monotonicMs() + (refusal === undefined ? validMs.allowed : validMs.refused),
     };
     this.#verdicts.set(target, verdict);
     return verdict;
+  }
+
+  async #findRefusal(store: ObjectStore, signal: AbortSignal): Promise<QuorateError | undefined> {
+    if (await this.#hasCoordinator(store, signal)) {
+      return foreignCoordinatorError(store);
+    }
+    return await this.#backups.folderOwner?.claim(store, signal);
   }
 
   /** A coordinator that has never had the users, or whose groups have moved to another one, leaves an ordinary target. */

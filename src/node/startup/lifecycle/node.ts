@@ -30,10 +30,11 @@ import { NodeHistory } from '../../basics/history/node-history.ts';
 import { httpUrlOf } from '../../basics/settings/advertised-address.ts';
 import { systemDatabaseName } from '../../basics/settings/database-names.ts';
 import { type NodeAddress, resolveUpstream } from '../../basics/settings/follow-settings.ts';
-import type { NodeOptions } from '../../basics/settings/node-options.ts';
+import { hasCoordinator, type NodeOptions } from '../../basics/settings/node-options.ts';
 import type { ProcessExit } from '../../basics/settings/request-types.ts';
 import { commit, version, versions } from '../../basics/settings/version.ts';
 import { BackupPeers } from '../../catalog/backup/backup-peers.ts';
+import { FolderOwner } from '../../catalog/backup/folder-owner.ts';
 import { NodeBackups } from '../../catalog/backup/node-backups.ts';
 import { BackupExpiry } from '../../catalog/backup-checks/backup-expiry.ts';
 import { BackupTester } from '../../catalog/backup-checks/backup-tester.ts';
@@ -232,6 +233,11 @@ export class Node implements AsyncDisposable {
     await renewCertificate(runtime, options.tls, certificateNames(options));
     let node: Node | undefined;
     const backups = new NodeBackups(runtime, options.backup, () => node?.databases.find(systemDatabaseName));
+    const readServerId = async () => {
+      await node?.databases.find(systemDatabaseName)?.openIfPending();
+      return backups.serverId;
+    };
+    backups.folderOwner = hasCoordinator(options) ? undefined : FolderOwner.open({ directory, runtime, readServerId });
     const mode = opening.use(await chooseMode(options, backups));
     node = new Node(mode.options, runtime, { directory, backups, signal, mode });
     opening.move();

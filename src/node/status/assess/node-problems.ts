@@ -130,7 +130,9 @@ function* findBackupProblems({ name: database, openDatabase, backup }: ManagedDa
       const resolvedText = `the backup to ${target} works again`;
       const text = `the backup fails: ${message}`;
       const isAwaited = openDatabase?.settings.acks?.level.kind === 'bucket' && backup.bucket.isTarget(target);
-      yield { id: `backup ${target}`, code, isTolerated: !isAwaited, text, hint, resolvedText, database };
+      // An outage ends by itself, but a conflict only when somebody acts.
+      const isTolerated = state === 'retrying' && !isAwaited;
+      yield { id: `backup ${target}`, code, isTolerated, text, hint, resolvedText, database };
     }
   }
 }
