@@ -1,6 +1,6 @@
 /** Servers that follow the whole of another one: databases come and go, and what people made stays. */
 import assert from 'node:assert/strict';
-import { rmSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { NodeClient } from '../src/grpc-client/interface.ts';
@@ -76,6 +76,9 @@ test('databases that are created or deleted on a server come and go on the serve
   await (await primary.client()).deleteDatabase('early');
   await untilNames(replica, ['late']);
   await untilNames(leaf, ['late']);
+  for (const name of ['replica', 'leaf']) {
+    assert.equal(existsSync(path.join(fixture.root, name, 'released')), false, 'a deleted database leaves no copy');
+  }
 
   // The same name again is another database.
   await (await primary.client()).deleteDatabase('late');
@@ -127,6 +130,31 @@ test('an upstream that cannot be reached, or has lost its disk, deletes nothing'
   await fixture.start('primary', `--port=${primary.port}`);
   await untilLeftAlone(replica, /^shop: it came from node/);
   assert.deepEqual(await replica.query('shop', 'SELECT name FROM items'), [['shop']]);
+});
+
+test('an upstream that is put back to an earlier state makes its followers keep the databases that it lacks', async (t) => {
+  const fixture = new ServerFixture(t);
+  const at = (...parts: string[]): string => path.join(fixture.root, ...parts);
+  await (await fixture.start('primary')).stop();
+  cpSync(at('primary'), at('yesterday'), { recursive: true });
+  const primary = await fixture.start('primary');
+  await create(primary, 'billing');
+  const replica = await fixture.start('replica', ...follow(primary, eager, '--replication-backoff-max=50ms'));
+  const leaf = await fixture.start('leaf', ...follow(replica, eager));
+  await untilNames(leaf, ['billing']);
+  await untilEqual(primary, leaf, 'billing');
+  await primary.stop();
+  const yesterday = await fixture.start('yesterday', `--port=${primary.port}`);
+  await untilNames(leaf, []);
+  assert.equal((await (await leaf.client()).discardCopies('billing')).copies, 1);
+  assert.deepEqual(readdirSync(at('leaf', 'released')), []);
+
+  await yesterday.stop();
+  const [kept = ''] = readdirSync(at('replica', 'released'));
+  renameSync(at('replica', 'released', kept), at('yesterday', 'databases', 'billing'));
+  const repaired = await fixture.start('yesterday');
+  await (await repaired.client()).updateDatabase(update('billing', { role: 'primary', force: true }));
+  assert.deepEqual(await repaired.query('billing', 'SELECT name FROM items'), [['billing']]);
 });
 
 test('what people made, promoted or turned elsewhere on a follower is left alone and named', async (t) => {

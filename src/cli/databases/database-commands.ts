@@ -154,7 +154,9 @@ function addDelete(group: Command, context: CommandContext): void {
 function addDiscard(group: Command, context: CommandContext): void {
   const command = group
     .command('discard <database>')
-    .description('Delete the copies on one node that the cluster no longer uses. Asks for confirmation.');
+    .description(
+      'Delete the copies that one node has set aside, or that its cluster no longer uses. Asks for confirmation.',
+    );
   onServer(context, command, confirmationOptions, ['database discard shop --host 10.0.0.3']).run(
     async ({ client, json, yes, host, port }, name: string) => {
       if (!yes) {

@@ -18,6 +18,7 @@ import {
   withInheritedOwner,
 } from '../../../runtime/interface.ts';
 import { FileLock, offerTemporaryFolder } from '../../../sqlite/interface.ts';
+import { DeletedDatabases } from './deleted-databases.ts';
 import { FileRegistry, formatWithFiles } from './file-registry.ts';
 
 /**
@@ -57,12 +58,13 @@ export interface NodeIdentity {
  *     backup-tests      time of the last scheduled test of all backups
  *     backup-owner.json tells this folder from its copies, and names the locations of its backups
  *     deletions.json    deletions of databases that their backups have yet to record, and the locations that have such records
+ *     deleted-ids.json  the ids of deleted databases, for servers that follow this one
  *     databases/NAME/   one database
  *     databases/NAME/unloaded   marks a database that a user has unloaded
  *     databases/NAME/leaving    marks the replica of a source that is being removed from its collection
  *     databases/NAME/idle       what is known about a database that was closed cleanly
  *     restoring/NAME/   an unfinished restore
- *     released/         the files of databases that have moved to other nodes, for a day
+ *     released/         the files of databases that have moved to other nodes, for a day, and of copies that were set aside
  *     placed            marks a node whose cluster spreads its databases
  *     creating/NAME     marks a database whose creation is not complete
  *     files/NAME        marks a database whose SQLite file is an application file
@@ -77,6 +79,7 @@ export class NodeDirectory implements Disposable {
   readonly #lock: FileLock;
   readonly creations: CreationMarks;
   readonly applicationFiles: FileRegistry;
+  readonly deletedDatabases: DeletedDatabases;
   #nextWorkNumber = 1;
   #areDatabasesSynced = false;
   #freeSpaceCache = { bytes: 0, untilMs: Number.NEGATIVE_INFINITY };
@@ -87,6 +90,7 @@ export class NodeDirectory implements Disposable {
     this.#lock = lock;
     this.creations = new CreationMarks(path.join(root, 'creating'), runtime.files);
     this.applicationFiles = new FileRegistry(root, runtime.files);
+    this.deletedDatabases = new DeletedDatabases(path.join(root, 'deleted-ids.json'), runtime);
   }
 
   /**

@@ -505,7 +505,7 @@ export class DatabaseCatalog {
 
   /** @param check throws to prevent the deletion; called while nothing else can change the database */
   async delete(name: string, check: (database: ManagedDatabase) => void = () => {}): Promise<void> {
-    await this.#remove(name, check, () => this.#services.directory.deleteDatabase(name));
+    await this.#remove(name, check, undefined);
   }
 
   /** Whether the folder of a database has transactions, rows or content that a repair or a rejoin has replaced. */
@@ -514,20 +514,34 @@ export class DatabaseCatalog {
   }
 
   /** Like `delete`, but renames the folder of the database instead of deleting it. */
-  async moveAway(name: string, targetPath: string): Promise<void> {
-    await this.#remove(
-      name,
-      () => {},
-      () => this.#services.directory.moveDatabaseAway(name, targetPath),
-    );
+  async moveAway(
+    name: string,
+    targetPath: string,
+    check: (database: ManagedDatabase) => void = () => {},
+  ): Promise<void> {
+    await this.#remove(name, check, targetPath);
   }
 
-  async #remove(name: string, check: (database: ManagedDatabase) => void, removeFolder: () => void): Promise<void> {
+  /** @param targetPath where its folder is kept; undefined deletes it */
+  async #remove(
+    name: string,
+    check: (database: ManagedDatabase) => void,
+    targetPath: string | undefined,
+  ): Promise<void> {
+    const { directory } = this.#services;
     const database = this.get(name);
+    const { databaseId } = database;
     this.checkDeletion(name);
     this.#refuseForGroup(name, 'deleted', `quorate database delete ${name}`);
     const remove = () => {
-      removeFolder();
+      if (targetPath === undefined) {
+        directory.deleteDatabase(name);
+      } else {
+        directory.moveDatabaseAway(name, targetPath);
+      }
+      if (databaseId !== undefined) {
+        directory.deletedDatabases.record(databaseId, { isDeleted: targetPath === undefined });
+      }
       this.#setOrDelete(name, undefined);
       database.onDeleted();
     };

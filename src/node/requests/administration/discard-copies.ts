@@ -6,15 +6,16 @@ import type { ManagedDatabase } from '../../catalog/databases/managed-database.t
 import type { Node } from '../../startup/lifecycle/node.ts';
 
 /**
- * Deletes the copies of a database that this node has but its group does not use. Returns their number.
+ * Deletes the copies of a database that this node has set aside, or that its group does not use. Returns their number.
  * @throws QuorateError WRONG_ROLE if there is none; INVALID_ARGUMENT for a built-in database; COORDINATOR_UNAVAILABLE
  */
 export async function discardCopies(node: Node, name: string): Promise<number> {
-  const groups = node.requireGroups();
+  const groups = node.isReady ? node.groups : node.requireGroups();
   refuseBuiltIn(name);
   node.databases.creations.requireNotRunning(name);
-  const wasUnused = await groups.discardCopyIf(name, (config, copy) => isUnused(config, node.identity.nodeId, copy));
-  const count = Number(wasUnused) + (groups.placement?.folders.discard(name) ?? 0);
+  const wasUnused = await groups?.discardCopyIf(name, (config, copy) => isUnused(config, node.identity.nodeId, copy));
+  using folders = node.openReleasedFolders();
+  const count = Number(wasUnused === true) + (groups?.placement?.folders ?? folders).discard(name);
   if (count === 0) {
     throw new QuorateError('WRONG_ROLE', `${node.identity.nodeName} has no unused copy of ${name}`, {
       hint: `Select the node with --host and --port. To replace the copy of a member: quorate database rejoin ${name} --snapshot. To delete all copies: quorate database delete ${name}`,

@@ -68,6 +68,8 @@ import { checkReplicationFlags, warnOfUnusedFlags } from '../../topology/followi
 import { ServerFollower, stopFollowing } from '../../topology/following/server-follower.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
 import type { Placement } from '../../topology/placement/placement.ts';
+import { setCopyAside } from '../../topology/placement/released-copies.ts';
+import { ReleasedFolders } from '../../topology/placement/released-folders.ts';
 import { remoteGroups, remoteStatus } from '../../topology/placement/remote-databases.ts';
 import { isFormerMember } from '../../topology/placement/stray-copies.ts';
 import type { ClusterView } from '../../topology/routing/cluster-view.ts';
@@ -560,6 +562,7 @@ export class Node implements AsyncDisposable {
     }
     this.#follower = new ServerFollower({
       databases: this.databases,
+      setAside: (name, check) => this.#setFollowedCopyAside(name, check),
       directory: this.#transport,
       runtime: this.runtime,
       nodeId: this.identity.nodeId,
@@ -569,6 +572,19 @@ export class Node implements AsyncDisposable {
       maxIntervalMs: this.options.replicationLimits.backoffMaxMs,
     });
     this.#follower.start();
+  }
+
+  async #setFollowedCopyAside(name: string, check: (copy: ManagedDatabase) => void): Promise<void> {
+    const { databases, history, runtime } = this;
+    using folders = this.openReleasedFolders();
+    const reason = 'is missing on the followed server, which has no record of its deletion';
+    await setCopyAside({ databases, folders, history, runtime }, name, reason, check);
+  }
+
+  /** The copies that were set aside, also on a node without placement. Dispose of the result at once. */
+  openReleasedFolders(): ReleasedFolders {
+    const { runtime } = this;
+    return new ReleasedFolders({ directory: this.#directory.releasedPath, runtime, isDiskShort: () => false });
   }
 
   /** Undefined if `systemdb` has no upstream: only a server that shares the users of another can follow it as a whole. */
@@ -659,7 +675,7 @@ export class Node implements AsyncDisposable {
   }
 
   /**
-   * Databases of this node with their upstreams. Followers of the whole node treat a missing database as deleted, so this fails
+   * Databases of this node with their upstreams. Followers of the whole node remove a database that is missing, so this fails
    * until all databases are loaded, and also lists those that only other nodes of the cluster have: they may have moved there.
    * @throws QuorateError UNAVAILABLE
    */
@@ -675,7 +691,8 @@ export class Node implements AsyncDisposable {
   #buildDatabaseList(knownDigest: Uint8Array): ListDatabasesResponse {
     const unrestored = this.#groups?.policy.automaticMembership?.missingGroups() ?? [];
     const remote = [...remoteGroups(this).map(({ config }) => config), ...unrestored].map(remoteListEntry);
-    return databaseList(this.identity.nodeId, [...this.databases.list(), ...remote], knownDigest);
+    const deletedIds = this.#directory.deletedDatabases.list();
+    return databaseList(this.identity.nodeId, [...this.databases.list(), ...remote], knownDigest, deletedIds);
   }
 
   /** Makes the health check fail, so that load balancers stop sending traffic; everything else still works. */

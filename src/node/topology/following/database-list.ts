@@ -36,7 +36,7 @@ export class DatabaseListCache {
       return this.#last.unchanged;
     }
     const list = build();
-    this.#last = { version, unchanged: { ...list, databases: [] } };
+    this.#last = { version, unchanged: { ...list, databases: [], deletedIds: [] } };
     return list;
   }
 }
@@ -49,14 +49,17 @@ export function databaseList(
   nodeId: string,
   databases: readonly DatabaseSummary[],
   knownDigest: Uint8Array,
+  deletedIds: Buffer[] = [],
 ): ListDatabasesResponse {
-  const hash = createHash('sha256').update(nodeId);
+  const hash = createHash('sha256').update(nodeId).update(Buffer.concat(deletedIds));
   for (const { name, state, databaseId, replicationPath, settings } of databases) {
     hash.update(JSON.stringify([name, reportedState(state), replicationPath, settings?.role])).update(databaseId ?? '');
   }
   const digest = hash.digest();
   const isUnchanged = Buffer.compare(digest, knownDigest) === 0;
-  return { nodeId, databases: isUnchanged ? [] : databases.map(listedDatabase), digest };
+  return isUnchanged
+    ? { nodeId, databases: [], deletedIds: [], digest }
+    : { nodeId, databases: databases.map(listedDatabase), deletedIds, digest };
 }
 
 /** The entry of a database that only other nodes have. A follower keeps its replica of it, and creates none because it is not open. */

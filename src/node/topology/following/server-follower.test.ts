@@ -20,10 +20,16 @@ function followed(name: string): ManagedDatabase {
     term: 0,
     replication: { enabled: true, upstream, followed: 'up' },
   };
-  return { name, settings, specification: new DatabaseSpecification({ name, settings }) } as ManagedDatabase;
+  const databaseId: Uint8Array = Buffer.from(name);
+  return {
+    name,
+    databaseId,
+    settings,
+    specification: new DatabaseSpecification({ name, settings }),
+  } as ManagedDatabase;
 }
 
-const allIdle = { changeCount: 0, active: { list: () => [] } };
+const allIdle = { find: followed, changeCount: 0, active: { list: () => [] } };
 
 type Answer = readonly string[] | QuorateError;
 
@@ -31,6 +37,7 @@ const options = {
   nodeId: 'me',
   upstream: () => ({ ...address, database: 'systemdb' }),
   isWanted: () => true,
+  setAside: refuse,
   intervalMs: 1000,
   maxIntervalMs: 8000,
 };
@@ -56,6 +63,10 @@ async function rounds(here: readonly string[], answers: readonly Answer[]) {
   const follower = new ServerFollower({
     runtime: { ...runtime, timers: { ...runtime.timers, sleep }, random: { ...runtime.random, next: () => 0.5 } },
     ...options,
+    setAside: async (name) => {
+      actions.push(`set aside ${name}`);
+      databases.delete(name);
+    },
     directory: { listDatabases: () => answerOf(answers[done.length] as Answer) },
     databases: {
       ...allIdle,
@@ -85,7 +96,7 @@ async function answerOf(answer: Answer): Promise<ListDatabasesResponse> {
     throw answer;
   }
   const listed = answer.map((database) => ({ database, state: 'open', databaseId: Buffer.alloc(0), path: [] }));
-  return { nodeId: 'up', databases: listed, digest: Buffer.alloc(0) };
+  return { nodeId: 'up', databases: listed, deletedIds: [Buffer.from('a')], digest: Buffer.alloc(0) };
 }
 
 const gone = new QuorateError('UNAVAILABLE', 'connection refused');
@@ -93,6 +104,11 @@ const gone = new QuorateError('UNAVAILABLE', 'connection refused');
 test('a database is deleted when the other server has answered twice without it, not because it was silent', async () => {
   const { done } = await rounds(['a'], [[], gone, gone, gone, [], []]);
   assert.deepEqual(done, [[], [], [], [], ['delete a'], []]);
+});
+
+test('a missing database is set aside unless the other server has a record of its deletion', async () => {
+  const { done } = await rounds(['a', 'b'], [[], []]);
+  assert.deepEqual(done, [[], ['delete a', 'set aside b']]);
 });
 
 test('a database that is back in time stays, and its absence is counted anew', async () => {

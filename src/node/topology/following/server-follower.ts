@@ -19,11 +19,14 @@ const maxConcurrentCreations = 4;
 /** How long a new replica may delay the creation of the next one, in milliseconds: large databases are copied beside others. */
 const firstContentTimeoutMs = 5_000;
 
-/** How many consecutive responses must lack a database before it is deleted here. */
-const answersBeforeDeletion = 2;
+/** How many consecutive responses must lack a database before it is removed here. */
+const answersBeforeRemoval = 2;
 
 export interface ServerFollowerOptions {
-  readonly databases: Pick<DatabaseCatalog, 'list' | 'create' | 'changeSettings' | 'delete'> & VersionedCatalog;
+  readonly databases: Pick<DatabaseCatalog, 'list' | 'find' | 'create' | 'changeSettings' | 'delete'> &
+    VersionedCatalog;
+  /** Takes a database off this node and keeps its files. `check` throws to prevent that. */
+  readonly setAside: (name: string, check: (database: ManagedDatabase) => void) => Promise<void>;
   /** Lists the databases of the followed server. */
   readonly directory: UpstreamDirectory;
   readonly runtime: Runtime;
@@ -37,14 +40,15 @@ export interface ServerFollowerOptions {
   readonly maxIntervalMs: number;
 }
 
-/** The followed server: its node id and address. */
+/** The followed server: its node id, its address, and the ids of the databases that were deleted there. */
 interface FollowedServer {
   readonly id: string;
   readonly upstream: Upstream;
+  readonly deletedIds: readonly Buffer[];
 }
 
 /**
- * Follows all databases of another server: polls it for its list, creates replicas of new databases and deletes those that are
+ * Follows all databases of another server: polls it for its list, creates replicas of new databases and removes those that are
  * gone there. Databases that users created or changed here are left alone.
  */
 export class ServerFollower implements AsyncDisposable {
@@ -194,7 +198,7 @@ export class ServerFollower implements AsyncDisposable {
         leftAlone.set(name, asQuorateError(error).message);
       }
     };
-    await this.#execute(plan, { id: answer.nodeId, upstream }, tryOrSkip);
+    await this.#execute(plan, { id: answer.nodeId, upstream, deletedIds: answer.deletedIds }, tryOrSkip);
     this.#reportSkipped(leftAlone);
     return plan;
   }
@@ -209,7 +213,7 @@ export class ServerFollower implements AsyncDisposable {
       await tryOrSkip(name, () => this.#redirect(name, server));
     }
     for (const name of this.#confirmMissing(missing)) {
-      await tryOrSkip(name, () => this.#delete(name, server));
+      await tryOrSkip(name, () => this.#remove(name, server));
     }
   }
 
@@ -220,7 +224,7 @@ export class ServerFollower implements AsyncDisposable {
     for (const [name, count] of counts) {
       this.#consecutiveMissesByName.set(name, count);
     }
-    return counts.filter(([, count]) => count >= answersBeforeDeletion).map(([name]) => name);
+    return counts.filter(([, count]) => count >= answersBeforeRemoval).map(([name]) => name);
   }
 
   async #create(name: string, { id, upstream }: FollowedServer): Promise<void> {
@@ -250,11 +254,18 @@ export class ServerFollower implements AsyncDisposable {
     });
   }
 
-  async #delete(name: string, { id }: FollowedServer): Promise<void> {
-    const { databases, runtime } = this.#options;
-    await databases.delete(name, ({ settings }) => requireFollowed(name, settings?.replication.followed, id));
+  /** A server that was put back to an earlier state lacks databases that nobody has deleted, and this node may have their only copy. */
+  async #remove(name: string, { id, deletedIds }: FollowedServer): Promise<void> {
+    const { databases, setAside, runtime } = this.#options;
+    const databaseId = databases.find(name)?.databaseId;
+    const check = ({ settings }: ManagedDatabase) => requireFollowed(name, settings?.replication.followed, id);
+    if (databaseId !== undefined && deletedIds.some((deletedId) => deletedId.equals(databaseId))) {
+      await databases.delete(name, check);
+      runtime.logger.warn({ database: name }, 'deleted a database because it was deleted on the followed server');
+    } else {
+      await setAside(name, check);
+    }
     this.#consecutiveMissesByName.delete(name);
-    runtime.logger.warn({ database: name }, 'deleted a database because it was deleted on the followed server');
   }
 
   /** Logs why a database is not followed, once for each name and reason. */

@@ -97,11 +97,19 @@ async function membersHaveEverything(
 
 export const strayReason = 'belongs to a database that was replaced or deleted';
 
-/** Moves a copy to where it stays until somebody discards it. @param reason completes "the former copy of NAME …" */
-export async function setCopyAside(context: ReleaseContext, name: string, reason: string): Promise<void> {
-  const { databases, folders, history, runtime } = context;
+/**
+ * Moves a copy to where it stays until somebody discards it.
+ * @param reason completes "the former copy of NAME …"
+ * @param check throws to keep the copy in place
+ */
+export async function setCopyAside(
+  { databases, folders, history, runtime }: Pick<ReleaseContext, 'databases' | 'folders' | 'history' | 'runtime'>,
+  name: string,
+  reason: string,
+  check?: (copy: ManagedDatabase) => void,
+): Promise<void> {
   const folder = folders.reserve(name, { bytes: 0, isKept: true });
-  await databases.moveAway(name, folder);
+  await databases.moveAway(name, folder, check);
   const text = `the former copy of ${name} ${reason}, and was kept`;
   runtime.logger.warn({ database: name, folder }, text);
   history.record({ kind: 'saved', level: 'at-risk', text, detail: folder, databases: [name] });

@@ -224,6 +224,8 @@ export interface ListDatabasesResponse {
   databases: ListedDatabase[];
   /** Digest of this answer with its list. */
   digest: Buffer;
+  /** Ids of the last 10,000 databases that were deleted on this node. Empty if the caller has the same list already. */
+  deletedIds: Buffer[];
 }
 
 export interface ListedDatabase {
@@ -370,7 +372,11 @@ export interface UpdateDatabaseRequest {
    * Where to back up the database: URLs separated by commas, "none", or "default" for the places in the options of the node. Only
    * for super-admins.
    */
-  backupTo?: string | undefined;
+  backupTo?:
+    | string
+    | undefined;
+  /** Promotes a replica as it is. Otherwise a promotion makes the upstream read-only and catches up with it, or fails. */
+  force?: boolean | undefined;
 }
 
 export interface DatabaseStatus {
@@ -2636,7 +2642,7 @@ export const ListDatabasesRequest: MessageFns<ListDatabasesRequest> = {
 };
 
 function createBaseListDatabasesResponse(): ListDatabasesResponse {
-  return { nodeId: "", databases: [], digest: Buffer.alloc(0) };
+  return { nodeId: "", databases: [], digest: Buffer.alloc(0), deletedIds: [] };
 }
 
 export const ListDatabasesResponse: MessageFns<ListDatabasesResponse> = {
@@ -2649,6 +2655,9 @@ export const ListDatabasesResponse: MessageFns<ListDatabasesResponse> = {
     }
     if (message.digest.length !== 0) {
       writer.uint32(26).bytes(message.digest);
+    }
+    for (const v of message.deletedIds) {
+      writer.uint32(34).bytes(v!);
     }
     return writer;
   },
@@ -2690,6 +2699,14 @@ export const ListDatabasesResponse: MessageFns<ListDatabasesResponse> = {
             message.digest = Buffer.from(reader.bytes());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.deletedIds.push(Buffer.from(reader.bytes()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2713,6 +2730,11 @@ export const ListDatabasesResponse: MessageFns<ListDatabasesResponse> = {
         ? object.databases.map((e: any) => ListedDatabase.fromJSON(e))
         : [],
       digest: isSet(object.digest) ? Buffer.from(bytesFromBase64(object.digest)) : Buffer.alloc(0),
+      deletedIds: globalThis.Array.isArray(object?.deletedIds)
+        ? object.deletedIds.map((e: any) => Buffer.from(bytesFromBase64(e)))
+        : globalThis.Array.isArray(object?.deleted_ids)
+        ? object.deleted_ids.map((e: any) => Buffer.from(bytesFromBase64(e)))
+        : [],
     };
   },
 };
@@ -3678,6 +3700,7 @@ function createBaseUpdateDatabaseRequest(): UpdateDatabaseRequest {
     replicationForwardWrites: undefined,
     replicationSnapshotSchedule: undefined,
     backupTo: undefined,
+    force: undefined,
   };
 }
 
@@ -3721,6 +3744,9 @@ export const UpdateDatabaseRequest: MessageFns<UpdateDatabaseRequest> = {
     }
     if (message.backupTo !== undefined) {
       writer.uint32(106).string(message.backupTo);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(112).bool(message.force);
     }
     return writer;
   },
@@ -3842,6 +3868,14 @@ export const UpdateDatabaseRequest: MessageFns<UpdateDatabaseRequest> = {
             message.backupTo = reader.string();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3909,6 +3943,7 @@ export const UpdateDatabaseRequest: MessageFns<UpdateDatabaseRequest> = {
         : isSet(object.backup_to)
         ? globalThis.String(object.backup_to)
         : undefined,
+      force: isSet(object.force) ? globalThis.Boolean(object.force) : undefined,
     };
   },
 };
