@@ -36,7 +36,7 @@ test('a new admin password counts at the first start after the promotion of a re
   const primary = await fixture.start('primary');
   const replica = await fixture.start('replica', ...follow(primary));
   await replica.until('systemdb', streams);
-  await (await replica.client()).updateDatabase({ ...update({ role: 'primary' }), database: 'systemdb' });
+  await (await replica.client()).updateDatabase({ ...update({ role: 'primary', force: true }), database: 'systemdb' });
   await replica.stop();
   const promoted = await fixture.startWith('replica', { password: 'set after the promotion' });
   await promoted.client('set after the promotion');

@@ -197,7 +197,7 @@ describe('command line with a server', () => {
     const stopped = await json('database', 'update', 'replicadb', '--replication-enabled=false');
     assert.equal(stopped.role, 'replica');
     assert.equal(stopped.replicator, undefined);
-    assert.equal((await json('database', 'update', 'replicadb', '--role', 'primary')).role, 'primary');
+    assert.equal((await json('database', 'update', 'replicadb', '--role', 'primary', '--force')).role, 'primary');
     await succeed('query', 'replicadb', 'DELETE FROM notes');
     await fail('INVALID_ARGUMENT', 'database', 'create', '--replication-enabled', 'half');
     await fail('INVALID_ARGUMENT', 'database', 'create', ...flags.slice(0, 3), 'itself');

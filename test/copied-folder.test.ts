@@ -33,7 +33,7 @@ test('a promoted server restarts as a primary with its old flags, and a copy of 
   await former.execute('defaultdb', 'CREATE TABLE t (v)');
   await replica.until('defaultdb', shows(1));
   for (const database of ['defaultdb', 'systemdb']) {
-    await (await replica.client()).updateDatabase({ ...update({ role: 'primary' }), database });
+    await (await replica.client()).updateDatabase({ ...update({ role: 'primary', force: true }), database });
   }
   await replica.stop();
   cpSync(path.join(fixture.root, 'promoted'), path.join(fixture.root, 'copy'), { recursive: true });

@@ -39,7 +39,7 @@ test('a database that has reached its maximum size takes no space from others, a
   assert.deepEqual(await replica.query('defaultdb', 'SELECT count(*) FROM t', txId), [[BigInt(rows)]]);
 
   await primary.stop('SIGKILL');
-  await (await replica.client()).updateDatabase({ database: 'defaultdb', role: 'primary' });
+  await (await replica.client()).updateDatabase({ database: 'defaultdb', role: 'primary', force: true });
   await assert.rejects(replica.execute('defaultdb', addRow), { code: 'DATABASE_FULL' });
   await replica.execute('defaultdb', 'DELETE FROM t WHERE id = 2', addRow);
 

@@ -44,7 +44,7 @@ async function assertEqual(server: ServerProcess, database: string): Promise<voi
 test('a replica that was promoted by mistake goes back and follows again, and so does its own replica', async (t) => {
   const { fixture, server, client } = await startPair(t);
   await createReplica(server, following('leaf', 'copy'));
-  await client.updateDatabase({ database: 'copy', role: 'primary' });
+  await client.updateDatabase({ database: 'copy', role: 'primary', force: true });
   await server.until('leaf', shows(await server.execute('copy', insert('mine'))));
   await server.execute('defaultdb', insert('theirs'));
 
@@ -75,7 +75,7 @@ test('a replica that was promoted by mistake goes back and follows again, and so
 test('a promoted replica that gets a schedule again reports why it cannot refresh, until it is copied again', async (t) => {
   const settings = { ...following('copy', 'defaultdb', 'follower'), replicationSnapshotSchedule: 'every 10d' };
   const { fixture, server, client } = await startPair(t, settings);
-  await client.updateDatabase({ database: 'copy', role: 'primary' });
+  await client.updateDatabase({ database: 'copy', role: 'primary', force: true });
   await server.execute('copy', insert('mine'));
   await client.updateDatabase(settings);
   const refreshed = await command(fixture, server, 'database', 'refresh', 'copy');

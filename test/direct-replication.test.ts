@@ -85,7 +85,7 @@ class Pair {
   async judge(): Promise<void> {
     assert.deepEqual([this.primary.log, this.replica.log], ['', '']);
     await this.primary.stop('SIGKILL');
-    await (await this.replica.client()).updateDatabase({ database: 'copy', role: 'primary' });
+    await (await this.replica.client()).updateDatabase({ database: 'copy', role: 'primary', force: true });
     const rows = await this.replica.query('copy', 'SELECT number FROM written');
     const [[counter] = []] = await this.replica.query('copy', 'SELECT count FROM counter');
     const numbers = rows.map(([number]) => Number(number));

@@ -66,7 +66,7 @@ test('the commands of the page find a difference, repair it, and let a replica r
   for (const { args, exitCode } of documented(primary, replica)) {
     if (args.includes('rejoin') && !args.includes('--snapshot')) {
       // The former primary comes back with a higher term than the one it was replaced by: only then are histories compared.
-      await client.updateDatabase({ ...unchanged, role: 'primary' });
+      await client.updateDatabase({ ...unchanged, role: 'primary', force: true });
       await replica.execute('defaultdb', 'INSERT INTO t VALUES (2, 2)');
       await promoteAgain(primary, replica);
       await client.updateDatabase({
@@ -102,7 +102,7 @@ async function promoteAgain(primary: ServerProcess, other: ServerProcess): Promi
   };
   for (let own = 0; own <= term; own = (await primary.database('defaultdb')).term) {
     await client.updateDatabase({ ...change, role: 'replica' });
-    await client.updateDatabase({ ...change, role: 'primary' });
+    await client.updateDatabase({ ...change, role: 'primary', force: true });
   }
   await primary.execute('defaultdb', 'INSERT INTO t VALUES (3, 3)');
 }

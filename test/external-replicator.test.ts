@@ -106,7 +106,7 @@ test('the settings of a fed replica can be changed while a snapshot is brought t
   await target.until('fed', copies);
   const client = await target.client();
   await assert.rejects(
-    client.updateDatabase({ database: 'fed', role: 'primary' }),
+    client.updateDatabase({ database: 'fed', role: 'primary', force: true }),
     /never received data from its upstream/,
   );
   const upstream = { primaryHost: '127.0.0.1', primaryPort: source.port, primaryDatabase: 'defaultdb' };

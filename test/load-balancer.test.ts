@@ -64,7 +64,7 @@ test('a balancer follows a primary and replicas that die and are promoted', {
 
   await first.stop('SIGKILL');
   await untilBehind(primaryPort, token, [undefined]);
-  await (await second.client()).updateDatabase({ database: 'defaultdb', role: 'primary' });
+  await (await second.client()).updateDatabase({ database: 'defaultdb', role: 'primary', force: true });
   await untilBehind(primaryPort, token, [ids[1]]);
   await untilBehind(replicasPort, token, [undefined]);
 

@@ -78,7 +78,7 @@ test('a subscriber never receives a byte of unpublished data, and its publicatio
   await published('Ada,Cleo');
 
   await first.quorate.close();
-  await second.quorate.updateDatabase('shop', { role: 'primary' });
+  await second.quorate.updateDatabase('shop', { role: 'primary', force: true });
   const promoted = await second.quorate.database('shop');
   await promoted.run("UPDATE customer SET region = 'us', name = 'unpublished-7731 name 3' WHERE id = 1");
   await published('Cleo');
@@ -101,7 +101,7 @@ test('a subscriber never receives a byte of unpublished data, and its publicatio
   });
   await second.quorate.close();
   for (const name of ['shop', 'shop-eu']) {
-    await third.quorate.updateDatabase(name, { role: 'primary' });
+    await third.quorate.updateDatabase(name, { role: 'primary', force: true });
   }
   await last.run("DELETE FROM customer WHERE name = 'Cleo'");
   await published('Dan');
@@ -144,7 +144,7 @@ test('a publication whose column was renamed says how to change it, and then con
     ),
   );
   const refused = { code: 'WRONG_ROLE', message: /only a part/, hint: /quorate multi leave shop$/ };
-  await assert.rejects(other.quorate.updateDatabase('shop', { role: 'primary' }), refused);
+  await assert.rejects(other.quorate.updateDatabase('shop', { role: 'primary', force: true }), refused);
   using subscriber = new NodeClient({ host: '127.0.0.1', port: other.port });
   await subscriber.login('admin', adminPassword);
   await subscriber.multi.leave('shop');

@@ -40,7 +40,7 @@ async function twoPrimaries(fixture: ServerFixture, ...flags: string[]) {
   const primary = await fixture.start('primary', ...follow(former), ...flags);
   const common = await former.execute('defaultdb', createItems, insertItem);
   await primary.until('defaultdb', ({ appliedTxId }) => appliedTxId >= common);
-  await (await primary.client()).updateDatabase(update({ role: 'primary' }));
+  await (await primary.client()).updateDatabase(update({ role: 'primary', force: true }));
   return { former, primary, common };
 }
 
@@ -157,7 +157,7 @@ for (const how of ['stood still', 'was killed and starts again']) {
     const wasKilled = how.startsWith('was killed');
     await (wasKilled ? former.stop('SIGKILL') : process.kill(former.processId, 'SIGSTOP'));
     const promoted = await fixture.start('primary');
-    await (await promoted.client()).updateDatabase(update({ role: 'primary' }));
+    await (await promoted.client()).updateDatabase(update({ role: 'primary', force: true }));
     await promoted.execute('defaultdb', "INSERT INTO items (name) VALUES ('after it')");
     if (wasKilled) {
       former = await fixture.start('former');

@@ -258,7 +258,7 @@ test('a former primary from which its replica differed saves its content when it
   await attempt(replica, 'verify', name, `--with=127.0.0.1:${former.port}`, withPassword);
   await former.until(name, (status) => String(differing(status)) === 'replica');
 
-  await command(replica, 'database', 'update', name, '--role=primary');
+  await command(replica, 'database', 'update', name, '--role=primary', '--force');
   await former.execute(name, 'CREATE TABLE lost_tail (a)');
   await replica.execute(name, "INSERT INTO items VALUES (3, 'later', 3)");
   await followFrom(former, replica);

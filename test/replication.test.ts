@@ -90,7 +90,7 @@ test('a replica of a database on the same server follows it, and takes over by h
   assert.deepEqual(await server.query('replicadb', 'SELECT name FROM items', txId), [['a']]);
   await assert.rejects(server.execute('replicadb', 'DELETE FROM items'), code('READ_ONLY_REPLICA'));
 
-  const promoted = await client.updateDatabase(update('replicadb', { role: 'primary' }));
+  const promoted = await client.updateDatabase(update('replicadb', { role: 'primary', force: true }));
   assert.equal(promoted.role, 'primary');
   assert.ok(promoted.term > (await server.database('defaultdb')).term);
   await server.execute('replicadb', "INSERT INTO items (name) VALUES ('only here')");
@@ -164,7 +164,7 @@ test('a replica pointed at another database, or with a history of its own, is re
   await client.updateDatabase(update('defaultdb', { primaryDatabase: 'another', primaryPassword: adminPassword }));
   await replica.until('defaultdb', ({ replicator }) => replicator?.lastError?.code === 'WRONG_DATABASE');
 
-  await client.updateDatabase(update('defaultdb', { role: 'primary' }));
+  await client.updateDatabase(update('defaultdb', { role: 'primary', force: true }));
   await replica.execute('defaultdb', "INSERT INTO items (name) VALUES ('mine')");
   await primary.execute('defaultdb', "INSERT INTO items (name) VALUES ('theirs')");
   const upstream = replicaRequest('defaultdb', 'defaultdb', primary).replication!;
@@ -209,7 +209,7 @@ test('a replica with replication disabled is fed by quorate replicate, one at a 
   assert.deepEqual(await target.query('fed', 'SELECT name FROM items', txId), [['later']]);
 
   const ended = once(resumed, 'exit');
-  await client.updateDatabase(update('fed', { role: 'primary' }));
+  await client.updateDatabase(update('fed', { role: 'primary', force: true }));
   assert.equal((await ended)[0], 9);
 });
 

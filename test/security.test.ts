@@ -295,6 +295,7 @@ test('a server is followed as a whole by a user who may only follow; once promot
   await (await replica.client()).updateDatabase({
     database: 'systemdb',
     role: 'primary',
+    force: true,
     replicationEnabled: undefined,
     primaryHost: undefined,
     primaryPort: undefined,

@@ -152,7 +152,7 @@ test('a loop over two or three servers is refused with its path, and mends itsel
   await follow(a, 'loop', c);
   await a.until('loop', isRefused);
 
-  await update(a, { database: 'loop', role: 'primary' });
+  await update(a, { database: 'loop', role: 'primary', force: true });
   await follow(b, 'loop', a);
   await b.until('loop', streams);
   await follow(c, 'loop', b);
@@ -221,7 +221,7 @@ test('a delayed replica acknowledges at once, shows late, keeps its delay over a
   const again = await fixture.start('late', `--port=${late.port}`);
   await again.until('shop', streams);
   assert.equal((await again.database('shop')).appliedTxId, 0);
-  await update(again, { database: 'shop', role: 'primary' });
+  await update(again, { database: 'shop', role: 'primary', force: true });
   assert.deepEqual(await again.query('shop', 'SELECT count(*) FROM items'), [[1n]]);
 });
 

@@ -129,7 +129,7 @@ test('a former primary with transactions of its own says where the histories par
   const common = await primary.execute('defaultdb', createItems, fill);
   await other.until('defaultdb', ({ appliedTxId }) => appliedTxId >= common);
   const client = await other.client();
-  await client.updateDatabase(update({ role: 'primary' }));
+  await client.updateDatabase(update({ role: 'primary', force: true }));
   await other.execute('defaultdb', "INSERT INTO items VALUES (6000, 'kept', 1)");
   await primary.execute('defaultdb', "INSERT INTO items VALUES (6000, 'lost', 2)");
   await primary.execute('defaultdb', 'UPDATE items SET price = 0 WHERE id = 3', 'DELETE FROM items WHERE id = 4');

@@ -168,7 +168,7 @@ test('what people made, promoted or turned elsewhere on a follower is left alone
   await create(replica, 'mine');
   await create(primary, 'mine');
   const client = await replica.client();
-  await client.updateDatabase(update('promoted', { role: 'primary' }));
+  await client.updateDatabase(update('promoted', { role: 'primary', force: true }));
   await client.updateDatabase(update('other', { primaryDatabase: 'promoted', primaryPassword: adminPassword }));
   for (const name of ['mine', 'promoted', 'other']) {
     await untilLeftAlone(replica, new RegExp(`^${name}: `));

@@ -31,7 +31,10 @@ test('the token of a write that a promotion has lost is refused at once, whateve
   const lost = await former.run(insert, ['lost']);
   const far = await former.batch([insert, insert, insert].map((sql) => ({ sql, args: ['lost, too'] })));
   const waiting = promoted.waitFor(lost.position, { timeoutMs: 60_000 });
-  await Promise.all([assert.rejects(waiting, refusal), two.node.updateDatabase('shop', { role: 'primary' })]);
+  await Promise.all([
+    assert.rejects(waiting, refusal),
+    two.node.updateDatabase('shop', { role: 'primary', force: true }),
+  ]);
   const newer = await promoted.run(insert, ['new']);
   for (const { position } of [lost, far]) {
     await assert.rejects(promoted.waitFor(position, { timeoutMs: 60_000 }), refusal);
@@ -55,7 +58,7 @@ test('a lost write is known as lost after a restart, and on a replica that got a
     await using two = await Quorate.open(options);
     const { former, replica } = await cutOffReplica(one.node, two);
     lost = (await former.run(insert, ['lost'])).position;
-    await two.updateDatabase('shop', { role: 'primary' });
+    await two.updateDatabase('shop', { role: 'primary', force: true });
     await replica.run('CREATE TABLE large (body)');
     await replica.run('INSERT INTO large VALUES (0)');
     for (let round = 0; round < 30; round += 1) {

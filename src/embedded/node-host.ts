@@ -30,6 +30,7 @@ import {
   sourceDatabaseOf,
   standalonePrimary,
   statusJson,
+  updateDatabase,
   visibleClusterStatus,
   writerOf,
 } from '../node/interface.ts';
@@ -378,11 +379,12 @@ export class NodeHost {
   }
 
   async #update({ name, change }: HostCalls['update']['request']): Promise<undefined> {
-    const { role, replicationEnabled, upstream, snapshotSchedule = upstream?.snapshotSchedule } = change;
+    const { role, force, replicationEnabled, upstream, snapshotSchedule = upstream?.snapshotSchedule } = change;
     const follow = upstream === undefined ? undefined : followRequest(name, upstream);
-    await this.#node.databases.update({
+    await updateDatabase(this.#node, {
       database: name,
       role,
+      force,
       replicationEnabled,
       primaryHost: follow?.host,
       primaryPort: follow?.port,

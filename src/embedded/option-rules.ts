@@ -18,6 +18,7 @@ const upstreamRules: OptionRules<UpstreamOptions> = {
 };
 const changeRules: OptionRules<DatabaseChange> = {
   role: oneOf('primary', 'replica'),
+  force: flag,
   upstream: object,
   replicationEnabled: flag,
   snapshotSchedule: text,

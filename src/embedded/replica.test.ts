@@ -149,7 +149,7 @@ test('a node that listens answers the clients of a server', async () => {
 test('a replica that is promoted takes writes from then on', async () => {
   const following = await edge.node.replica('next', upstream('shop'));
   await following.waitFor(primary.position());
-  await edge.node.updateDatabase('next', { role: 'primary' });
+  await edge.node.updateDatabase('next', { role: 'primary', force: true });
   const { position } = await following.run("INSERT INTO item (name) VALUES ('mine now')");
   assert.notEqual(position.split('-')[1], primary.position().split('-')[1]);
   assert.equal(following.allSync("SELECT 1 FROM item WHERE name = 'mine now'").length, 1);

@@ -58,7 +58,10 @@ export interface UpstreamOptions {
 
 /** Change of a database's role or upstream; absent fields keep their value. */
 export interface DatabaseChange {
+  /** `primary` promotes a replica: it catches up and makes its upstream read-only, or fails with WRONG_ROLE. */
   readonly role?: Role | undefined;
+  /** Promote the replica as it is, without the writes that it has not received, and leave its upstream alone. Default false. */
+  readonly force?: boolean | undefined;
   /** Follow this database instead. */
   readonly upstream?: UpstreamOptions | undefined;
   /** Whether a replica connects to its upstream. Without it, something else must feed it, such as `quorate replicate`. */

@@ -88,6 +88,7 @@ export {
   requestedRule,
   requireNodeInZones,
 } from './requests/administration/placed-lifecycle.ts';
+export { updateDatabase } from './requests/administration/promotion.ts';
 export {
   CollectionAdministration,
   notCollectionError,

@@ -202,7 +202,7 @@ export function errorFromUpstream(error: ServiceError): QuorateError {
 export function asErrorOfUpstream(peerError: QuorateError): QuorateError {
   return corruptionCodes.has(peerError.code)
     ? new QuorateError('UNAVAILABLE', `the copy of the upstream is damaged, this one is not: ${peerError.message}`, {
-        hint: 'Restore the upstream, or make this replica the primary: quorate database update DATABASE --role primary',
+        hint: 'Restore the upstream, or make this replica the primary: quorate database update DATABASE --role primary --force',
         cause: peerError,
       })
     : peerError;

@@ -67,7 +67,7 @@ export class HandmadeGroup {
 
   /** Makes a replica the primary, and the others follow it. */
   async promote(replica: ServerProcess): Promise<void> {
-    await (await replica.client()).updateDatabase(update({ role: 'primary' }));
+    await (await replica.client()).updateDatabase(update({ role: 'primary', force: true }));
     for (const other of this.replicas.filter((one) => one !== replica)) {
       await followFrom(other, replica);
     }

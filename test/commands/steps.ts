@@ -201,7 +201,7 @@ const promote: Command = (turn) => {
   }
   const promoted: Copy = { kind: { is: 'ordinary' }, log: [...own.log, mark(turn, 'promoted')] };
   const changes = own.log.length === 0 ? undefined : { [placeOf(server, name)]: promoted };
-  return step(turn, ['database', 'update', name, '--role', 'primary'], changes);
+  return step(turn, ['database', 'update', name, '--role', 'primary', '--force'], changes);
 };
 
 const follow: Command = (turn) => {

@@ -96,7 +96,7 @@ export class MatrixCluster {
 
   /** Makes a replica the primary; writes go to it from now on. The old one is not told. */
   async promote(replica: MatrixNode): Promise<void> {
-    await this.update(replica, { role: 'primary', acks: syncAcks });
+    await this.update(replica, { role: 'primary', force: true, acks: syncAcks });
     this.#primary = replica;
   }
 

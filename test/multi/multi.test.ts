@@ -199,7 +199,7 @@ test('two members and their hub accept writes, work alone, and converge after ev
 
   // The hub is lost for good: a replica of it takes its place.
   await hub.stop('SIGKILL');
-  await command(two, 'database', 'update', 'shop-hub', '--role', 'primary');
+  await command(two, 'database', 'update', 'shop-hub', '--role', 'primary', '--force');
   const address = [`--replication-primary-port=${two.port}`, '--replication-primary-database=shop-hub'];
   const credentials = ['--replication-primary-password', adminPassword];
   await command(one, 'database', 'update', 'shop-hub', ...address, ...credentials);

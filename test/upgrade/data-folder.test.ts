@@ -66,6 +66,6 @@ test('systemdb is upgraded when a node takes it over from the released version',
   const { tipTxId } = await former.database('systemdb');
   await replica.until('systemdb', shows(tipTxId));
   assert.equal(version(), 0);
-  await (await replica.client()).updateDatabase({ ...update({ role: 'primary' }), database: 'systemdb' });
+  await (await replica.client()).updateDatabase({ ...update({ role: 'primary', force: true }), database: 'systemdb' });
   assert.equal(version(), 1);
 });

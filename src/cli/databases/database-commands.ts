@@ -86,16 +86,20 @@ function addUpdate(group: Command, context: CommandContext): void {
     .option(
       '--backup-to <LIST>',
       'Backup targets for this database: URLs, "none", or "default" for the server setting. Only for super-admins.',
+    )
+    .option(
+      '--force',
+      'Promote a replica as it is, even if writes may be lost. Otherwise it catches up and makes its upstream read-only.',
     );
   describe(command, databaseOptions, [
     'database update shop --role primary',
     'database update shop --replication-enabled --replication-primary-host 10.0.0.6 --replication-primary-username admin --replication-primary-password-file ./password.txt',
     'database update shop --replication-enabled=false',
     'database update shop --backup-to s3://backups/shop',
-  ]).action(async (name: string, { backupTo }: { readonly backupTo?: string }) => {
+  ]).action(async (name: string, { backupTo, force }: { readonly backupTo?: string; readonly force?: boolean }) => {
     const parsed = context.parse(command, databaseOptions);
     using client = context.connect(parsed.values);
-    const updated = await client.updateDatabase({ ...updateRequest(name, parsed), backupTo });
+    const updated = await client.updateDatabase({ ...updateRequest(name, parsed), backupTo, force });
     printDatabase(context, parsed.values.json, updated);
   });
 }

@@ -8,6 +8,7 @@ import {
   requestedRule,
   Summaries,
   systemDatabaseName,
+  updateDatabase,
   visibleClusterStatus,
   visibleStatus,
 } from '../../node/interface.ts';
@@ -140,7 +141,7 @@ function managementOf(context: RpcContext): Pick<AdminMethods, Management> {
       audit: 'database.update',
       async run(request) {
         await shareBackupTargets(context, request);
-        await databases.update(request);
+        await updateDatabase(node, request);
         if (request.database === systemDatabaseName) {
           await security.publishKeys();
         }

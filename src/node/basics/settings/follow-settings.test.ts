@@ -34,6 +34,7 @@ test('a database is a primary unless replication flags or its role say otherwise
   assert.equal(settings({ database: 'shop', ...credentials }).role, 'replica');
   assert.deepEqual(settings({ role: 'replica' }).replication, { enabled: false });
   assert.throws(() => settings({ role: 'primary', enabled: true }), invalid);
+  assert.throws(() => settings({ role: 'primary', host: '10.0.0.5' }), invalid);
   assert.throws(() => settings({ role: 'leader' }), invalid);
 });
 
@@ -91,6 +92,7 @@ test('a promoted database follows nobody and forgets the password, and can be ma
   const flags = { primaryHost: '10.0.0.1', primaryUsername: 'admin', primaryPassword: 'secret' };
   assert.equal(changed(promoted, { replicationEnabled: true, ...flags }).role, 'replica');
   assert.throws(() => changed(replica, { role: 'primary', replicationEnabled: true }), invalid);
+  assert.throws(() => changed(promoted, { primaryHost: '10.0.0.5' }), invalid);
 });
 
 test('a replica keeps its delay until it is changed or promoted, and a primary takes none', () => {

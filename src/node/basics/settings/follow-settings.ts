@@ -68,6 +68,9 @@ export function newDatabaseSettings(
 ): DatabaseSettings {
   const impliedRole = request.enabled || namesUpstream(request) ? 'replica' : 'primary';
   const role = checkRole(request.role === '' ? impliedRole : request.role);
+  if (role === 'primary' && namesUpstream(request)) {
+    throw primaryWithUpstreamError();
+  }
   const settings = settingsOf(name, role, role === 'primary' ? firstTerm : 0, request, ownAddress);
   const { group } = request;
   return {
@@ -101,6 +104,9 @@ export function changedSettings(
     ...changedReplicaOptions(current, change),
     followed: isFollowingChanged(change) ? undefined : current.replication.followed,
   };
+  if (request.role === 'primary' && upstreamFieldsOf(change).some(Boolean)) {
+    throw primaryWithUpstreamError();
+  }
   const settings = settingsOf(name, checkRole(request.role), current.term, request, ownAddress);
   if (change.primaryPassword === undefined) {
     refusePasswordReuse(upstream, settings.replication.upstream);
@@ -156,18 +162,12 @@ function changedReplicaOptions(
 
 /** Whether a user changes what the database follows: from then on, following a whole server no longer manages it. */
 function isFollowingChanged(change: UpdateDatabaseRequest): boolean {
-  const { role, replicationEnabled, primaryHost, primaryPort, primaryDatabase, primaryUsername, primaryPassword } =
-    change;
-  const followingFields = [
-    role,
-    replicationEnabled,
-    primaryHost,
-    primaryPort,
-    primaryDatabase,
-    primaryUsername,
-    primaryPassword,
-  ];
-  return followingFields.some((value) => value !== undefined);
+  return [change.role, change.replicationEnabled, ...upstreamFieldsOf(change)].some((value) => value !== undefined);
+}
+
+function upstreamFieldsOf(change: UpdateDatabaseRequest): (string | number | undefined)[] {
+  const { primaryHost, primaryPort, primaryDatabase, primaryUsername, primaryPassword } = change;
+  return [primaryHost, primaryPort, primaryDatabase, primaryUsername, primaryPassword];
 }
 
 function settingsOf(
@@ -215,6 +215,12 @@ function scheduleOf({ snapshotSchedule = '', delayMs, forwardWrites }: FollowReq
     });
   }
   return parseSchedule(snapshotSchedule).text;
+}
+
+function primaryWithUpstreamError(): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', 'a primary cannot have an upstream', {
+    hint: 'To make the database a replica, enable replication: --replication-enabled, or replicationEnabled in a program.',
+  });
 }
 
 function refuseReplicationOfPrimary(request: FollowRequest): void {

@@ -428,6 +428,7 @@ export class DatabaseCatalog {
     this.#onChanged(name);
   }
 
+  /** Promotes a replica as it is. The requests of users go through `updateDatabase`, which first takes over from its upstream. */
   async update(request: UpdateDatabaseRequest): Promise<ManagedDatabase> {
     const { database: name, backupTo, ...otherChanges } = request;
     if (backupTo !== undefined) {
@@ -438,18 +439,27 @@ export class DatabaseCatalog {
       }
     }
     this.#refuseForGroup(name, 'changed', `quorate group update ${name}`);
+    if (request.role === 'primary') {
+      await this.checkPromotion(name);
+    }
+    return await this.changeSettings(name, (_name, current) =>
+      changedSettings(name, current, request, this.#services.address()),
+    );
+  }
+
+  /**
+   * A replica of a publication has only a part of the data, so unlike a replica of a hub it cannot replace its upstream.
+   * @throws QuorateError WRONG_ROLE
+   */
+  async checkPromotion(name: string): Promise<void> {
     const { kind, isPartial } = this.get(name).specification;
-    if (request.role === 'primary' && kind === 'replica' && isPartial) {
-      // A replica of a publication has only a part of the data, so unlike a replica of a hub it cannot replace its upstream.
+    if (kind === 'replica' && isPartial) {
       refuseIfDependedOn(name, this.list());
       await this.wake(name);
       if (this.get(name).lacksSource) {
         throw partialCopyCannotLeadError(name);
       }
     }
-    return await this.changeSettings(name, (_name, current) =>
-      changedSettings(name, current, request, this.#services.address()),
-    );
   }
 
   /** Changes the settings of a database. @throws QuorateError REPLICATION_LOOP, DATABASE_NOT_FOUND, DATABASE_UNLOADED … */
