@@ -5,7 +5,6 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { update } from './replica-commands.ts';
 import { follow, ServerFixture, shows, streams } from './server-process.ts';
-import { until } from './until.ts';
 
 test('a copy of a primary does not start as its replica, says what to do, and that works', async (t) => {
   const fixture = new ServerFixture(t);
@@ -62,12 +61,8 @@ test('a replica follows on when it is started without flags, and another address
   await assert.rejects(third.execute('defaultdb', 'DELETE FROM t'), { code: 'READ_ONLY_REPLICA' });
 });
 
-test('a server that names a primary, but lacks --replication-enabled, says that it is a primary itself', async (t) => {
+test('a server refuses to start with settings of a replica or a coordinator that it would ignore', async (t) => {
   const fixture = new ServerFixture(t);
-  const server = await fixture.start(
-    'server',
-    '--replication-primary-host=127.0.0.1',
-    `--coordinator-dir=${fixture.root}`,
-  );
-  await until('both warnings', () => /is a primary and accepts writes.*has no failover/s.test(server.log));
+  await assert.rejects(fixture.start('one', '--replication-primary-host=127.0.0.1'), /without --replication-enabled/);
+  await assert.rejects(fixture.start('two', `--coordinator-dir=${fixture.root}`), /without --coordinator local/);
 });

@@ -11,6 +11,7 @@ import {
   type OptionDeclarations,
   type OptionReport,
   type OptionValues,
+  refuseIgnoredServerSettings,
   replicationLimitOptions,
   securityOptions,
   type serverOptions,
@@ -30,8 +31,9 @@ interface Given extends GivenOptions<typeof serverOptions> {
   readonly report: readonly OptionReport[];
 }
 
-/** The options of `quorate server`, for `Server.start`. */
+/** The options of `quorate server`, for `Server.start`. @throws QuorateError INVALID_ARGUMENT for one that would be ignored */
 export function serverOptionsOf({ values, given, report }: Given): ServerOptions {
+  refuseIgnoredServerSettings({ report });
   const hasBucketDefault = values.coordinator === 'bucket' && !given.has('groupWriteWaitMs');
   const groupWriteWaitMs = hasBucketDefault ? bucketWriteWaitMs(values.bucketLeaseMs) : values.groupWriteWaitMs;
   return {

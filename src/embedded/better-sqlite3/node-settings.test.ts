@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { after, test } from 'node:test';
-import { readNodeSettings } from './node-settings.ts';
+import { readLibrarySettings, readNodeSettings } from './node-settings.ts';
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-settings-'));
 after(() => rmSync(folder, { recursive: true }));
@@ -25,17 +25,30 @@ test('the settings of a replica without the host make no second primary', () => 
   assert.equal(read({ ...login, 'replication-enabled': false }).upstream, undefined);
 });
 
-test('a primary may have the password of its replicas in a variable, and gets a warning', (t) => {
-  process.env['QUORATE_REPLICATION_PRIMARY_PASSWORD'] = 'secret';
-  t.after(() => delete process.env['QUORATE_REPLICATION_PRIMARY_PASSWORD']);
-  const { upstream, warnings } = read({});
-  assert.equal(upstream, undefined);
-  assert.match(warnings.join(), /^QUORATE_REPLICATION_PRIMARY_PASSWORD: .* no effect/);
+for (const [variable, value] of Object.entries({
+  QUORATE_REPLICATION_ENABLED: 'true',
+  QUORATE_REPLICATION_PRIMARY_PASSWORD: 'secret',
+  QUORATE_REPLICATION_DELAY: '1h',
+  QUORATE_COORDINATOR: 'etcd',
+  QUORATE_ETCD_ENDPOINTS: 'http://127.0.0.1:2379',
+})) {
+  test(`application files and the library refuse ${variable} instead of opening a primary of their own`, (t) => {
+    process.env[variable] = value;
+    t.after(() => delete process.env[variable]);
+    const refusal = { code: 'INVALID_ARGUMENT', message: new RegExp(`^${variable} has no effect`) };
+    assert.throws(() => read({}), refusal);
+    assert.throws(() => readLibrarySettings({ directory: folder }), refusal);
+  });
+}
+
+test('a replica refuses the settings that it would ignore', () => {
+  for (const ignored of [{ 'replication-enabled': false }, { 'replication-delay': '1h' }]) {
+    assert.throws(() => read({ ...replica, ...ignored }), { code: 'INVALID_ARGUMENT', message: /has no effect/ });
+  }
 });
 
 test('settings without the effect that they seem to have cause a warning', () => {
   assert.deepEqual(read({ ...replica, 'backup-to': 'file:///backups', 'backup-retention': '7d' }).warnings, []);
   assert.match(read({ 'backup-retention': '7d' }).warnings.join(), /no effect.* set backup-to/);
-  assert.match(read({ ...replica, 'replication-enabled': false }).warnings.join(), /the file is a replica/);
   assert.match(read({ 'query-timeout': '1M' }).warnings.join(), /minutes, not months/);
 });

@@ -11,6 +11,7 @@ import {
   nodeOptions,
   type OptionReport,
   parseOptions,
+  refuseSettings,
   replicationLimitOptions,
   replicationOptions,
   tlsOptions,
@@ -40,9 +41,11 @@ const options = {
   port,
   adminPassword,
   ...replicationOptions,
-  replicationForwardWrites: delayOptions.replicationForwardWrites,
+  ...delayOptions,
   ...backupOptions,
   coordinator: coordinatorOptions.coordinator,
+  coordinatorDir: coordinatorOptions.coordinatorDir,
+  etcdEndpoints: coordinatorOptions.etcdEndpoints,
   ...bucketOptions,
   advertiseAddress: clusterOptions.advertiseAddress,
   clusterSecret: clusterOptions.clusterSecret,
@@ -102,8 +105,9 @@ export function readNodeSettings(
 ): NodeSettings {
   const parsed = read(configFile);
   const { values, given } = parsed;
-  requireHost(parsed, configFile);
-  requireUsableCoordinator(parsed, configFile);
+  checkReplicaSettings(parsed);
+  refuseOtherCoordinators(parsed);
+  checkBucketSettings(parsed, configFile);
   const defaultTimeoutMs = defaultTimeoutOf(values);
   const timeoutMs = givenTimeoutMs ?? defaultTimeoutMs;
   const groupWriteWaitMs = Math.min(Math.round(timeoutMs * searchPart), maxSearchMs);
@@ -131,15 +135,10 @@ export function readNodeSettings(
 export function readLibrarySettings(args: QuorateOptions): Pick<NodeSettings, 'host' | 'warnings'> {
   checkTypes(args);
   const parsed = read();
-  if (parsed.values.replicationPrimaryHost !== undefined) {
-    throw new QuorateError(
-      'INVALID_ARGUMENT',
-      'QUORATE_REPLICATION_PRIMARY_HOST cannot make a replica of Quorate.open',
-      {
-        hint: 'Remove the variable, and pass the address to quorate.replica(name, { host, username, password }).',
-      },
-    );
-  }
+  const hint = 'Remove the variable, and pass the address to quorate.replica(name, { host, username, password }).';
+  const needsCall = parsed.values.replicationEnabled === false ? /^replication-primary-host$/ : replicaSettings;
+  refuseSettings(parsed, needsCall, 'in Quorate.open, which would open a primary', hint);
+  refuseOtherCoordinators(parsed);
   const names = parsed.report.filter(({ source }) => source !== 'default').map(({ source }) => source);
   const host = {
     ...hostOptions(withSettings(args, parsed)),
@@ -181,36 +180,37 @@ function givenWith({ report }: Parsed, prefix: string): OptionReport[] {
   return report.filter(({ flag, source }) => flag.startsWith(prefix) && source !== 'default');
 }
 
-/**
- * Refuses the settings of a replica without its primary, which would make a second primary. Variables alone do not say that a replica is
- * meant, because all machines may get the same user and password.
- * @throws QuorateError INVALID_ARGUMENT
- */
-function requireHost(parsed: Parsed, configFile: string): void {
+/** Names of the settings that say that a replica is meant. */
+const replicaSettings = /^replication-(enabled$|primary-|forward-writes$|delay$|snapshot-schedule$)/;
+
+/** Refuses the settings of a replica without its primary, which would make a second primary. @throws QuorateError INVALID_ARGUMENT */
+function checkReplicaSettings(parsed: Parsed): void {
   const { replicationEnabled, replicationPrimaryHost } = parsed.values;
-  if (replicationPrimaryHost !== undefined || replicationEnabled === false) {
-    return;
-  }
-  const inFile = givenWith(parsed, 'replication-primary-').filter(({ source }) => source === configFile);
-  const [setting] = [...givenWith(parsed, 'replication-enabled'), ...inFile];
-  if (setting !== undefined) {
-    const message = `${setting.source} sets ${setting.flag} for a replica, but replication-primary-host is missing`;
-    throw new QuorateError('INVALID_ARGUMENT', message, {
-      hint: 'Set replication-primary-host. For a primary, remove the settings of a replica.',
-      details: { option: 'replication-primary-host' },
-    });
+  if (replicationPrimaryHost !== undefined) {
+    const names = /^replication-(delay|snapshot-schedule)$/;
+    refuseSettings(parsed, names, 'for an application file', 'Remove it, or use a server; see docs/topologies.md.');
+    if (replicationEnabled === false) {
+      const hint = 'For a replica, remove it. For a primary, remove replication-primary-host.';
+      refuseSettings(parsed, /^replication-enabled$/, 'with replication-primary-host', hint);
+    }
+  } else if (replicationEnabled !== false) {
+    const hint =
+      'For a replica, set replication-primary-host. For a primary, remove the setting, or set replication-enabled to false.';
+    refuseSettings(parsed, replicaSettings, 'because replication-primary-host is missing', hint);
   }
 }
 
-/** The variable may be meant for a server on the same machine, so only the config file is checked. @throws QuorateError INVALID_ARGUMENT */
-function requireUsableCoordinator(parsed: Parsed, configFile: string): void {
+/** A program takes part in other clusters only through a folder that `quorate cluster` has prepared. @throws QuorateError INVALID_ARGUMENT */
+function refuseOtherCoordinators(parsed: Parsed): void {
+  const isUsable = ['none', 'bucket'].includes(parsed.values.coordinator);
+  const names = isUsable ? /^(coordinator-dir|etcd-endpoints)$/ : /^coordinator$/;
+  const hint = 'Remove the setting. For a cluster with etcd, see docs/embed.md.';
+  refuseSettings(parsed, names, 'in a program, whose settings can only have the coordinator bucket', hint);
+}
+
+/** @throws QuorateError INVALID_ARGUMENT */
+function checkBucketSettings(parsed: Parsed, configFile: string): void {
   const { coordinator, replicationPrimaryHost, backupTo } = parsed.values;
-  const isInFile = givenWith(parsed, 'coordinator').some(({ source }) => source === configFile);
-  if (isInFile && coordinator !== 'bucket' && coordinator !== 'none') {
-    throw new QuorateError('INVALID_ARGUMENT', `${configFile} can only have the coordinator bucket`, {
-      hint: 'For a cluster with etcd, see docs/better-sqlite3.md.',
-    });
-  }
   if (coordinator === 'bucket' && replicationPrimaryHost !== undefined) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
@@ -233,15 +233,8 @@ function requireUsableCoordinator(parsed: Parsed, configFile: string): void {
 
 /** Warnings about settings that are ignored because of another one. */
 function unusedSettings(parsed: Parsed): string[] {
-  const { replicationEnabled, replicationPrimaryHost, backupTo, seedFrom } = parsed.values;
+  const { backupTo, seedFrom } = parsed.values;
   const warnings: string[] = [];
-  const [ofReplica] = [...givenWith(parsed, 'replication-primary-'), ...givenWith(parsed, 'replication-forward-')];
-  if (ofReplica !== undefined && replicationPrimaryHost === undefined && replicationEnabled === undefined) {
-    warnings.push(`${ofReplica.source}: ${ofReplica.flag} has no effect. For a replica, set replication-primary-host.`);
-  }
-  if (replicationEnabled === false && replicationPrimaryHost !== undefined) {
-    warnings.push('"replication-enabled": false has no effect: with replication-primary-host, the file is a replica.');
-  }
   const [ofBackup] = givenWith(parsed, 'backup-');
   if (ofBackup !== undefined && backupTo === undefined && seedFrom === undefined) {
     warnings.push(`${ofBackup.source}: ${ofBackup.flag} has no effect. For a backup, set backup-to.`);

@@ -68,9 +68,7 @@ export function newDatabaseSettings(
 ): DatabaseSettings {
   const impliedRole = request.enabled || namesUpstream(request) ? 'replica' : 'primary';
   const role = checkRole(request.role === '' ? impliedRole : request.role);
-  if (role === 'primary' && namesUpstream(request)) {
-    throw primaryWithUpstreamError();
-  }
+  refuseUpstreamOfPrimary(role, { hasUpstream: namesUpstream(request) });
   const settings = settingsOf(name, role, role === 'primary' ? firstTerm : 0, request, ownAddress);
   const { group } = request;
   return {
@@ -104,9 +102,7 @@ export function changedSettings(
     ...changedReplicaOptions(current, change),
     followed: isFollowingChanged(change) ? undefined : current.replication.followed,
   };
-  if (request.role === 'primary' && upstreamFieldsOf(change).some(Boolean)) {
-    throw primaryWithUpstreamError();
-  }
+  refuseUpstreamOfPrimary(request.role, { hasUpstream: upstreamFieldsOf(change).some(Boolean) });
   const settings = settingsOf(name, checkRole(request.role), current.term, request, ownAddress);
   if (change.primaryPassword === undefined) {
     refusePasswordReuse(upstream, settings.replication.upstream);
@@ -217,10 +213,12 @@ function scheduleOf({ snapshotSchedule = '', delayMs, forwardWrites }: FollowReq
   return parseSchedule(snapshotSchedule).text;
 }
 
-function primaryWithUpstreamError(): QuorateError {
-  return new QuorateError('INVALID_ARGUMENT', 'a primary cannot have an upstream', {
-    hint: 'To make the database a replica, enable replication: --replication-enabled, or replicationEnabled in a program.',
-  });
+function refuseUpstreamOfPrimary(role: string, { hasUpstream }: { readonly hasUpstream: boolean }): void {
+  if (role === 'primary' && hasUpstream) {
+    throw new QuorateError('INVALID_ARGUMENT', 'a primary cannot have an upstream', {
+      hint: 'To make the database a replica, enable replication: --replication-enabled, or replicationEnabled in a program.',
+    });
+  }
 }
 
 function refuseReplicationOfPrimary(request: FollowRequest): void {

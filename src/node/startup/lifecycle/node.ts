@@ -64,7 +64,7 @@ import {
   databaseList,
   remoteListEntry,
 } from '../../topology/following/database-list.ts';
-import { checkReplicationFlags, warnOfUnusedFlags } from '../../topology/following/replication-flags.ts';
+import { checkReplicationFlags } from '../../topology/following/replication-flags.ts';
 import { ServerFollower, stopFollowing } from '../../topology/following/server-follower.ts';
 import type { Groups } from '../../topology/groups/groups.ts';
 import type { Placement } from '../../topology/placement/placement.ts';
@@ -459,9 +459,7 @@ export class Node implements AsyncDisposable {
     await this.backups.validateTargets();
     const systemPath = this.#directory.databasePath(systemDatabaseName);
     const settings = this.databases.find(systemDatabaseName)?.settings;
-    const startup = { options, runtime, systemPath, settings, address };
-    await checkReplicationFlags(startup);
-    warnOfUnusedFlags(startup);
+    await checkReplicationFlags({ options, runtime, systemPath, settings, address });
     await this.#mode.start(this, {
       directory: this.#directory,
       signal: this.#signal,

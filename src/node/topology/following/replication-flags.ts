@@ -1,6 +1,5 @@
 /**
- * Applies the server's `--replication-*` options to its built-in databases at startup, and refuses or warns of options that contradict the
- * data folder.
+ * Applies the server's `--replication-*` options to its built-in databases at startup, and refuses options that contradict the data folder.
  */
 import { lookup } from 'node:dns/promises';
 import { type DatabaseSettings, firstTerm, readSettings } from '../../../database/interface.ts';
@@ -66,27 +65,6 @@ export async function checkReplicationFlags(node: StartingNode): Promise<void> {
     throw new QuorateError('WRONG_ROLE', message, {
       hint: `To follow ${primary}, start with an empty --dir: the content is copied from there. To keep this server a primary, remove the replication options.`,
     });
-  }
-}
-
-/** Warns if a server is a primary although its options name another one, or a coordinator that it does not use. */
-export function warnOfUnusedFlags({ options, runtime, settings }: StartingNode): void {
-  const { enabled, host, port, database, username, password } = options.replication;
-  const hasPrimaryOptions = [host, port, database, username, password].some((value) => value !== undefined);
-  if (hasPrimaryOptions && enabled === undefined && settings?.role !== 'replica') {
-    runtime.logger.warn(
-      {
-        hint: 'For a replica, add --replication-enabled and start with an empty --dir. Otherwise remove these options.',
-      },
-      'this server is a primary and accepts writes: --replication-primary-* has no effect without --replication-enabled',
-    );
-  }
-  const { coordinator, coordinatorDir, etcdEndpoints } = options.cluster ?? {};
-  if (coordinator === 'none' && (coordinatorDir ?? etcdEndpoints) !== undefined) {
-    runtime.logger.warn(
-      { hint: 'Add --coordinator etcd or --coordinator local.' },
-      'this server has no failover: --etcd-endpoints and --coordinator-dir have no effect without --coordinator',
-    );
   }
 }
 

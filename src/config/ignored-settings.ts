@@ -1,0 +1,55 @@
+/**
+ * Refuses settings for replicas and coordinators that would have no effect. A node that ignored them would be a second primary, or run
+ * without the failover that its operator expects.
+ */
+import { QuorateError } from '../errors/interface.ts';
+import type { OptionReport } from './parse-options.ts';
+
+interface Settings {
+  readonly report: readonly OptionReport[];
+}
+
+/**
+ * Refuses the first given setting whose name matches.
+ * @param condition completes "SETTING has no effect …"
+ * @throws QuorateError INVALID_ARGUMENT
+ */
+export function refuseSettings({ report }: Settings, names: RegExp, condition: string, hint: string): void {
+  const setting = report.find(({ flag, source }) => names.test(flag) && source !== 'default');
+  if (setting !== undefined) {
+    const { flag, source } = setting;
+    const name = source.startsWith('--') || source.startsWith('QUORATE_') ? source : `"${flag}" in ${source}`;
+    throw new QuorateError('INVALID_ARGUMENT', `${name} has no effect ${condition}`, {
+      hint,
+      details: { option: flag },
+    });
+  }
+}
+
+/** Checks the settings of a server. `replication-enabled=false` and `coordinator=none` turn the others off on purpose. @throws as above */
+export function refuseIgnoredServerSettings(settings: Settings): void {
+  const given = (name: string): string | undefined =>
+    settings.report.find(({ flag, source }) => flag === name && source !== 'default')?.value;
+  if (given('replication-enabled') === undefined) {
+    const hint =
+      'For a replica, add --replication-enabled, and start with an empty --dir. For a primary, remove the setting.';
+    refuseSettings(settings, /^replication-(primary-|include$|exclude$)/, 'without --replication-enabled', hint);
+  }
+  const coordinator = given('coordinator');
+  // A managed cluster may still have the settings of the coordinator that it has moved from.
+  if (coordinator === 'none' || coordinator === 'managed') {
+    return;
+  }
+  if (coordinator !== 'etcd') {
+    const names = /^etcd-(endpoints|username|password|ca|cert|key|prefix)$/;
+    refuseSettings(settings, names, 'without --coordinator etcd', 'Add that option, or remove the setting.');
+  }
+  if (coordinator !== 'local') {
+    refuseSettings(
+      settings,
+      /^coordinator-dir$/,
+      'without --coordinator local',
+      'Add that option, or remove the setting.',
+    );
+  }
+}
