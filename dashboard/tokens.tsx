@@ -96,8 +96,8 @@ export function NewTokenForm({ users, databases }: NewTokenProps) {
   );
 }
 
-/** `node` is the name of the node that knows of this use; empty if there is only one. */
-type NodeUse = TokenUse & { readonly node: string };
+/** `node` is the name of the node that knows of this use; empty if there is only one. Other nodes may not know a login at all. */
+type NodeUse = TokenUse & { readonly node: string; readonly nodeId: string };
 
 /** A token as all nodes together know it. The order does not depend on use, so that no line moves under the pointer. */
 function merged(uses: readonly NodeUse[]): readonly NodeUse[] {
@@ -112,7 +112,7 @@ function merged(uses: readonly NodeUse[]): readonly NodeUse[] {
 
 /** A page that is open uses its token all the time. */
 function agoText(agoMs: number, lastUsedAtMs: number): string {
-  return lastUsedAtMs === 0 ? 'never' : agoMs < 2 * lookMs ? 'now' : `${durationText(agoMs)} ago`;
+  return lastUsedAtMs === 0 ? 'not seen' : agoMs < 2 * lookMs ? 'now' : `${durationText(agoMs)} ago`;
 }
 
 /** Parts of a `user-agent` header, and what they mean. Browsers also name those after them in these lists. */
@@ -134,13 +134,13 @@ export function TokenList({ nodes }: { readonly nodes: readonly NodeSummary[] })
   const { answer = [], refresh } = usePolledNodes(askable(nodes), 'users/listTokens', {}, lookMs);
   const tokens = merged(
     answer.flatMap(({ node, answer: one }) =>
-      (one?.tokens ?? []).map((use) => ({ ...use, node: answer.length > 1 ? node.name : '' })),
+      (one?.tokens ?? []).map((use) => ({ ...use, node: answer.length > 1 ? node.name : '', nodeId: node.nodeId })),
     ),
   );
   return (
     <section aria-labelledby="tokens">
       <h2 id="tokens">Logins and tokens</h2>
-      <p class="hint">Tokens created or used since the nodes started</p>
+      <p class="hint">Logins and uses are known since the nodes started</p>
       <OtherNodes nodes={nodes} />
       <List heading={['Name', 'User', 'May use', 'Created', 'Last used', 'Expires', '']} label="Logins and tokens">
         {tokens.map((token) => (
@@ -152,7 +152,7 @@ export function TokenList({ nodes }: { readonly nodes: readonly NodeSummary[] })
 }
 
 function TokenRow({ token, onRevoked }: { readonly token: NodeUse; readonly onRevoked: () => void }) {
-  const { id, name, user, scope, issuedAtMs, lastUsedAtMs, expiresAtMs, address, userAgent, node } = token;
+  const { id, name, user, scope, issuedAtMs, lastUsedAtMs, expiresAtMs, address, userAgent, node, nodeId } = token;
   return (
     <tr>
       <th scope="row" class="token">
@@ -177,7 +177,7 @@ function TokenRow({ token, onRevoked }: { readonly token: NodeUse; readonly onRe
           text="Revoke"
           question={id === ownTokenId() ? 'This logs you out.' : 'Clients that use it lose access.'}
           command={`quorate token revoke ${id}`}
-          run={() => call('users/revokeToken', { id })}
+          run={() => call('users/revokeToken', { id }, { node: nodeId })}
           onDone={onRevoked}
         />
       </td>

@@ -115,6 +115,7 @@ export const errorCodes = {
   DATABASE_IDLE: entry(grpc.unavailable, 503, 11, 'The upstream has closed an unused database. Its replicas connect again when it changes.', { retry: 'soon', replica: 'idle' }),
   DATABASE_LOCKED: entry(grpc.unavailable, 503, 8, 'Another process or transaction has locked the database or the data directory, or has changed data that a transaction read.', { retry: 'soon' }),
   USER_NOT_FOUND: entry(grpc.notFound, 404, 8, 'No user has that name.'),
+  TOKEN_NOT_FOUND: entry(grpc.notFound, 404, 8, 'No token with that id is known. The id was revoked all the same.'),
   USER_EXISTS: entry(grpc.alreadyExists, 409, 8, 'A user with that name already exists.'),
   WRONG_ROLE: entry(grpc.failedPrecondition, 409, 9, 'The request is not valid for the role of this database.', { retry: 'on the primary' }),
   UNAUTHENTICATED: entry(grpc.unauthenticated, 401, 10, 'Credentials are missing, wrong or expired.', { transaction: 'ends', replica: 'refused' }),

@@ -38,7 +38,7 @@ describe('the dashboard', { skip }, () => {
     await form.getByRole('button', { name: 'Create token anyway' }).click();
     await page.getByRole('button', { name: 'Hide token' }).click();
 
-    await page.getByRole('row', { name: /^nightly <report> \w{8} ada read later .* never/ }).waitFor();
+    await page.getByRole('row', { name: /^nightly <report> \w{8} ada read later .* not seen/ }).waitFor();
     await page.getByRole('row', { name: /^login link this page .* Firefox on macOS, 127\.0\.0\.1/ }).waitFor();
     await page.getByRole('row', { name: /^password login .* gRPC, 127\.0\.0\.1/ }).waitFor();
     await assertAccessible(page);

@@ -55,7 +55,9 @@ function addCreate(group: Command, context: CommandContext): void {
 function addList(group: Command, context: CommandContext): void {
   const command = group
     .command('list')
-    .description('List the valid tokens that a server has issued or seen since it was started, with their last use.');
+    .description(
+      'List the valid tokens, and the logins that a server has seen since it was started, with their last use there.',
+    );
   onServer(context, command, {}, ['token list', 'token list --json']).run(async ({ client, json }) => {
     const tokens = await client.users.listTokens();
     context.print(json, tokens, () =>
@@ -63,7 +65,7 @@ function addList(group: Command, context: CommandContext): void {
         ['user', 'last used', 'expires', 'permissions', 'id', 'name', 'used from'],
         tokens.map(({ user, lastUsedAtMs, expiresAtMs, scope, name, address, id }) => [
           user,
-          lastUsedAtMs === 0 ? 'never' : isoTime(lastUsedAtMs),
+          lastUsedAtMs === 0 ? 'not seen' : isoTime(lastUsedAtMs),
           isoTime(expiresAtMs),
           scope.length === 0 ? 'all' : scope.map(({ permission, database }) => `${permission}:${database}`).join(','),
           id,

@@ -52,6 +52,9 @@ test('what a node passes on runs with the permissions that the same user has her
   await assert.rejects(listUsers(security.relayedUser(admin), eve), { code: 'PERMISSION_DENIED' });
   const other = { ...security.relayedUser(admin), tokenGeneration: 'of another admin' };
   await assert.rejects(listUsers(other), { code: 'PERMISSION_DENIED', message: /has users of its own/ });
-  const scoped = security.createToken('admin', 0, [{ database: '*', permission: 'read' }]);
+  const scoped = await security.createToken(
+    { user: 'admin', ttlMs: 0, scope: [{ database: '*', permission: 'read' }] },
+    admin,
+  );
   assert.throws(() => security.relayedUser(identityOf(scoped.token)), { code: 'PERMISSION_DENIED' });
 });

@@ -95,27 +95,21 @@ type TokenMethods = Pick<
 function tokenMethods(node: Node): TokenMethods {
   const { security } = node;
   const { users, permissionWatch } = security;
-  const createToken = async (request: CreateTokenRequest, identity: Identity): Promise<CreateTokenResponse> => {
-    const { scope, ttlMs, name } = request;
-    const user = request.user || identity.user;
-    const here = async () => security.createToken(user, ttlMs, scope.map(checkGrant), name);
-    // Only a token of the primary is valid on all members. Without one, and on a server that follows another, it is valid here.
-    return isMemberWithPrimary(node)
-      ? await changeUsers(node, { identity, here, there: (primary) => primary.createToken({ ...request, user }) })
-      : await here();
-  };
   return {
     createToken: {
       may: ofCallerOrSysadmin,
       audit: 'token.create',
-      run: (request, { identity }) => createToken(request, identity),
+      run: (request, { identity }) => createToken(node, { ...request, user: request.user || identity.user }, identity),
     },
     createLoginCode: {
       may: ofCallerOrSysadmin,
       audit: 'token.create-code',
       async run({ user }, { identity }) {
-        const login = await createToken({ user, scope: [], ttlMs: 0, name: 'login link' }, identity);
-        return { ...security.loginCodes.create(user || identity.user, login), httpUrl: node.httpUrl ?? '' };
+        const request = { user: user || identity.user, scope: [], ttlMs: 0, name: 'login link' };
+        const here = async () => security.createLogin(request);
+        const there = (primary: NodeClient['users']) => primary.createToken(request);
+        const login = await (isMemberWithPrimary(node) ? changeUsers(node, { identity, here, there }) : here());
+        return { ...security.loginCodes.create(request.user, login), httpUrl: node.httpUrl ?? '' };
       },
     },
     listTokens: { may: anyUser, run: (_, { identity }) => ({ tokens: security.listTokens(identity) }) },
@@ -128,9 +122,7 @@ function tokenMethods(node: Node): TokenMethods {
       },
       audit: 'token.revoke',
       async run({ id }, { identity }) {
-        const here = () => security.revokeToken(id, { isSysadmin: identity.isSysadmin });
-        await changeUsers(node, { identity, here, there: (primary) => primary.revokeToken(id) });
-        permissionWatch.checkAll();
+        await revokeToken(node, id, identity);
         return {};
       },
     },
@@ -151,6 +143,48 @@ function tokenMethods(node: Node): TokenMethods {
       run: async ({ revokeOld }) => ({ keyId: await security.rotateKeys({ revokeOld }) }),
     },
   };
+}
+
+/** Only a token of the primary of `systemdb` is recorded, and valid on all its replicas. Without a primary, the token is valid here. */
+async function createToken(node: Node, request: CreateTokenRequest, identity: Identity): Promise<CreateTokenResponse> {
+  const here = () => node.security.createToken({ ...request, scope: request.scope.map(checkGrant) }, identity);
+  const onPrimary = () => changeUsers(node, { identity, here, there: (primary) => primary.createToken(request) });
+  if (node.databases.isInGroup(systemDatabaseName)) {
+    return await (isMemberWithPrimary(node) ? onPrimary() : here());
+  }
+  const followsServer = node.databases.find(systemDatabaseName)?.specification.upstream !== undefined;
+  // The upstream may be away, or refuse the user with which this server replicates.
+  return await (followsServer ? onPrimary().catch(here) : here());
+}
+
+/**
+ * Revokes an id even if it is unknown, because it can be that of a login on another node.
+ * @throws QuorateError TOKEN_NOT_FOUND after that, because it can as well be mistyped
+ */
+async function revokeToken(node: Node, id: string, identity: Identity): Promise<void> {
+  const { security } = node;
+  const here = async () => {
+    await security.revokeToken(id, { isSysadmin: identity.isSysadmin });
+    return false;
+  };
+  const there = async (primary: NodeClient['users']) => {
+    try {
+      await primary.revokeToken(id);
+      return true;
+    } catch (error) {
+      if (isQuorateError(error) && error.code === 'TOKEN_NOT_FOUND') {
+        return false;
+      }
+      throw error;
+    }
+  };
+  const isKnownThere = await changeUsers(node, { identity, here, there });
+  security.permissionWatch.checkAll();
+  if (!isKnownThere && id !== identity.tokenId && !security.knowsToken(id)) {
+    throw new QuorateError('TOKEN_NOT_FOUND', `the token ${id} is unknown; the id was revoked all the same`, {
+      hint: 'If you mistyped it, your token still works: find its id with "quorate token list". Logins and the tokens of versions before 0.5 are known only to nodes that have seen them since their start.',
+    });
+  }
 }
 
 const ofCallerOrSysadmin: Access<{ readonly user: string }>['may'] = (identity, { user }) =>

@@ -51,6 +51,8 @@ async function authenticator(
     users: new Map([['admin', admin]]),
     keys: new Map<string, StoredKey>(),
     revokedTokens: new Set<string>(),
+    databaseIds: new Map<string, number>(),
+    lastDatabaseId: 0,
   };
   const users = { current: () => stored };
   const keys = TokenKeys.open(keyPath, runtime);

@@ -19,7 +19,7 @@ export interface Identity {
   readonly tokenId: string;
   /** Whether the token has all permissions of its user; tokens with a scope cannot create other tokens. */
   readonly isUnscoped: boolean;
-  /** The permissions to which the token is limited; absent if it has no scope. */
+  /** The permissions to which the token is limited, without those on deleted databases; absent if it has no scope. */
   readonly scope?: readonly Grant[] | undefined;
   /** Whether the user is a super-admin with an unscoped token. False if the user or token is no longer valid. */
   readonly isSysadmin: boolean;

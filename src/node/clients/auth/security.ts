@@ -12,7 +12,8 @@ import { LoginCodes, throwInvalidLoginCode } from './login-codes.ts';
 import { PasswordAuthenticator } from './password-authenticator.ts';
 import { AppliedAdminPassword, PasswordCache } from './passwords.ts';
 import { checkGrant, type Grant } from './permissions.ts';
-import { TokenKeys } from './token-keys.ts';
+import { type TokenClaims, TokenKeys } from './token-keys.ts';
+import { TokenRecords } from './token-records.ts';
 import { TokenIdentity, TokenRegistry } from './token-registry.ts';
 import { adminUser, UserAdministration } from './user-administration.ts';
 import { ClusterUsers, UserDirectory } from './user-directory.ts';
@@ -28,6 +29,15 @@ const maxScopePermissions = 32;
 
 /** The name of a token is sent with each request, too, and is printed in terminals. */
 const tokenNamePattern = /^\P{Cc}{0,100}$/u;
+
+interface NewToken {
+  readonly user: string;
+  /** 0 for the lifetime of a login's token. */
+  readonly ttlMs: number;
+  /** Empty for all permissions of the user. */
+  readonly scope: readonly Grant[];
+  readonly name?: string | undefined;
+}
 
 interface SecurityOptions {
   readonly runtime: Runtime;
@@ -63,6 +73,7 @@ export class Security implements Disposable {
   readonly #clusterUsers: ClusterUsers;
   readonly #keys: TokenKeys;
   readonly #tokens: TokenRegistry;
+  readonly #tokenRecords: TokenRecords;
   #startRetry: Timer | undefined;
 
   private constructor(options: SecurityOptions, keys: TokenKeys, audit: AuditLog) {
@@ -82,6 +93,11 @@ export class Security implements Disposable {
       clock: runtime.clock,
       nodeId: node.nodeId,
       maxTtlMs: limits.maxTokenTtlMs,
+    });
+    this.#tokenRecords = new TokenRecords({
+      clock: runtime.clock,
+      database: options.systemDatabase,
+      writableDatabase: () => this.#writableSystemDatabase(),
     });
     const passwords = new PasswordCache(runtime.random);
     this.authenticator = new PasswordAuthenticator({
@@ -224,10 +240,24 @@ export class Security implements Disposable {
   }
 
   /**
-   * Creates a token for a user. @param ttlMs 0 for the lifetime of a login's token
-   * @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT
+   * Creates a token for a user. The primary of `systemdb` records it first.
+   * @throws QuorateError USER_NOT_FOUND, INVALID_ARGUMENT, OVERLOADED; those of a write
    */
-  createToken(user: string, ttlMs: number, scope: readonly Grant[], name = ''): Login {
+  async createToken(request: NewToken, caller: { readonly isSysadmin: boolean }): Promise<Login> {
+    const claims = this.#claimsOf(request);
+    if (this.#options.systemDatabase()?.settings.role === 'primary') {
+      await this.users.upgradeTables();
+      await this.#tokenRecords.add({ claims, keyId: this.#keys.signingKey.id }, caller);
+    }
+    return this.#tokens.sign(claims);
+  }
+
+  /** Creates the token of a login link. Like every login, it needs no write. @throws QuorateError USER_NOT_FOUND */
+  createLogin(request: NewToken): Login {
+    return this.#tokens.sign(this.#claimsOf(request));
+  }
+
+  #claimsOf({ user, ttlMs, scope, name = '' }: NewToken): TokenClaims {
     const { tokenTtlMs, maxTokenTtlMs } = this.limits;
     if (ttlMs > maxTokenTtlMs || (ttlMs > 0 && ttlMs < minTokenTtlMs)) {
       throw new QuorateError(
@@ -250,7 +280,7 @@ export class Security implements Disposable {
       });
     }
     const holder = this.users.require(user);
-    return this.#tokens.issue(
+    return this.#tokens.newClaims(
       holder,
       ttlMs || Math.min(tokenTtlMs, maxTokenTtlMs),
       scope.length === 0 ? undefined : scope,
@@ -258,16 +288,16 @@ export class Security implements Disposable {
     );
   }
 
-  /** Tokens that were issued or used here since the start, for their users and for super-admins. */
+  /** Recorded tokens, and others that were issued or used here since the start, for their users and for super-admins. */
   listTokens({ user, isSysadmin, isUnscoped }: Identity): TokenUse[] {
     return this.#tokens
-      .list()
+      .list(this.#tokenRecords.newest(isSysadmin ? undefined : user, maxListedTokens))
       .filter(({ claims }) => isSysadmin || (isUnscoped && claims.user === user))
       .slice(0, maxListedTokens)
       .map(({ claims, usedAtMs, address = '', userAgent = '' }) => ({
         id: claims.id,
         user: claims.user,
-        scope: (claims.scope ?? []).map((grant) => ({ ...grant })),
+        scope: (this.#tokens.currentScope(claims) ?? []).map(({ database, permission }) => ({ database, permission })),
         lastUsedAtMs: Math.round(usedAtMs),
         issuedAtMs: claims.issuedAtMs,
         expiresAtMs: claims.expiresAtMs,
@@ -298,7 +328,8 @@ export class Security implements Disposable {
    */
   identityOfRelayedUser(relayed: RelayedUser): Identity {
     const { name: user, tokenId: id, tokenGeneration: generation } = relayed;
-    const scope = relayed.scope?.permissions.map(checkGrant);
+    // The other node has left out the permissions on deleted databases.
+    const scope = relayed.scope && this.#tokens.bindScope(relayed.scope.permissions.map(checkGrant));
     const claims = { user, generation, id, issuer: '', issuedAtMs: 0, expiresAtMs: 0, scope };
     try {
       this.#tokens.requireUser(claims);
@@ -313,13 +344,18 @@ export class Security implements Disposable {
   }
 
   /**
-   * Removes the grants on a deleted database, so that a new one with the same name starts without any. Does nothing on a
+   * Ends the grants and scopes on a deleted database, so that none of them applies to a new one with the same name. Does nothing on a
    * replica of `systemdb`.
    */
   async forgetDatabase(name: string): Promise<void> {
     if (this.#options.systemDatabase()?.settings.role === 'primary') {
       await this.users.forgetDatabase(name);
     }
+  }
+
+  /** Whether a token is recorded, or was issued or used here since the start. */
+  knowsToken(id: string): boolean {
+    return this.#tokens.hasSeen(id) || this.#tokenRecords.has(id);
   }
 
   /** Revokes a token on all nodes that share this `systemdb`. @throws QuorateError READ_ONLY_REPLICA, OVERLOADED */

@@ -14,7 +14,7 @@ import {
 import * as v from 'valibot';
 import { isQuorateError, QuorateError } from '../../../errors/interface.ts';
 import type { Runtime } from '../../../runtime/interface.ts';
-import type { Grant, Permission } from './permissions.ts';
+import type { Grant } from './permissions.ts';
 
 /** Maximum number of valid keys of a node. */
 const maxKeys = 16;
@@ -168,6 +168,12 @@ const maxTokenLength = 8 * 1024;
 
 const millisecondsPerSecond = 1_000;
 
+/** A permission in the scope of a token. */
+export interface ScopedGrant extends Grant {
+  /** Tells the database from others that had or will have its name; see `UserList.databaseIds`. */
+  readonly databaseId: number;
+}
+
 /** Claims of a token, which is signed but not encrypted. */
 export interface TokenClaims {
   readonly user: string;
@@ -180,9 +186,15 @@ export interface TokenClaims {
   readonly issuedAtMs: number;
   readonly expiresAtMs: number;
   /** Limits the token to these permissions; undefined for all permissions of its user. */
-  readonly scope: readonly Grant[] | undefined;
+  readonly scope: readonly ScopedGrant[] | undefined;
   /** What the token is for; only people read it. */
   readonly name?: string | undefined;
+}
+
+/** The claims of a token, and the id of the key that has signed them. */
+export interface SignedClaims {
+  readonly claims: TokenClaims;
+  readonly keyId: string;
 }
 
 interface SigningKey {
@@ -201,7 +213,13 @@ const payloadSchema = v.object({
   exp: v.number(),
   name: v.optional(v.string()),
   scope: v.optional(
-    v.array(v.object({ database: v.string(), permission: v.picklist(['read', 'write', 'admin', 'replication']) })),
+    v.array(
+      v.object({
+        database: v.string(),
+        permission: v.picklist(['read', 'write', 'admin', 'replication']),
+        databaseId: v.optional(v.number(), 0),
+      }),
+    ),
   ),
 });
 
@@ -240,7 +258,7 @@ export function signToken(claims: TokenClaims, key: SigningKey): string {
 export function readToken(
   token: string,
   publicKey: (id: string, claims: TokenClaims) => KeyObject | undefined,
-): { readonly claims: TokenClaims; readonly keyId: string } {
+): SignedClaims {
   const [header = '', payload = '', signature = '', ...rest] = token.length > maxTokenLength ? [] : token.split('.');
   try {
     const { kid } = decodeJwtPart(headerSchema, header);
@@ -268,7 +286,7 @@ function claimsOf({ iss, sub, gen, jti, iat, exp, scope, name }: v.InferOutput<t
     issuer: iss,
     issuedAtMs: Math.round(iat * millisecondsPerSecond),
     expiresAtMs: Math.round(exp * millisecondsPerSecond),
-    scope: scope?.map(({ database, permission }) => ({ database, permission: permission as Permission })),
+    scope,
     name,
   };
 }

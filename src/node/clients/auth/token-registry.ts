@@ -7,7 +7,15 @@ import { isQuorateError, QuorateError } from '../../../errors/interface.ts';
 import { BoundedCache, type Clock } from '../../../runtime/interface.ts';
 import type { Identity, Login, RequestOrigin } from './authenticator.ts';
 import { everyDatabase, type Grant, grantsAllow, type Permission } from './permissions.ts';
-import { invalidTokenError, readToken, signToken, type TokenClaims, type TokenKeys } from './token-keys.ts';
+import {
+  invalidTokenError,
+  readToken,
+  type ScopedGrant,
+  type SignedClaims,
+  signToken,
+  type TokenClaims,
+  type TokenKeys,
+} from './token-keys.ts';
 import { isUserName } from './user-administration.ts';
 import { clusterUserName, type StoredUser, type UserSource, userHasPermission } from './user-directory.ts';
 
@@ -18,10 +26,10 @@ import { clusterUserName, type StoredUser, type UserSource, userHasPermission } 
  */
 export class TokenIdentity implements Identity {
   readonly #claims: TokenClaims;
-  readonly #tokens: Pick<TokenRegistry, 'requireUser'>;
+  readonly #tokens: Pick<TokenRegistry, 'requireUser' | 'currentScope'>;
   readonly #forwardedUser: string | undefined;
 
-  constructor(claims: TokenClaims, tokens: Pick<TokenRegistry, 'requireUser'>, forwardedUser = '') {
+  constructor(claims: TokenClaims, tokens: Pick<TokenRegistry, 'requireUser' | 'currentScope'>, forwardedUser = '') {
     this.#claims = claims;
     this.#tokens = tokens;
     this.#forwardedUser = isUserName(forwardedUser) ? forwardedUser : undefined;
@@ -56,8 +64,8 @@ export class TokenIdentity implements Identity {
     return this.#claims.scope === undefined;
   }
 
-  get scope(): TokenClaims['scope'] {
-    return this.#claims.scope;
+  get scope(): readonly Grant[] | undefined {
+    return this.#tokens.currentScope(this.#claims);
   }
 
   get isSysadmin(): boolean {
@@ -77,6 +85,11 @@ export class TokenIdentity implements Identity {
     if (this.#isGranted(database, permission)) {
       return;
     }
+    if (!this.#isInScope(database, permission) && grantsAllow(this.#claims.scope ?? [], database, permission)) {
+      throw new QuorateError('PERMISSION_DENIED', `this token is for a database ${database} that was deleted`, {
+        hint: `For a new database of that name, create a new token: quorate token create --scope ${permission}:${database}`,
+      });
+    }
     const where = database === everyDatabase ? 'every database' : `database ${database}`;
     throw this.#deniedError(`${permission} permission on ${where}`, [permission, database].join(' '));
   }
@@ -94,7 +107,7 @@ export class TokenIdentity implements Identity {
   }
 
   #isInScope(database: string, permission: Permission): boolean {
-    const { scope } = this.#claims;
+    const { scope } = this;
     return scope === undefined || grantsAllow(scope, database, permission);
   }
 
@@ -139,9 +152,7 @@ interface TokenRegistryOptions {
   readonly maxTtlMs: number;
 }
 
-interface VerifiedToken {
-  readonly claims: TokenClaims;
-  readonly keyId: string;
+interface VerifiedToken extends SignedClaims {
   /** Milliseconds since 1970; 0 if it has not been used. */
   usedAtMs: number;
   /** The address and user agent of the token's last use. */
@@ -162,34 +173,65 @@ export class TokenRegistry {
   }
 
   issue(user: StoredUser, ttlMs: number, scope?: readonly Grant[], name?: string): Login {
-    const { keys, clock, nodeId } = this.#options;
+    return this.sign(this.newClaims(user, ttlMs, scope, name));
+  }
+
+  /** The claims of a token that does not exist until they are signed. */
+  newClaims(user: StoredUser, ttlMs: number, scope?: readonly Grant[], name?: string): TokenClaims {
+    const { clock, nodeId } = this.#options;
     const issuedAtMs = Math.floor(clock.nowMs());
-    const claims: TokenClaims = {
+    return {
       user: user.name,
       generation: user.tokenGeneration,
       id: randomUUID(),
       issuer: nodeId,
       issuedAtMs,
       expiresAtMs: issuedAtMs + ttlMs,
-      scope,
+      scope: scope && this.bindScope(scope),
       name,
     };
+  }
+
+  sign(claims: TokenClaims): Login {
+    const { keys } = this.#options;
     const token = signToken(claims, keys.signingKey);
     this.#verifiedTokens.set(token, { claims, keyId: keys.signingKey.id, usedAtMs: 0 });
     return { token, id: claims.id, expiresAtMs: claims.expiresAtMs };
   }
 
-  /** Valid tokens of users that were issued or used here since the start, the latest use first. */
-  list(): readonly Readonly<VerifiedToken>[] {
-    const isValid = ({ claims }: VerifiedToken) => {
+  /** Binds permissions to the databases that have their names now. */
+  bindScope(scope: readonly Grant[]): ScopedGrant[] {
+    return scope.map(({ database, permission }) => ({ database, permission, databaseId: this.#databaseId(database) }));
+  }
+
+  /** The scope of a token without the databases that were deleted since; undefined if it has no scope. */
+  currentScope({ scope }: TokenClaims): readonly Grant[] | undefined {
+    return scope?.filter(({ database, databaseId }) => databaseId === this.#databaseId(database));
+  }
+
+  #databaseId(name: string): number {
+    return this.#options.users.current().databaseIds.get(name) ?? 0;
+  }
+
+  /** Whether a token was issued or used here since the start. */
+  hasSeen(id: string): boolean {
+    return [...this.#verifiedTokens.values()].some(({ claims }) => claims.id === id);
+  }
+
+  /** The valid ones of the recorded tokens and of those that were issued or used here since the start, the latest use first. */
+  list(recorded: readonly SignedClaims[]): readonly Readonly<VerifiedToken>[] {
+    const isValid = ({ claims, keyId }: VerifiedToken) => {
       try {
         this.requireUser(claims);
-        return claims.user !== clusterUserName && !this.#hasExpired(claims);
+        const isUsable = this.#publicKey(keyId) !== undefined && this.currentScope(claims)?.length !== 0;
+        return isUsable && claims.user !== clusterUserName && !this.#hasExpired(claims);
       } catch {
         return false;
       }
     };
-    return [...this.#verifiedTokens.values()].filter(isValid).sort((a, b) => b.usedAtMs - a.usedAtMs);
+    const all = [...recorded.map((token) => ({ ...token, usedAtMs: 0 })), ...this.#verifiedTokens.values()];
+    const byId = new Map(all.map((token) => [token.claims.id, token]));
+    return [...byId.values()].filter(isValid).sort((a, b) => b.usedAtMs - a.usedAtMs);
   }
 
   /**

@@ -46,11 +46,34 @@ const createTables: readonly Statement[] = [
   ) STRICT, WITHOUT ROWID`,
 ].map((sql) => ({ sql }));
 
+const addTokenTables: readonly Statement[] = [
+  `CREATE TABLE IF NOT EXISTS tokens (
+    id TEXT PRIMARY KEY NOT NULL,
+    user TEXT NOT NULL,
+    generation TEXT NOT NULL,
+    key_id TEXT NOT NULL,
+    issued_at_ms INTEGER NOT NULL,
+    expires_at_ms INTEGER NOT NULL,
+    claims TEXT NOT NULL
+  ) STRICT`,
+  'CREATE INDEX IF NOT EXISTS tokens_by_user ON tokens (user, expires_at_ms)',
+  'CREATE INDEX IF NOT EXISTS tokens_by_expiry ON tokens (expires_at_ms)',
+  // See `UserList.databaseIds`. Rows are never removed, because the tokens of a later database of the name depend on them.
+  `CREATE TABLE IF NOT EXISTS database_ids (
+    name TEXT PRIMARY KEY NOT NULL,
+    id INTEGER NOT NULL UNIQUE
+  ) STRICT, WITHOUT ROWID`,
+].map((sql) => ({ sql }));
+
 /**
  * The tables of `systemdb`; its `user_version` is their version. Each new primary runs the missing steps. Nodes of the
  * previous version use the same tables during an upgrade, so steps may only add tables.
  */
-export const systemTables: StoredFormat<readonly Statement[]> = { name: 'systemdb', first: 0, steps: [createTables] };
+export const systemTables: StoredFormat<readonly Statement[]> = {
+  name: 'systemdb',
+  first: 0,
+  steps: [createTables, addTokenTables],
+};
 
 /**
  * For users that are restored from a backup: tokens that were revoked since must not become valid again, and the keys are those of
@@ -251,9 +274,13 @@ export class UserAdministration {
     return this.require(name);
   }
 
-  /** Removes all grants on a deleted database, so that a new one with the same name starts without any. */
+  /** Ends all grants and scopes on a deleted database, so that none of them applies to a new one with the same name. */
   async forgetDatabase(database: string): Promise<void> {
-    await this.#transact([{ sql: 'DELETE FROM permissions WHERE database = ?', parameters: [database] }]);
+    await this.upgradeTables();
+    await this.#transact([
+      { sql: 'DELETE FROM permissions WHERE database = ?', parameters: [database] },
+      { sql: 'REPLACE INTO database_ids SELECT ?, coalesce(max(id), 0) + 1 FROM database_ids', parameters: [database] },
+    ]);
   }
 
   /** Revokes all tokens of a user. @throws QuorateError USER_NOT_FOUND */

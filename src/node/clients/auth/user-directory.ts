@@ -112,6 +112,14 @@ interface UserList {
   readonly users: ReadonlyMap<string, StoredUser>;
   readonly keys: ReadonlyMap<string, StoredKey>;
   readonly revokedTokens: ReadonlySet<string>;
+  /**
+   * The id by which scopes name the present or next database of a name. It is 0 for a name that is missing here, and each deletion of a
+   * database gives its name a higher id than any before. The id in the database's log would not do: a restore, an import and a takeover
+   * change it, and a node without a copy does not have it.
+   */
+  readonly databaseIds: ReadonlyMap<string, number>;
+  /** The highest of these ids. */
+  readonly lastDatabaseId: number;
 }
 
 /** Provides the current users. @throws QuorateError UNAVAILABLE while they are not loaded */
@@ -148,13 +156,10 @@ export class UserDirectory implements UserSource {
     const { applied, term } = database.positions();
     const { filePath } = database;
     const cachedPosition = this.#cachedPosition;
-    if (
-      this.#list === undefined ||
-      applied !== cachedPosition?.applied ||
-      term !== cachedPosition.term ||
-      filePath !== cachedPosition.filePath
-    ) {
-      this.#list = readUsers(filePath);
+    const isSameHistory =
+      term === cachedPosition?.term && filePath === cachedPosition.filePath && applied >= cachedPosition.applied;
+    if (this.#list === undefined || !isSameHistory || applied !== cachedPosition.applied) {
+      this.#list = readUsers(filePath, isSameHistory ? this.#list : undefined);
       this.#cachedPosition = { filePath, term, applied };
     }
     return this.#list;
@@ -169,8 +174,14 @@ export function usersMissingError(message: string, hint: string, cause?: Quorate
   return new QuorateError('UNAVAILABLE', message, { cause, hint, details: { retryAfterMs } });
 }
 
-function readUsers(filePath: string): UserList {
-  using connection = ReadConnection.open(filePath, { busyTimeoutMs });
+/** Opens the file of `systemdb` for reading. */
+export function connectToUsers(filePath: string): ReadConnection {
+  return ReadConnection.open(filePath, { busyTimeoutMs });
+}
+
+/** @param earlier the list at an earlier position of the same history */
+function readUsers(filePath: string, earlier: UserList | undefined): UserList {
+  using connection = connectToUsers(filePath);
   return connection.snapshot(() => {
     if (connection.get("SELECT 1 FROM sqlite_schema WHERE name = 'revoked_tokens'") === undefined) {
       const hint = 'Its systemdb is a replica without data so far. The log of this server says what it waits for.';
@@ -188,8 +199,28 @@ function readUsers(filePath: string): UserList {
       users: new Map(users.map((user) => [user.name, user])),
       keys: new Map(keys),
       revokedTokens: new Set(revoked),
+      ...readDatabaseIds(connection, earlier),
     };
   });
+}
+
+type DatabaseIds = Pick<UserList, 'databaseIds' | 'lastDatabaseId'>;
+
+/** Reads only the ids that are new since an earlier list, because the table has a row for each name that was ever deleted. */
+function readDatabaseIds(connection: ReadConnection, earlier: DatabaseIds | undefined): DatabaseIds {
+  const { databaseIds, lastDatabaseId } = earlier ?? { databaseIds: new Map<string, number>(), lastDatabaseId: 0 };
+  // The table is missing until a primary has upgraded `systemdb`.
+  const hasTable = connection.get("SELECT 1 FROM sqlite_schema WHERE name = 'database_ids'") !== undefined;
+  const sql = 'SELECT name, id FROM database_ids WHERE id > ? ORDER BY id';
+  const added = hasTable ? connection.all(sql, [lastDatabaseId]) : [];
+  if (added.length === 0) {
+    return { databaseIds, lastDatabaseId };
+  }
+  const extended = new Map(databaseIds);
+  for (const { name, id } of added) {
+    extended.set(String(name), Number(id));
+  }
+  return { databaseIds: extended, lastDatabaseId: Number(added.at(-1)?.['id']) };
 }
 
 function userOf(row: Row, grants: readonly Row[]): StoredUser {

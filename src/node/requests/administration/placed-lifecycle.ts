@@ -198,23 +198,25 @@ export async function deleteUnreachableDatabase(
 }
 
 /**
- * Removes the grants on a deleted database. Only the primary of `systemdb` can, and it does so by itself only if it had a copy.
+ * Ends the grants and scopes on a deleted database. Only the primary of `systemdb` can, and it does so by itself only if it had a copy.
  * @throws QuorateError UNAVAILABLE if there is no such primary for as long as a write waits for one
  */
 export async function forgetGrantsInCluster(node: Node, name: string): Promise<void> {
-  const { groups, runtime, options } = node;
+  const { databases, groups, runtime, options, security } = node;
   const untilMs = runtime.clock.monotonicMs() + options.limits.groupWriteWaitMs;
-  while (groups?.placement?.isEnabled) {
-    const { config, primary: primaryId } = groups.placement.cluster.groupOf(systemDatabaseName) ?? {};
-    const primary = config?.members.find(({ nodeId }) => nodeId === primaryId);
+  if (groups === undefined || !databases.isInGroup(systemDatabaseName)) {
+    return await security.forgetDatabase(name);
+  }
+  for (;;) {
+    const primary = groups.find(systemDatabaseName)?.primary;
     try {
-      return await (primary === undefined
+      return await (primary === undefined || primary.isSelf
         ? forgetGrantsAsPrimary(node, name)
-        : groups.peers.forgetDatabase(primary, name));
+        : groups.peers.forgetDatabase(primary.member, name));
     } catch (cause) {
       if (!isQuorateError(cause) || runtime.clock.monotonicMs() > untilMs) {
-        throw new QuorateError('UNAVAILABLE', `${name} was deleted, but the grants on it could not be removed`, {
-          hint: 'Before the name is used again, find them with "quorate user list", and revoke them.',
+        throw new QuorateError('UNAVAILABLE', `${name} was deleted, but the grants and tokens for it are still valid`, {
+          hint: 'Before the name is used again, find them with "quorate user list" and "quorate token list", and revoke them.',
           cause,
         });
       }

@@ -27,6 +27,7 @@ import {
 import { checkDatabaseName } from '../../basics/settings/follow-settings.ts';
 import { sourceDatabaseOf } from '../../basics/settings/specification.ts';
 import type { Node } from '../../startup/lifecycle/node.ts';
+import { forgetGrantsInCluster } from './placed-lifecycle.ts';
 
 /** A database with the name of one on other nodes would never be served, and be set aside. @throws QuorateError DATABASE_EXISTS */
 async function requireUnusedName(
@@ -167,9 +168,9 @@ export function notCollectionError(name: string): QuorateError {
 
 /** Adds and removes the sources of databases that collect several. */
 export class CollectionAdministration {
-  readonly #node: Pick<Node, 'databases' | 'groups' | 'backupExpiry'>;
+  readonly #node: Node;
 
-  constructor(node: Pick<Node, 'databases' | 'groups' | 'backupExpiry'>) {
+  constructor(node: Node) {
     this.#node = node;
   }
 
@@ -226,6 +227,7 @@ export class CollectionAdministration {
     if (wasLastSource) {
       await this.#node.backupExpiry.recordDeletion(name, () => databases.delete(name));
       await this.#node.groups?.announceCollections();
+      await forgetGrantsInCluster(this.#node, name);
     }
   }
 

@@ -1712,7 +1712,7 @@ export const UsersDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Valid tokens that this node has issued or seen since it was started. Super-admins see all, others their own. */
+    /** Valid tokens that systemdb records, and others that this node has seen since it was started. Super-admins see all, others their own. */
     listTokens: {
       name: "ListTokens",
       requestType: ListTokensRequest as typeof ListTokensRequest,
@@ -1721,7 +1721,7 @@ export const UsersDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Revokes one token. Callers can revoke the token that they use. */
+    /** Revokes one token. Callers can revoke the token that they use. An unknown id is revoked too, and then fails with TOKEN_NOT_FOUND. */
     revokeToken: {
       name: "RevokeToken",
       requestType: RevokeTokenRequest as typeof RevokeTokenRequest,
@@ -1843,7 +1843,7 @@ export const UsersService = {
       Buffer.from(CreateLoginCodeResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CreateLoginCodeResponse => CreateLoginCodeResponse.decode(value),
   },
-  /** Valid tokens that this node has issued or seen since it was started. Super-admins see all, others their own. */
+  /** Valid tokens that systemdb records, and others that this node has seen since it was started. Super-admins see all, others their own. */
   listTokens: {
     path: "/quorate.v1.Users/ListTokens" as const,
     requestStream: false as const,
@@ -1853,7 +1853,7 @@ export const UsersService = {
     responseSerialize: (value: ListTokensResponse): Buffer => Buffer.from(ListTokensResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListTokensResponse => ListTokensResponse.decode(value),
   },
-  /** Revokes one token. Callers can revoke the token that they use. */
+  /** Revokes one token. Callers can revoke the token that they use. An unknown id is revoked too, and then fails with TOKEN_NOT_FOUND. */
   revokeToken: {
     path: "/quorate.v1.Users/RevokeToken" as const,
     requestStream: false as const,
@@ -1898,9 +1898,9 @@ export interface UsersServer extends UntypedServiceImplementation {
   createToken: handleUnaryCall<CreateTokenRequest, CreateTokenResponse>;
   /** Creates a token like CreateToken, and returns a code with which a browser gets it once, instead of the token. */
   createLoginCode: handleUnaryCall<CreateLoginCodeRequest, CreateLoginCodeResponse>;
-  /** Valid tokens that this node has issued or seen since it was started. Super-admins see all, others their own. */
+  /** Valid tokens that systemdb records, and others that this node has seen since it was started. Super-admins see all, others their own. */
   listTokens: handleUnaryCall<ListTokensRequest, ListTokensResponse>;
-  /** Revokes one token. Callers can revoke the token that they use. */
+  /** Revokes one token. Callers can revoke the token that they use. An unknown id is revoked too, and then fails with TOKEN_NOT_FOUND. */
   revokeToken: handleUnaryCall<RevokeTokenRequest, RevokeTokenResponse>;
   /** Revokes all tokens of a user. Users can revoke their own. */
   revokeTokens: handleUnaryCall<UserRequest, RevokeTokenResponse>;
@@ -2038,7 +2038,7 @@ export interface UsersClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CreateLoginCodeResponse) => void,
   ): ClientUnaryCall;
-  /** Valid tokens that this node has issued or seen since it was started. Super-admins see all, others their own. */
+  /** Valid tokens that systemdb records, and others that this node has seen since it was started. Super-admins see all, others their own. */
   listTokens(
     request: ListTokensRequest,
     callback: (error: ServiceError | null, response: ListTokensResponse) => void,
@@ -2054,7 +2054,7 @@ export interface UsersClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListTokensResponse) => void,
   ): ClientUnaryCall;
-  /** Revokes one token. Callers can revoke the token that they use. */
+  /** Revokes one token. Callers can revoke the token that they use. An unknown id is revoked too, and then fails with TOKEN_NOT_FOUND. */
   revokeToken(
     request: RevokeTokenRequest,
     callback: (error: ServiceError | null, response: RevokeTokenResponse) => void,
