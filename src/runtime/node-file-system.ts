@@ -324,10 +324,14 @@ export function isWritable(filePath: string): boolean {
   }
 }
 
-/** Gives a file the permissions of another one, if that exists. Root also copies the owner. @throws QuorateError IO_ERROR */
-export function copyPermissions(from: string, to: string): void {
+/**
+ * Gives a file the permissions of another one, if that exists. Root also copies the owner.
+ * @param isWritable whether the owner may write to it in any case
+ * @throws QuorateError IO_ERROR
+ */
+export function copyPermissions(from: string, to: string, { isWritable = true } = {}): void {
   if (fs.existsSync(from)) {
-    attempt('write', to, () => fs.chmodSync(to, fs.statSync(from).mode | fs.constants.S_IWUSR));
+    attempt('write', to, () => fs.chmodSync(to, fs.statSync(from).mode | (isWritable ? fs.constants.S_IWUSR : 0)));
     inheritOwner(to, from);
   }
 }

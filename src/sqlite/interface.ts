@@ -109,7 +109,13 @@ export {
 } from './encoding/operation-format.ts';
 export { isCompaction } from './files/compaction.ts';
 export type { CheckpointMode, CheckpointResult } from './files/database-file.ts';
-export { checkpointFile, contentSizeSql, holdWalOpen, requireNodeFeatures } from './files/database-file.ts';
+export {
+  checkpointFile,
+  contentSizeSql,
+  createPrivateFile,
+  holdWalOpen,
+  requireNodeFeatures,
+} from './files/database-file.ts';
 export { isLockedByOthers, moveDatabaseFile, removeDatabaseFile, requireFreePath } from './files/file-placement.ts';
 export {
   collectionSourcesOf,

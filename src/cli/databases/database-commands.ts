@@ -275,6 +275,8 @@ function requireFree(file: string): void {
 async function receive(content: AsyncIterable<Uint8Array>, file: string, requireTarget: () => void): Promise<number> {
   const partial = `${file}.partial`;
   try {
+    // The rest of an interrupted export may be readable by others.
+    rmSync(partial, { force: true });
     await receiveFile(content, partial);
     inheritOwner(partial);
     const { size } = statSync(partial);
@@ -288,16 +290,16 @@ async function receive(content: AsyncIterable<Uint8Array>, file: string, require
 }
 
 /**
- * Durably writes a file that a server sends. The caller removes it after an error.
+ * Durably writes what a server sends to a new file that only its owner can read. The caller removes it after an error.
  * @throws QuorateError DISK_FULL, IO_ERROR, and errors of the server
  */
 export async function receiveFile(
   content: AsyncIterable<Uint8Array>,
   file: string,
-  { signal, mode = 0o666 }: { readonly signal?: AbortSignal; readonly mode?: number } = {},
+  options: { readonly signal?: AbortSignal } = {},
 ): Promise<void> {
   try {
-    await pipeline(content, createWriteStream(file, { flush: true, mode }), signal === undefined ? {} : { signal });
+    await pipeline(content, createWriteStream(file, { flags: 'wx', flush: true, mode: 0o600 }), options);
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? fileError('write', file, error) : error;
   }

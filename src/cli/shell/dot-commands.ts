@@ -163,7 +163,7 @@ async function printDump(
   using folder = createScratchFolder();
   const file = folder.file('data.sqlite');
   try {
-    await receiveFile(client.exportDatabase(database), file, { signal, mode: 0o600 });
+    await receiveFile(client.exportDatabase(database), file, { signal });
     for (const statement of statementsOf(file)) {
       if (signal.aborted) {
         break;

@@ -2,7 +2,13 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { nodeFileSystem as files } from '../../runtime/interface.ts';
-import { moveDatabaseFile, type ParameterList, removeDatabaseFile, type SqlValue } from '../../sqlite/interface.ts';
+import {
+  createPrivateFile,
+  moveDatabaseFile,
+  type ParameterList,
+  removeDatabaseFile,
+  type SqlValue,
+} from '../../sqlite/interface.ts';
 import type { Changes, EngineStatement } from './engine.ts';
 import { SqliteError } from './sqlite-error.ts';
 
@@ -45,6 +51,18 @@ export function requireReplaceable(file: string): void {
   }
   if (size > 0 && !start.equals(header)) {
     throw new SqliteError('file is not a database', 'SQLITE_NOTADB');
+  }
+}
+
+/** Call this before SQLite itself copies a database in memory to a file, so that only its owner can read a new one. */
+export function prepareNativeCopy(target: unknown): void {
+  if (typeof target !== 'string' || target === '' || target === ':memory:') {
+    return;
+  }
+  try {
+    createPrivateFile(target);
+  } catch {
+    // SQLite fails for the same reason, with the error that programs expect.
   }
 }
 

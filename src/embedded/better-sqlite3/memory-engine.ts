@@ -8,6 +8,7 @@ import {
   type SqlValue,
 } from '../../sqlite/interface.ts';
 import type { Health, HealthProblem } from '../types.ts';
+import { prepareNativeCopy, targetQueryOf } from './database-copies.ts';
 import type { Changes, Engine, EngineStatement } from './engine.ts';
 import { LocalStatement } from './local-statement.ts';
 
@@ -29,7 +30,10 @@ export class MemoryEngine implements Engine {
   }
 
   prepare(sql: string): EngineStatement {
-    return new MemoryStatement(this.#connection.prepare(sql), sql, {
+    const prepared = this.#connection.prepare(sql);
+    const targetQuery = targetQueryOf(sql);
+    return new MemoryStatement(prepared, sql, {
+      copyTarget: targetQuery === undefined ? undefined : this.prepare(targetQuery),
       totalChanges: this.#totalChanges,
       hasFunctions: () => this.#hasFunctions,
     });
@@ -64,22 +68,27 @@ export class MemoryEngine implements Engine {
 interface MemoryParts {
   readonly totalChanges: LocalStatement;
   readonly hasFunctions: () => boolean;
+  /** For a `VACUUM INTO`, the query for the name of its file. */
+  readonly copyTarget: EngineStatement | undefined;
 }
 
 class MemoryStatement extends LocalStatement implements EngineStatement {
   readonly isReader: boolean;
   readonly isReadOnly: boolean;
   readonly #totalChanges: LocalStatement;
+  readonly #copyTarget: EngineStatement | undefined;
 
-  constructor(prepared: PreparedStatement, sql: string, { totalChanges, hasFunctions }: MemoryParts) {
+  constructor(prepared: PreparedStatement, sql: string, { totalChanges, hasFunctions, copyTarget }: MemoryParts) {
     const { isReadOnly, clientScopedPragma } = readStatement(sql);
     super(prepared, () => isReadOnly && !hasFunctions());
     this.isReader = this.describe().length > 0;
     this.isReadOnly = isReadOnly || clientScopedPragma !== undefined;
     this.#totalChanges = totalChanges;
+    this.#copyTarget = copyTarget;
   }
 
   override run(values: readonly SqlValue[]): Changes {
+    prepareNativeCopy(this.#copyTarget?.get(values, true)?.[0]);
     const total = () => this.#totalChanges.get([], false)?.[0];
     const before = total();
     const { changes, lastInsertRowid } = super.run(values);

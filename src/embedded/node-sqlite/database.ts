@@ -1,6 +1,11 @@
 import native from 'node:sqlite';
 import { hasVectorSyntax, readStatements, registerVectorFunctions, withVectorSyntax } from '../../sqlite/interface.ts';
-import { PendingCopy, requireReplaceable } from '../better-sqlite3/database-copies.ts';
+import {
+  PendingCopy,
+  prepareNativeCopy,
+  requireReplaceable,
+  targetQueryOf,
+} from '../better-sqlite3/database-copies.ts';
 import { processGate } from '../better-sqlite3/process-gate.ts';
 import type { Health } from '../types.ts';
 import { engineError, nodeError, requireType, resultError, unsupported } from './errors.ts';
@@ -104,7 +109,7 @@ export class DatabaseSync {
 
   prepare(sql: string, options: native.PrepareOptions = {}): native.StatementSync {
     if (this.#file === undefined) {
-      return this.#native.prepare(hasVectorSyntax(sql) ? withVectorSyntax(this.#native, sql) : sql, options);
+      return this.#prepareInMemory(sql, options);
     }
     requireType(sql, 'string', 'sql');
     requireType(options, 'object', 'options');
@@ -132,14 +137,35 @@ export class DatabaseSync {
     }
   }
 
+  #prepareInMemory(sql: string, options: native.PrepareOptions): native.StatementSync {
+    const statement = this.#native.prepare(hasVectorSyntax(sql) ? withVectorSyntax(this.#native, sql) : sql, options);
+    const targetQuery = targetQueryOf(sql.trimStart());
+    if (targetQuery !== undefined) {
+      const target = this.#native.prepare(targetQuery, { ...options, returnArrays: true });
+      for (const method of ['run', 'get', 'all'] as const) {
+        const copy: (...values: never[]) => unknown = statement[method].bind(statement);
+        const value = (...values: never[]) => {
+          prepareNativeCopy(target.get(...values)?.[0]);
+          return copy(...values);
+        };
+        Object.defineProperty(statement, method, { value });
+      }
+    }
+    return statement;
+  }
+
   #execInMemory(source: string): void {
-    if (!hasVectorSyntax(source)) {
+    if (!hasVectorSyntax(source) && !/\bVACUUM\b/i.test(source)) {
       this.#native.exec(source);
       return;
     }
     // A vector index is rewritten for its table, which an earlier statement may create.
     for (const { sql } of readStatements(source)) {
-      this.#native.exec(withVectorSyntax(this.#native, sql));
+      if (targetQueryOf(sql) === undefined) {
+        this.#native.exec(withVectorSyntax(this.#native, sql));
+      } else {
+        this.#prepareInMemory(sql, {}).run();
+      }
     }
   }
 
@@ -245,10 +271,11 @@ export function backup(sourceDb: DatabaseSync, path: PathLike, options: native.B
     throw nodeError('ERR_INVALID_ARG_TYPE', 'The "sourceDb" argument must be an object.');
   }
   const source = sourceOf(sourceDb);
+  const target = locate(checkedPath(path));
   if (!(source instanceof FileConnection)) {
+    prepareNativeCopy(target?.file);
     return native.backup(source, path, options);
   }
-  const target = locate(checkedPath(path));
   requireType(options, 'object', 'options');
   if (options.rate !== undefined && !Number.isInteger(options.rate)) {
     throw nodeError('ERR_INVALID_ARG_TYPE', 'The "options.rate" argument must be an integer.');

@@ -31,10 +31,17 @@ export function openDatabaseFile(path: string, options: DatabaseSyncOptions = {}
   return db;
 }
 
+/** Creates an empty file that only its owner can read, if there is none. SQLite would let everybody read a file that it creates. */
+export function createPrivateFile(path: string): void {
+  if (!nodeFileSystem.existsSync(path)) {
+    nodeFileSystem.openSync(path, 'create').closeSync();
+  }
+}
+
 /** Copies a database to a new file, page by page. */
 export async function copyDatabase(source: DatabaseSync, path: string, options: BackupOptions = {}): Promise<void> {
-  // The file gets its owner before SQLite gives the same one to its journal.
-  openDatabaseFile(path).close();
+  // The file gets its owner and mode before SQLite gives the same ones to its journal.
+  createPrivateFile(path);
   await backup(source, path, options);
 }
 

@@ -4,7 +4,7 @@
  */
 import path from 'node:path';
 import { QuorateError } from '../../errors/interface.ts';
-import { nodeFileSystem } from '../../runtime/interface.ts';
+import { copyPermissions, nodeFileSystem } from '../../runtime/interface.ts';
 import { resultCodeOf } from '../driver/sqlite-errors.ts';
 import { openDatabaseFile } from './database-file.ts';
 
@@ -40,12 +40,13 @@ export function requireFreePath(filePath: string): void {
 }
 
 /**
- * Durably moves a finished database file to its final name. An existing file is replaced, with its journal and WAL.
+ * Durably moves a finished database file to its final name. An existing file is replaced, with its journal and WAL, and passes on its mode.
  * @throws QuorateError DATABASE_LOCKED when another program has the old file open, as far as SQLite can tell; IO_ERROR
  */
 export function moveDatabaseFile(from: string, to: string): void {
   if (nodeFileSystem.existsSync(to)) {
     requireUnused(to);
+    copyPermissions(to, from, { isWritable: false });
   }
   // Remove these first: after a crash in between, the old database lacks its last changes, but nothing is applied to the new one.
   for (const file of sidecarFilesOf(to)) {
