@@ -49,13 +49,16 @@ function hasAlteredArgument() {
   );
 }
 
-/** Flags with secret values. `--x-file` does not match. */
-const secretFlag = /^--[a-z-]*(password|token)(=|$)/;
+/** Flags with secret values. The path of a webhook and the command of a hook often have a key. `--x-file` does not match. */
+const secretFlag = /^--([a-z-]*(password|token|secret|webhook)|on-role-change)(=|$)/;
+
+/** A URL with credentials, whichever flag it belongs to. */
+const secretUrl = /:\/\/\S*@/;
 
 /** Hides secrets from `ps` by changing the process title, where the system supports that. */
 function concealSecrets() {
   const [command = '', ...rest] = process.argv.slice(2);
-  if ([command, ...rest].some((argument) => secretFlag.test(argument))) {
+  if ([command, ...rest].some((argument) => secretFlag.test(argument) || secretUrl.test(argument))) {
     process.title = command.startsWith('-') ? 'quorate' : `quorate ${command}`;
   }
 }

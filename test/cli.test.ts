@@ -284,17 +284,17 @@ describe('command line with a server', () => {
 });
 
 describe('quorate server', () => {
-  test('a generated password is printed once and works, and --admin-password replaces it', async (t) => {
+  test('a generated password works, and --admin-password replaces it', async (t) => {
     const fixture = new ServerFixture(t);
     const env = { XDG_CONFIG_HOME: path.join(fixture.root, 'config') };
     const first = await fixture.startWith('server', { password: null });
-    const { adminPassword: generated = '' } = first.ready;
+    const generated = readFileSync(first.ready.adminPasswordFile ?? '', 'utf8').trim();
     assert.ok(generated.length >= 20);
     const login = (port: number, input: string) => quorate(['login', 'admin', '--port', String(port)], { env, input });
     assert.equal((await login(first.port, generated)).exitCode, 0);
     await first.stop();
     const second = await fixture.startWith('server', { password: null });
-    assert.equal(second.ready.adminPassword, undefined);
+    assert.equal(second.ready.adminPasswordFile, undefined);
     assert.equal((await login(second.port, generated)).exitCode, 0);
     await second.stop();
     const third = await fixture.startWith('server', { password: adminPassword });

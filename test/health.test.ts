@@ -47,7 +47,7 @@ test('health checks tell roles, acknowledgements and databases', async (t) => {
   // The users are nobody's but the first server's: its replica says so for that database.
   assert.deepEqual(await statuses(primary, '/primary?database=systemdb', '/primary?database=none'), {
     '/primary?database=systemdb': 200,
-    '/primary?database=none': 503,
+    '/primary?database=none': 401,
   });
   assert.deepEqual(await statuses(primary, '/replica?lag=much', '/primary?lag=1MB'), {
     '/replica?lag=much': 400,

@@ -391,10 +391,13 @@ test('the stored password of an upstream is not sent to another one by somebody 
   await owner.updateDatabase({ ...unchanged, primaryHost: '127.0.0.2', primaryPassword: 'another one' });
 });
 
-test('the first start makes a password and shows it once; it is nowhere in the folder of the server', async (t) => {
+test('the first start makes a password, which is in one private file and in no output', async (t) => {
   const fixture = new ServerFixture(t);
   const server = await fixture.startWith('server', { password: null });
-  const generated = server.ready.adminPassword ?? '';
+  const { adminPasswordFile = '' } = server.ready;
+  const generated = readFileSync(adminPasswordFile, 'utf8').trim();
+  assert.equal(statSync(adminPasswordFile).mode & 0o777, 0o600);
+  assert.equal(`${JSON.stringify(server.ready)}${server.log}`.includes(generated), false);
   assert.match(generated, /^[\w-]{24}$/);
   const client = await server.client(generated);
   await assert.rejects(client.login('admin', 'admin'), { code: 'UNAUTHENTICATED' });
@@ -403,12 +406,12 @@ test('the first start makes a password and shows it once; it is nowhere in the f
   for (const entry of readdirSync(server.directory, { recursive: true, withFileTypes: true })) {
     if (entry.isFile()) {
       const file = path.join(entry.parentPath, entry.name);
-      assert.equal(readFileSync(file).includes(generated), false, file);
+      assert.equal(readFileSync(file).includes(generated), file === adminPasswordFile, file);
     }
     assert.equal(statSync(entry.parentPath).mode & 0o077, 0, `${entry.parentPath} can be read by others`);
   }
   const again = await fixture.startWith('server', { password: null });
-  assert.equal(again.ready.adminPassword, undefined);
+  assert.equal(again.ready.adminPasswordFile, undefined);
   await again.client(generated);
 });
 

@@ -22,7 +22,7 @@ interface ReadyEvent {
   readonly nodeId: string;
   readonly grpc: { readonly host: string; readonly port: number };
   readonly http: { readonly host: string; readonly port: number };
-  readonly adminPassword?: string;
+  readonly adminPasswordFile?: string;
 }
 
 const running = new Set<ChildProcess>();

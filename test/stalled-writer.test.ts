@@ -13,7 +13,13 @@ import { until } from './until.ts';
 const endless = `SELECT ${uninterruptibleValue}`;
 
 async function startWithTwo(fixture: ServerFixture, ...args: string[]): Promise<[ServerProcess, RawHttp]> {
-  const server = await fixture.start('server', '--writer-stall-timeout=1s', '--write-timeout=1s', ...args);
+  const server = await fixture.start(
+    'server',
+    '--writer-stall-timeout=1s',
+    '--write-timeout=1s',
+    '--probe-databases=other',
+    ...args,
+  );
   await server.execute('defaultdb', 'CREATE TABLE items (id INTEGER PRIMARY KEY, name TEXT)');
   const hrana = new HranaServer(server, await loginToken(server));
   await createDatabase(hrana, 'other');
@@ -65,7 +71,7 @@ test('a writer that stands still is seen everywhere, the rest goes on, and SIGTE
   await untilStatus(server, '/primary', 503);
   assert.match((await ask(server, '/primary')).reason ?? '', /WRITER_STALLED/);
   for (const path of ['/readiness', '/liveness']) {
-    assert.deepEqual(await ask(server, path), { status: 503, reason: 'stalled writer: defaultdb' });
+    assert.deepEqual(await ask(server, path), { status: 503, reason: 'stalled writer: a database' });
   }
   assert.equal((await server.database('defaultdb')).lastError?.code, 'WRITER_STALLED');
   assert.equal(await stalls(server), before + 1);

@@ -87,7 +87,7 @@ spec:
                 timeout 5 node -e 'net.connect(3380, "quorate", process.exit).on("error", () => process.exit(1))'
               }
               if [ "$POD_NAME" = quorate-0 ] && [ ! -e /etc/quorate/token ] && ! has_others; then
-                exec quorate cluster create --json --join-token-ttl 1s
+                exec quorate cluster create --json
               fi
               trap exit TERM
               until [ -e /etc/quorate/token ]; do sleep 1; done

@@ -165,14 +165,18 @@ const storeSchema = v.record(v.string(), entrySchema);
 
 type Stored = v.InferOutput<typeof storeSchema>;
 
+/** The folder in which the command line keeps the secrets of its user. */
+export function configFolder(env: Readonly<Record<string, string | undefined>>): string {
+  return path.join(env['XDG_CONFIG_HOME'] || path.join(os.homedir(), '.config'), 'quorate');
+}
+
 /** Login tokens by server address, in a file in the user's config folder that only the user can read. */
 class TokenStore {
   readonly #file: string;
   readonly #runtime: Runtime;
 
   constructor(runtime: Runtime, env: Readonly<Record<string, string | undefined>>) {
-    const folder = env['XDG_CONFIG_HOME'] || path.join(os.homedir(), '.config');
-    this.#file = path.join(folder, 'quorate', 'tokens.json');
+    this.#file = path.join(configFolder(env), 'tokens.json');
     this.#runtime = runtime;
   }
 

@@ -1,10 +1,11 @@
 import { execFile } from 'node:child_process';
+import path from 'node:path';
 import process from 'node:process';
 import type { Command } from 'commander';
 import { defineOptions, option } from '../config/interface.ts';
 import { QuorateError } from '../errors/interface.ts';
 import { isLoopback } from '../tls/interface.ts';
-import { type CommandContext, onServer } from './command-context.ts';
+import { type CommandContext, configFolder, onServer } from './command-context.ts';
 
 const dashboardOptions = defineOptions('Browser', {
   open: option.boolean({ default: false }, 'Also open the link in the browser of this machine.'),
@@ -26,7 +27,7 @@ export function addDashboardCommand(program: Command, context: CommandContext): 
       const url = dashboardUrl(httpUrl, host, code);
       context.print(json, { url, expiresAtMs }, () => `${url}\n`);
       if (open) {
-        await openLink(url);
+        await openInBrowser(writeRedirect(context, url));
       }
     },
   );
@@ -46,11 +47,23 @@ export function dashboardUrl(httpUrl: string, host: string, code: string): strin
   return url.href;
 }
 
+/**
+ * Writes a page that leads to the link, and returns its path. As an argument of the browser, the link would be in the process list, where
+ * another user of the machine could take its code first.
+ */
+function writeRedirect({ runtime, env }: CommandContext, url: string): string {
+  const file = path.join(configFolder(env), 'dashboard.html');
+  runtime.files.makeDirectorySync(path.dirname(file));
+  const page = `<!doctype html><meta http-equiv="refresh" content="0; url=${url.replaceAll('"', '%22')}">\n`;
+  runtime.files.writeFileAtomicSync(file, Buffer.from(page), 0o600);
+  return file;
+}
+
 /** @throws QuorateError UNAVAILABLE */
-async function openLink(url: string): Promise<void> {
+async function openInBrowser(file: string): Promise<void> {
   const [opener, ...rest] = openers[process.platform] ?? ['xdg-open'];
   await new Promise<void>((resolve, reject) => {
-    execFile(opener, [...rest, url], (cause) => {
+    execFile(opener, [...rest, file], (cause) => {
       // The one of Windows ends with 1 even if it works.
       if (cause === null || process.platform === 'win32') {
         return resolve();

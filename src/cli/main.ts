@@ -193,7 +193,9 @@ function refuseEmpty(command: Command): void {
 }
 
 function usageError(error: CommanderError): QuorateError {
-  const message = error.code === 'commander.help' ? 'missing command' : error.message.replace(/^error: /, '');
+  // The value of a mistyped flag can be a secret.
+  const text = error.message.replace(/^error: /, '').replace(/^(unknown option '[^=']*)=.*'/s, "$1'");
+  const message = error.code === 'commander.help' ? 'missing command' : text;
   return new QuorateError('INVALID_ARGUMENT', message, {
     hint: 'For usage, run: quorate --help, or quorate COMMAND --help',
   });

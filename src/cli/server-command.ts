@@ -129,15 +129,19 @@ async function started(
   }
 }
 
-/** Prints a line when the server is ready and, at the first start in a data folder, the generated password. */
+/** Prints a line when the server is ready. A generated password goes to a file, and to a terminal, but to no output that may be a log. */
 function announce(context: CommandContext, server: Server, values: Values): void {
   const { grpcAddress: grpc, httpAddress: http, node } = server;
   const directory = path.resolve(values.dir);
-  const adminPassword = node.generatedPassword;
-  const event = { event: 'ready', version, ...node.identity, grpc, http, directory, adminPassword };
+  const { generatedPassword } = node;
+  const adminPasswordFile = generatedPassword && path.join(directory, 'initial-admin-password');
+  if (adminPasswordFile) {
+    context.runtime.files.writeFileAtomicSync(adminPasswordFile, Buffer.from(`${generatedPassword}\n`), 0o600);
+  }
+  const event = { event: 'ready', version, ...node.identity, grpc, http, directory, adminPasswordFile };
   context.print(values.json, event, () => {
-    const password =
-      adminPassword === undefined ? '' : `password of the user admin (shown only once): ${adminPassword}\n`;
+    const shown = context.streams.terminal === undefined ? '' : `: ${generatedPassword}`;
+    const password = adminPasswordFile ? `The password of the user admin is in ${adminPasswordFile}${shown}\n` : '';
     return `${password}quorate ${version} is ready: gRPC ${grpc.host}:${grpc.port}, HTTP ${node.certificate === undefined ? 'http' : 'https'}://${http.host}:${http.port}, data in ${directory}\n`;
   });
 }

@@ -408,6 +408,12 @@ function addressOf(text: string, settings: CoordinatorSettings): EtcdAddress {
   const hasTlsOptions = etcdCa !== undefined || etcdCert !== undefined;
   const url = URL.parse(text.includes('://') ? text : `${hasTlsOptions ? 'https' : 'http'}://${text}`);
   if (url === null || !hasOnlyHostAndPort(url)) {
+    if (text.includes('@')) {
+      throw invalidEndpointsError(
+        'an address must not contain credentials',
+        'Use --etcd-username and --etcd-password-file.',
+      );
+    }
     throw invalidEndpointsError(
       `invalid address ${JSON.stringify(text)}`,
       'Use http://HOST:PORT or https://HOST:PORT.',

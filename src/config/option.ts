@@ -294,11 +294,16 @@ function expectation(declaration: OptionDeclaration): string {
 }
 
 function invalid(option: NamedOption, raw: unknown, origin: string, hint: string): QuorateError {
-  const shown = isSecret(option.declaration) ? '' : `: ${JSON.stringify(raw)}`;
+  const shown = isSecret(option.declaration) ? '' : `: ${withoutCredentials(JSON.stringify(raw) ?? '')}`;
   return new QuorateError('INVALID_ARGUMENT', `invalid value for ${origin}${shown}`, {
     hint,
     details: { option: option.flag },
   });
+}
+
+/** Hides the user and password of the URLs in a text. */
+export function withoutCredentials(text: string): string {
+  return text.replaceAll(/:\/\/\S*@/g, '://(hidden)@');
 }
 
 /** The value as a user would write it. Secrets are hidden. */

@@ -12,6 +12,7 @@ import {
   type OptionValue,
   type OptionValues,
   parseOptionValue,
+  withoutCredentials,
 } from './option.ts';
 
 /** Sources of values, in order of precedence: flags, environment, config file, default. */
@@ -83,7 +84,11 @@ export function parseOptions<D extends OptionDeclarations>(declarations: D, sour
 }
 
 function reportOf(option: NamedOption, value: OptionValue | undefined, source: string): OptionReport {
-  return { flag: option.flag, value: value === undefined ? undefined : formatOptionValue(option, value), source };
+  return {
+    flag: option.flag,
+    value: value === undefined ? undefined : withoutCredentials(formatOptionValue(option, value)),
+    source,
+  };
 }
 
 function sourceLayers(options: readonly NamedOption[], sources: OptionSources): Layer[] {

@@ -30,7 +30,7 @@ export const nodeOptions = defineOptions('Node', {
   ),
   adminPassword: option.string(
     { secret: true },
-    'Password of the user admin, set at the first start and whenever this value changes. Without it, one is generated and printed once.',
+    'Password of the user admin, set at the first start and whenever this value changes. Without it, one is generated and written to the file initial-admin-password in the data folder.',
   ),
   logLevel: option.choice(
     { choices: ['debug', 'info', 'warn', 'error', 'silent'], default: 'info' },
@@ -147,7 +147,10 @@ export const clusterOptions = defineOptions('Replication groups', {
     { placeholder: 'COMMAND' },
     "Shell command run when a group's primary changes; details are in QUORATE_* variables.",
   ),
-  roleChangeWebhook: option.string({ placeholder: 'URL' }, 'URL that receives the same details as JSON (POST).'),
+  roleChangeWebhook: option.string(
+    { placeholder: 'URL', secret: true },
+    'URL that receives the same details as JSON (POST).',
+  ),
   zone: option.string({ placeholder: 'NAME' }, 'Zone of this node; clients can prefer nodes in their own zone.'),
 });
 
@@ -266,6 +269,10 @@ export const securityOptions = defineOptions('Users, tokens and the audit log', 
   metricsAccess: option.choice(
     { choices: ['open', 'token', 'all'], default: 'open' },
     'What /metrics shows without a token: the metrics of the node as a whole, nothing, or everything, with the names of databases, replicas and nodes. A token with read permission on every database always gets everything.',
+  ),
+  probeDatabases: option.string(
+    { placeholder: 'LIST' },
+    'Databases that health checks may ask for without a token, besides the built-in ones; * for all. Anybody can find out whether these exist.',
   ),
   auditFileBytes: option.bytes(
     { default: 16 * mebibyte, min: 64 * 1024, max: 1024 * mebibyte },

@@ -1,4 +1,5 @@
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import assert from 'node:assert/strict';
+import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -34,7 +35,7 @@ interface Failure {
 
 /** The first line of a command that begins a cluster, or joins one. */
 interface Started {
-  readonly tokens: readonly string[];
+  readonly tokensFile: string;
 }
 
 export const machineNames = ['one', 'two', 'three', 'four'] as const;
@@ -127,7 +128,12 @@ export class Machines {
   /** Creates a cluster. Returns the tokens for the others. */
   async create(name: MachineName, ...flags: string[]): Promise<readonly string[]> {
     const begin = ['cluster', 'create', '--node-name', name, ...this.#machine(name).flags, ...flags];
-    return (await this.#start(name, begin, 'join-tokens')).tokens;
+    const event = await this.#start(name, begin, 'join-tokens');
+    // The folder can be on a disk that only this machine sees.
+    const [program = '', ...args] = [...this.#machine(name).prefix, 'cat', event.tokensFile];
+    const tokens = execFileSync(program, args, { encoding: 'utf8' }).trim().split('\n');
+    assert.ok(!tokens.some((token) => JSON.stringify(event).includes(token)), 'a join token is in the log');
+    return tokens;
   }
 
   async join(name: MachineName, other: MachineName, token: string, ...flags: string[]): Promise<void> {

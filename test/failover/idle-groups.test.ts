@@ -32,7 +32,11 @@ async function untilIdle(servers: readonly ServerProcess[], database: string): P
 
 test('databases of groups with backups rest on all members, and wake with their last primary or without it', async (t) => {
   const fixture = new GroupFixture(t, undefined, patientWrites);
-  const few = [...limits, `--backup-to=${pathToFileURL(path.join(fixture.root, 'backups')).href}`];
+  const few = [
+    ...limits,
+    '--probe-databases=*',
+    `--backup-to=${pathToFileURL(path.join(fixture.root, 'backups')).href}`,
+  ];
   const servers: ServerProcess[] = [];
   for (const name of members) {
     servers.push(await fixture.start(name, ...few));

@@ -29,7 +29,10 @@ async function startServers(
   certificate?: TestCertificate,
 ): Promise<[ServerProcess, ServerProcess, ServerProcess]> {
   const place = certificate && { args: certificate.flags, security: certificate.security };
-  const fixture = new GroupFixture(t, undefined, () => place ?? {});
+  const fixture = new GroupFixture(t, undefined, () => ({
+    ...place,
+    args: [...(place?.args ?? []), `--probe-databases=${database}`],
+  }));
   const one = await fixture.start('one');
   const usersOfOne = [...follow(one), '--replication-include=systemdb'];
   const two = await fixture.start('two', ...usersOfOne);

@@ -66,7 +66,7 @@ export function required<T>(flag: string, needed: string, value: T | undefined):
 /** @param protocols the first one is not encrypted */
 function checkAddress(flag: string, text: string, protocols: readonly string[], allowPlainText: boolean): void {
   const url = URL.parse(text);
-  if (url === null || !protocols.includes(url.protocol) || url.username !== '') {
+  if (url === null || !protocols.includes(url.protocol) || url.username !== '' || url.password !== '') {
     throw new QuorateError('INVALID_ARGUMENT', `invalid address for ${flag}`, {
       hint: `Use ${protocols.map((protocol) => `${protocol}//HOST`).join(' or ')}, without a password.`,
     });

@@ -164,14 +164,18 @@ async function printTokens(context: CommandContext, server: Server, output: Toke
   const { port } = server.httpAddress;
   const host = server.node.options.cluster?.advertiseAddress ?? server.httpAddress.host;
   const address = port === defaultHttpPort ? host : `${host.includes(':') ? `[${host}]` : host}:${port}`;
-  context.print(json, { event: 'join-tokens', address, tokens }, () => {
+  // Output that is not a terminal may be a log, whose readers could join the cluster.
+  const tokensFile = path.join(path.resolve(dir), 'cluster', 'join-tokens');
+  context.runtime.files.writeFileAtomicSync(tokensFile, Buffer.from(`${tokens.join('\n')}\n`), 0o600);
+  const shownTokens = context.streams.terminal === undefined ? [] : tokens;
+  context.print(json, { event: 'join-tokens', address, tokensFile }, () => {
     const password = path.join(path.resolve(dir), 'cluster', 'admin-password');
     const hasPassword = context.runtime.files.existsSync(password);
     const lines = [
       ...(hasPassword ? [`The password of the user admin is in ${password}`] : []),
-      `To add a machine, run this on it within ${formatDuration(joinTokenTtlMs)}, and paste one of the tokens. Each works once.`,
+      `To add a machine, run this on it within ${formatDuration(joinTokenTtlMs)}, and paste one of the tokens in ${tokensFile}. Each works once.`,
       `  quorate cluster join ${address} --dir ${path.resolve(dir)}`,
-      ...tokens.map((token) => `  ${token}`),
+      ...shownTokens.map((token) => `  ${token}`),
     ];
     return `${lines.join('\n')}\n`;
   });

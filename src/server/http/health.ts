@@ -1,7 +1,7 @@
 import { parseBytes, parseDurationMs } from '../../config/interface.ts';
 import { isQuorateError, QuorateError } from '../../errors/interface.ts';
-import type { Node } from '../../node/interface.ts';
-import { backupWithFailedTest, defaultDatabaseName, lateBackup } from '../../node/interface.ts';
+import type { Identity, Node } from '../../node/interface.ts';
+import { backupWithFailedTest, defaultDatabaseName, lateBackup, systemDatabaseName } from '../../node/interface.ts';
 import type { DatabaseStatus, ReplicatorStatus } from '../../proto/interface.ts';
 import { type Answer, json } from './answer.ts';
 
@@ -9,7 +9,10 @@ import { type Answer, json } from './answer.ts';
  * Health check for load balancers: 200 if the node should receive traffic of this kind, otherwise 503. The paths are those of
  * Patroni. Source: https://patroni.readthedocs.io/en/latest/rest_api.html
  */
-export type HealthCheck = (node: Node, parameters: URLSearchParams) => Answer;
+export type HealthCheck = (node: Node, parameters: URLSearchParams, authenticate: Authenticate) => Answer;
+
+/** Returns the caller of a health check. @throws QuorateError UNAUTHENTICATED, UNAVAILABLE */
+type Authenticate = () => Identity;
 
 /** Maximum lag of a replica. */
 type LagLimit = { readonly bytes: number } | { readonly ms: number };
@@ -24,8 +27,9 @@ const unfitStates: ReadonlySet<string> = new Set([
   'stopped',
 ]);
 
-const alive: HealthCheck = (node) => verdict(node.options.limits.writerStallLiveness ? stalled(node) : undefined);
-const ready: HealthCheck = (node) => verdict(unready(node) ?? stalled(node));
+const alive: HealthCheck = (node, _, authenticate) =>
+  verdict(node.options.limits.writerStallLiveness ? stalled(node, authenticate) : undefined);
+const ready: HealthCheck = (node, _, authenticate) => verdict(unready(node) ?? stalled(node, authenticate));
 
 /** Health checks by path. */
 export const healthChecks: ReadonlyMap<string, HealthCheck> = new Map<string, HealthCheck>([
@@ -44,9 +48,10 @@ export const healthChecks: ReadonlyMap<string, HealthCheck> = new Map<string, He
 type Misfit = (status: DatabaseStatus, lag: LagLimit | undefined) => string | undefined;
 
 function onDatabase(misfit: Misfit): HealthCheck {
-  return (node, parameters) => {
+  return (node, parameters, authenticate) => {
     const lag = lagLimit(parameters.get('lag'));
     const name = parameters.get('database') ?? defaultDatabaseName;
+    requireProbePermission(node, name, authenticate);
     const status = databaseStatus(node, name);
     const reason =
       unready(node) ?? unusable(status) ?? misfit(status as DatabaseStatus, lag) ?? withoutPrimary(node, name, status);
@@ -58,8 +63,40 @@ function onDatabase(misfit: Misfit): HealthCheck {
   };
 }
 
+/**
+ * The answer about a database confirms its name, which can be that of a customer. So the refusal does not depend on whether it exists.
+ * @throws QuorateError UNAUTHENTICATED, PERMISSION_DENIED
+ */
+function requireProbePermission(node: Node, name: string, authenticate: Authenticate): void {
+  const listed = node.options.security.probeDatabases?.split(',').map((one) => one.trim()) ?? [];
+  if ([defaultDatabaseName, systemDatabaseName, ...listed].includes(name) || listed.includes('*')) {
+    return;
+  }
+  try {
+    authenticate().require(name, 'read');
+  } catch (cause) {
+    if (!isQuorateError(cause) || cause.code !== 'UNAUTHENTICATED') {
+      throw cause;
+    }
+    throw new QuorateError('UNAUTHENTICATED', `a health check of this database needs a token: ${cause.message}`, {
+      hint: 'For a load balancer, start the servers with --probe-databases NAME. Otherwise send a token that may read the database.',
+      cause,
+    });
+  }
+}
+
+/** The name of a database for a caller who may read it. A missing or invalid token never fails a check of the whole node. */
+function shownName(name: string, authenticate: Authenticate): string {
+  try {
+    authenticate().require(name, 'read');
+    return name;
+  } catch {
+    return 'a database';
+  }
+}
+
 /** For monitoring: fails while a database could lose more than the last `lag`, a duration, or after a failed test restore. */
-function backedUp(node: Node, parameters: URLSearchParams): Answer {
+function backedUp(node: Node, parameters: URLSearchParams, authenticate: Authenticate): Answer {
   const lag = lagLimit(parameters.get('lag'));
   if (lag !== undefined && !('ms' in lag)) {
     throw new QuorateError('INVALID_ARGUMENT', 'the lag of a backup is a duration', { hint: 'For example: lag=1m.' });
@@ -68,8 +105,8 @@ function backedUp(node: Node, parameters: URLSearchParams): Answer {
   const late = databases.find(({ backups }) => lateBackup(backups, lag?.ms) !== undefined);
   const failed = databases.find(({ backups }) => backupWithFailedTest(backups) !== undefined);
   return verdict(
-    (late && `the backup of ${late.name} is behind`) ??
-      (failed && `the last test restore of ${failed.name} has failed`),
+    (late && `the backup of ${shownName(late.name, authenticate)} is behind`) ??
+      (failed && `the last test restore of ${shownName(failed.name, authenticate)} has failed`),
   );
 }
 
@@ -84,10 +121,9 @@ function unready(node: Node): string | undefined {
   return node.isReady ? undefined : 'the server is starting or stopping';
 }
 
-function stalled({ writerWatch }: Node): string | undefined {
-  return writerWatch.stalledDatabases.length === 0
-    ? undefined
-    : `stalled writer: ${writerWatch.stalledDatabases.join(', ')}`;
+function stalled({ writerWatch }: Node, authenticate: Authenticate): string | undefined {
+  const names = new Set(writerWatch.stalledDatabases.map((name) => shownName(name, authenticate)));
+  return names.size === 0 ? undefined : `stalled writer: ${[...names].join(', ')}`;
 }
 
 function databaseStatus(node: Node, name: string): DatabaseStatus | undefined {

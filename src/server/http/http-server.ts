@@ -165,7 +165,8 @@ function errorAnswer(error: QuorateError): Answer {
 type Route = (context: HttpContext, request: IncomingMessage, response: ServerResponse) => Answer | Promise<Answer>;
 
 function health(check: HealthCheck): Route {
-  return ({ node }, request) => check(node, new URLSearchParams(request.url?.split('?')[1]));
+  return (context, request) =>
+    check(context.node, new URLSearchParams(request.url?.split('?')[1]), () => authenticateRequest(context, request));
 }
 
 /** Handlers by path; protected ones authenticate themselves. */

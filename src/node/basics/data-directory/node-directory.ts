@@ -52,6 +52,7 @@ export interface NodeIdentity {
  *     node.json         its identity
  *     token-keys.json   sign the tokens it issues
  *     admin-password    hash of the administrator password that the options had last
+ *     initial-admin-password   the administrator password, if `quorate server` has generated one
  *     audit/            the audit log of administrative actions
  *     events.json       what happened, for people who ask later
  *     audit.reserve     disk space reserved for the audit log

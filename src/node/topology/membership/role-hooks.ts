@@ -116,18 +116,31 @@ export class RoleHooks {
       return;
     }
     const body = JSON.stringify({ event: 'role-change', ...event, node: nodeName, at });
-    const headers = { 'content-type': 'application/json' };
-    const response = await fetch(webhook, {
+    const { url, headers } = webhookTarget(webhook);
+    const response = await fetch(url, {
       method: 'POST',
-      headers,
+      headers: { ...headers, 'content-type': 'application/json' },
       body,
       signal: AbortSignal.timeout(hookTimeoutMs),
     });
     await response.body?.cancel();
     if (!response.ok) {
-      throw new Error(`${webhook} answered ${response.status}`);
+      throw new Error(`${url.host} answered ${response.status}`);
     }
   }
+}
+
+/** Moves the credentials of a URL to a header. `fetch` would refuse them, like an invalid URL, with an error that quotes the whole URL. */
+function webhookTarget(webhook: string): { readonly url: URL; readonly headers: Record<string, string> } {
+  const url = URL.parse(webhook);
+  if (url === null) {
+    throw new Error('the option role-change-webhook is not a URL');
+  }
+  const credentials = decodeURIComponent(`${url.username}:${url.password}`);
+  url.username = '';
+  url.password = '';
+  const authorization = `Basic ${Buffer.from(credentials).toString('base64')}`;
+  return { url, headers: credentials === ':' ? {} : { authorization } };
 }
 
 /** Excludes this server's own options, which may contain secrets. */
